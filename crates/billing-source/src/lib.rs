@@ -23,7 +23,10 @@ mod summary;
 
 pub use config::{ColumnConfig, Config, Location, Unit};
 pub use database::Database;
-pub use draft::{Choices, ConfigDraft, FileVersion, GUESS_MARK, Unread, option};
+pub use draft::{
+    Answer, Choices, ConfigDraft, FileVersion, Gap, QUESTIONS_MAX, Question, QuestionRank, Round,
+    Setting, Unread,
+};
 pub use error::Error;
 pub use layout::{Preflight, Written};
 pub use payers::PayerCheck;

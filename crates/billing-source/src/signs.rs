@@ -107,6 +107,18 @@ impl ColumnSign {
             .into_iter()
             .find_map(|(sign, fits)| fits.then_some(sign))
     }
+
+    /// Returns the sign of a text column that has the name of a paid or open amount.
+    pub fn of_text(column: &Column) -> Option<ColumnSign> {
+        let as_number = Column {
+            name: column.name.clone(),
+            sql_type: "integer".to_owned(),
+            ..*column
+        };
+        ColumnSign::of(&as_number).filter(|sign| {
+            column.is_text() && matches!(sign, ColumnSign::PaidAmount | ColumnSign::OpenAmount)
+        })
+    }
 }
 
 /// Whether a folded name is that of a status. `billing_state` and its like are not: they are parts

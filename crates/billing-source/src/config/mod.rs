@@ -172,6 +172,22 @@ impl Config {
         }
     }
 
+    /// Returns the options of `source init` that made the file, apart from `--ignore`.
+    pub fn answers(&self) -> &[String] {
+        match self {
+            Config::Columns(_) => &[],
+            Config::Queries(config) => &config.answers,
+        }
+    }
+
+    /// Returns the columns and tables that do not change what is owed, as the user has said.
+    pub fn ignored(&self) -> &[String] {
+        match self {
+            Config::Columns(config) => &config.ignore,
+            Config::Queries(config) => &config.ignore,
+        }
+    }
+
     fn paths_mut(&mut self) -> (&mut Location, &mut Option<PathBuf>) {
         match self {
             Config::Columns(config) => (&mut config.database, &mut config.payers),

@@ -3,9 +3,9 @@
 use billing_core::Currency;
 
 use super::fields::usual_columns;
+use super::hints::{Hint, is_gross};
 use super::inspector::SAMPLE_MAX;
-use super::question::{guess, guess_column, option};
-use super::references::Reference;
+use super::question::{Answer, Offer, Question};
 use super::unread_tables::is_payments_table;
 use super::{Drafter, FileVersion};
 use crate::config::Unit;
@@ -16,13 +16,20 @@ use crate::signs::{ColumnSign, folded};
 
 /// Removes the noise of floating point, and keeps the decimals of every currency.
 const ROUNDED_PLACES: u32 = 4;
+const NO_PROOF: &str = "no paid row shows that it falls";
 
 impl<'a> Drafter<'a> {
     /// Finds the SQL for what a row still owes, the amount's unit, and how a payment changes the
-    /// row's amounts. Applies `--deduct` and `--payments`. Without an amount column, it drafts the
-    /// sum of the invoice's items. Adds a question for the operator where the data leaves a doubt.
-    /// For a version 1 file it finds only the column and the unit.
+    /// row's amounts. Applies `--add`, `--deduct` and `--payments`. Adds a question for the
+    /// operator where the data leaves a doubt. For a version 1 file it finds only the column and
+    /// the unit.
     pub(super) async fn find_amount(&mut self) -> Result<(), Error> {
+        let chosen_balance = self.candidates("amount_open")?;
+        let sum = (self.choices.columns.get("amount"))
+            .filter(|text| text.contains('.') && self.inspector.table.column(text).is_err());
+        if let Some(text) = sum.filter(|_| chosen_balance.is_empty()) {
+            return self.take_sum(text).await;
+        }
         let signed = |sign| -> Vec<_> {
             self.unexamined()
                 .into_iter()
@@ -34,18 +41,21 @@ impl<'a> Drafter<'a> {
         if self.is_chosen("amount_paid") {
             paid = self.candidates("amount_paid")?;
         }
-        let totals = self.candidates("amount")?;
-        let chosen_balance = self.candidates("amount_open")?;
+        let totals = match sum {
+            Some(_) => Vec::new(),
+            None => self.candidates("amount")?,
+        };
         let prefers_balance = self.version == FileVersion::Queries || totals.is_empty();
         let found = if !chosen_balance.is_empty() {
             chosen_balance
-        } else if prefers_balance && !balances.is_empty() && !self.is_chosen("amount") {
+        } else if prefers_balance && !balances.is_empty() && !self.is_chosen("amount") && !self.is_chosen("amount_open") {
             balances
         } else {
             totals
         };
         let Some(first) = found.first() else {
-            return self.sum_items().await;
+            self.ask_for_amount();
+            return Ok(());
         };
         self.find_unit(self.inspector.table, first).await?;
         let amount = self.take("amount", &found);
@@ -63,12 +73,7 @@ impl<'a> Drafter<'a> {
             return Ok(());
         };
         if let Some(paid) = paid {
-            self.compare_units(amount, paid);
-            let number = self.inspector.number(paid);
-            let returned = self.rounded(paid, &format!("{number} - :amount"));
-            let booked = self.rounded(paid, &format!("coalesce({number}, 0) + :amount"));
-            self.findings.stays_partly_paid = Some(format!("{returned} > 0"));
-            self.change(paid, &booked, &returned);
+            self.book_into(amount, paid);
         }
         let number = self.inspector.number(amount);
         self.check_precision(amount).await?;
@@ -99,11 +104,11 @@ impl<'a> Drafter<'a> {
         self.deduct_from(amount, rest).await
     }
 
-    /// Subtracts the terms of `--deduct` from the SQL `rest`, and makes the result the amount of
-    /// `owed`.
+    /// Applies `--add` and `--deduct` to the SQL `rest`, and makes the result the amount of `owed`.
     async fn deduct_from(&mut self, amount: &Column, rest: String) -> Result<(), Error> {
+        let additions = self.additions().await?;
         let terms = self.deductions().await?;
-        if terms.is_empty() && !self.findings.amount_is_open {
+        if additions.is_empty() && terms.is_empty() && !self.findings.amount_is_open {
             // SQLite would round the text "12,50" to 12.
             let rounded = self.rounded(amount, &rest);
             let is_float = ["real", "double", "float"]
@@ -119,9 +124,10 @@ impl<'a> Drafter<'a> {
             self.findings.expressions.insert("amount", owed);
             return Ok(());
         }
+        let rest = additions.iter().fold(rest, |sql, (term, _)| sql + term);
         let owed = terms.iter().fold(rest.clone(), |sql, (term, _)| sql + term);
         let owed = self.rounded(amount, &owed);
-        self.check_deductions(amount, &rest, &owed, &terms).await?;
+        self.check_deductions(amount, [&rest, &owed], &additions, &terms).await?;
         // The amount counts as the rest after payments only if it is 0 in most paid rows, or if the
         // deducted sums may be payments. A discount of 10 does not make a row of 100 partly paid.
         let paid = self.inspector.count(&self.is_paid()).await?;
@@ -134,8 +140,14 @@ impl<'a> Drafter<'a> {
                 .any(|sum| self.findings.status.is_none() || is_payments_table(sum.reference));
         self.findings.is_unpaid.push(format!("{owed} > 0"));
         self.findings.is_paid = self.findings.amount_is_open.then(|| format!("{owed} = 0"));
+        self.findings.rest = Some(owed.clone());
         self.findings.expressions.insert("amount", owed);
         Ok(())
+    }
+
+    /// SQL: the amount before payments, with the columns of `--add`.
+    pub(super) fn total(&self) -> Option<String> {
+        Some(self.inspector.number(self.findings.total?) + &self.findings.added_to_total)
     }
 
     /// Asks if the amount is a float of 32 bits that gives no exact hundredths in some open row.
@@ -146,13 +158,17 @@ impl<'a> Drafter<'a> {
         }
         let name = self.inspector.name(&amount.name);
         let number = self.inspector.number(amount);
-        let rows = self
-            .count_owed(&format!(
-                "{name} >= 131072 OR abs({name} - {number}) > abs({name}) / 1e7"
-            ))
-            .await?;
+        let is_exact = format!("{name} < 131072 AND abs({name} - {number}) <= abs({name}) / 1e7");
+        let rows = self.count_owed(&format!("NOT ({is_exact})")).await?;
         if rows > 0 {
-            self.ask(guess("confirm", &amount.name), format!("{:?} is a float that gives no exact hundredths in {rows} of the open rows. Leave them out with --where, or pass {} to round them", amount.name, option("confirm", &amount.name)));
+            let name = &amount.name;
+            let finding =
+                format!("{name:?} is a float that gives no exact hundredths in {rows} of the open rows");
+            self.ask(
+                Question::missing_part("May the draft round them?", finding)
+                    .answer(Answer::new("yes", "confirm", name))
+                    .answer(Answer::new("no: leave them out", "where", is_exact)),
+            );
         }
         Ok(())
     }
@@ -170,7 +186,7 @@ impl<'a> Drafter<'a> {
     /// Whether payments reduce `amount`. In some applications, `amount_due` keeps the total.
     async fn is_balance(&mut self, amount: &Column, paid: Option<&Column>) -> Result<bool, Error> {
         if !amount.is_number() {
-            if self.is_chosen("amount_open") {
+            if self.choices.columns.get("amount_open") == Some(&amount.name) {
                 return Err(setup_error!(
                     "{:?} is no number: convert it in owed and on_paid",
                     amount.name
@@ -181,7 +197,11 @@ impl<'a> Drafter<'a> {
         }
         let name = &amount.name;
         let number = self.inspector.number(amount);
-        let is_chosen = self.choices.columns.get("amount_open") == Some(name);
+        let chosen_rest = self.choices.columns.get("amount_open");
+        if chosen_rest.is_some_and(String::is_empty) || self.keeps_total(amount, paid).await? {
+            return Ok(false);
+        }
+        let is_chosen = chosen_rest == Some(name);
         let is_named = is_chosen || ColumnSign::of(amount) == Some(ColumnSign::OpenAmount);
         let is_paid = match self.findings.status {
             None if is_named => format!("{number} = 0"),
@@ -208,11 +228,12 @@ impl<'a> Drafter<'a> {
             && may_be_total
             && !self.is_chosen("amount_paid")
         {
-            self.ask(guess_column("amount_paid", &paid.name), format!(
-                "does {name:?} stay as it is when {:?} grows? No paid row shows it. The draft charges their difference. Pass {} if that is right, or else edit owed and on_paid",
-                paid.name,
-                option("columns", &format!("amount_paid={}", paid.name))
-            ));
+            let topic = format!("Does {name:?} stay as it is when {:?} grows?", paid.name);
+            self.ask(
+                Question::missing_part(topic, "no paid row shows it")
+                    .answer(Answer::column("yes: charge their difference", "amount_paid", &paid.name))
+                    .answer(Answer::column("no, it falls", "amount_open", name)),
+            );
         }
         let totals = self.totals();
         if may_be_total && cleared == 0 && (paid.is_some() || totals.is_empty()) {
@@ -255,16 +276,46 @@ impl<'a> Drafter<'a> {
             {
                 return Ok(true);
             }
-            (0, 0) => "no paid row shows that it falls".to_owned(),
+            (0, 0) => NO_PROOF.to_owned(),
             (0, _) => format!("it is not 0 in {kept} of the paid rows"),
             _ => format!("it does not fit the total in {misfits} of the open rows"),
         };
         if !self.is_confirmed(name) {
-            let confirm = option("confirm", name);
-            let ignore = option("ignore", name);
-            self.ask(guess("confirm", name), format!("is {name:?} what remains to be paid? The draft charges it, but {finding}. Pass {confirm} if it is, or else {ignore}"));
+            let yes = if finding == NO_PROOF {
+                Answer::column("yes", "amount_open", name)
+            } else {
+                Answer::new("yes", "confirm", name)
+            };
+            let total = Answer::column("no, it is the total and never falls", "amount", name);
+            let mut neither = Answer::new("no, and it is not the total either", "ignore", name);
+            neither.withdrawn = self.choices.settings();
+            neither.withdrawn.retain(|setting| {
+                setting.flag == "columns" && setting.value.ends_with(&format!("={name}"))
+            });
+            let finding = format!("the draft charges {name:?}, but {finding}");
+            self.ask(
+                Question::missing_part("Is it what remains to be paid?", finding)
+                    .answer(yes)
+                    .answer(total.and("columns", "amount_open="))
+                    .answer(neither),
+            );
         }
         Ok(kept == 0 || cleared > 0)
+    }
+
+    /// Whether the operator has named `amount` beside a paid part, and the rows show that it is a
+    /// total: it equals the paid part in some row, and is never less.
+    async fn keeps_total(&self, amount: &Column, paid: Option<&Column>) -> Result<bool, Error> {
+        let is_named = self.is_chosen("amount") && !self.is_chosen("amount_open");
+        let Some(paid) = paid.filter(|paid| is_named && paid.is_number()) else {
+            return Ok(false);
+        };
+        let [amount, paid] = [amount, paid].map(|column| self.inspector.number(column));
+        let count = async |sign| {
+            let condition = format!("{paid} > 0 AND {amount} {sign} {paid}");
+            self.inspector.count(&condition).await
+        };
+        Ok(self.totals().is_empty() && count("=").await? > 0 && count("<").await? == 0)
     }
 
     fn compare_units(&mut self, amount: &Column, paid: &Column) {
@@ -272,50 +323,77 @@ impl<'a> Drafter<'a> {
             && amount.is_integer() == paid.is_integer()
             && amount.is_number();
         if !is_alike && !self.is_chosen("amount_paid") {
-            self.ask(guess_column("amount_paid", &paid.name), format!(
-                "are {:?} and {:?} numbers of the same unit? Pass {} if they are, or else edit owed and on_paid",
-                amount.name,
-                paid.name,
-                option("columns", &format!("amount_paid={}", paid.name))
-            ));
+            let name = &paid.name;
+            let topic = format!("Are {:?} and {name:?} numbers of the same unit?", amount.name);
+            self.ask(
+                Question::missing_part(topic, "")
+                    .answer(Answer::column("yes", "amount_paid", name))
+                    .answer(Answer::new("it is no paid amount at all", "ignore", name))
+                    .answer(Answer::edit("no: I will edit owed and on_paid")),
+            );
         }
     }
 
-    /// Drafts the amount as the sum of the invoice's items, for a table without an amount column.
-    async fn sum_items(&mut self) -> Result<(), Error> {
-        let items = self
-            .findings
-            .references
-            .iter()
-            .filter(|reference| !reference.is_weak)
-            .find_map(|reference| Some((*reference, item_amount(reference.table)?)));
-        let (Some((reference, amount)), FileVersion::Queries) = (items, self.version) else {
-            let mut columns = self.unexamined();
-            columns.retain(|column| column.is_number() && !folded(&column.name).ends_with("id"));
-            let names: Vec<_> = columns.iter().map(|column| &column.name).collect();
-            self.ask(guess_column("amount", ""), format!(
-                "found no amount. Pass --columns amount=NAME if it is one of {names:?}, or compute it in owed, in a version 2 file"
-            ));
-            if self.choices.amounts.is_none() {
-                self.ask(guess("amounts", ""), "does an amount of 1250 mean 12.50 (--amounts minor) or 1250.00 (--amounts decimal)?".to_owned());
-            }
-            self.findings.unit = self.choices.amounts;
-            return Ok(());
+    /// Asks for the amount of a table in which no column has a usual name. Offers the table's
+    /// numbers, and the sums over the rows that refer to an invoice.
+    fn ask_for_amount(&mut self) {
+        let inspector = &self.inspector;
+        let likelihood = |column: &&Column| {
+            let is_other = Hint::of(column).is_some();
+            (!is_gross(&column.name), column.is_integer(), is_other)
         };
-        let Reference { table, column, .. } = reference;
-        self.inspector.learn_names(table, [column, amount]).await?;
-        let sum = self.rounded(amount, &format!("sum({})", self.inspector.number(amount)));
-        let sum = reference.subquery(&self.inspector, &sum, None);
-        self.findings
-            .references
-            .retain(|reference| reference.table.name != table.name);
-        self.findings.reads.push((table, "SELECT".to_owned()));
-        self.ask(String::new(), format!(
-            "does an invoice owe the sum of {:?} in {:?}? The draft charges that, without taxes, quantities or payments from elsewhere. Edit the amount in owed, or pass --columns amount=NAME",
-            amount.name, table.name
-        ));
-        self.find_unit(table, amount).await?;
-        self.deduct_from(amount, sum).await
+        let mut columns = self.unexamined();
+        columns.retain(|column| inspector.may_be_amount(inspector.table, column));
+        columns.sort_by_key(likelihood);
+        let relations = &self.findings.relations;
+        let mut sums = Vec::new();
+        for reference in relations.children.iter().filter(|child| !child.is_weak) {
+            let mut amounts: Vec<_> = inspector.amount_columns(reference.table).collect();
+            amounts.retain(|amount| amount.name != reference.column.name);
+            amounts.sort_by_key(likelihood);
+            let names = (amounts.iter()).map(|amount| relations.selector(*reference, Some(amount)));
+            sums.extend(names.map(|name| Offer::name(&name)));
+        }
+        let pick = |label| Answer::column(label, "amount", "");
+        let own = pick("this column, to which later answers can add others");
+        let question = Question::missing_part("What is an invoice's total?", "found no amount")
+            .answer(own.one_of("NAME", inspector.offers(&columns)))
+            .answer(pick("the sum over its rows in another table").one_of("SUM", sums))
+            .answer(Answer::edit("I will compute it in owed"));
+        self.ask(question);
+        self.findings.unit = self.choices.amounts;
+    }
+
+    /// Applies `--columns amount=TABLE.COLUMN`: the amount is a sum over the referring rows.
+    async fn take_sum(&mut self, text: &str) -> Result<(), Error> {
+        if self.version == FileVersion::Columns {
+            return Err(setup_error!(
+                "a sum needs a version 2 file: pass --file-version 2"
+            ));
+        }
+        let sum = self.table_sum(text, false).await?;
+        let amount = sum.amount;
+        self.find_unit(sum.reference.table, amount).await?;
+        let value = self.rounded(amount, &format!("sum({})", self.inspector.number(amount)));
+        let mut rest = (sum.reference).subquery(&self.inspector, &value, sum.condition.as_deref());
+        self.findings.added_sums.push(sum);
+        let paid = self.candidates("amount_paid")?;
+        if let Some(paid) = self.take("amount_paid", &paid) {
+            rest += &format!(" - coalesce({}, 0)", self.inspector.number(paid));
+            self.book_into(amount, paid);
+            self.findings.amount_is_open = true;
+        }
+        self.deduct_from(amount, rest).await
+    }
+
+    /// Makes a payment raise the column `paid`, and its return lower it.
+    fn book_into(&mut self, amount: &Column, paid: &'a Column) {
+        self.compare_units(amount, paid);
+        let number = self.inspector.number(paid);
+        let returned = self.rounded(paid, &format!("{number} - :amount"));
+        let booked = self.rounded(paid, &format!("coalesce({number}, 0) + :amount"));
+        self.findings.stays_partly_paid = Some(format!("{returned} > 0"));
+        self.change(paid, &booked, &returned);
     }
 
     /// Takes the unit from the column's name or type, or from amounts with decimal places. A whole
@@ -345,12 +423,13 @@ impl<'a> Drafter<'a> {
             .filter_map(|amount| amount.parse::<u64>().ok())
             .find(|number| *number > 0)
             .unwrap_or(1250);
-        self.ask(guess("amounts", ""), format!(
-            "{example} in the column {:?} may mean {}.{:02} (--amounts minor) or {example}.00 (--amounts decimal): pass one of the two",
-            column.name,
-            example / 100,
-            example % 100
-        ));
+        let finding = format!("{:?} has {example}", column.name);
+        let minor = format!("{}.{:02}", example / 100, example % 100);
+        self.ask(
+            Question::missing_part("How much is that?", finding)
+                .answer(Answer::new(minor, "amounts", "minor"))
+                .answer(Answer::new(format!("{example}.00"), "amounts", "decimal")),
+        );
         Ok(())
     }
 
@@ -373,10 +452,10 @@ impl<'a> Drafter<'a> {
             return Ok(());
         }
         let table = self.inspector.table;
-        let mut conditions = self.findings.is_invoice.clone();
+        let mut conditions = [&self.findings.is_invoice[..], &self.findings.is_collected].concat();
         conditions.push("1 = 1".to_owned());
         let sql = format!(
-            "SELECT DISTINCT upper({}) FROM {} WHERE {} ORDER BY 1 LIMIT {SAMPLE_MAX}",
+            "SELECT DISTINCT {} FROM {} WHERE {} ORDER BY 1 LIMIT {SAMPLE_MAX}",
             table.dialect.text(&currency),
             table.quoted(),
             conditions.join(" AND ")
@@ -384,11 +463,19 @@ impl<'a> Drafter<'a> {
         let mut codes = self.inspector.database.values(&sql, &[]).await?;
         codes.retain(|code| Currency::new(code).is_ok_and(|currency| currency.decimals() != 2));
         if !codes.is_empty() {
-            self.ask(guess("confirm", &amount.name), format!(
-                "does {:?} count the smallest unit of {codes:?}, and not hundredths? The draft reads 600 as 600 JPY or 0.600 KWD. Pass {} if that is right, or else edit the amounts in the statements",
-                amount.name,
-                option("confirm", &amount.name)
-            ));
+            let name = &amount.name;
+            let topic = format!("Does {name:?} count the smallest unit of {codes:?}, and not hundredths?");
+            let own = self.findings.columns.get("currency").map(|column| &column.name);
+            let skip = self.findings.linked_currency.as_ref().or(own).map(|column| {
+                let values = format!("{column}={}", codes.join(","));
+                Answer::new("no: leave those rows out", "skip", values)
+            });
+            self.ask(
+                Question::missing_part(topic, "the draft reads 600 as 600 JPY or 0.600 KWD")
+                    .answer(Answer::new("yes", "confirm", name))
+                    .answer(skip)
+                    .answer(Answer::edit("no: I will convert the amounts in the statements")),
+            );
         }
         Ok(())
     }
@@ -403,14 +490,6 @@ impl<'a> Drafter<'a> {
             sql.to_owned()
         }
     }
-}
-
-/// The column with an item's amount, if `table` has the items of invoices.
-fn item_amount(table: &TableSchema) -> Option<&Column> {
-    let name = folded(&table.name);
-    let mut ends = ["item", "items", "line", "lines"].into_iter();
-    let amount = *usual_columns(table, "amount").first()?;
-    (ends.any(|end| name.ends_with(end)) && amount.readable && amount.is_number()).then_some(amount)
 }
 
 fn names_minor_units(column: &Column) -> bool {

@@ -1,6 +1,6 @@
 //! Turns the findings into a version 1 file.
 
-use super::{ConfigDraft, Drafter, FileVersion};
+use super::{ConfigDraft, Drafter};
 use crate::columns::{IdType, grants, missing_columns};
 use crate::config::{ColumnConfig, Columns, Location, Results, StatusValues};
 use crate::error::Error;
@@ -12,7 +12,7 @@ impl Drafter<'_> {
     /// Turns the findings into a version 1 file, with the statements that add its result columns
     /// and grant privileges. The draft has neither text nor statements while a question for the
     /// operator is left.
-    pub(super) fn columns_file(mut self, location: Location) -> Result<ConfigDraft, Error> {
+    pub(super) async fn columns_file(mut self, location: Location) -> Result<ConfigDraft, Error> {
         let table = self.inspector.table;
         let results = Results {
             reference: self.required_result("reference")?,
@@ -22,16 +22,7 @@ impl Drafter<'_> {
             next_attempt: self.result("next_attempt")?,
         };
         let config = self.column_config(location, results);
-        let mut draft = ConfigDraft {
-            version: FileVersion::Columns,
-            table: table.name.clone(),
-            text: None,
-            questions: self.questions(),
-            answers: self.answers(),
-            notes: self.findings.notes,
-            preparation: Vec::new(),
-            grants: Vec::new(),
-        };
+        let mut draft = self.outline().await?;
         if let Some(config) = config.filter(|_| draft.questions.is_empty()) {
             IdType::of(table, &config.columns.id)?;
             config.check()?;
@@ -52,8 +43,6 @@ impl Drafter<'_> {
                 .get(field)
                 .map(|column| column.name.clone())
         };
-        let mut ignore = self.choices.ignore.clone();
-        ignore.retain(|name| table.column(name).is_ok());
         Some(ColumnConfig {
             version: 1,
             name: None,
@@ -65,7 +54,7 @@ impl Drafter<'_> {
             time_zone: self.choices.time_zone.clone(),
             currency: self.choices.currency.clone(),
             payers: self.choices.payers.clone(),
-            ignore,
+            ignore: self.ignored(),
             archived: None,
             accept_rise_up_to: Vec::new(),
             database: location,

@@ -2,22 +2,19 @@
 //! does not use but that may change the amount owed.
 //!
 //! The *draft* is the `billing.toml` ("the file") that `source init` proposes, and `FileVersion` is
-//! its format: 1 maps columns, 2 has SQL statements. A *sign* is what a column's name and type
-//! suggest about the debt. `amount_is_open` means that the amount is what remains after earlier
-//! payments.
-
-use std::collections::BTreeMap;
+//! its format: 1 maps columns, 2 has SQL statements. `amount_is_open` means that the amount is what
+//! remains after earlier payments.
 
 use billing_core::Currency;
 
-use super::evidence::{Evidence, PAID_ROWS_MAX, TableReading};
-use super::inspector::{ROWS_MAX, cell};
-use super::profile::{InvoiceCategory, SampledInvoice, number};
-use super::question::{GUESS_MARK, Question, QuestionRank, guess, guess_column};
+use super::evidence::{Evidence, TableReading};
+use super::hints::{Hint, is_gross};
+use super::profile::{ColumnProfile, InvoiceCategory, SampledInvoice, number};
+use super::question::{Answer, Question};
 use super::references::Reference;
 use super::unread_tables::describe_values;
 use super::{Drafter, FileVersion, RESULT_FIELDS, scale};
-use crate::database::Dialect;
+use crate::database::{Cells, Dialect};
 use crate::error::Error;
 use crate::row::take;
 use crate::schema::Column;
@@ -27,72 +24,80 @@ impl<'a> Drafter<'a> {
     /// Compares open and paid invoices, and adds a question for the operator about each unused
     /// column or table that may change the amount owed. Also asks about a missing status or due
     /// date, drafts the statements for the application's table of payments, and adds notes and
-    /// warnings. Then rewrites the suggested answers, except in `MissingPart` questions: at most
-    /// one `--deduct` stays sure, and for a version 1 file each becomes a guessed `--ignore`.
+    /// warnings.
     pub(super) async fn examine_data(&mut self) -> Result<(), Error> {
-        let reading = self.reading().await?;
-        let evidence = Evidence::read(&self.inspector, &self.findings.references, reading).await?;
-        let (mut questions, dismissed) = self.column_questions(&evidence);
+        let evidence = self.evidence().await?;
+        let unread = self.unread_columns(&evidence);
+        let mut questions = Vec::new();
         let mut notes = Vec::new();
-        questions.extend(
-            self.findings
-                .lacks_status
-                .then(|| status_question(&evidence)),
-        );
-        let is_unread = |reference: &Reference<'a>| {
-            !self.is_ignored(&reference.table.name)
-                && !self.findings.sums.iter().any(|sum| sum.follows(reference))
-        };
-        questions.extend(
-            evidence
-                .table_questions(
-                    is_unread,
-                    |reference| self.is_answered(reference),
-                    self.findings.amount_is_open,
-                )
-                .await?,
-        );
-        let booking = self
-            .examine_sums(&evidence, &mut questions, &mut notes)
-            .await?;
-        if questions.is_empty() && self.findings.questions.is_empty() && !dismissed.is_empty() {
-            notes.push(format!("the file does not read {dismissed:?}: today's open rows give no reason to. `source check` looks at them again"));
-        } else if !self.knows_open_rows() {
+        if self.findings.lacks_status && self.expression("amount").is_some() {
+            questions.push(self.status_question(&evidence, &unread).await?);
+        }
+        // Ask for a due date only if no column has a usual name and the operator has named none.
+        let lacks_due = !self.is_chosen("due") && self.candidates("due")?.is_empty();
+        let due_question = evidence.due_question(&unread).filter(|_| lacks_due);
+        let asks_due = due_question.is_some();
+        questions.extend(due_question);
+        let mut booking = None;
+        if self.knows_open_rows() {
+            let mut dismissed = Vec::new();
+            for (column, profile) in unread {
+                // A condition on a column answers its question, unless the draft overcharges. The
+                // question about the due date covers the dates.
+                if self.is_in_condition(&column.name) && !profile.amounts.shows_overcharge()
+                    || asks_due && profile.future.open > 0 && profile.unset.open == 0
+                {
+                    continue;
+                }
+                match evidence.column_question(column, profile) {
+                    Some(question) => questions.push(question),
+                    None => dismissed.push(&column.name),
+                }
+            }
+            questions.extend(self.related_questions(&evidence).await?);
+            booking = self
+                .examine_sums(&evidence, &mut questions, &mut notes)
+                .await?;
+            if questions.is_empty() && self.findings.questions.is_empty() && !dismissed.is_empty() {
+                notes.push(format!("the file does not read {dismissed:?}: today's open rows give no reason to. `source check` looks at them again"));
+            }
+            notes.extend(self.untouched_columns_warning(&evidence));
+        } else {
             notes.push(
-                "init examines the other columns once it knows the amount and the open rows"
+                "init examines the other columns and tables once it knows the amount and the open rows"
                     .to_owned(),
             );
         }
-        notes.extend(self.untouched_columns_warning(&evidence));
         notes.extend(self.inspector.skipped());
-        // Suggest at most one `--deduct` as a sure answer, and none if the amount is already the
-        // rest after payments. A column and a table may both hold the 150 that were paid of 200,
-        // and deducting both would charge nothing.
-        let mut may_deduct = !self.findings.amount_is_open;
-        for question in questions
-            .iter_mut()
-            .filter(|question| question.rank != QuestionRank::MissingPart)
-        {
-            if question.answer.starts_with("--deduct")
-                && !question.answer.contains(GUESS_MARK)
-                && !std::mem::take(&mut may_deduct)
-            {
-                question.answer = guess("deduct", "");
-            }
-            if self.version == FileVersion::Columns {
-                question.advice += ". Any answer but --ignore needs --file-version 2";
-                question.answer = guess("ignore", "");
-            }
-        }
         self.findings.booking = booking;
         self.findings.questions.extend(questions);
         self.findings.notes.extend(notes);
         Ok(())
     }
 
-    /// Whether the operator has dealt with the referring table, by `--ignore` or in a `--where`.
+    /// Returns the questions about related tables and rows that the operator has not answered.
+    async fn related_questions(&self, evidence: &Evidence<'_, 'a>) -> Result<Vec<Question>, Error> {
+        let findings = &self.findings;
+        let is_unread = |reference: &Reference<'a>| {
+            let mut sums = findings.sums.iter().chain(&findings.added_sums);
+            !sums.any(|sum| sum.follows(reference))
+        };
+        let is_answered = |reference: &Reference<'a>| self.is_answered(reference);
+        let mut questions = evidence
+            .table_questions(is_unread, is_answered, findings.amount_is_open)
+            .await?;
+        let is_payer = |column: &Column| self.is_used_as("customer", column);
+        questions.extend(evidence.parent_questions(is_payer).await?);
+        questions.retain(|question| {
+            let mut conditions = findings.table_conditions.iter();
+            !conditions.any(|sql| evidence.is_about_read_column(question, sql))
+        });
+        Ok(questions)
+    }
+
+    /// Whether the operator has dealt with the referring table, by `--ignore` or in a condition.
     pub(super) fn is_answered(&self, reference: &Reference<'a>) -> bool {
-        let mut conditions = self.choices.conditions.iter();
+        let mut conditions = self.findings.table_conditions.iter();
         self.is_ignored(&reference.table.name)
             || conditions.any(|sql| {
                 self.inspector
@@ -112,64 +117,78 @@ impl<'a> Drafter<'a> {
             .unwrap_or(&columns[0])
     }
 
-    /// Runs the draft's conditions, and returns the newest open and paid invoices with their
-    /// amounts.
-    async fn reading(&self) -> Result<TableReading<'a>, Error> {
-        let table = self.inspector.table;
-        let dialect = self.inspector.table.dialect;
-        let id = self.row_key();
-        let value = |field| dialect.text(&self.expression(field).unwrap_or("NULL".to_owned()));
-        let is_time = dialect == Dialect::Sqlite
-            || self
-                .findings
-                .columns
-                .get("due")
-                .is_none_or(|column| column.is_time());
-        let due = self.expression("due").filter(|_| is_time);
-        let is_due = due.map_or("1 = 1".to_owned(), |due| dialect.is_due(&due));
-        let is_open = [self.conditions(), vec!["1 = 1".to_owned()]]
-            .concat()
-            .join(" AND ");
-        let mut invoices = BTreeMap::new();
-        for (category, condition, limit) in [
-            (InvoiceCategory::Due, is_open, ROWS_MAX),
-            (InvoiceCategory::Paid, self.is_paid(), PAID_ROWS_MAX),
-        ] {
-            let sql = format!(
-                "SELECT {}, {}, {}, CASE WHEN NOT {is_due} THEN 'later' END FROM {name} WHERE {condition} ORDER BY {name}.{} DESC LIMIT {limit}",
-                cell(dialect, id),
-                value("amount"),
-                value("currency"),
-                dialect.quoted(&id.name),
-                name = table.quoted(),
-            );
-            for cells in self.inspector.database.query(&sql, &[]).await? {
-                let [id, owed, code, later] = take(&mut cells.into_iter());
-                let is_later = category == InvoiceCategory::Due && !later.is_empty();
-                let category = if is_later {
-                    InvoiceCategory::DueLater
-                } else {
-                    category
-                };
-                let currency = Currency::new(code.trim())
-                    .ok()
-                    .zip(self.findings.unit)
-                    .map(|(currency, unit)| scale(currency, unit));
-                let owed = number(&owed).unwrap_or(0.0);
-                invoices.insert(id, SampledInvoice::new(category, owed, currency));
-            }
-        }
-        Ok(TableReading {
-            id,
-            total: self.findings.total,
-            invoices,
-            others: InvoiceCategory::Other,
-        })
+    /// SQL: the row satisfies the known conditions of `owed`.
+    pub(super) fn is_open(&self) -> String {
+        let mut conditions = self.conditions();
+        conditions.push("1 = 1".to_owned());
+        conditions.join(" AND ")
     }
 
-    /// Returns the questions about the unused columns, and the names of those unused columns whose
-    /// values give no reason to ask.
-    fn column_questions(&self, evidence: &Evidence<'_, 'a>) -> (Vec<Question>, Vec<String>) {
+    /// SQL: the row's due date has come, as far as the draft knows one.
+    pub(super) fn is_due(&self) -> String {
+        let dialect = self.inspector.table.dialect;
+        let column = self.findings.columns.get("due");
+        let is_time = dialect == Dialect::Sqlite || column.is_none_or(|column| column.is_time());
+        let due = self.expression("due").filter(|_| is_time);
+        due.map_or("1 = 1".to_owned(), |due| dialect.is_due(&due))
+    }
+
+    /// Scans the invoices, and judges each by the draft's conditions.
+    async fn evidence(&self) -> Result<Evidence<'_, 'a>, Error> {
+        let findings = &self.findings;
+        let value = |field| self.expression(field).unwrap_or("NULL".to_owned());
+        let is_open = self.is_open();
+        let mut is_covered = [&findings.is_invoice[..], &findings.is_collected].concat();
+        let has_open_status = findings.status.as_ref().and_then(|status| status.is_open.clone());
+        is_covered.push(has_open_status.unwrap_or("1 = 0".to_owned()));
+        let category = format!(
+            "CASE WHEN {is_open} THEN CASE WHEN NOT {} THEN 'later' ELSE 'due' END
+            WHEN {} THEN 'paid' WHEN {} AND {} <= 0 THEN 'covered' END",
+            self.is_due(),
+            self.is_paid(),
+            is_covered.join(" AND "),
+            findings.rest.as_deref().unwrap_or("NULL"),
+        );
+        let reading = TableReading {
+            expressions: vec![
+                category,
+                format!("CASE WHEN {is_open} THEN {} END", value("amount")),
+                self.total().unwrap_or("NULL".to_owned()),
+                value("currency"),
+            ],
+            paid_word: "paid",
+            is_gross: (findings.total.iter().chain(findings.columns.get("amount")))
+                .any(|column| is_gross(&column.name)),
+            ignore: &self.choices.ignore,
+        };
+        let unit = findings.unit;
+        let first = self.inspector.table.columns.len();
+        let judge = |cells: &Cells| {
+            let [category, owed, total, code] = take(&mut cells[first..].iter().cloned());
+            let category = match &*category {
+                "due" => InvoiceCategory::Due,
+                "later" => InvoiceCategory::DueLater,
+                "paid" => InvoiceCategory::Paid,
+                "covered" => InvoiceCategory::Covered,
+                _ => InvoiceCategory::Other,
+            };
+            let owed = number(&owed).unwrap_or(0.0);
+            let currency = Currency::new(code.trim()).ok().zip(unit);
+            SampledInvoice {
+                category,
+                owed,
+                total: number(&total).unwrap_or(owed),
+                currency: currency.map(|(currency, unit)| scale(currency, unit)),
+            }
+        };
+        Evidence::read(&self.inspector, &findings.relations, reading, judge).await
+    }
+
+    /// Returns the columns that no step has dealt with, and their profiles.
+    fn unread_columns<'e>(
+        &self,
+        evidence: &'e Evidence<'_, 'a>,
+    ) -> Vec<&'e (&'a Column, ColumnProfile)> {
         let mut unexamined = self.unexamined();
         if self.version == FileVersion::Columns {
             for field in RESULT_FIELDS {
@@ -179,51 +198,74 @@ impl<'a> Drafter<'a> {
             }
         }
         let mut unread: Vec<_> = evidence.columns.iter().collect();
-        unread.retain(|(column, _)| {
-            unexamined
-                .iter()
-                .any(|candidate| candidate.name == column.name)
-        });
-        // Ask for a due date only if no column has a usual name and the operator has named none.
-        let lacks_due =
-            !self.is_chosen("due") && self.candidates("due").is_ok_and(|found| found.is_empty());
-        let mut questions: Vec<_> = evidence
-            .due_question(&unread)
-            .filter(|_| lacks_due)
-            .into_iter()
-            .collect();
-        let asks_due = !questions.is_empty();
-        let mut dismissed = Vec::new();
-        // A column in a `--where` counts as answered, unless it shows that the draft overcharges.
-        for (column, profile) in unread.into_iter().filter(|(column, profile)| {
-            !self.is_in_condition(&column.name) || profile.amounts.shows_overcharge()
-        }) {
-            let sign = self.findings.signs.get(&*column.name).copied();
-            let is_due_date = asks_due && profile.future.open > 0 && profile.unset.open == 0;
-            match evidence.column_question(column, profile, sign) {
-                // A known name or paid money is always worth a question. Any other column waits
-                // until the open rows are known, and the question about the due date covers dates.
-                Some(question)
-                    if sign.is_some()
-                        || question.rank == QuestionRank::Payments
-                        || self.knows_open_rows() && !is_due_date =>
-                {
-                    questions.push(question)
-                }
-                Some(_) => {}
-                None => dismissed.push(column.name.clone()),
-            }
-        }
-        (questions, dismissed)
+        unread.retain(|(column, _)| unexamined.iter().any(|other| other.name == column.name));
+        unread
     }
 
     /// Whether the draft has an amount and can tell open rows from paid ones. Until it can, every
     /// paid row counts as open, and nearly every column would be a question.
-    fn knows_open_rows(&self) -> bool {
+    pub(super) fn knows_open_rows(&self) -> bool {
         self.expression("amount").is_some()
+            && !self.findings.lacks_key
             && (self.findings.status.as_ref()).map_or(!self.findings.lacks_status, |status| {
                 status.is_open.is_some()
             })
+    }
+
+    /// Returns the question for a table without a known status. It offers each column and table
+    /// that could tell paid rows from unpaid ones.
+    async fn status_question(
+        &self,
+        evidence: &Evidence<'_, 'a>,
+        unread: &[&(&'a Column, ColumnProfile)],
+    ) -> Result<Question, Error> {
+        let inspector = &self.inspector;
+        let mut lists = unread.to_vec();
+        lists.retain(|(column, profile)| {
+            let is_code = profile.is_list() || profile.is_flag();
+            is_code && !column.unique && profile.set.rows > 0 && profile.values.len() > 1
+                || Hint::of(column) == Some(Hint::Status)
+        });
+        lists.sort_by_key(|(column, _)| Hint::of(column) != Some(Hint::Status));
+        let statuses: Vec<_> = lists.iter().map(|(column, _)| *column).collect();
+        let mut times = unread.to_vec();
+        times.retain(|(column, profile)| {
+            (column.is_time() || profile.has_dates()) && profile.unset.rows > 0
+        });
+        let times: Vec<_> = times.iter().map(|(column, _)| *column).collect();
+        let mut numbers: Vec<_> = inspector.amount_columns(inspector.table).collect();
+        numbers.retain(|column| !self.is_used_as("amount", column) && column.readable);
+        numbers.sort_by_key(|column| {
+            let is_named = matches!(Hint::of(column), Some(Hint::PaidAmount | Hint::OpenAmount));
+            (!is_named, column.is_integer())
+        });
+        let mut sums = Vec::new();
+        for reference in &self.findings.relations.children {
+            let rows = evidence.follow(*reference, "1 = 1").await?;
+            let is_confirmed = rows.sums.iter().any(|(_, sums)| sums.equals_total.rows > 0);
+            if is_confirmed || !reference.is_weak {
+                sums.extend(evidence.sum_offers(*reference, &rows));
+            }
+        }
+        let pick = |label, field, columns: &[&Column]| {
+            Answer::column(label, field, "").one_of("NAME", inspector.offers(columns))
+        };
+        let paid_at = Answer::new("a column has the time of the payment", "file-version", "2")
+            .and("columns", "paid_at=")
+            .one_of("NAME", inspector.offers(&times));
+        lists.truncate(3);
+        let finding = format!("found no status{}", describe_values(&lists));
+        Ok(Question::missing_part("Which rows are unpaid?", finding)
+            .answer(pick("a status or a flag says it", "status", &statuses))
+            .answer(pick("a column has the paid part", "amount_paid", &numbers))
+            .answer(pick("a column has the unpaid rest", "amount_open", &numbers))
+            .answer(paid_at)
+            .answer(Answer::new("a table has the payments", "deduct", "").one_of("SUM", sums))
+            .answer(Answer::column(
+                "all, apart from those that other answers leave out",
+                "status",
+                "",
+            )))
     }
 
     /// Returns a warning about the columns that the application seems to change with a payment, and
@@ -249,25 +291,4 @@ impl<'a> Drafter<'a> {
             format!("warning: on_paid leaves {names:?} untouched, which the application seems to change with a payment. Extend on_paid and on_returned if it relies on that")
         })
     }
-}
-
-/// Returns the question for a table without a known status. It shows the values of each column that
-/// could tell paid rows from unpaid ones.
-fn status_question(evidence: &Evidence<'_, '_>) -> Question {
-    let lists = evidence.columns.iter().filter(|(column, profile)| {
-        let may_tell = profile.is_list() || profile.has_dates() && profile.unset.rows > 0;
-        may_tell && profile.values.len() > 1 && !column.unique
-    });
-    Question::missing_part(
-        [
-            guess_column("status", ""),
-            guess("open", ""),
-            guess("paid", ""),
-        ]
-        .join(" "),
-        format!(
-            "which rows are unpaid? Pass --columns status=NAME with --open and --paid, --columns amount_open=NAME, --columns paid_at=NAME --file-version 2, or else --columns status= and select them with --where{}",
-            describe_values(&lists.collect::<Vec<_>>())
-        ),
-    )
 }

@@ -1,9 +1,13 @@
-//! Applies `--deduct` and `--payments`, and asks where the data contradicts them.
+//! Applies `--add`, `--deduct` and `--payments`, and asks where the data contradicts them.
+
+use std::collections::BTreeSet;
 
 use super::evidence::{Evidence, ReferringRows};
+use super::hints::Hint;
 use super::payment_statements::PaymentStatements;
-use super::question::{Question, QuestionRank, guess, option};
-use super::references::{Reference, TableSum};
+use super::profile::is_set;
+use super::question::{Answer, Question, QuestionRank, Setting, escaped};
+use super::references::{Reference, TableSum, split};
 use super::unread_tables::{describe_values, is_payments_table};
 use super::{Drafter, parenthesized};
 use crate::error::{Error, setup_error};
@@ -36,6 +40,36 @@ impl<'a> Drafter<'a> {
         Ok(None)
     }
 
+    /// Applies `--add`. Returns the SQL terms to append to the amount, such as ` + coalesce(fee, 0)`,
+    /// each with its column. A number keeps its sign, so an adjustment of -5 lowers the amount.
+    pub(super) async fn additions(&mut self) -> Result<Vec<(String, &'a Column)>, Error> {
+        let table = self.inspector.table;
+        let mut terms = Vec::new();
+        for text in self.choices.add.iter().collect::<BTreeSet<_>>() {
+            if self.choices.deduct.contains(text) {
+                return Err(setup_error!("{text:?} cannot be both added and deducted"));
+            }
+            if let Ok(column) = table.column(text) {
+                require_number(column)?;
+                self.findings.examined.insert(&column.name);
+                let term = term(&self.inspector.number(column), true);
+                self.findings.added_to_total += &term;
+                terms.push((term, column));
+            } else {
+                let sum = self.table_sum(text, false).await?;
+                terms.push((term(&self.subquery(&sum), true), sum.amount));
+                self.findings.added_sums.push(sum);
+            }
+        }
+        Ok(terms)
+    }
+
+    fn subquery(&self, sum: &TableSum<'a>) -> String {
+        let value = format!("sum({})", self.inspector.number(sum.amount));
+        let condition = sum.condition.as_deref();
+        sum.reference.subquery(&self.inspector, &value, condition)
+    }
+
     /// Applies `--deduct` and `--payments`: adds each sum over another table to the findings.
     /// Returns the SQL terms to append to the amount, such as ` - coalesce(credit, 0)`, each with
     /// its column. A column whose numbers are all negative is added. Fails for a column that is
@@ -51,7 +85,7 @@ impl<'a> Drafter<'a> {
         for text in choices
             .deduct
             .iter()
-            .collect::<std::collections::BTreeSet<_>>()
+            .collect::<BTreeSet<_>>()
         {
             match table.column(text) {
                 Ok(column) if self.is_used_as("amount_paid", column) => {}
@@ -68,16 +102,13 @@ impl<'a> Drafter<'a> {
             }
         }
         for sum in self.findings.sums.iter().filter(|sum| sum.is_deducted) {
-            let value = format!("sum({})", self.inspector.number(sum.amount));
-            let condition = sum.condition.as_deref();
-            let sql = sum.reference.subquery(&self.inspector, &value, condition);
-            terms.push((term(&sql, sum.is_negative), sum.amount));
+            terms.push((term(&self.subquery(sum), sum.is_negative), sum.amount));
         }
         Ok(terms)
     }
 
-    /// Reads `TABLE.COLUMN [BY COLUMN] [WHERE SQL]`.
-    async fn table_sum(&mut self, text: &str, is_deducted: bool) -> Result<TableSum<'a>, Error> {
+    /// Reads `TABLE.COLUMN [BY COLUMN] [WHERE SQL]`, and adds the conditions of `--count`.
+    pub(super) async fn table_sum(&mut self, text: &str, is_deducted: bool) -> Result<TableSum<'a>, Error> {
         let (rest, condition) = split(text, " where ");
         let (name, by) = split(rest, " by ");
         let found = name.rsplit_once('.').and_then(|(table, column)| {
@@ -98,7 +129,7 @@ impl<'a> Drafter<'a> {
             )
         })?;
         let amount = table.column(amount)?;
-        let mut known = self.findings.references.clone();
+        let mut known = self.findings.relations.children.clone();
         known.retain(|reference| {
             reference.table.full_name() == table.full_name()
                 && by.is_none_or(|by| reference.column.name == by)
@@ -112,7 +143,7 @@ impl<'a> Drafter<'a> {
                     key: self.row_key(),
                     is_weak: false,
                 };
-                self.findings.references.push(reference);
+                self.findings.relations.children.push(reference);
                 reference
             }
             (_, None) => {
@@ -124,11 +155,14 @@ impl<'a> Drafter<'a> {
         };
         self.inspector.learn_names(table, &table.columns).await?;
         self.findings.reads.push((table, "SELECT".to_owned()));
-        let is_negative = self.is_negative(table, amount, condition).await;
+        let mut conditions = self.counted_rows(table).await?;
+        conditions.extend(condition.map(parenthesized));
+        let condition = (!conditions.is_empty()).then(|| conditions.join(" AND "));
+        let is_negative = self.is_negative(table, amount, condition.as_deref()).await;
         Ok(TableSum {
             reference,
             amount,
-            condition: condition.map(parenthesized),
+            condition,
             is_deducted,
             is_negative: is_negative.map_err(|error| setup_error!("{text:?}: {error}"))?,
         })
@@ -142,13 +176,7 @@ impl<'a> Drafter<'a> {
         column: &Column,
         condition: Option<&str>,
     ) -> Result<bool, Error> {
-        if !column.is_number() {
-            return Err(setup_error!(
-                "{:?} is no number, but {}: convert and subtract it in owed",
-                column.name,
-                column.sql_type
-            ));
-        }
+        require_number(column)?;
         let number = self.inspector.number(column);
         let sql = format!(
             "SELECT CASE WHEN min({number}) < 0 AND max({number}) <= 0 THEN 'yes' END FROM {} WHERE {}",
@@ -159,19 +187,22 @@ impl<'a> Drafter<'a> {
     }
 
     /// Asks if a deduction seems to have a wrong sign or unit, or to take the same money off twice.
-    /// A paid row of 300 would then owe -300. `rest` is the SQL of the amount before the `terms`,
-    /// and `owed` the SQL after them.
+    /// A paid row of 300 would then owe -300. `rest` is the SQL of the amount with the `additions`
+    /// and before the `terms`, and `owed` the SQL after them.
     pub(super) async fn check_deductions(
         &mut self,
         amount: &Column,
-        rest: &str,
-        owed: &str,
+        [rest, owed]: [&str; 2],
+        additions: &[(String, &Column)],
         terms: &[(String, &Column)],
     ) -> Result<(), Error> {
-        if terms.is_empty() || self.is_confirmed(&amount.name) {
+        if additions.is_empty() && terms.is_empty() || self.is_confirmed(&amount.name) {
             return Ok(());
         }
-        let is_paid = self.is_paid();
+        let is_paid = self.has_paid_status().unwrap_or(format!("{owed} <= 0"));
+        let mut conditions = self.findings.is_invoice.clone();
+        conditions.extend([is_paid, format!("{} > 0", self.total().unwrap_or("1".to_owned()))]);
+        let is_paid = conditions.join(" AND ");
         let paid = self.inspector.count(&is_paid).await?;
         let overpaid = self
             .inspector
@@ -183,20 +214,27 @@ impl<'a> Drafter<'a> {
             > 0
         {
             "it raises the amount of some open rows"
-        } else if overpaid > 0 && 2 * overpaid >= paid {
+        } else if overpaid > 0 && 2 * overpaid >= paid && !terms.is_empty() {
             "paid rows would owe less than nothing, as if it took the same money off twice"
-        } else if terms
-            .iter()
+        } else if (terms.iter().chain(additions))
             .any(|(_, column)| column.is_integer() != amount.is_integer())
         {
             "the columns may have different units"
-        } else if paid == 0 && (terms.len() > 1 || self.findings.amount_is_open) {
+        } else if paid == 0 && terms.len() + usize::from(self.findings.amount_is_open) > 1 {
             "no paid row shows that it takes no money off twice"
         } else {
             return Ok(());
         };
-        let confirm = option("confirm", &amount.name);
-        self.ask(String::new(), format!("is --deduct right? The draft applies it, but {finding}. Change it, name payments that the amount counts with --payments, or pass {confirm}"));
+        let finding = format!("the draft applies --add and --deduct, but {finding}");
+        let mut question = Question::missing_part("Is that right?", finding)
+            .answer(Answer::new("yes", "confirm", &amount.name));
+        for setting in self.choices.settings() {
+            if setting.flag == "add" || setting.flag == "deduct" {
+                let label = format!("no, {:?} is wrong", setting.value);
+                question = question.answer(Answer::withdraw(label, vec![setting]));
+            }
+        }
+        self.ask(question.answer(Answer::edit("no: I will edit the amount in owed")));
         Ok(())
     }
 
@@ -209,11 +247,17 @@ impl<'a> Drafter<'a> {
         questions: &mut Vec<Question>,
         notes: &mut Vec<String>,
     ) -> Result<Option<PaymentStatements<'a>>, Error> {
+        for sum in &self.findings.added_sums {
+            let condition = sum.condition.as_deref().unwrap_or("1 = 1");
+            let rows = evidence.follow(sum.reference, condition).await?;
+            questions.extend(self.count_questions(evidence, sum, &rows));
+        }
         let mut booking = None;
         for sum in &self.findings.sums {
             let mut rows = evidence
                 .follow(sum.reference, sum.condition.as_deref().unwrap_or("1 = 1"))
                 .await?;
+            questions.extend(self.count_questions(evidence, sum, &rows));
             rows.sums
                 .retain(|(column, _)| column.name == sum.amount.name);
             questions.extend(self.sum_questions(evidence, sum, &rows).await?);
@@ -246,6 +290,50 @@ impl<'a> Drafter<'a> {
         Ok(booking)
     }
 
+    /// Returns a question about each column that may say which rows of a sum count, such as a
+    /// payment's state.
+    fn count_questions(
+        &self,
+        evidence: &Evidence<'_, 'a>,
+        sum: &TableSum<'a>,
+        rows: &ReferringRows<'a>,
+    ) -> Vec<Question> {
+        let table = &sum.reference.table.name;
+        let mut questions = Vec::new();
+        for entry in evidence.state_columns(sum.reference, rows) {
+            let (column, profile) = entry;
+            let subject = format!("{table}.{}", column.name);
+            if sum.selects_by(column) || self.is_ignored(table) || self.is_ignored(&subject) {
+                continue;
+            }
+            let rank = match Hint::of(column) {
+                Some(Hint::Ordinary | Hint::Stamp | Hint::OtherPayment) => QuestionRank::Minor,
+                Some(_) | None => QuestionRank::Payments,
+            };
+            let finding = format!("the draft counts all rows of {table:?}{}", describe_values(&[entry]));
+            let count = |label, value| Answer::new(label, "count", value);
+            let mut question = Question::new(rank, "Which of them count?", finding)
+                .or_ignore("all", &subject);
+            if profile.has_dates() || profile.set.rows == 0 && !column.is_text() {
+                let spellings = profile.values.keys().map(Option::as_deref);
+                let mut unset: Vec<_> = spellings.filter(|text| !text.is_some_and(is_set)).collect();
+                unset.extend((!unset.contains(&None)).then_some(None));
+                let unset: Vec<_> = unset.into_iter().map(escaped).collect();
+                question = question
+                    .answer(count("not those where it is set", format!("{subject}={}", unset.join(","))))
+                    .answer(count("only those where it is set", subject));
+            } else {
+                let values = format!("{subject}=");
+                question = question
+                    .answer(count("those with some values", values.clone()).some_of(profile.value_offers()))
+                    .answer(count("those with values not shown", values).typed("VALUE,..."));
+            }
+            questions.push(question);
+        }
+        questions
+    }
+
+    /// Returns the questions about payments that the amount does not count.
     async fn sum_questions(
         &self,
         evidence: &Evidence<'_, 'a>,
@@ -254,88 +342,65 @@ impl<'a> Drafter<'a> {
     ) -> Result<Vec<Question>, Error> {
         let table = &sum.reference.table.name;
         let mut questions = Vec::new();
-        let ignore = option("ignore", table);
-        let mut ask = |finding, advice, answer| {
-            questions.push(Question {
-                rank: QuestionRank::Payments,
-                weight: 0.0,
-                finding,
-                advice,
-                answer,
-            });
-        };
-        if let Some((_, sums)) = rows.sums.first().filter(|(_, comparison)| {
-            !sum.is_deducted && comparison.uncounted.open > 0 && self.findings.total.is_some()
-        }) {
-            ask(
-                format!("{table:?} has more payments than the amount counts for {}", sums.uncounted),
-                "Pass it to --deduct in place of --payments, narrow it with WHERE, or leave those rows out with --where".to_owned(),
-                String::new(),
-            );
-        }
-        let mut state_columns = evidence.state_columns(sum.reference, rows);
-        state_columns.retain(|(column, _)| !sum.selects_by(column));
-        if !state_columns.is_empty() && !self.is_ignored(table) {
-            ask(
-                format!(
-                    "the draft counts rows of {table:?} that may differ{}",
-                    describe_values(&state_columns)
-                ),
-                format!(
-                    "Select those that count, as in \"{table}.{} WHERE ...\", or pass {ignore} if all do",
-                    sum.amount.name
-                ),
-                guess("ignore", table),
-            );
+        let subject = format!("{table}.{}", sum.amount.name);
+        if let (Some((_, sums)), Some(text)) = (rows.sums.first(), &self.choices.payments)
+            && !sum.is_deducted
+            && sums.uncounted.open > 0
+            && self.findings.total.is_some()
+            && !self.is_ignored(&subject)
+        {
+            let finding =
+                format!("{table:?} has more payments than the amount counts for {}", sums.uncounted);
+            let withdrawn = vec![Setting::new("payments", text)];
+            let mut question = Question::new(QuestionRank::Payments, "Which is right?", finding)
+                .answer(Answer::new("the table: charge that much less", "deduct", text))
+                .or_ignore("the amount", &subject)
+                .answer(Answer::withdraw("these are no payments", withdrawn));
+            // The question about the rows that count comes first, and may end this one.
+            question.weight = -1.0;
+            questions.push(question);
         }
         // Ask about the rows that the sum's condition leaves out. An open row of 900 may have a
         // payment of 900 that is authorised and not yet captured.
-        if let Some(condition) = sum
-            .condition
-            .as_ref()
-            .filter(|_| !self.is_answered(&sum.reference))
-        {
-            let is_left_out = format!("({condition}) IS NOT TRUE");
-            let others = evidence.follow(sum.reference, &is_left_out).await?;
-            let state_columns: Vec<_> = others
-                .columns
-                .iter()
-                .filter(|(column, _)| sum.selects_by(column))
-                .collect();
-            let example = state_columns
-                .first()
-                .map(|(column, _)| format!("{} IN (...)", self.inspector.name(&column.name)));
-            let none = evidence.not_exists(sum.reference, example.as_deref());
-            if others.with.open > 0 {
-                ask(
-                    format!(
-                        "{table:?} has further rows for {}{}",
-                        others.with,
-                        describe_values(&state_columns)
-                    ),
-                    format!(
-                        "If one is a payment on its way, leave its invoice out, as with {}. Otherwise pass {ignore}",
-                        option("where", &none)
-                    ),
-                    guess("where", &none),
-                );
+        let condition = sum.condition.as_ref();
+        let Some(condition) = condition.filter(|_| !self.is_answered(&sum.reference)) else {
+            return Ok(questions);
+        };
+        let is_left_out = format!("({condition}) IS NOT TRUE");
+        let others = evidence.follow(sum.reference, &is_left_out).await?;
+        let mut columns: Vec<_> = others.columns.iter().collect();
+        columns.retain(|(column, _)| sum.selects_by(column) && Hint::of(column) != Some(Hint::Removal));
+        let Some((first, _)) = columns.first() else {
+            return Ok(questions);
+        };
+        let subject = format!("{table}.{}", first.name);
+        if others.with.open > 0 && !self.is_ignored(&subject) {
+            let values = describe_values(&columns);
+            let finding = format!("{table:?} has further rows for {}{values}", others.with);
+            let topic = "Is one of them a payment on its way?";
+            let mut question =
+                Question::new(QuestionRank::Payments, topic, finding).or_ignore("no", &subject);
+            for (column, profile) in columns {
+                question = question.answer(evidence.skip_by(sum.reference, column, profile));
             }
+            questions.push(question);
         }
         Ok(questions)
     }
 }
 
-fn term(sql: &str, is_negative: bool) -> String {
-    format!(
-        " {} coalesce({sql}, 0)",
-        if is_negative { '+' } else { '-' }
-    )
+fn require_number(column: &Column) -> Result<(), Error> {
+    if column.is_number() {
+        return Ok(());
+    }
+    Err(setup_error!(
+        "{:?} is no number, but {}: convert it in owed",
+        column.name,
+        column.sql_type
+    ))
 }
 
-/// The text before and after `keyword`, which may be in any case.
-fn split<'t>(text: &'t str, keyword: &str) -> (&'t str, Option<&'t str>) {
-    match text.to_ascii_lowercase().find(keyword) {
-        Some(at) => (text[..at].trim(), Some(text[at + keyword.len()..].trim())),
-        None => (text, None),
-    }
+fn term(sql: &str, is_added: bool) -> String {
+    let sign = if is_added { '+' } else { '-' };
+    format!(" {sign} coalesce({sql}, 0)")
 }

@@ -4,12 +4,15 @@
 
 use std::collections::BTreeMap;
 
+use super::constraints::mentions;
 use super::inspector::{ROWS_MAX, TableInspector, position};
 use super::profile::{
     AmountComparison, CODE_MAX, ColumnProfile, InvoiceCategory, InvoiceGroup, SampledInvoice,
     number,
 };
-use super::references::Reference;
+use super::question::Question;
+use super::references::{Reference, Relations};
+use crate::database::Cells;
 use crate::error::Error;
 use crate::schema::{Column, TableSchema};
 use crate::signs::is_key;
@@ -18,27 +21,30 @@ use crate::signs::is_key;
 pub const PAID_ROWS_MAX: usize = 10_000;
 
 /// How a file reads the invoice table.
-pub struct TableReading<'a> {
-    pub id: &'a Column,
-    /// The amount before payments.
-    pub total: Option<&'a Column>,
-    /// By id.
-    pub invoices: BTreeMap<String, SampledInvoice>,
-    /// The category of every row that is not in `invoices`.
-    pub others: InvoiceCategory,
+pub struct TableReading<'s> {
+    /// SQL whose values follow the columns of each row.
+    pub expressions: Vec<String>,
+    /// "paid", or "closed" if the file does not tell paid rows from void ones.
+    pub paid_word: &'static str,
+    /// The name of the amount says that it includes taxes and surcharges.
+    pub is_gross: bool,
+    /// The columns and tables that do not change what is owed, as the operator has said.
+    pub ignore: &'s [String],
 }
 
 /// The statistics of the invoice table, with the invoices to which other tables are compared.
 pub struct Evidence<'s, 'a> {
     pub inspector: &'s TableInspector<'a>,
-    pub references: &'s [Reference<'a>],
+    pub relations: &'s Relations<'a>,
     pub columns: Vec<(&'a Column, ColumnProfile)>,
-    /// "paid", or "closed" if the file does not tell paid rows from void ones.
+    /// These three are those of [`TableReading`].
     pub paid_word: &'static str,
+    pub is_gross: bool,
+    ignore: &'s [String],
     /// The open invoices and the newest paid ones.
     invoices: Vec<SampledInvoice>,
     /// Their positions, by the position of a key column and its value.
-    positions: BTreeMap<usize, BTreeMap<String, usize>>,
+    positions: BTreeMap<usize, BTreeMap<String, Vec<usize>>>,
     today: String,
 }
 
@@ -53,54 +59,46 @@ pub struct ReferringRows<'a> {
 }
 
 impl<'s, 'a> Evidence<'s, 'a> {
-    /// Scans the invoice table once, and builds the profile of each column. Keeps the open invoices
-    /// and the newest paid ones, for [`Evidence::follow`].
+    /// Scans the invoice table once, and builds the profile of each column. `judge` says how the
+    /// file reads a row. Keeps the open invoices and the newest paid ones, for [`Evidence::follow`].
     pub async fn read(
         inspector: &'s TableInspector<'a>,
-        references: &'s [Reference<'a>],
-        reading: TableReading<'a>,
+        relations: &'s Relations<'a>,
+        reading: TableReading<'s>,
+        judge: impl Fn(&Cells) -> SampledInvoice + Sync,
     ) -> Result<Self, Error> {
         let table = inspector.table;
         let today = format!("SELECT {}", table.dialect.text("current_date"));
-        let keys = references
-            .iter()
+        let keys = (relations.children.iter().chain(&relations.parents))
             .map(|reference| (position(table, reference.key), BTreeMap::new()));
         let mut evidence = Evidence {
             inspector,
-            references,
+            relations,
             columns: profiles(table),
-            paid_word: if reading.others == InvoiceCategory::Paid {
-                "closed"
-            } else {
-                "paid"
-            },
+            paid_word: reading.paid_word,
+            is_gross: reading.is_gross,
+            ignore: reading.ignore,
             invoices: Vec::new(),
             positions: keys.collect(),
             today: inspector.database.values(&today, &[]).await?.concat(),
         };
-        let id = position(table, reading.id);
-        let total = reading.total.map(|column| position(table, column));
-        let other = SampledInvoice::new(reading.others, 0.0, None);
+        let scope = inspector.in_scope(table, "1 = 1");
         let mut paid_rows = 0;
         inspector
-            .scan(table, "1 = 1", ROWS_MAX, |cells| {
-                let known = cells[id].as_ref().and_then(|id| reading.invoices.get(id));
-                let mut invoice = *known.unwrap_or(&other);
-                invoice.total = total
-                    .and_then(|at| number(cells[at].as_ref()?))
-                    .unwrap_or(invoice.total);
+            .scan_with(table, &reading.expressions, &scope, ROWS_MAX, |cells| {
+                let invoice = judge(&cells);
                 for ((_, profile), cell) in evidence.columns.iter_mut().zip(&cells) {
                     profile.add(&invoice, cell, &evidence.today);
                 }
                 let is_paid = invoice.category == InvoiceCategory::Paid;
                 paid_rows += usize::from(is_paid);
-                if invoice.is_open() || is_paid && paid_rows <= PAID_ROWS_MAX {
+                let is_closed = is_paid || invoice.category == InvoiceCategory::Other;
+                if !is_closed || is_paid && paid_rows <= PAID_ROWS_MAX {
                     for (key, positions) in &mut evidence.positions {
-                        positions.extend(
-                            cells[*key]
-                                .clone()
-                                .map(|value| (value, evidence.invoices.len())),
-                        );
+                        if let Some(value) = cells[*key].clone() {
+                            let invoices = positions.entry(value).or_default();
+                            invoices.push(evidence.invoices.len());
+                        }
                     }
                     evidence.invoices.push(invoice);
                 }
@@ -109,9 +107,20 @@ impl<'s, 'a> Evidence<'s, 'a> {
         Ok(evidence)
     }
 
+    /// Whether the operator has said that this column or table does not change what is owed.
+    pub fn is_ignored(&self, name: &str) -> bool {
+        is_listed(self.ignore, name)
+    }
+
+    /// Whether `question` is about a column of a related table, and `sql` uses that column.
+    pub fn is_about_read_column(&self, question: &Question, sql: &str) -> bool {
+        let parts = (question.subject.as_ref()).and_then(|subject| subject.rsplit_once('.'));
+        parts.is_some_and(|(table, column)| mentions(sql, table) && mentions(sql, column))
+    }
+
     /// Scans the rows that refer to invoices by `reference` and satisfy `condition`. Returns which
     /// invoices have such rows, the sums of their amounts per invoice, and a profile of each
-    /// column. `reference` is one of `self.references`.
+    /// column. `reference` is one of `self.relations`.
     pub async fn follow(
         &self,
         reference: Reference<'a>,
@@ -130,18 +139,23 @@ impl<'s, 'a> Evidence<'s, 'a> {
         let own = position(table, column);
         let mut columns = profiles(table);
         let mut sums = vec![None; self.invoices.len()];
+        let condition = if column.unique {
+            condition.to_owned()
+        } else {
+            self.inspector.in_scope(table, condition)
+        };
         self.inspector
-            .scan(table, condition, ROWS_MAX, |cells| {
-                let Some(&found) = cells[own].as_ref().and_then(|key| positions?.get(key)) else {
-                    return;
-                };
-                for ((_, profile), cell) in columns.iter_mut().zip(&cells) {
-                    profile.add(&self.invoices[found], cell, &self.today);
-                }
-                let sums: &mut Vec<f64> =
-                    sums[found].get_or_insert_with(|| vec![0.0; amounts.len()]);
-                for (sum, at) in sums.iter_mut().zip(&amounts) {
-                    *sum += cells[*at].as_deref().and_then(number).unwrap_or(0.0);
+            .scan(table, &condition, ROWS_MAX, |cells| {
+                let found = cells[own].as_ref().and_then(|key| positions?.get(key));
+                for &found in found.into_iter().flatten() {
+                    for ((_, profile), cell) in columns.iter_mut().zip(&cells) {
+                        profile.add(&self.invoices[found], cell, &self.today);
+                    }
+                    let sums: &mut Vec<f64> =
+                        sums[found].get_or_insert_with(|| vec![0.0; amounts.len()]);
+                    for (sum, at) in sums.iter_mut().zip(&amounts) {
+                        *sum += cells[*at].as_deref().and_then(number).unwrap_or(0.0);
+                    }
                 }
             })
             .await?;
@@ -197,6 +211,12 @@ impl TableInspector<'_> {
     pub fn is_key(&self, table: &TableSchema, column: &Column) -> bool {
         column.unique || is_key(&column.name) || self.foreign_key(table, column).is_some()
     }
+}
+
+/// Whether `name` is in a list that an option has split at commas, also at those in `name`.
+pub fn is_listed(list: &[String], name: &str) -> bool {
+    let mut parts = name.split(',');
+    parts.all(|part| list.iter().any(|entry| entry == part))
 }
 
 fn profiles(table: &TableSchema) -> Vec<(&Column, ColumnProfile)> {

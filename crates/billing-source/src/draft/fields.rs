@@ -1,8 +1,10 @@
 //! Finds the table, and its columns by their usual names. To *ask* is to add a question for the
 //! operator to the draft.
 
-use super::inspector::{SAMPLE_MAX, cell};
-use super::question::guess_column;
+use super::hints::{Hint, PayerName, names_invoices};
+use super::inspector::cell;
+use super::profile::value_offer;
+use super::question::{Answer, Offer, Question};
 use super::{Drafter, FileVersion};
 use crate::database::Dialect;
 use crate::error::{Error, setup_error};
@@ -32,7 +34,7 @@ const COLUMN_NAMES: [(&str, &str); 16] = [
     ),
     (
         "currency",
-        "currency currency_code amount_currency total_currency | currency_id",
+        "currency currency_code amount_currency total_currency curr_code | currency_id",
     ),
     (
         "status",
@@ -76,17 +78,24 @@ pub fn check_names<'a>(mut chosen: impl Iterator<Item = &'a String>) -> Result<(
     }
 }
 
-/// Returns the table of invoices: the `chosen` one, the only one, or the one with a usual name.
-/// Otherwise it fails with an error that asks for `--table`, because all other steps need the
-/// table.
+/// Returns the table of invoices: the `chosen` one, the only one, or the only one with a usual name.
+/// Otherwise it returns the question about the table, because all other steps need the answer.
 pub fn find_table<'a>(
     tables: &'a [TableSchema],
     chosen: Option<&str>,
-) -> Result<&'a TableSchema, Error> {
-    let tables: Vec<_> = (tables.iter())
+) -> Result<Result<&'a TableSchema, Question>, Error> {
+    let mut tables: Vec<_> = (tables.iter())
         .filter(|table| !table.name.starts_with("billingd_") && !table.name.starts_with("sqlite_"))
         .collect();
-    let fits = |table: &&TableSchema| match chosen {
+    if tables.is_empty() {
+        return Err(setup_error!("the database has no tables"));
+    }
+    let has_payer = |table: &TableSchema| {
+        let is_payer = |column: &Column| PayerName::of(&column.name).is_some();
+        table.columns.iter().any(is_payer) || !usual_columns(table, "customer").is_empty()
+    };
+    let has = |table, field| !usual_columns(table, field).is_empty();
+    let fits = |table: &&'a TableSchema| match chosen {
         Some(name) => table.name == name || table.full_name() == name,
         None => {
             let name = folded(&table.name);
@@ -95,19 +104,31 @@ pub fn find_table<'a>(
         }
     };
     let candidates: Vec<_> = tables.iter().copied().filter(fits).collect();
-    let listed = match candidates[..] {
-        [table] => return Ok(table),
-        [] if tables.is_empty() => return Err(setup_error!("the database has no tables")),
-        [] => tables,
-        _ => candidates,
+    // In some applications, `invoice` has only the lines of the invoices.
+    if let [table] = candidates[..]
+        && (chosen.is_some() || tables.len() == 1 || has_payer(table) || has(table, "status"))
+    {
+        return Ok(Ok(table));
+    }
+    tables.sort_by_cached_key(|table| {
+        let signs = [
+            has_payer(table),
+            has(table, "due"),
+            has(table, "amount"),
+            names_invoices(&table.name),
+            Hint::of_table(&table.name).is_none(),
+            table.columns.iter().any(Column::is_time),
+        ];
+        std::cmp::Reverse(signs.iter().filter(|sign| **sign).count())
+    });
+    let offers = tables.iter().map(|table| Offer::name(&table.full_name()));
+    let finding = match (chosen, &candidates[..]) {
+        (Some(name), []) => format!("there is no table {name:?}"),
+        _ => String::new(),
     };
-    let names: Vec<_> = listed
-        .iter()
-        .take(SAMPLE_MAX)
-        .map(|table| table.full_name())
-        .collect();
-    Err(setup_error!(
-        "which table has the invoices? Pass --table with one of {names:?}"
+    let answer = Answer::new("this table", "table", "").one_of("NAME", offers.collect());
+    Ok(Err(
+        Question::missing_part("Which table has the invoices?", finding).answer(answer)
     ))
 }
 
@@ -180,86 +201,139 @@ impl<'a> Drafter<'a> {
         Ok(self.take(field, &found))
     }
 
-    /// Asks which of `columns` holds `field`.
-    pub(super) fn ask_for_column(&mut self, field: &str, columns: &[&Column]) {
-        let names: Vec<_> = columns.iter().map(|column| &column.name).collect();
-        self.ask(
-            guess_column(field, ""),
-            format!(
-                "which column has the {field}? Pass --columns {field}=NAME with one of {names:?}"
-            ),
-        );
+    /// Asks which column holds `field`, and offers the `likely` ones first.
+    pub(super) fn ask_for_column(&mut self, field: &str, likely: &[&Column]) {
+        let inspector = &self.inspector;
+        let mut others: Vec<_> = inspector.table.columns.iter().collect();
+        others.retain(|other| likely.iter().all(|column| column.name != other.name));
+        let topic = format!("Which column has the {field}?");
+        let pick = |label, columns| {
+            Answer::column(label, field, "").one_of("NAME", inspector.offers(columns))
+        };
+        let label = if likely.is_empty() {
+            "this column"
+        } else {
+            "another column"
+        };
+        let is_optional = !["id", "amount"].contains(&field);
+        let question = Question::missing_part(topic, "")
+            .answer(pick("one of these", likely))
+            .answer(pick(label, &others))
+            .answer(is_optional.then(|| Answer::column("none", field, "")));
+        self.ask(question);
     }
 
-    /// Finds the columns for the id, the customer and the due date. Asks if one is unclear, or if
-    /// the id is not unique. Adds a note about the due date's time zone, or that there is no due
-    /// date.
-    pub(super) async fn find_fields(&mut self) -> Result<(), Error> {
-        self.find_id()?;
-        if self.candidates("customer")?.is_empty() {
-            let mut columns = self.unexamined();
-            columns.retain(|column| !column.is_time() && !column.is_boolean());
-            columns.sort_by_key(|column| {
-                (
-                    self.inspector.link(column).is_none(),
-                    !self.inspector.is_key(self.inspector.table, column),
-                )
-            });
-            self.ask_for_column("customer", &columns);
+    /// Makes `owed` convert the bytes of the id or the customer to hex digits.
+    pub(super) fn convert_bytes(&mut self, field: &'static str) {
+        // The worker itself converts MySQL's BINARY(16), and so keeps the use of its index.
+        let dialect = self.inspector.table.dialect;
+        let is_converted =
+            |column: &Column| dialect == Dialect::MySql && column.sql_type == "binary(16)";
+        if let Some(column) = self.findings.columns.get(field)
+            && column.is_binary()
+            && !is_converted(column)
+        {
+            let sql = cell(dialect, column);
+            self.findings.expressions.insert(field, sql);
         }
-        self.find("customer")?;
-        for field in ["id", "customer"] {
-            // The worker itself converts MySQL's BINARY(16), and so keeps the use of its index.
-            let dialect = self.inspector.table.dialect;
-            let is_converted =
-                |column: &Column| dialect == Dialect::MySql && column.sql_type == "binary(16)";
-            if let Some(column) = self
-                .findings
-                .columns
-                .get(field)
-                .filter(|column| column.is_binary() && !is_converted(column))
-            {
-                self.findings
-                    .expressions
-                    .insert(field, cell(dialect, column));
-            }
-        }
-        self.find_due()?;
-        self.findings.notes.push(match self.expression("due") {
-            Some(_) => format!("a time without a zone is read in {}: pass --time-zone if the application writes another", self.inspector.database.time_zone().await?),
-            None => "the file names no due date: every open row is due at once".to_owned(),
-        });
-        Ok(())
     }
 
-    fn find_id(&mut self) -> Result<(), Error> {
+    /// Finds the id's column. Asks if it is unclear, or if no index makes it unique.
+    pub(super) async fn find_id(&mut self) -> Result<(), Error> {
         let table = self.inspector.table;
-        let unique: Vec<_> = table
-            .columns
-            .iter()
-            .filter(|column| column.unique)
-            .collect();
+        let mut unique: Vec<_> = table.columns.iter().collect();
+        unique.retain(|column| column.unique);
         let mut found = self.candidates("id")?;
         if !self.is_chosen("id") && !unique.is_empty() && !found.iter().any(|column| column.unique)
         {
             found = unique;
         }
         if found.is_empty() {
-            self.ask_for_column("id", &table.columns.iter().collect::<Vec<_>>());
+            self.findings.lacks_key = true;
+            self.ask_for_column("id", &[]);
         }
         let Some(id) = self.take("id", &found) else {
             return Ok(());
         };
-        let name = &id.name;
+        self.convert_bytes("id");
         if !id.unique {
-            let index = table.dialect.quoted(&format!("{}_{name}_key", table.name));
-            self.ask(guess_column("id", ""), format!(
-                "is {name:?} unique? A payment is written to every row with its id. Pass --columns id=NAME, or run: CREATE UNIQUE INDEX {index} ON {} ({});",
-                table.quoted(),
-                table.dialect.quoted(name)
-            ));
+            self.check_unique(id).await?;
         }
         Ok(())
+    }
+
+    /// Finds the operator's conditions that make `id` unique, as `type = 10` does in a table that
+    /// numbers each kind of document by itself. Every statement gets them. Asks in any case, because
+    /// a payment is written to every row with its id.
+    async fn check_unique(&mut self, id: &Column) -> Result<(), Error> {
+        let table = self.inspector.table;
+        let mut conditions = self.findings.own_conditions.clone();
+        conditions.retain(|_| self.version == FileVersion::Queries);
+        // A status may change, so a kind or a seller is the better part of a key.
+        let mut kinds: Vec<_> = table.columns.iter().collect();
+        kinds.retain(|column| matches!(Hint::of(column), Some(Hint::Kind | Hint::Seller)));
+        let is_on_kind = |sql: &String| {
+            (kinds.iter()).any(|kind| self.inspector.reads_column(sql, &kind.name))
+        };
+        let (on_kinds, others): (Vec<_>, Vec<_>) = conditions.into_iter().partition(is_on_kind);
+        self.inspector.id_scope = on_kinds;
+        let mut repeats = self.count_repeats(id).await?;
+        for condition in others {
+            self.inspector.id_scope.push(condition);
+            let left = self.count_repeats(id).await?;
+            if left == repeats {
+                self.inspector.id_scope.pop();
+            }
+            repeats = left;
+        }
+        let name = &id.name;
+        let can_confirm = repeats == 0 && self.version == FileVersion::Queries;
+        if can_confirm && self.is_confirmed(name) {
+            return Ok(());
+        }
+        self.findings.lacks_key = repeats > 0;
+        let finding = match repeats {
+            0 => format!("no value of {name:?} repeats today, but no index forbids it"),
+            _ => format!("{repeats} rows repeat a value of {name:?}"),
+        };
+        let topic = "Is it unique? A payment is written to every row with its id";
+        let confirm = Answer::new("yes, the application ensures it", "confirm", name);
+        let mut question =
+            Question::missing_part(topic, finding).answer(can_confirm.then_some(confirm));
+        for kind in kinds.iter().filter(|kind| !self.is_in_condition(&kind.name)) {
+            let values = self.inspector.values(kind).await?;
+            let offers = values.0.iter().map(|value| value_offer(value.as_deref()));
+            let label = format!("only among the rows of one {:?}", kind.name);
+            let answer = Answer::new(label, "only", format!("{}=", kind.name));
+            question = question.answer(answer.one_of("VALUE", offers.collect()));
+        }
+        let index = table.dialect.quoted(&format!("{}_{name}_key", table.name));
+        let create = format!(
+            "I will run CREATE UNIQUE INDEX {index} ON {} ({})",
+            table.quoted(),
+            table.dialect.quoted(name)
+        );
+        let mut others: Vec<_> = table.columns.iter().collect();
+        others.retain(|column| column.name != *name);
+        let other = Answer::column("no, the id is another column", "id", "");
+        let other = other.one_of("NAME", self.inspector.offers(&others));
+        self.ask(question.answer(other).answer(Answer::edit(create)));
+        Ok(())
+    }
+
+    /// Counts the rows in the scope of `id` whose value an earlier row has.
+    async fn count_repeats(&self, id: &Column) -> Result<u64, Error> {
+        let table = self.inspector.table;
+        let name = table.dialect.quoted(&id.name);
+        let repeats = format!("count({name}) - count(DISTINCT {name})");
+        let sql = format!(
+            "SELECT {} FROM {} WHERE {}",
+            table.dialect.text(&repeats),
+            table.quoted(),
+            self.inspector.in_scope(table, "1 = 1")
+        );
+        let values = self.inspector.database.values(&sql, &[]).await?;
+        Ok(values.concat().parse().unwrap_or(0))
     }
 
     /// Applies `--columns due=DATE+DAYS`.
@@ -298,7 +372,17 @@ impl<'a> Drafter<'a> {
         Ok(())
     }
 
-    fn find_due(&mut self) -> Result<(), Error> {
+    /// Finds the due date. Adds a note about its time zone, or that there is none.
+    pub(super) async fn find_due(&mut self) -> Result<(), Error> {
+        self.find_due_column()?;
+        self.findings.notes.push(match self.expression("due") {
+            Some(_) => format!("a time without a zone is read in {}: pass --time-zone if the application writes another", self.inspector.database.time_zone().await?),
+            None => "the file names no due date: every open row is due at once".to_owned(),
+        });
+        Ok(())
+    }
+
+    fn find_due_column(&mut self) -> Result<(), Error> {
         let table = self.inspector.table;
         let chosen = self
             .choices
@@ -314,10 +398,17 @@ impl<'a> Drafter<'a> {
             && !due.is_time()
         {
             self.findings.columns.remove("due");
-            self.ask(guess_column("due", ""), format!(
-                "{:?} is no date, but {}. Pass --columns due=NAME+0 for unix seconds, convert it in owed and call it due, or pass --columns due= to charge every open row at once",
-                due.name, due.sql_type
-            ));
+            self.findings.examined.insert(&due.name);
+            let name = &due.name;
+            let finding = format!("{name:?} is no date, but {}", due.sql_type);
+            let seconds = Answer::column("it has unix seconds", "due", &format!("{name}+0"));
+            self.ask(
+                Question::missing_part("When is a row due?", finding)
+                    .answer(due.is_integer().then_some(seconds))
+                    .answer(Answer::column("on another date", "due", "").typed("DATE[+DAYS]"))
+                    .answer(Answer::column("at once", "due", ""))
+                    .answer(Answer::edit("I will convert it in owed, and call it due")),
+            );
         }
         Ok(())
     }

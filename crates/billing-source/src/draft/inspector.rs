@@ -7,19 +7,20 @@ use billing_core::money::grouped;
 use parking_lot::Mutex;
 
 use super::constraints::{ForeignKey, allowed_values, mentions, split_subqueries};
+use super::hints::stem;
+use super::question::{Offer, SHOWN_VALUES_MAX, shown};
 use crate::database::{Cells, Database, Dialect, Sql};
 use crate::error::Error;
 use crate::schema::{Column, DECIMAL_STRING, TableSchema};
-use crate::signs::{folded, is_among};
+use crate::signs::{folded, is_among, words};
 
 /// Rows or distinct values that are read to understand a column.
 pub const SAMPLE_MAX: usize = 100;
 /// The newest rows of a table that a scan reads, and the characters of each value.
 pub const ROWS_MAX: usize = 1_000_000;
 pub const CELL_CHARS_MAX: usize = 128;
-/// Values in a question, and characters of each.
-const SHOWN_VALUES_MAX: usize = 12;
-const SHOWN_CHARS_MAX: usize = 40;
+/// The newest rows of a table, whose values are shown and are compared with keys.
+const SAMPLE_ROWS: usize = 200;
 
 /// Queries the invoice table and the tables around it for a draft.
 pub struct TableInspector<'a> {
@@ -27,6 +28,11 @@ pub struct TableInspector<'a> {
     pub tables: &'a [TableSchema],
     /// The table of invoices.
     pub table: &'a TableSchema,
+    /// The newest invoices.
+    pub sample: Vec<Cells>,
+    /// SQL: the conditions among whose rows the id is unique, such as `type = 10`. Empty if it is
+    /// unique in the whole table.
+    pub id_scope: Vec<String>,
     keys: Vec<ForeignKey>,
     /// Names that are known to need no quotes, or to need them.
     is_plain: BTreeMap<&'a str, bool>,
@@ -67,17 +73,8 @@ impl DistinctValues {
 
 impl std::fmt::Display for DistinctValues {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let shown = self
-            .0
-            .iter()
-            .take(SHOWN_VALUES_MAX)
-            .map(|value| match value {
-                Some(text) => format!(
-                    "{:?}",
-                    text.chars().take(SHOWN_CHARS_MAX).collect::<String>()
-                ),
-                None => "NULL".to_owned(),
-            });
+        let values = self.0.iter().take(SHOWN_VALUES_MAX);
+        let shown = values.map(|value| shown(value.as_deref()));
         let more = (self.0.len() > SHOWN_VALUES_MAX).then(|| "...".to_owned());
         match &shown.chain(more).collect::<Vec<_>>()[..] {
             [] => formatter.write_str("no values yet"),
@@ -97,12 +94,41 @@ impl<'a> TableInspector<'a> {
             database,
             tables,
             table,
+            sample: Vec::new(),
+            id_scope: Vec::new(),
             keys: ForeignKey::list(database).await?,
             is_plain: BTreeMap::new(),
             skipped: Mutex::default(),
         };
         inspector.learn_names(table, &table.columns).await?;
+        inspector.sample = inspector.newest(table, "1 = 1").await?;
         Ok(inspector)
+    }
+
+    /// Returns the newest rows of `table` that satisfy `condition`.
+    pub async fn newest(&self, table: &TableSchema, condition: &str) -> Result<Vec<Cells>, Error> {
+        let mut rows = Vec::new();
+        self.scan(table, condition, SAMPLE_ROWS, |cells| rows.push(cells))
+            .await?;
+        Ok(rows)
+    }
+
+    /// Offers columns of the invoice, each with a few of its values.
+    pub fn offers(&self, columns: &[&Column]) -> Vec<Offer> {
+        let offer = |column: &&Column| {
+            let at = position(self.table, column);
+            let mut values = Vec::new();
+            for row in &self.sample {
+                if values.len() < 3 && !values.contains(&row[at]) {
+                    values.push(row[at].clone());
+                }
+            }
+            Offer {
+                value: column.name.clone(),
+                label: format!("{:?} ({})", column.name, DistinctValues(values)),
+            }
+        };
+        columns.iter().map(offer).collect()
     }
 
     /// Asks the database whether the names of `table`, its schema and `columns` need quotes, and
@@ -200,6 +226,19 @@ impl<'a> TableInspector<'a> {
         }
     }
 
+    /// As [`TableInspector::is_one_of`], for values among which `None` is NULL.
+    pub fn has_value(&self, column: &Column, values: &[Option<String>]) -> String {
+        let texts: Vec<_> = values.iter().flatten().cloned().collect();
+        let is_null = format!("{} IS NULL", self.name(&column.name));
+        if texts.is_empty() {
+            is_null
+        } else if values.contains(&None) {
+            format!("({} OR {is_null})", self.is_one_of(column, &texts))
+        } else {
+            self.is_one_of(column, &texts)
+        }
+    }
+
     /// Returns the SQL condition that the flag or time in `column` is not set. Returns `None` if
     /// `values` do not show how to test that, as with a text flag or with 1970-01-01 in place of
     /// NULL.
@@ -284,6 +323,18 @@ impl<'a> TableInspector<'a> {
         table: &TableSchema,
         condition: &str,
         limit: usize,
+        visit: impl FnMut(Cells) + Send,
+    ) -> Result<(), Error> {
+        self.scan_with(table, &[], condition, limit, visit).await
+    }
+
+    /// As [`TableInspector::scan`]. The values of `expressions` follow the columns.
+    pub async fn scan_with(
+        &self,
+        table: &TableSchema,
+        expressions: &[String],
+        condition: &str,
+        limit: usize,
         mut visit: impl FnMut(Cells) + Send,
     ) -> Result<(), Error> {
         let dialect = table.dialect;
@@ -301,7 +352,8 @@ impl<'a> TableInspector<'a> {
             .find(|column| column.unique && column.readable);
         let order =
             key.map(|column| format!("ORDER BY {name}.{} DESC", dialect.quoted(&column.name)));
-        let cells = cells.collect::<Vec<_>>().join(", ");
+        let computed = expressions.iter().map(|sql| dialect.text(sql));
+        let cells = cells.chain(computed).collect::<Vec<_>>().join(", ");
         let order = order.unwrap_or_default();
         let sql = Sql::plain(format!(
             "SELECT {cells} FROM {name} WHERE {condition} {order} LIMIT {limit}"
@@ -398,24 +450,19 @@ impl<'a> TableInspector<'a> {
     }
 
     /// Returns the table and the key to which the invoice's column `from` refers. Uses a foreign
-    /// key, or else a name such as `currency_id` for `currencies.id`. The key must be unique and
-    /// readable.
+    /// key, or else the names. The key must be unique and readable.
     pub fn link(&self, from: &'a Column) -> Option<Link<'a>> {
         let declared = self.foreign_key(self.table, from);
-        let name = folded(&from.name);
-        let stem = name.strip_suffix("id").unwrap_or(&name);
-        let table = self
-            .other_tables()
-            .into_iter()
-            .find(|table| match declared {
-                Some(key) => key.ends_at(table),
-                None => table.schema == self.table.schema && singular(&table.name) == stem,
-            })?;
-        let key_name = declared.map_or("id", |key| &key.target_column);
-        let key = table
-            .columns
-            .iter()
-            .find(|column| column.name.eq_ignore_ascii_case(key_name))?;
+        let (table, key) = match declared {
+            Some(key) => {
+                let mut tables = self.other_tables().into_iter();
+                let table = tables.find(|table| key.ends_at(table))?;
+                let mut columns = table.columns.iter();
+                let is_target = |own: &&Column| own.name.eq_ignore_ascii_case(&key.target_column);
+                (table, columns.find(is_target)?)
+            }
+            None => self.named_target(from)?,
+        };
         let is_comparable =
             key.is_integer() == from.is_integer() && key.is_text() == from.is_text();
         (key.readable && key.unique && (declared.is_some() || is_comparable)).then_some(Link {
@@ -424,6 +471,51 @@ impl<'a> TableInspector<'a> {
             key,
             is_declared: declared.is_some(),
         })
+    }
+
+    /// Returns the table that the name of `from` suggests, with its key: `currencies.id` for
+    /// `currency_id`, `shop_users.id` for `user_id`, and `debtors_master.debtor_no` for `debtor_no`.
+    fn named_target(&self, from: &Column) -> Option<(&'a TableSchema, &'a Column)> {
+        let name = stem(&from.name).concat();
+        let names = [&*name, name.strip_suffix("id").unwrap_or(&name)];
+        let is_key_name = names[1] != folded(&from.name);
+        let is_named = |word: &str| {
+            let plural = |name: &&str| ["n", "en", "es"].iter().any(|end| word == format!("{name}{end}"));
+            names.contains(&&*singular(word)) || names.iter().any(plural)
+        };
+        let fit = |table: &'a TableSchema| {
+            let mut parts = words(&table.name);
+            parts.retain(|word| !is_among(word, "info master data"));
+            let has_name = parts.last().is_some_and(|word| is_named(word.trim_start_matches("tbl")));
+            let keys = || table.columns.iter().filter(|column| column.unique);
+            let namesake = keys().find(|key| key.name == from.name && is_key_name);
+            let id = keys().find(|key| is_among(&key.name, "id rowid"));
+            let (rank, key) = if is_named(&folded(&table.name)) {
+                (0, namesake.or(id)?)
+            } else if has_name {
+                (1, namesake.or(id).filter(|_| from.is_integer() || is_key_name)?)
+            } else {
+                (2, namesake.filter(|_| !from.unique)?)
+            };
+            Some(((rank, table.name.len()), table, key))
+        };
+        let tables = self.other_tables().into_iter();
+        let (_, table, key) = tables
+            .filter(|table| table.schema == self.table.schema && !name.is_empty())
+            .filter_map(fit)
+            .min_by_key(|(rank, ..)| *rank)?;
+        Some((table, key))
+    }
+
+    /// Returns `condition` and those of [`TableInspector::id_scope`] whose columns `table` has too.
+    /// A row of `voided` with the type 13 is not about the invoice with its number and the type 10.
+    pub fn in_scope(&self, table: &TableSchema, condition: &str) -> String {
+        let applies = |sql: &&String| {
+            let mut columns = self.table.columns.iter();
+            columns.all(|own| !mentions(sql, &own.name) || table.column(&own.name).is_ok())
+        };
+        let scope = self.id_scope.iter().filter(applies).map(String::as_str);
+        [condition].into_iter().chain(scope).collect::<Vec<_>>().join(" AND ")
     }
 
     /// The column of the invoice to which `column` of `table` refers, if a foreign key says it.
@@ -458,11 +550,14 @@ impl<'a> TableInspector<'a> {
         if self.table.dialect == Dialect::Postgres && key.is_text() != own.is_text() {
             sides = sides.map(|side| Dialect::Postgres.text(&side));
         }
-        let condition = and(condition);
+        let mut is_joined = sides.join(" = ");
+        if !key.unique {
+            is_joined = self.in_scope(table, &is_joined);
+        }
         format!(
-            "(SELECT {value} FROM {}{alias} WHERE {}{condition})",
+            "(SELECT {value} FROM {}{alias} WHERE {is_joined}{})",
             self.table_name(table),
-            sides.join(" = ")
+            and(condition)
         )
     }
 }
@@ -496,12 +591,13 @@ pub fn names_a_time(column: &Column) -> bool {
             .any(|end| name.ends_with(end))
 }
 
-fn singular(name: &str) -> String {
+/// Returns the folded English singular of a table's name.
+pub fn singular(name: &str) -> String {
     let name = folded(name);
-    match name.strip_suffix("ies") {
-        Some(stem) => format!("{stem}y"),
-        None => name.strip_suffix('s').unwrap_or(&name).to_owned(),
-    }
+    let endings = [("ies", "y"), ("people", "person"), ("sses", "ss"), ("s", "")];
+    let mut forms = endings.iter();
+    let found = forms.find_map(|(end, new)| Some(format!("{}{new}", name.strip_suffix(end)?)));
+    found.unwrap_or(name)
 }
 
 /// Returns the index of `column` among the columns of `table`.

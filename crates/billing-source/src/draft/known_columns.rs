@@ -1,8 +1,9 @@
-//! Goes through the remaining columns with a known name, and the rows to which an invoice refers.
-//! Each one that may change the amount owed becomes a condition, or a question for the operator.
+//! Goes through the remaining columns with a known name. Each one that may change the amount owed
+//! becomes a condition, or is left to a question for the operator.
 
+use super::hints::COLLECTED_ELSEWHERE;
 use super::inspector::{DistinctValues, names_a_time};
-use super::question::{Question, guess, option};
+use super::question::{Answer, Question, QuestionRank};
 use super::status::{DUE, ISSUED, NOT_OWED, PAID, PARTLY_PAID, UNPAID, is_main_status};
 use super::{Drafter, FileVersion};
 use crate::error::Error;
@@ -15,8 +16,6 @@ const OTHER_TYPES: &str = "credit credit_note credit_memo refund out_refund in_i
 /// Parts of the names of flags that do not say by themselves which value allows a charge.
 const UNCLEAR_FLAGS: &str = "active approved livemode archived closed autobill autocharge autopay \
     recurring debit ready migrated";
-/// Stripe collects its own invoices.
-const COLLECTED_ELSEWHERE: &str = "stripe_invoice_id stripe_invoice stripe_id";
 /// These may be set in every row, where the data cannot show whether the amount includes them.
 const SURCHARGES: &str = "tax taxes tax_amount tax_cents tax_amount_cents tax_total tax_rate vat \
     vat_amount vat_cents vat_rate discount discount_amount discount_cents shipping late_fee";
@@ -33,11 +32,13 @@ impl<'a> Drafter<'a> {
             };
             self.findings.examined.insert(&column.name);
             if !column.readable {
-                self.ask(guess("ignore", &column.name), format!(
-                    "{:?} may change what is owed, but this role cannot read it. Grant SELECT on it, or pass {}",
-                    column.name,
-                    option("ignore", &column.name)
-                ));
+                let name = &column.name;
+                let finding = format!("this role cannot read {name:?}");
+                self.ask(
+                    Question::missing_part("Does it change what is owed?", finding)
+                        .or_ignore("no", name)
+                        .answer(Answer::edit("yes: I will grant SELECT on it")),
+                );
                 continue;
             }
             match self.version {
@@ -67,11 +68,6 @@ impl<'a> Drafter<'a> {
             && (self.findings.columns.get("amount"))
                 .is_some_and(|column| ColumnSign::of(column) == Some(ColumnSign::OpenAmount));
         let is_gross = has_balance || contains_any(&amount, "total gross due");
-        let as_number = ColumnSign::of(&Column {
-            name: column.name.clone(),
-            sql_type: "integer".to_owned(),
-            ..*column
-        });
         match ColumnSign::of(column) {
             _ if self.choices.columns.get("paid_at") == Some(&column.name) => {
                 Some(ColumnSign::Settled)
@@ -79,9 +75,7 @@ impl<'a> Drafter<'a> {
             Some(sign) => Some(sign),
             None if is_among(&name, COLLECTED_ELSEWHERE) => Some(ColumnSign::Hold),
             None if is_among(&name, SURCHARGES) && !is_gross => Some(ColumnSign::Credit),
-            None => as_number.filter(|sign| {
-                column.is_text() && matches!(sign, ColumnSign::PaidAmount | ColumnSign::OpenAmount)
-            }),
+            None => ColumnSign::of_text(column),
         }
     }
 
@@ -132,15 +126,19 @@ impl<'a> Drafter<'a> {
         let values = &self.inspector.possible_values(column).await?.0;
         let is_answered = self.is_in_condition(&column.name);
         match self.condition(column, sign, values) {
-            _ if is_answered => {}
+            // The time of a part payment says nothing about the rest.
+            _ if sign == ColumnSign::Settled && self.is_confirmed(&column.name) => {}
             Some(condition) if sign == ColumnSign::Settled => {
                 let is_paid = match condition.strip_suffix(" IS NULL") {
                     Some(name) => format!("{name} IS NOT NULL"),
                     None => format!("NOT ({condition})"),
                 };
                 self.findings.is_paid.get_or_insert(is_paid);
-                self.exclude_settled(column, condition).await?;
+                if !is_answered {
+                    self.exclude_settled(column, condition).await?;
+                }
             }
+            _ if is_answered => {}
             Some(condition) => {
                 // In an unpaid row, "completed" may mean delivered.
                 let completed = values.among("completed");
@@ -150,11 +148,11 @@ impl<'a> Drafter<'a> {
                         .await?
                         > 0
                 {
-                    self.leave_unread(column, sign);
+                    self.leave_unread(column);
                 }
                 self.findings.is_invoice.push(condition);
             }
-            None => self.leave_unread(column, sign),
+            None => self.leave_unread(column),
         }
         match sign {
             ColumnSign::Settled => self.mark_settled(column, values),
@@ -176,12 +174,14 @@ impl<'a> Drafter<'a> {
         };
         let rows = self.count_owed(&format!("NOT ({condition})")).await?;
         if rows > 0 && is_known_open {
-            self.ask(guess("where", &condition), format!(
-                "{:?} is set in {rows} of the open rows: are they paid? The draft does not charge them. Pass {} if that is right, or else {}",
-                column.name,
-                option("where", &condition),
-                option("ignore", &column.name)
-            ));
+            let name = &column.name;
+            let finding = format!("{name:?} is set in {rows} of the open rows");
+            self.ask(
+                Question::missing_part("Are they paid?", finding)
+                    .answer(Answer::new("yes: do not charge them", "skip", name))
+                    .answer(Answer::new("no, a part payment sets it too", "confirm", name))
+                    .or_ignore("no, and no payment sets it", name),
+            );
         }
         self.findings.is_unpaid.push(condition);
         Ok(())
@@ -199,11 +199,17 @@ impl<'a> Drafter<'a> {
                 self.change(column, "true", "false");
             }
             (true, false) => self.change(column, "1", "0"),
-            (false, _) => self.ask(guess("ignore", &column.name), format!(
-                "what does a payment write into {:?}? It has {values}. Add it to on_paid and on_returned, or pass {}",
-                column.name,
-                option("ignore", &column.name)
-            )),
+            (false, _) => {
+                let name = &column.name;
+                let topic = "Must a payment write it?";
+                let skip = Answer::new("no, but a row is paid if it is set", "skip", name);
+                self.ask(
+                    Question::new(QuestionRank::Booking, topic, format!("{name:?} has {values}"))
+                        .answer(skip.and("ignore", name))
+                        .or_ignore("no, and it does not matter", name)
+                        .answer(Answer::edit("yes: I will add it to on_paid and on_returned")),
+                );
+            }
         }
     }
 
@@ -236,9 +242,8 @@ impl<'a> Drafter<'a> {
     }
 
     /// Leaves the column to `examine_data`, which asks about it and shows its effect.
-    fn leave_unread(&mut self, column: &'a Column, sign: ColumnSign) {
+    fn leave_unread(&mut self, column: &Column) {
         self.findings.examined.remove(&*column.name);
-        self.findings.signs.insert(&column.name, sign);
     }
 
     /// Asks if the rows show that a version 1 file would need a condition on this column. That
@@ -281,10 +286,14 @@ impl<'a> Drafter<'a> {
         let name = &column.name;
         let meaning = sign.meaning();
         if !is_harmless {
-            self.ask(guess("ignore", name), format!(
-                "{name:?} may be {meaning}, which a version 1 file cannot take into account. It has {values}. Pass --file-version 2, or {} to charge every open row in full",
-                option("ignore", name)
-            ));
+            let finding = format!(
+                "{name:?} may be {meaning}, which a version 1 file cannot take into account. It has {values}"
+            );
+            self.ask(
+                Question::missing_part("Does it change what is owed?", finding)
+                    .or_ignore("no: charge every open row in full", name)
+                    .answer(Answer::new("yes", "file-version", "2")),
+            );
         } else if sign != ColumnSign::Settled {
             self.findings.notes.push(format!(
                 "{name:?} may be {meaning}. No open row differs in it today; only a version 2 file can select by it"
@@ -293,72 +302,9 @@ impl<'a> Drafter<'a> {
         Ok(())
     }
 
-    /// Asks about each table in which open rows have a parent row with the same amount. The parent
-    /// may decide whether they are owed: an instalment of 60 is not owed while its invoice of 60 is
-    /// a draft.
-    pub(super) async fn examine_parents(&mut self) -> Result<(), Error> {
-        let Some(total) = self.findings.total.filter(|total| total.is_number()) else {
-            return Ok(());
-        };
-        let inspector = &self.inspector;
-        let mut questions = Vec::new();
-        let total = inspector.number(total);
-        for from in inspector
-            .table
-            .columns
-            .iter()
-            .filter(|column| column.readable && !column.unique)
-        {
-            let same_name = inspector.other_tables().into_iter().find_map(|table| {
-                let key = table.column(&from.name).ok()?;
-                (key.unique && key.readable && key.sql_type == from.sql_type && key.is_integer())
-                    .then_some((table, key))
-            });
-            let Some((table, key)) = inspector
-                .link(from)
-                .map(|link| (link.table, link.key))
-                .or(same_name)
-            else {
-                continue;
-            };
-            let amounts: Vec<_> = inspector
-                .amount_columns(table)
-                .filter(|column| column.readable)
-                .map(|column| inspector.subquery(&inspector.number(column), table, key, from, None))
-                .collect();
-            let is_answered = self.is_ignored(&table.name)
-                || (self.choices.conditions.iter())
-                    .any(|sql| inspector.reads_rows(sql, table, key));
-            if amounts.is_empty() || is_answered || self.is_used_as("customer", from) {
-                continue;
-            }
-            let rows = self
-                .count_owed(&format!(
-                    "{total} > 0 AND {total} IN ({})",
-                    amounts.join(", ")
-                ))
-                .await?;
-            if rows > 0 {
-                let condition = format!(
-                    "EXISTS {}",
-                    inspector.subquery("1", table, key, from, Some("..."))
-                );
-                let select = option("where", &condition);
-                let ignore = option("ignore", &table.name);
-                questions.push(Question::missing_part(guess("where", &condition), format!("{rows} of the open rows belong to a row of {:?} with the same amount, which may be a draft or void. on_paid does not change it. Select by it with {select}, or pass {ignore}", table.name)));
-            }
-        }
-        self.findings.questions.extend(questions);
-        Ok(())
-    }
-
     /// Asks if the table of customers has a balance, which a payment may have to change.
     pub(super) fn examine_customers(&mut self) {
-        let edit = match self.version {
-            FileVersion::Columns => "Pass --file-version 2 and edit the draft",
-            FileVersion::Queries => "Edit owed, on_paid and on_returned",
-        };
-        let Some(customers) = self.customer_link().map(|link| link.table) else {
+        let Some(customers) = self.findings.payer.map(|link| link.table) else {
             return;
         };
         let is_balance = |column: &&Column| {
@@ -367,18 +313,21 @@ impl<'a> Drafter<'a> {
                 Some(ColumnSign::OpenAmount | ColumnSign::PaidAmount)
             )
         };
-        let names: Vec<_> = customers
-            .columns
-            .iter()
-            .filter(is_balance)
-            .map(|column| &column.name)
-            .collect();
-        if !names.is_empty() && !self.is_ignored(&customers.name) {
-            self.ask(guess("ignore", &customers.name), format!(
-                "must a payment change {names:?} in {:?}? The file neither reads nor writes that table's amounts. {edit}, or pass {}",
-                customers.name,
-                option("ignore", &customers.name)
-            ));
+        for column in customers.columns.iter().filter(is_balance) {
+            let subject = format!("{}.{}", customers.name, column.name);
+            if self.is_ignored(&customers.name) || self.is_ignored(&subject) {
+                continue;
+            }
+            let yes = match self.version {
+                FileVersion::Columns => Answer::new("yes", "file-version", "2"),
+                FileVersion::Queries => Answer::edit("yes: I will edit on_paid and on_returned"),
+            };
+            let finding = format!("the file neither reads nor writes {subject:?}");
+            self.ask(
+                Question::new(QuestionRank::Booking, "Must a payment change it?", finding)
+                    .or_ignore("no", &subject)
+                    .answer(yes),
+            );
         }
     }
 }

@@ -3,8 +3,11 @@
 use billing_core::Currency;
 
 use super::fields::usual_columns;
+use super::hints::{PayerName, names_currency};
 use super::inspector::Link;
-use super::question::{guess, guess_column, option};
+use super::payer::provider_ids;
+use super::profile::value_offer;
+use super::question::{Answer, Offer, Question, Setting};
 use super::{Drafter, FileVersion};
 use crate::error::{Error, setup_error};
 use crate::schema::{Column, TableSchema};
@@ -29,10 +32,8 @@ impl<'a> Drafter<'a> {
             }
             return Ok(());
         }
-        const ANSWER: &str =
-            "pass the currency of all rows, such as --currency EUR, or --columns currency=NAME";
         let Some(column) = self.take("currency", &found) else {
-            let of_customer = self.customer_link().and_then(|link| {
+            let of_customer = self.findings.payer.and_then(|link| {
                 let column = *usual_columns(link.table, "currency").first()?;
                 (column.is_text() && column.readable).then_some((link, column))
             });
@@ -41,10 +42,10 @@ impl<'a> Drafter<'a> {
                 Some((link, column)) if self.version == FileVersion::Queries => {
                     self.look_up("currency", link, column, false).await?;
                 }
-                Some(_) | None => self.ask(
-                    guess("currency", ""),
-                    format!("found no currency column: {ANSWER}"),
-                ),
+                Some(_) | None => {
+                    let finding = "found no currency column".to_owned();
+                    self.ask_for_currency(finding).await?;
+                }
             }
             return Ok(());
         };
@@ -62,16 +63,58 @@ impl<'a> Drafter<'a> {
                 self.look_up("currency", link, code, link.is_declared)
                     .await?;
             }
-            Some(_) => self.ask(guess("currency", ""), format!(
-                "{:?} refers to a currency in another table: pass --file-version 2, or {ANSWER}",
-                column.name
-            )),
-            None => self.ask(guess("currency", ""), format!(
-                "{:?} has {values}, which are no currency codes: {ANSWER}",
-                column.name
-            )),
+            Some(_) | None => {
+                let name = &column.name;
+                let finding = format!("{name:?} has {values}, which are no currency codes");
+                self.ask_for_currency(finding).await?;
+            }
         }
         Ok(())
+    }
+
+    /// Asks for the currency. Offers each column of the invoice or of a linked row whose values are
+    /// all currency codes.
+    async fn ask_for_currency(&mut self, finding: String) -> Result<(), Error> {
+        let inspector = &self.inspector;
+        let own = inspector.table;
+        let mut tables = vec![own];
+        tables.extend(self.links().iter().map(|link| link.table));
+        let mut offers: Vec<Offer> = Vec::new();
+        for table in tables {
+            let rows = inspector.newest(table, "1 = 1").await?;
+            for (at, column) in table.columns.iter().enumerate() {
+                let values = || rows.iter().filter_map(|row| row[at].as_deref());
+                let is_code = |text: &str| Currency::new(text.trim()).is_ok();
+                let has_codes = if names_currency(&column.name) || names_currency(&table.name) {
+                    values().any(is_code)
+                } else {
+                    values().next().is_some() && values().all(is_code)
+                };
+                let name = if table.name == own.name {
+                    column.name.clone()
+                } else {
+                    format!("{}.{}", table.name, column.name)
+                };
+                if has_codes && offers.iter().all(|offer| offer.value != name) {
+                    offers.push(Offer::name(&name));
+                }
+            }
+        }
+        self.ask(
+            Question::missing_part("What is the currency of an invoice?", finding)
+                .answer(Answer::column("it is in a column", "currency", "").one_of("COLUMN", offers))
+                .answer(one_currency("all have the same, such as EUR"))
+                .answer(Answer::edit("I will write it into owed")),
+        );
+        Ok(())
+    }
+
+    /// Returns the rows to which the invoice points, the payer's first.
+    fn links(&self) -> Vec<Link<'a>> {
+        let mut columns: Vec<_> = self.inspector.table.columns.iter().collect();
+        columns.retain(|column| !self.is_used_as("customer", column));
+        let others = columns.into_iter().filter_map(|from| self.inspector.link(from));
+        self.findings.payer.into_iter().chain(others).collect()
     }
 
     /// Asks if a second currency differs from `column`, because the amount may be in that one.
@@ -99,12 +142,18 @@ impl<'a> Drafter<'a> {
         let is_other = |value: &String| is_currency(value) && !value.eq_ignore_ascii_case(code);
         if (values.texts().count() > 1 || values.texts().any(is_other))
             && !self.is_in_condition(&column.name)
+            && !self.is_ignored(&column.name)
         {
-            self.ask(guess("ignore", &column.name), format!(
-                "{:?} has {values}: are all rows in {code}? Leave out --currency, select its rows with --where, or pass {}",
-                column.name,
-                option("ignore", &column.name)
-            ));
+            let name = &column.name;
+            let offers = values.0.iter().map(|value| value_offer(value.as_deref()));
+            let only = Answer::new("no: charge only some values", "only", format!("{name}="));
+            let chosen = vec![Setting::new("currency", code)];
+            self.ask(
+                Question::missing_part(format!("Are all rows in {code}?"), format!("{name:?} has {values}"))
+                    .or_ignore("yes", name)
+                    .answer(only.some_of(offers.collect()))
+                    .answer(Answer::withdraw("no: read it from the column", chosen)),
+            );
         }
         Ok(())
     }
@@ -159,14 +208,9 @@ impl<'a> Drafter<'a> {
                 && !self.is_chosen(field)
                 && self.choices.payers.is_none()
                 && self.version == FileVersion::Queries
-                && let Some(link) = self.customer_link()
+                && let Some(link) = self.findings.payer
             {
-                let mut found = usual_columns(link.table, field);
-                if field == "provider_customer" {
-                    let columns = link.table.columns.iter();
-                    found.extend(columns.filter(|column| is_among(&column.name, "stripe_id")));
-                }
-                if let Some(column) = found.first().filter(|column| column.readable)
+                if let Some(column) = provider_ids(link.table, field).filter(|column| column.readable)
                     && self.has_ids(link.table, column, prefixes).await?
                 {
                     self.look_up(field, link, column, link.is_declared).await?;
@@ -197,11 +241,6 @@ impl<'a> Drafter<'a> {
         Ok(values.texts().all(String::is_empty) || values.texts().any(is_id))
     }
 
-    /// Returns the link from an invoice to its customer's row, if there is one.
-    pub(super) fn customer_link(&self) -> Option<Link<'a>> {
-        self.inspector.link(self.findings.columns.get("customer")?)
-    }
-
     /// Applies `--columns FIELD=TABLE.COLUMN`. Returns false if the option has another form.
     async fn take_chosen_lookup(&mut self, field: &'static str) -> Result<bool, Error> {
         let own = self.inspector.table;
@@ -219,12 +258,8 @@ impl<'a> Drafter<'a> {
                 "a column of another table needs a version 2 file: pass --file-version 2"
             ));
         }
-        let links: Vec<_> = own
-            .columns
-            .iter()
-            .filter_map(|from| self.inspector.link(from))
-            .filter(|link| link.table.name == table)
-            .collect();
+        let mut links = self.links();
+        links.retain(|link| link.table.name == table);
         // An invoice may refer to one table twice, as to its customer and to its author.
         let is_expected = |link: &&Link<'_>| {
             self.is_used_as("customer", link.from)
@@ -239,6 +274,16 @@ impl<'a> Drafter<'a> {
                 )
             })?,
         };
+        if field != "currency"
+            && !self.is_used_as("customer", link.from)
+            && PayerName::of(&link.from.name).is_some()
+        {
+            return Err(setup_error!(
+                "{field} would come from the row of {:?}, which is not the customer who pays: pass --columns customer={}, or a column of the customer's table",
+                link.from.name,
+                link.from.name
+            ));
+        }
         self.look_up(field, link, link.table.column(column)?, true)
             .await?;
         Ok(true)
@@ -263,21 +308,32 @@ impl<'a> Drafter<'a> {
         self.findings.expressions.insert(field, subquery);
         let privilege = format!("SELECT ({key}, {value})");
         self.findings.reads.push((link.table, privilege));
+        let source = format!("{}.{}", link.table.name, column.name);
+        if field == "currency" {
+            self.findings.linked_currency = Some(source.clone());
+        }
         if !is_certain {
-            let source = format!("{}.{}", link.table.name, column.name);
-            let other = match field {
-                "currency" => "the currency of all rows, such as --currency EUR".to_owned(),
-                _ => format!("--columns {field}="),
+            let finding = format!(
+                "{source:?} is in the row whose {:?} is the invoice's {:?}",
+                link.key.name, link.from.name
+            );
+            let no = match field {
+                "currency" => one_currency("no, all rows have one currency, such as EUR"),
+                _ => Answer::column("no", field, ""),
             };
-            self.ask(guess_column(field, &source), format!(
-                "is the {field} of an invoice in {source:?}, in the row whose {:?} is the invoice's {:?}? Pass {} if it is, or else {other}",
-                link.key.name,
-                link.from.name,
-                option("columns", &format!("{field}={source}"))
-            ));
+            self.ask(
+                Question::missing_part(format!("Is that the {field} of the invoice?"), finding)
+                    .answer(Answer::column("yes", field, &source))
+                    .answer(no)
+                    .answer(Answer::column("no, another column is", field, "").typed("[TABLE.]COLUMN")),
+            );
         }
         Ok(())
     }
+}
+
+fn one_currency(label: &str) -> Answer {
+    Answer::new(label, "currency", "").typed("CODE")
 }
 
 fn is_currency(value: &str) -> bool {

@@ -1,6 +1,6 @@
 //! Drafts `billing.toml` for `billingctl source init`, from the names, types and values of a table.
 //! Where two interpretations would charge different money, it asks the operator, and names the
-//! option that decides. Only reads the database.
+//! options of each answer. Only reads the database.
 //!
 //! [`ConfigDraft::new`] lists the steps. The first ones recognize columns by their names. The last
 //! one, in `data_questions.rs`, judges all other columns and tables by their data. A column or
@@ -8,84 +8,48 @@
 //! `queries_file.rs` write the text of version 1 and 2.
 
 mod amount;
+mod choices;
 mod columns_file;
 pub(crate) mod constraints;
 mod data_questions;
 mod deductions;
 mod evidence;
 mod fields;
+mod hints;
 mod inspector;
 mod known_columns;
 mod lookups;
+mod payer;
 mod payment_statements;
 mod profile;
 mod queries_file;
 mod question;
 mod references;
+mod selection;
 mod status;
 mod unread;
 mod unread_columns;
 mod unread_tables;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 
 use billing_core::Currency;
 
 use crate::config::{Location, Unit};
 use crate::database::{Database, Dialect};
 use crate::error::{Error, setup_error};
+use crate::sample::Sample;
 use crate::schema::{Column, TableSchema};
-use crate::signs::ColumnSign;
-use inspector::TableInspector;
+pub use choices::{Choices, FileVersion};
+use inspector::{Link, TableInspector};
 use payment_statements::PaymentStatements;
-use question::Question;
-pub use question::{GUESS_MARK, option};
-use references::{Reference, TableSum};
+pub use question::{Answer, Gap, QUESTIONS_MAX, Question, QuestionRank, Round, Setting};
+use references::{Relations, TableSum};
 use status::StatusColumn;
 pub use unread::Unread;
 
 /// The fields of `--columns` that the worker of a version 1 file writes.
 const RESULT_FIELDS: [&str; 5] = ["reference", "paid_at", "fence", "reason", "next_attempt"];
-
-/// The two formats of `billing.toml`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FileVersion {
-    /// Version 1: a mapping of columns, with the results in the user's table.
-    Columns,
-    /// Version 2: SQL statements, with the results in billingd's own tables.
-    Queries,
-}
-
-/// What the operator has decided with options of `source init`. The draft fills in the rest.
-#[derive(Debug, Default)]
-pub struct Choices {
-    /// `None`: version 2, unless result columns exist, are named or are to be added.
-    pub version: Option<FileVersion>,
-    pub add_columns: bool,
-    pub table: Option<String>,
-    /// Column names by field. An empty name leaves an optional field out.
-    pub columns: BTreeMap<String, String>,
-    pub amounts: Option<Unit>,
-    pub currency: Option<String>,
-    pub open: Vec<String>,
-    pub paid: Option<String>,
-    /// SQL that every owed row must satisfy. It answers the questions about the columns in it.
-    pub conditions: Vec<String>,
-    /// Columns, and sums as `TABLE.COLUMN [BY COLUMN] [WHERE SQL]`, that reduce the amount.
-    pub deduct: Vec<String>,
-    /// The table in which to book payments, in the form of such a sum.
-    pub payments: Option<String>,
-    pub time_zone: Option<String>,
-    /// Columns and tables that do not change what is owed.
-    pub ignore: Vec<String>,
-    /// Amount columns that the draft reads correctly, although it has a doubt.
-    pub confirm: Vec<String>,
-    /// Relative to the folder of the file.
-    pub payers: Option<PathBuf>,
-    /// The role in the GRANTs.
-    pub role: String,
-}
 
 /// The text of a file, and the statements that prepare the database for it.
 #[derive(Debug)]
@@ -95,9 +59,13 @@ pub struct ConfigDraft {
     /// `None` if there are questions and the version cannot hold them.
     pub text: Option<String>,
     /// What the operator must answer, the most important first.
-    pub questions: Vec<String>,
-    /// Options for a shell that answer them. See [`GUESS_MARK`].
-    pub answers: Vec<String>,
+    pub questions: Vec<Question>,
+    /// The options that the file stores.
+    pub answers: Vec<Setting>,
+    /// A few due rows with their payers. Empty while a question is open.
+    pub sample: Sample,
+    /// Asks whether those rows have the right payers. Its first answer is yes.
+    pub payer_confirmation: Option<Question>,
     /// What the operator should know, but need not answer.
     pub notes: Vec<String>,
     /// Adds the result columns, or creates billingd's own tables.
@@ -114,7 +82,10 @@ impl ConfigDraft {
         choices: &Choices,
     ) -> Result<ConfigDraft, Error> {
         let tables = TableSchema::list_by_values(database).await?;
-        let table = fields::find_table(&tables, choices.table.as_deref())?;
+        let table = match fields::find_table(&tables, choices.table.as_deref())? {
+            Ok(table) => table,
+            Err(question) => return Ok(ConfigDraft::without_table(question, choices)),
+        };
         let mut drafter = Drafter {
             inspector: TableInspector::new(database, &tables, table).await?,
             choices,
@@ -122,23 +93,48 @@ impl ConfigDraft {
             findings: Findings::default(),
         };
         drafter.check_choices().await?;
-        drafter.find_fields().await?;
-        drafter.findings.references = drafter.inspector.references(drafter.row_key()).await?;
+        drafter.select_by_columns().await?;
+        drafter.find_id().await?;
+        drafter.find_customer().await?;
+        drafter.find_due().await?;
+        drafter.find_relations().await?;
+        drafter.select_by_tables().await?;
         drafter.find_status().await?;
         drafter.find_amount().await?;
+        drafter.check_counts()?;
         drafter.finish_status();
         drafter.find_currency().await?;
         drafter.compare_decimals().await?;
         drafter.find_payers().await?;
         drafter.examine_columns().await?;
         drafter.examine_customers();
-        drafter.examine_parents().await?;
         drafter.examine_data().await?;
-        question::sort(&mut drafter.findings.questions);
+        drafter.finish_questions();
         match drafter.version {
-            FileVersion::Columns => drafter.columns_file(location),
+            FileVersion::Columns => drafter.columns_file(location).await,
             FileVersion::Queries => drafter.queries_file(&location).await,
         }
+    }
+
+    /// Returns the draft whose only content is the question about the table.
+    fn without_table(question: Question, choices: &Choices) -> ConfigDraft {
+        ConfigDraft {
+            version: choices.version.unwrap_or(FileVersion::Queries),
+            table: String::new(),
+            text: None,
+            questions: vec![question],
+            answers: choices.settings(),
+            sample: Sample::default(),
+            payer_confirmation: None,
+            notes: Vec::new(),
+            preparation: Vec::new(),
+            grants: Vec::new(),
+        }
+    }
+
+    /// Returns the open questions as the file and JSON have them.
+    pub fn question_texts(&self) -> Vec<String> {
+        Round::new(&self.questions, QUESTIONS_MAX).texts()
     }
 }
 
@@ -152,19 +148,16 @@ fn version(table: &TableSchema, choices: &Choices) -> Result<FileVersion, Error>
     } else {
         FileVersion::Queries
     });
-    let needs_queries = !choices.conditions.is_empty()
-        || !choices.deduct.is_empty()
-        || choices.payments.is_some()
-        || (choices.columns.iter())
-            .any(|(field, name)| field.starts_with("amount_") && !name.is_empty());
-    match version {
-        FileVersion::Columns if is_mysql => Err(setup_error!(
+    let settings = choices.settings();
+    let needs_queries = settings.into_iter().find(choices::needs_queries);
+    match (version, needs_queries) {
+        (FileVersion::Columns, _) if is_mysql => Err(setup_error!(
             "MySQL and MariaDB need a version 2 file: leave out --file-version"
         )),
-        FileVersion::Columns if needs_queries => Err(setup_error!(
-            "--where, --deduct, --payments, amount_paid and amount_open need a version 2 file: pass --file-version 2"
+        (FileVersion::Columns, Some(setting)) => Err(setup_error!(
+            "{setting} needs a version 2 file: pass --file-version 2"
         )),
-        FileVersion::Columns | FileVersion::Queries => Ok(version),
+        (FileVersion::Columns | FileVersion::Queries, _) => Ok(version),
     }
 }
 
@@ -191,14 +184,31 @@ struct Findings<'a> {
     lacks_status: bool,
     /// The amount before payments.
     total: Option<&'a Column>,
-    /// Columns with a known name that no step could turn into a condition.
-    signs: BTreeMap<&'a str, ColumnSign>,
-    references: Vec<Reference<'a>>,
+    /// SQL: the columns of `--add`, to be appended to the total.
+    added_to_total: String,
+    /// SQL: the amount, if the draft computes it and it may be 0.
+    rest: Option<String>,
+    /// The id is unknown, or several rows have the same.
+    lacks_key: bool,
+    /// The payer's row.
+    payer: Option<Link<'a>>,
+    /// Other columns that could have named the payer.
+    rival_payers: Vec<&'a str>,
+    /// The currency's column, as `--skip` takes it, if it is in a linked row.
+    linked_currency: Option<String>,
+    relations: Relations<'a>,
     /// The sum of `--payments` is first.
     sums: Vec<TableSum<'a>>,
+    added_sums: Vec<TableSum<'a>>,
     booking: Option<PaymentStatements<'a>>,
     /// SQL: the row is an invoice to collect, whether it is paid or not.
     is_invoice: Vec<String>,
+    /// SQL: billingd is to collect the invoice. A paid row that fails one of these stays paid.
+    is_collected: Vec<String>,
+    /// SQL: the operator's conditions on the invoice's columns, and those on related rows. Each
+    /// `--where` is among both.
+    own_conditions: Vec<String>,
+    table_conditions: Vec<String>,
     /// SQL: the row is not paid, apart from its status.
     is_unpaid: Vec<String>,
     /// SQL: the row is paid. For a table without a status.
@@ -222,26 +232,79 @@ struct ColumnChange<'a> {
 }
 
 impl<'a> Drafter<'a> {
-    /// Adds a question about a part that the draft lacks. `answer` is the option that answers it.
-    fn ask(&mut self, answer: String, advice: String) {
-        self.findings
-            .questions
-            .push(Question::missing_part(answer, advice));
+    fn ask(&mut self, question: Question) {
+        self.findings.questions.push(question);
     }
 
-    fn questions(&self) -> Vec<String> {
-        self.findings.questions.iter().map(Question::text).collect()
+    /// Finds the related tables. The payer's is among them, also if only a type names it.
+    async fn find_relations(&mut self) -> Result<(), Error> {
+        let mut relations = self.inspector.relations(self.row_key()).await?;
+        if let Some(payer) = self.findings.payer {
+            relations.parents.retain(|parent| parent.key.name != payer.from.name);
+            relations.parents.push(payer.into());
+        }
+        self.findings.relations = relations;
+        Ok(())
     }
 
-    fn answers(&self) -> Vec<String> {
-        let mut seen = BTreeSet::from([""]);
-        self.findings
-            .questions
-            .iter()
-            .map(|question| &*question.answer)
-            .filter(|answer| seen.insert(answer))
-            .map(str::to_owned)
-            .collect()
+    /// Sorts the questions, and completes the answers that need another table or version.
+    fn finish_questions(&mut self) {
+        let mut of_table = self.choices.settings();
+        of_table.retain(|setting| {
+            !["file-version", "time-zone", "amounts", "currency"].contains(&&*setting.flag)
+        });
+        let questions = &mut self.findings.questions;
+        question::sort(questions);
+        let mut seen = BTreeSet::new();
+        questions.retain(|question| seen.insert(question.headline()));
+        for answer in questions.iter_mut().flat_map(|question| &mut question.answers) {
+            if answer.settings.iter().any(|setting| setting.flag == "table") {
+                answer.withdrawn.clone_from(&of_table);
+            }
+            let settings = answer.completed(answer.gap.as_ref().map_or("", |gap| gap.placeholder));
+            let is_computed = |setting: &Setting| {
+                let (field, name) = setting.value.split_once('=').unwrap_or_default();
+                let is_own = name.is_empty() || name == "NAME" || self.inspector.table.column(name).is_ok();
+                setting.flag == "columns" && (!is_own || field == "status" && name.is_empty())
+            };
+            if self.version == FileVersion::Columns
+                && (settings.iter()).any(|setting| choices::needs_queries(setting) || is_computed(setting))
+            {
+                answer.settings.insert(0, Setting::new("file-version", "2"));
+            }
+        }
+    }
+
+    /// Returns the columns and tables that `source check` need not name.
+    fn ignored(&self) -> Vec<String> {
+        let mut names = self.choices.ignore.clone();
+        if self.findings.columns.contains_key("customer") {
+            let rivals = self.findings.rival_payers.iter();
+            names.extend(rivals.map(|name| (*name).to_owned()));
+        }
+        names.sort();
+        names.dedup();
+        names
+    }
+
+    /// Returns a draft without text or statements.
+    async fn outline(&self) -> Result<ConfigDraft, Error> {
+        let mut answers = self.choices.settings();
+        answers.retain(|setting| setting.flag != "ignore");
+        let ignored = self.ignored().into_iter();
+        answers.extend(ignored.map(|name| Setting::new("ignore", name)));
+        Ok(ConfigDraft {
+            version: self.version,
+            table: self.inspector.table.name.clone(),
+            text: None,
+            questions: self.findings.questions.clone(),
+            answers,
+            sample: self.sample().await?,
+            payer_confirmation: self.payer_confirmation(),
+            notes: self.findings.notes.clone(),
+            preparation: Vec::new(),
+            grants: Vec::new(),
+        })
     }
 
     /// SQL: the row is known to be paid.
@@ -259,14 +322,11 @@ impl<'a> Drafter<'a> {
     }
 
     fn is_ignored(&self, name: &str) -> bool {
-        self.choices.ignore.iter().any(|ignored| ignored == name)
+        evidence::is_listed(&self.choices.ignore, name)
     }
 
     fn is_confirmed(&self, name: &str) -> bool {
-        self.choices
-            .confirm
-            .iter()
-            .any(|confirmed| confirmed == name)
+        evidence::is_listed(&self.choices.confirm, name)
     }
 
     /// Whether `field` is read from this column of the invoice.
@@ -284,8 +344,8 @@ impl<'a> Drafter<'a> {
     }
 
     fn is_in_condition(&self, name: &str) -> bool {
-        self.choices
-            .conditions
+        self.findings
+            .own_conditions
             .iter()
             .any(|sql| self.inspector.reads_column(sql, name))
     }
@@ -311,6 +371,7 @@ impl<'a> Drafter<'a> {
             .findings
             .is_invoice
             .iter()
+            .chain(&self.findings.is_collected)
             .chain(&self.findings.is_unpaid);
         is_open.into_iter().chain(others.cloned()).collect()
     }
@@ -325,20 +386,26 @@ impl<'a> Drafter<'a> {
     /// Refuses names that the database does not have, because a typing error would answer nothing.
     async fn check_choices(&mut self) -> Result<(), Error> {
         fields::check_names(self.choices.columns.keys())?;
+        let invoices = self.inspector.table;
+        let tables = self.inspector.tables;
+        let has_column = |table: &TableSchema, name: &str| {
+            let mut parts = table.columns.iter().flat_map(|column| column.name.split(','));
+            parts.any(|part| part == name)
+        };
         for name in &self.choices.confirm {
-            self.inspector.table.column(name)?;
+            if !tables.iter().any(|table| has_column(table, name)) {
+                invoices.column(name)?;
+            }
         }
         for name in &self.choices.ignore {
-            let is_known = self.inspector.table.column(name).is_ok()
-                || self
-                    .inspector
-                    .tables
-                    .iter()
-                    .any(|table| table.name == *name);
-            if !is_known {
+            let is_about = |table: &TableSchema| {
+                let column = selection::column_in(table, name);
+                table.name == *name || column.is_some_and(|column| has_column(table, column))
+            };
+            if !has_column(invoices, name) && !tables.iter().any(is_about) {
                 return Err(setup_error!(
                     "--ignore: {name:?} is neither a table nor a column of {:?}",
-                    self.inspector.table.name
+                    invoices.name
                 ));
             }
         }
@@ -346,6 +413,8 @@ impl<'a> Drafter<'a> {
             let counted = self.inspector.count(&format!("({sql})")).await;
             counted.map_err(|error| setup_error!("--where {sql:?}: {error}"))?;
             self.findings.is_invoice.push(parenthesized(sql));
+            self.findings.own_conditions.push(parenthesized(sql));
+            self.findings.table_conditions.push(parenthesized(sql));
         }
         for table in self.inspector.other_tables() {
             if (self.choices.conditions.iter()).any(|sql| constraints::mentions(sql, &table.name)) {

@@ -7,6 +7,9 @@ use std::fmt;
 
 use billing_core::{Currency, Money, money::grouped};
 
+use super::hints::Hint;
+use super::question::{Offer, SHOWN_VALUES_MAX, escaped, shown};
+
 /// A column with more distinct values is no short list.
 const LIST_VALUES_MAX: usize = 30;
 /// A whole number up to this is a code or a count, such as a dunning level.
@@ -18,6 +21,8 @@ pub enum InvoiceCategory {
     Due,
     DueLater,
     Paid,
+    /// Its status is open, but the deductions leave nothing to charge.
+    Covered,
     Other,
 }
 
@@ -62,6 +67,7 @@ pub struct InvoiceGroup {
     pub rows: u64,
     pub open: u64,
     pub paid: u64,
+    pub covered: u64,
     has_later: bool,
     sums: BTreeMap<Option<(Currency, u32)>, f64>,
 }
@@ -71,6 +77,7 @@ impl InvoiceGroup {
     pub fn add(&mut self, invoice: &SampledInvoice, amount: f64) {
         self.rows += 1;
         self.paid += u64::from(invoice.category == InvoiceCategory::Paid);
+        self.covered += u64::from(invoice.category == InvoiceCategory::Covered);
         self.has_later |= invoice.category == InvoiceCategory::DueLater;
         if invoice.is_open() {
             self.open += 1;
@@ -242,6 +249,51 @@ impl ColumnProfile {
         self.values.keys().flatten()
     }
 
+    /// Whether `values` has every value of the column.
+    pub fn has_all_values(&self) -> bool {
+        self.values.values().map(|group| group.rows).sum::<u64>() == self.all.rows
+    }
+
+    /// Offers each value with its open rows, the most frequent among them first.
+    pub fn offers(&self) -> Vec<Offer> {
+        let mut values: Vec<_> = self.values.iter().collect();
+        values.sort_by_key(|(_, group)| std::cmp::Reverse((group.open, group.rows)));
+        let offer = |(value, group): (&Option<String>, &InvoiceGroup)| {
+            let mut offer = value_offer(value.as_deref());
+            offer.label += &match group.open {
+                0 => " in no open row".to_owned(),
+                _ => format!(" in {group}"),
+            };
+            offer
+        };
+        values.into_iter().map(offer).collect()
+    }
+
+    /// Offers each value alone. For a table with several rows for one invoice, whose sums would
+    /// count that invoice several times.
+    pub fn value_offers(&self) -> Vec<Offer> {
+        let values = self.values.keys();
+        values.map(|value| value_offer(value.as_deref())).collect()
+    }
+
+    /// Returns the first of [`ColumnProfile::offers`] as a part of a sentence.
+    pub fn listed(&self) -> String {
+        let offers = self.offers();
+        let more = (offers.len() > SHOWN_VALUES_MAX).then(|| "...".to_owned());
+        let labels = offers.into_iter().map(|offer| offer.label);
+        let labels: Vec<_> = labels.take(SHOWN_VALUES_MAX).chain(more).collect();
+        if labels.is_empty() {
+            return "without values yet".to_owned();
+        }
+        labels.join("; ")
+    }
+
+    /// Whether an open invoice has a value such as `cancelled` or `SEPA`.
+    pub fn has_alarming_value(&self) -> bool {
+        let mut open = self.values.iter().filter(|(_, group)| group.open > 0);
+        open.any(|(value, _)| value.as_deref().and_then(Hint::of_value).is_some())
+    }
+
     /// Whether some value is set, and every set value is a date.
     pub fn has_dates(&self) -> bool {
         self.dates > 0 && self.dates == self.set.rows
@@ -324,6 +376,14 @@ impl ColumnProfile {
                     .values
                     .values()
                     .any(|group| is_only_paid(group) && group.open == 0)
+    }
+}
+
+/// Offers a value as `--only`, `--skip` and `--count` take it. `None` is NULL.
+pub fn value_offer(value: Option<&str>) -> Offer {
+    Offer {
+        value: escaped(value),
+        label: shown(value),
     }
 }
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::inspector::and;
-use super::{ColumnChange, ConfigDraft, Drafter, FileVersion};
+use super::question::{QUESTIONS_MAX, Round, Setting};
+use super::{ColumnChange, ConfigDraft, Drafter};
 use crate::config::{Config, Location, Unit};
 use crate::database::Dialect;
 use crate::error::{Error, setup_error};
@@ -17,6 +18,9 @@ version = 2";
 const QUESTIONS: &str = "\
 # The worker refuses this file while a question is left. Answer them with options of
 # `billingctl source init`, or edit the statements and delete the questions.";
+const ANSWERS: &str = "# Your answers to `billingctl source init`. Editing them changes no charge.";
+const IGNORE: &str = "# These do not change what is owed, so `billingctl source check` omits them.";
+const PAYER_NAME: &str = "# Shows who pays. No charge depends on it.";
 const AMOUNTS: &str = "# \"minor\": an amount of 1250 is 12.50. \"decimal\": 12.50 is 12.50.";
 const OWED: &str = "# The rows to charge. The worker reads a row again just before it charges it.";
 const STATE: &str = "# What the application says about one invoice: open, paid, failed or other.";
@@ -42,15 +46,10 @@ impl<'a> Drafter<'a> {
             self.change(column, ":paid_at", "NULL");
         }
         self.find("reason")?;
+        let payer_name = self.payer_name_query().await?;
         let mut parts = vec![HEADING.to_owned()];
-        if !self.findings.questions.is_empty() {
-            let lines: Vec<_> = self
-                .questions()
-                .into_iter()
-                .map(|question| format!("  {},\n", string(&question)))
-                .collect();
-            parts.push(format!("{QUESTIONS}\nquestions = [\n{}]", lines.concat()));
-        }
+        let questions = Round::new(&self.findings.questions, QUESTIONS_MAX).texts();
+        parts.extend(list(QUESTIONS, "questions", &questions));
         // If the operator deletes the question unanswered, "minor" charges the smaller amount.
         let unit = match self.findings.unit {
             Some(Unit::Decimal) => "decimal",
@@ -83,15 +82,16 @@ impl<'a> Drafter<'a> {
             )),
             None => {}
         }
-        if let Some(has_id) = self
-            .has_id()
-            .filter(|_| self.findings.expressions.contains_key("id"))
-        {
+        let has_bytes = self.findings.expressions.contains_key("id");
+        let needs_lock = has_bytes || !self.inspector.id_scope.is_empty();
+        if let Some(has_id) = self.has_id().filter(|_| needs_lock) {
             let table = self.inspector.table_name(self.inspector.table);
             parts.push(format!(
                 "lock = {}",
                 string(&format!("SELECT 1 FROM {table} WHERE {has_id}"))
             ));
+        }
+        if has_bytes {
             self.findings.notes.push("the ids are bytes, which the file converts to hex digits: a large table needs an index on that expression".to_owned());
         }
         let changes = |value: for<'c> fn(&'c ColumnChange<'a>) -> &'c String| -> Vec<_> {
@@ -140,6 +140,14 @@ impl<'a> Drafter<'a> {
                 format!("{comment}\n{key} = [{}]", statements.join(", "))
             });
         }
+        parts.extend(payer_name.map(|sql| format!("{PAYER_NAME}\npayer_name = {}", string(&sql))));
+        let settings = self.choices.settings();
+        let answers: Vec<_> = (settings.iter())
+            .filter(|setting| setting.flag != "ignore")
+            .map(Setting::argument)
+            .collect();
+        parts.extend(list(ANSWERS, "answers", &answers));
+        parts.extend(list(IGNORE, "ignore", &self.ignored()));
         // The search path may differ between roles, and must not lead to a second pair of tables.
         let dialect = self.inspector.table.dialect;
         let schema = &self.inspector.table.schema;
@@ -162,14 +170,10 @@ impl<'a> Drafter<'a> {
             .notes
             .extend(own_tables.warnings(self.inspector.database).await?);
         Ok(ConfigDraft {
-            version: FileVersion::Queries,
-            table: self.inspector.table.name.clone(),
             text: Some(text),
             preparation: own_tables.create(),
             grants: self.grants(&own_tables),
-            questions: self.questions(),
-            answers: self.answers(),
-            notes: self.findings.notes,
+            ..self.outline().await?
         })
     }
 
@@ -227,7 +231,8 @@ impl<'a> Drafter<'a> {
     /// Returns the SQL condition that the row is the invoice `:id`, or `None` while the id column
     /// is unknown.
     pub(super) fn has_id(&self) -> Option<String> {
-        Some(format!("{} = :id", self.expression("id")?))
+        let has_id = format!("{} = :id", self.expression("id")?);
+        Some(self.inspector.in_scope(self.inspector.table, &has_id))
     }
 
     /// Returns the SQL condition that the row has the paid status, or `None` if the draft knows no
@@ -268,10 +273,10 @@ impl<'a> Drafter<'a> {
             None => String::new(),
         };
         Some(format!(
-            "SELECT CASE{}\n         ELSE 'other' END AS state{reference}\nFROM {}\nWHERE {} = :id",
+            "SELECT CASE{}\n         ELSE 'other' END AS state{reference}\nFROM {}\nWHERE {}",
             cases.collect::<String>(),
             self.inspector.table_name(self.inspector.table),
-            self.expression("id")?
+            self.has_id()?
         ))
     }
 
@@ -295,9 +300,9 @@ impl<'a> Drafter<'a> {
             .iter()
             .map(|(column, value)| format!("{} = {value}", self.inspector.name(&column.name)))
             .collect();
-        let id = self.expression("id").filter(|_| !values.is_empty())?;
+        let has_id = self.has_id().filter(|_| !values.is_empty())?;
         Some(format!(
-            "UPDATE {}\nSET {}\nWHERE {id} = :id{}",
+            "UPDATE {}\nSET {}\nWHERE {has_id}{}",
             self.inspector.table_name(self.inspector.table),
             assignments.join(",\n    "),
             and(guard.as_deref())
@@ -338,7 +343,9 @@ impl<'a> Drafter<'a> {
             .as_ref()
             .filter(|booking| booking.is_complete);
         let booked = booking.map(|booking| (booking.table, "INSERT, DELETE".to_owned()));
-        let privileges: Vec<_> = privileges.chain(booked).collect();
+        let mut privileges: Vec<_> = privileges.chain(booked).collect();
+        let mut seen = BTreeSet::new();
+        privileges.retain(|(table, what)| seen.insert((table.full_name(), what.clone())));
         let sequences = booking
             .iter()
             .flat_map(|booking| &booking.sequences)
@@ -361,6 +368,14 @@ impl<'a> Drafter<'a> {
             .map(|what| format!("GRANT {what} TO {role};"))
             .collect()
     }
+}
+
+/// Returns a commented TOML list with one entry in each line, or `None` without an entry.
+fn list(comment: &str, key: &str, entries: &[String]) -> Option<String> {
+    let lines: Vec<_> = (entries.iter())
+        .map(|entry| format!("  {},\n", string(entry)))
+        .collect();
+    (!lines.is_empty()).then(|| format!("{comment}\n{key} = [\n{}]", lines.concat()))
 }
 
 /// A TOML string, in the form that needs the fewest escapes.

@@ -8,6 +8,9 @@ use std::fmt;
 
 /// The questions that come first. See [`Round`].
 pub const QUESTIONS_MAX: usize = 8;
+/// Values in a question, and characters of each.
+pub const SHOWN_VALUES_MAX: usize = 12;
+const SHOWN_CHARS_MAX: usize = 40;
 
 /// How much a question matters. The first rank comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -77,6 +80,23 @@ impl fmt::Display for Setting {
             write!(f, "\"{value}\"")
         }
     }
+}
+
+/// Returns `value` as the options take it. A backslash makes a comma, or the word NULL, plain text.
+pub fn escaped(value: Option<&str>) -> String {
+    match value {
+        None => "NULL".to_owned(),
+        Some("NULL") => r"\NULL".to_owned(),
+        Some(text) => text.replace('\\', r"\\").replace(',', r"\,"),
+    }
+}
+
+/// Returns a value of the database in quotes, for a question. `None` is NULL.
+pub fn shown(value: Option<&str>) -> String {
+    value.map_or("NULL".to_owned(), |text| {
+        let start: String = text.chars().take(SHOWN_CHARS_MAX).collect();
+        format!("{start:?}")
+    })
 }
 
 /// A value that the operator can pick to complete an answer.
@@ -163,8 +183,15 @@ impl Answer {
     }
 
     /// Lets the operator pick the end of the last option. Returns `None` without an offer.
-    pub fn one_of(self, placeholder: &'static str, offers: Vec<Offer>) -> Option<Answer> {
-        (!offers.is_empty()).then(|| self.with_gap(placeholder, offers, false))
+    pub fn one_of(mut self, placeholder: &'static str, offers: Vec<Offer>) -> Option<Answer> {
+        match &offers[..] {
+            [] => None,
+            [only] => {
+                self.settings = self.completed(&only.value);
+                Some(self)
+            }
+            _ => Some(self.with_gap(placeholder, offers, false)),
+        }
     }
 
     /// Lets the operator pick several values. Returns `None` without an offer.
@@ -318,11 +345,54 @@ impl Round {
         round
     }
 
+    /// Returns each question in one line, and then the whole list in one line.
+    pub fn texts(&self) -> Vec<String> {
+        let asked = self.first.iter().chain(&self.later);
+        let mut texts: Vec<_> = asked.map(Question::text).collect();
+        if !self.listed.is_empty() {
+            let findings: Vec<_> = self.listed.iter().map(|entry| &*entry.finding).collect();
+            texts.push(format!("{}. If {}", findings.join(". "), self.dismissal()));
+        }
+        texts
+    }
+
     /// Returns the answer to the whole list. It names each entry, so that it does not dismiss a
     /// column that is added later.
     pub fn dismissal(&self) -> Answer {
         let subjects = self.listed.iter().flat_map(|entry| entry.subject.as_deref());
         let names = subjects.collect::<Vec<_>>().join(",");
         Answer::new("none of these changes what is owed", "ignore", names)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_question_about_an_exclusion_waits_and_is_never_listed() {
+        let ranks = [
+            [QuestionRank::Exclusion; 9].as_slice(),
+            &[QuestionRank::Unusual, QuestionRank::Minor],
+        ];
+        let questions: Vec<_> = (ranks.concat().into_iter().zip(1..))
+            .map(|(rank, nth)| Question::new(rank, "", "").or_ignore("", &format!("c{nth}")))
+            .collect();
+        let round = Round::new(&questions, QUESTIONS_MAX);
+        assert_eq!([round.first.len(), round.later.len()], [8, 1]);
+        assert_eq!(round.dismissal().settings[0].value, "c10,c11");
+    }
+
+    #[test]
+    fn an_option_is_quoted_for_a_shell() {
+        for (value, printed) in [
+            ("a,b", "--only a,b"),
+            ("-1", "--only=-1"),
+            ("it's", r#"--only "it's""#),
+            ("it's $x", r"--only 'it'\''s $x'"),
+            ("a\x1b[2J'", r"--only $'a\x1b[2J\''"),
+        ] {
+            assert_eq!(Setting::new("only", value).to_string(), printed);
+        }
     }
 }

@@ -1,18 +1,18 @@
 //! Finds the columns of any table that refer to invoices: by a foreign key, by their names, or by
-//! their values alone. Runs one query for each table.
+//! their values alone. Runs one query for each table. Also finds the rows that an invoice points to
+//! or shares its id with.
 
 use std::collections::BTreeSet;
 
 use super::constraints::mentions;
-use super::inspector::{CELL_CHARS_MAX, ROWS_MAX, TableInspector, cell, position};
+use super::hints::{Hint, names_invoices};
+use super::inspector::{CELL_CHARS_MAX, Link, ROWS_MAX, TableInspector, cell, position};
 use super::profile::{day, is_set};
 use crate::database::Cells;
 use crate::error::Error;
 use crate::schema::{Column, TableSchema};
 use crate::signs::{is_key, words};
 
-/// The newest rows of a table, whose values are compared with the keys of the invoices.
-const SAMPLE_ROWS: usize = 200;
 /// Columns of the invoice to which other tables may refer.
 const KEYS_MAX: usize = 6;
 
@@ -28,6 +28,54 @@ pub struct Reference<'a> {
     pub is_weak: bool,
 }
 
+/// The tables that are related to the invoices.
+#[derive(Default)]
+pub struct Relations<'a> {
+    /// Their rows refer to an invoice.
+    pub children: Vec<Reference<'a>>,
+    /// An invoice points to one of their rows, or shares its id with one. `column` is the unique
+    /// key of that row, and `key` the invoice's column.
+    pub parents: Vec<Reference<'a>>,
+    /// The invoice's columns, which may have the name of a table.
+    own_names: Vec<&'a str>,
+}
+
+impl<'a> Relations<'a> {
+    /// Returns the name that tells `reference` from the others of its table, as in `BY COLUMN`.
+    pub fn by(&self, reference: Reference<'a>) -> &'a str {
+        if self.parents.iter().any(|parent| parent.is(&reference)) {
+            &reference.key.name
+        } else {
+            &reference.column.name
+        }
+    }
+
+    /// Returns the references of a table that have this `by`. Without one, the weak references
+    /// count only if the table has no other.
+    pub fn find(
+        &self,
+        is_table: impl Fn(&TableSchema) -> bool,
+        by: Option<&str>,
+    ) -> Vec<Reference<'a>> {
+        let mut found: Vec<_> = self.parents.iter().chain(&self.children).copied().collect();
+        found.retain(|found| is_table(found.table) && by.is_none_or(|by| self.by(*found) == by));
+        if found.iter().any(|found| !found.is_weak) {
+            found.retain(|found| !found.is_weak);
+        }
+        found
+    }
+
+    /// Returns `TABLE` or `TABLE.COLUMN` as the options take it, with `BY COLUMN` where needed.
+    pub fn selector(&self, reference: Reference<'a>, column: Option<&Column>) -> String {
+        let table = &reference.table.name;
+        let name = column.map_or(table.clone(), |column| format!("{table}.{}", column.name));
+        match &self.find(|other| other.name == *table, None)[..] {
+            [only] if only.is(&reference) && !self.own_names.contains(&&*name) => name,
+            _ => format!("{name} BY {}", self.by(reference)),
+        }
+    }
+}
+
 /// The sum of a column over the rows that refer to an invoice.
 pub struct TableSum<'a> {
     pub reference: Reference<'a>,
@@ -39,7 +87,23 @@ pub struct TableSum<'a> {
     pub is_negative: bool,
 }
 
+impl<'a> From<Link<'a>> for Reference<'a> {
+    fn from(link: Link<'a>) -> Reference<'a> {
+        Reference {
+            table: link.table,
+            column: link.key,
+            key: link.from,
+            is_weak: false,
+        }
+    }
+}
+
 impl Reference<'_> {
+    /// Whether both join the same columns.
+    pub fn is(&self, other: &Reference<'_>) -> bool {
+        std::ptr::eq(self.column, other.column) && std::ptr::eq(self.key, other.key)
+    }
+
     /// A subquery over the rows that refer to the invoice and satisfy `condition`.
     pub fn subquery(
         self,
@@ -67,15 +131,88 @@ impl TableSum<'_> {
 }
 
 impl<'a> TableInspector<'a> {
+    /// Finds all related tables. `id` is the invoices' id column.
+    pub async fn relations(&self, id: &'a Column) -> Result<Relations<'a>, Error> {
+        let children = self.references(id).await?;
+        let columns = self.table.columns.iter();
+        let mut parents: Vec<Reference<'a>> = (columns.clone())
+            .filter(|column| column.readable)
+            .filter_map(|column| self.link(column))
+            .filter(|link| link.is_declared || link.from.name != id.name)
+            .map(Reference::from)
+            .collect();
+        for table in self.other_tables() {
+            let mut known = parents.iter().chain(&children);
+            if !known.any(|known| known.table.name == table.name && !known.is_weak) {
+                parents.extend(self.shared_id(table, id).await?);
+            }
+        }
+        Ok(Relations {
+            children,
+            parents,
+            own_names: columns.map(|column| &*column.name).collect(),
+        })
+    }
+
+    /// Finds out whether `table` has a row with the id of each invoice, and a mark such as
+    /// `deleted`. Small numbers match by chance, so the table must also be named after the
+    /// invoices, or tell them from its other rows, or have as many other rows between them.
+    async fn shared_id(
+        &self,
+        table: &'a TableSchema,
+        id: &'a Column,
+    ) -> Result<Option<Reference<'a>>, Error> {
+        let is_mark = |column: &Column| {
+            matches!(
+                Hint::of(column),
+                Some(Hint::Removal | Hint::Hold | Hint::Status | Hint::OtherPayment)
+            )
+        };
+        let key = table.columns.iter().find(|column| column.unique);
+        let ids: BTreeSet<i64> = set_values(&self.sample, position(self.table, id))
+            .filter_map(|text| text.parse().ok())
+            .collect();
+        let (Some(key), Some(first), Some(last)) = (key, ids.first(), ids.last()) else {
+            return Ok(None);
+        };
+        if !(key.is_integer() && key.readable && id.unique && table.columns.iter().any(is_mark)) {
+            return Ok(None);
+        }
+        let name = table.dialect.quoted(&key.name);
+        let list = ids.iter().map(i64::to_string).collect::<Vec<_>>().join(", ");
+        let own = self.newest(table, &format!("{name} IN ({list})")).await?;
+        if own.len() < ids.len() {
+            return Ok(None);
+        }
+        let between = format!("{name} BETWEEN {first} AND {last} AND {name} NOT IN ({list})");
+        let others = self.newest(table, &between).await?;
+        let names_them = |text: &str| names_invoices(text) || points_at(text, &self.table.name);
+        let tells_apart = |at: usize| {
+            let kind = &own[0][at];
+            own.iter().all(|row| row[at] == *kind)
+                && (kind.as_deref().is_some_and(names_them)
+                    || !others.is_empty() && others.iter().all(|row| row[at] != *kind))
+        };
+        let is_shared = names_invoices(&table.name)
+            || others.len() >= own.len()
+            || (0..table.columns.len()).any(tells_apart);
+        Ok(is_shared.then_some(Reference {
+            table,
+            column: key,
+            key: id,
+            is_weak: false,
+        }))
+    }
+
     /// Finds the columns of all tables that refer to invoices, by a foreign key, their names or
     /// their values. `id` is the invoices' id column. The references that are
     /// [`Reference::is_weak`] come last.
     pub async fn references(&self, id: &'a Column) -> Result<Vec<Reference<'a>>, Error> {
-        let invoices = self.newest(self.table).await?;
+        let invoices = &self.sample;
         let mut keys = Vec::new();
         for (at, key) in self.table.columns.iter().enumerate() {
-            let values: BTreeSet<_> = set_values(&invoices, at).collect();
-            let is_serial = values.len() == set_values(&invoices, at).count()
+            let values: BTreeSet<_> = set_values(invoices, at).collect();
+            let is_serial = values.len() == set_values(invoices, at).count()
                 && 2 * values.len() > invoices.len()
                 && (key.is_text() || is_key(&key.name))
                 && values
@@ -112,7 +249,7 @@ impl<'a> TableInspector<'a> {
             if table.schema != self.table.schema && self.tables.iter().any(has_own) {
                 continue;
             }
-            let rows = self.newest(table).await?;
+            let rows = self.newest(table, "1 = 1").await?;
             let (weak, mut strong): (Vec<_>, Vec<_>) = table
                 .columns
                 .iter()
@@ -192,7 +329,11 @@ impl<'a> TableInspector<'a> {
                 .map(|(id, _)| to(*id, false));
         };
         let has_small_numbers = values.iter().all(|value| value.parse::<i32>().is_ok());
-        if is_named || !has_small_numbers && (key.unique || !is_key(&key.name)) {
+        let marks_rows = is_key(&column.name)
+            && Hint::of_table(&table.name) == Some(Hint::Removal)
+            && !column.unique
+            && found == values.len();
+        if is_named || marks_rows || !has_small_numbers && (key.unique || !is_key(&key.name)) {
             return Some(to(key, false));
         }
         let is_primary = table
@@ -205,13 +346,6 @@ impl<'a> TableInspector<'a> {
         // of its values occurs more than 20 times.
         let is_code = 20 * values.iter().collect::<BTreeSet<_>>().len() < values.len();
         (!is_primary && !is_code && 4 * found >= values.len()).then(|| to(key, true))
-    }
-
-    async fn newest(&self, table: &TableSchema) -> Result<Vec<Cells>, Error> {
-        let mut rows = Vec::new();
-        self.scan(table, "1 = 1", SAMPLE_ROWS, |cells| rows.push(cells))
-            .await?;
-        Ok(rows)
     }
 }
 
@@ -237,4 +371,12 @@ pub fn points_at(column: &str, table: &str) -> bool {
         .take_while(|(a, b)| a == b)
         .count();
     shared >= 3 && shared + 2 >= own.chars().count() && shared + 3 >= table.chars().count()
+}
+
+/// Returns the text before and after `keyword`, which may be in any case.
+pub fn split<'t>(text: &'t str, keyword: &str) -> (&'t str, Option<&'t str>) {
+    match text.to_ascii_lowercase().find(keyword) {
+        Some(at) => (text[..at].trim(), Some(text[at + keyword.len()..].trim())),
+        None => (text, None),
+    }
 }

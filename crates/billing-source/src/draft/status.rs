@@ -1,7 +1,7 @@
 //! Finds the column that says whether a row is paid, and what its values mean.
 
-use super::inspector::{DistinctValues, names_a_time};
-use super::question::guess;
+use super::inspector::{DistinctValues, SAMPLE_MAX, cell, names_a_time};
+use super::question::{Answer, Offer, Question, QuestionRank, Setting, shown};
 use super::{Drafter, FileVersion};
 use crate::error::Error;
 use crate::schema::Column;
@@ -14,16 +14,21 @@ pub const DUE: &str = "due overdue past_due";
 /// Beside any other open value, this may mean that a payment is on its way.
 const PENDING: &str = "pending";
 pub const PARTLY_PAID: &str = "partial partially_paid partly_paid part_paid";
-pub const PAID: &str = "paid fully_paid settled succeeded";
+pub const PAID: &str = "paid payed fully_paid settled succeeded";
 const FAILED: &str = "failed payment_failed";
 pub const NOT_OWED: &str = "draft void voided cancel cancelled canceled deleted refunded reversed \
     return credited uncollectible written_off disputed processing in_payment";
+
+/// Stands for NULL in `--open`.
+const NULL: &str = "NULL";
 
 /// The column that says whether a row is paid, and the meaning of its values.
 pub struct StatusColumn<'a> {
     pub column: &'a Column,
     /// The rows' values, and each value that the column's type or a CHECK allows.
     values: DistinctValues,
+    /// Each of them with the number of its rows.
+    offers: Vec<Offer>,
     /// The type or a CHECK allows no others.
     is_closed_list: bool,
     /// The first one reopens a row.
@@ -75,17 +80,60 @@ impl<'a> Drafter<'a> {
             open.retain(|value| Some(value) != paid.as_ref());
         }
         let is_free = |value: &String| !open.contains(value) && Some(value) != paid.as_ref();
+        let offers = self.status_offers(column, &values).await?;
+        // A payment that is returned needs a status that the row can be set to.
+        open.sort_by_key(|value| value == NULL);
         self.findings.status = Some(StatusColumn {
             column,
+            offers,
             failed: values.among(FAILED).into_iter().find(is_free),
             is_open: is_open
-                .or((!open.is_empty()).then(|| self.inspector.is_one_of(column, &open))),
+                .or((!open.is_empty()).then(|| self.has_status(column, &open))),
             values,
             is_closed_list,
             open,
             paid,
         });
         Ok(())
+    }
+
+    /// SQL: `column` has one of the `values` of `--open`.
+    fn has_status(&self, column: &Column, values: &[String]) -> String {
+        let values: Vec<_> = (values.iter())
+            .map(|value| (!self.is_null(value)).then(|| value.clone()))
+            .collect();
+        self.inspector.has_value(column, &values)
+    }
+
+    fn is_null(&self, value: &str) -> bool {
+        value == NULL && self.version == FileVersion::Queries
+    }
+
+    /// Offers the `values` of a status, each with the number of its rows.
+    async fn status_offers(
+        &self,
+        column: &Column,
+        values: &DistinctValues,
+    ) -> Result<Vec<Offer>, Error> {
+        let table = self.inspector.table;
+        let sql = format!(
+            "SELECT {}, {} FROM {} WHERE {} GROUP BY 1 ORDER BY count(*) DESC LIMIT {SAMPLE_MAX}",
+            cell(table.dialect, column),
+            table.dialect.text("count(*)"),
+            table.quoted(),
+            self.inspector.in_scope(table, "1 = 1")
+        );
+        let counts = self.inspector.database.query(&sql, &[]).await?;
+        let offer = |value: &Option<String>| {
+            let row = counts.iter().find(|row| row[0] == *value);
+            let rows = row.and_then(|row| row[1].as_deref()).unwrap_or("0");
+            let noun = if rows == "1" { "row" } else { "rows" };
+            Offer {
+                value: value.clone().unwrap_or(NULL.to_owned()),
+                label: format!("{} in {rows} {noun}", shown(value.as_deref())),
+            }
+        };
+        Ok(values.0.iter().map(offer).collect())
     }
 
     /// Prefers the column in which rows are "paid" to one that only has the more usual name.
@@ -129,13 +177,12 @@ impl<'a> Drafter<'a> {
         let mut partly_paid = status.values.among(PARTLY_PAID);
         if self.choices.open.is_empty() && self.findings.amount_is_open && !partly_paid.is_empty() {
             status.open.extend(partly_paid.iter().cloned());
-            status.is_open = Some(self.inspector.is_one_of(column, &status.open));
+            status.is_open = Some(self.has_status(column, &status.open));
         }
         partly_paid.retain(|value| status.open.contains(value));
         let is_other = |value: &&Option<String>| {
-            !value
-                .as_ref()
-                .is_some_and(|text| status.open.contains(text))
+            let text = value.as_deref().unwrap_or(NULL);
+            !status.open.iter().any(|open| open == text)
                 && (value.is_none() || **value != status.paid)
         };
         let others = DistinctValues(status.values.0.iter().filter(is_other).cloned().collect());
@@ -154,51 +201,23 @@ impl<'a> Drafter<'a> {
         if status.paid.is_none() && unclear.0.is_empty() {
             status.paid = self.assumed_paid(&status);
         }
-        let values = &status.values;
-        let mut chosen = self.choices.open.iter().chain(&self.choices.paid);
-        let question = match (&status.open[..], &status.paid) {
-            ([], _) => Some(format!(
-                "which values of {name:?} mean open and paid? Pass --open and --paid; the column has {values}"
-            )),
-            (_, None) => Some(format!(
-                "which value of {name:?} means paid? Pass --paid, and --open unless just {:?} are to be charged; the column has {values}",
-                status.open
-            )),
-            (open, Some(paid)) if open.contains(paid) => Some(format!(
-                "{paid:?} cannot mean both open and paid: change --open or --paid"
-            )),
-            _ if status.is_closed_list
-                && chosen.any(|value| !values.texts().any(|text| text == value)) =>
-            {
-                Some(format!(
-                    "{name:?} allows only {values}: change --open or --paid"
-                ))
-            }
-            (open, _) => {
-                let must_ask = self.version == FileVersion::Queries && self.choices.open.is_empty();
-                (must_ask && !unclear.0.is_empty()).then(|| format!(
-                    "are rows owed whose {name:?} is {unclear}? The draft charges only {open:?}. Pass --open with all values to charge"
-                ))
-            }
-        };
-        if let Some(question) = question {
-            let mut answers = vec![guess("open", "")];
-            answers.extend(status.paid.is_none().then(|| guess("paid", "")));
-            self.ask(answers.join(" "), question);
-        }
+        let questions = self.status_questions(&status, &unclear);
+        self.findings.questions.extend(questions);
         if !others.0.is_empty() && !status.open.is_empty() {
             let note = format!("rows whose {name:?} is {others} are not charged");
             self.findings.notes.push(note);
         }
-        let is_confirmed = (self.findings.columns.get("amount"))
-            .is_some_and(|column| self.is_confirmed(&column.name));
-        if !partly_paid.is_empty() && !self.findings.amount_is_open && !is_confirmed {
-            self.ask(String::new(), format!(
-                "rows whose {name:?} is {partly_paid:?} would be charged in full. Pass --deduct, --columns amount=NAME --confirm NAME with what remains, or leave them out of --open"
-            ));
+        if !partly_paid.is_empty() && !self.findings.amount_is_open {
+            self.ask_about_parts(name, &partly_paid);
         }
         if let (Some(paid), Some(open)) = (&status.paid, status.open.first()) {
-            let literal = |value| self.inspector.literal(column, value);
+            let literal = |value: &String| {
+                if self.is_null(value) {
+                    value.clone()
+                } else {
+                    self.inspector.literal(column, value)
+                }
+            };
             let reopened = match (partly_paid.first(), &self.findings.stays_partly_paid) {
                 // The ELSE gives the CASE the column's type, which a PostgreSQL enum needs.
                 (Some(partly), Some(test)) => format!(
@@ -215,6 +234,85 @@ impl<'a> Drafter<'a> {
             self.findings.changes.rotate_right(1);
         }
         self.findings.status = Some(status);
+    }
+
+    /// Returns the questions about the values that mean open and paid.
+    fn status_questions(&self, status: &StatusColumn<'_>, unclear: &DistinctValues) -> Vec<Question> {
+        let StatusColumn {
+            values, open, paid, ..
+        } = status;
+        let name = &status.column.name;
+        let mut chosen = self.choices.settings();
+        chosen.retain(|setting| setting.flag == "open" || setting.flag == "paid");
+        let is_allowed = |setting: &Setting| {
+            self.is_null(&setting.value) || values.texts().any(|text| *text == setting.value)
+        };
+        let contradiction = match paid {
+            Some(paid) if open.contains(paid) => Some(format!("{paid:?} means both open and paid")),
+            _ if status.is_closed_list && !chosen.iter().all(is_allowed) => {
+                Some(format!("{name:?} allows only {values}"))
+            }
+            _ => None,
+        };
+        if let Some(finding) = contradiction {
+            let again = Answer::withdraw("choose them again", chosen);
+            return vec![Question::missing_part("Which values are right?", finding).answer(again)];
+        }
+        let labels: Vec<_> = status.offers.iter().map(|offer| &*offer.label).collect();
+        let finding = format!("{name:?} is {}", labels.join("; "));
+        let mut questions = Vec::new();
+        let has_doubt = self.version == FileVersion::Queries
+            && self.choices.open.is_empty()
+            && !unclear.0.is_empty();
+        let mut others: Vec<_> = self.inspector.table.columns.iter().collect();
+        others.retain(|column| column.name != *name && !column.unique && !column.is_time());
+        let other = Answer::column("another column says whether a row is paid", "status", "");
+        let mut other = other.one_of("NAME", self.inspector.offers(&others));
+        let mut none = Answer::column("no status says whether a row is paid", "status", "");
+        for answer in other.iter_mut().chain([&mut none]) {
+            answer.withdrawn.clone_from(&chosen);
+        }
+        if open.is_empty() || has_doubt {
+            let mut offers = status.offers.clone();
+            offers.retain(|offer| Some(&offer.value) != paid.as_ref());
+            let charge = |label| Answer::new(label, "open", "");
+            questions.push(
+                Question::missing_part("Which values are to be charged?", &finding)
+                    .answer(charge("these").some_of(offers))
+                    .answer(charge("values that no row has yet").typed("VALUE,..."))
+                    .answer(other.clone())
+                    .answer(none.clone()),
+            );
+        }
+        if paid.is_none() {
+            let mut offers = status.offers.clone();
+            offers.retain(|offer| offer.value != NULL && !self.choices.open.contains(&offer.value));
+            let set = |label| Answer::new(label, "paid", "");
+            questions.push(
+                Question::missing_part("Which value means paid?", &finding)
+                    .answer(set("this").one_of("VALUE", offers))
+                    .answer(set("a value that no row has yet").typed("VALUE"))
+                    .answer(other)
+                    .answer(none),
+            );
+        }
+        questions
+    }
+
+    /// Asks about partly paid rows that would be charged in full. The question comes after those
+    /// about payments, whose answers usually end it.
+    fn ask_about_parts(&mut self, status: &str, partly_paid: &[String]) {
+        let amount = self.findings.columns.get("amount");
+        let Some(amount) = amount.filter(|column| !self.is_confirmed(&column.name)) else {
+            return;
+        };
+        let finding = format!("rows whose {status:?} is {partly_paid:?} would be charged in full");
+        let values = partly_paid.iter().map(|value| Setting::new("open", value));
+        let question = Question::new(QuestionRank::Booking, "What do they still owe?", finding)
+            .answer(Answer::new("the amount is what remains", "confirm", &amount.name))
+            .answer(Answer::new("the amount less a paid part", "columns", "amount_paid=").typed("NAME"))
+            .answer(Answer::withdraw("do not charge them", values.collect()));
+        self.ask(question);
     }
 
     /// Returns "paid", in the case of the open value, for a version 1 file whose table has no paid

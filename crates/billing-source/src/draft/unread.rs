@@ -7,15 +7,16 @@ use billing_sheets::Totals;
 
 use super::evidence::{Evidence, TableReading};
 use super::fields::usual_columns;
-use super::inspector::{ROWS_MAX, TableInspector};
+use super::hints::is_gross;
+use super::inspector::{ROWS_MAX, TableInspector, position};
 use super::profile::{InvoiceCategory, SampledInvoice, number};
-use super::question::sort;
+use super::question::{Setting, sort};
 use super::{constraints::mentions, scale};
 use crate::config::Config;
+use crate::database::Cells;
 use crate::error::{Error, setup_error};
 use crate::row::RowState;
 use crate::schema::{Column, TableSchema};
-use crate::signs::ColumnSign;
 use crate::source::Source;
 
 /// What may explain a difference between the due rows and the user's own accounts.
@@ -25,8 +26,8 @@ pub struct Unread {
     /// The rows that are due now or later.
     pub open: Totals,
     pub due_later: Totals,
-    /// Columns and tables that may change the amount owed, with their sums. The most important is
-    /// first.
+    /// Columns and tables that may change the amount owed, with their sums, apart from those that
+    /// the file has an answer for. The most important is first.
     pub candidates: Vec<String>,
     /// What the search has left out.
     pub notes: Vec<String>,
@@ -122,40 +123,63 @@ impl Unread {
             });
         let (table, id) = found
             .ok_or_else(|| setup_error!("`owed` computes its ids, or takes them from a view"))?;
-        let inspector = TableInspector::new(database, &tables, table).await?;
+        let mut inspector = TableInspector::new(database, &tables, table).await?;
+        // `lock` says among which rows an id without a unique index is unique.
+        let scope = lock.and_then(|lock| lock.split_once(":id AND "));
+        let scope = scope.filter(|_| !id.unique).map(|(_, sql)| sql.to_owned());
+        inspector.id_scope.extend(scope);
         let is_read = |column: &Column| inspector.reads_column(sql, &column.name);
         let first = inspector
             .amount_columns(table)
             .filter(|column| is_read(column))
             .min_by_key(|column| (column.is_integer(), sql.find(&column.name)));
         let total = usual_columns(table, "amount").first().copied().or(first);
-        let references = inspector.references(id).await?;
+        let relations = inspector.relations(id).await?;
+        let config = source.config();
+        let answers = config.answers();
         let reading = TableReading {
-            id,
-            total,
-            invoices,
-            others: InvoiceCategory::Paid,
+            expressions: Vec::new(),
+            paid_word: "closed",
+            is_gross: (total.iter().chain(&first)).any(|column| is_gross(&column.name)),
+            ignore: config.ignored(),
         };
-        let evidence = Evidence::read(&inspector, &references, reading).await?;
+        let closed = SampledInvoice::new(InvoiceCategory::Paid, 0.0, None);
+        let id_at = position(table, id);
+        let total_at = total.map(|column| position(table, column));
+        let judge = |cells: &Cells| {
+            let known = cells[id_at].as_ref().and_then(|id| invoices.get(id));
+            let invoice = *known.unwrap_or(&closed);
+            let total = total_at.and_then(|at| number(cells[at].as_ref()?));
+            SampledInvoice {
+                total: total.unwrap_or(invoice.total),
+                ..invoice
+            }
+        };
+        let evidence = Evidence::read(&inspector, &relations, reading, judge).await?;
+        let is_answered = |name: &str| answers.iter().any(|answer| mentions(answer, name));
         let mut questions = evidence
             .table_questions(
                 |reference| !inspector.reads_rows(sql, reference.table, reference.column),
-                |_| false,
+                |reference| is_answered(&reference.table.name),
                 false,
             )
             .await?;
-        let columns: Vec<_> = evidence
-            .columns
-            .iter()
-            .filter(|(column, profile)| !is_read(column) || profile.amounts.shows_overcharge())
-            .collect();
-        questions.extend(columns.iter().filter_map(|(column, profile)| {
-            evidence.column_question(column, profile, ColumnSign::of(column))
-        }));
+        questions.extend(evidence.parent_questions(is_read).await?);
+        questions.retain(|question| !evidence.is_about_read_column(question, sql));
+        let mut columns: Vec<_> = evidence.columns.iter().collect();
+        columns.retain(|(column, profile)| {
+            (!is_read(column) || profile.amounts.shows_overcharge())
+                && !evidence.is_ignored(&column.name)
+                && total.is_none_or(|total| total.name != column.name)
+        });
+        questions.extend(
+            (columns.iter()).filter_map(|(column, profile)| evidence.column_question(column, profile)),
+        );
+        let is_due_at_once = answers.contains(&Setting::new("columns", "due=").argument());
         questions.extend(
             evidence
                 .due_question(&columns)
-                .filter(|_| !source.has_due_dates()),
+                .filter(|_| !source.has_due_dates() && !is_due_at_once),
         );
         sort(&mut questions);
         self.candidates = questions

@@ -1,129 +1,131 @@
-//! Decides from its values whether a column that the file does not read may change the amount owed.
-//! If so, it builds a question for the operator. A column's *profile* is the statistics of its
-//! values.
+//! Decides from its name and values whether a column that the file does not read may change the
+//! amount owed. If so, it builds a question for the operator. A column's *profile* is the
+//! statistics of its values.
 
 use super::evidence::Evidence;
-use super::profile::{AmountComparison, CODE_MAX, ColumnProfile, InvoiceGroup, is_set};
-use super::question::{Question, QuestionRank, guess, guess_column, option};
+use super::hints::{COLLECTED_ELSEWHERE, Hint};
+use super::profile::{AmountComparison, CODE_MAX, ColumnProfile};
+use super::question::{Answer, Offer, Question, QuestionRank};
+use super::references::Reference;
 use crate::schema::Column;
-use crate::signs::{ColumnSign, folded, words};
+use crate::signs::{ColumnSign, folded, is_among};
 
-/// Values of a list that a question shows with their sums.
-const SHOWN_VALUES_MAX: usize = 6;
+/// An unknown list with more values is rather a set of places or products than of kinds.
+const KINDS_MAX: usize = 6;
 
-impl Evidence<'_, '_> {
-    /// Returns the question about an unused column, or `None` if its values give no reason to ask.
-    /// `sign` is what the column's name suggests. A column with one always gets a question.
-    pub fn column_question(
-        &self,
-        column: &Column,
-        profile: &ColumnProfile,
-        sign: Option<ColumnSign>,
-    ) -> Option<Question> {
-        let is_amount = matches!(
-            sign,
-            Some(ColumnSign::PaidAmount | ColumnSign::OpenAmount | ColumnSign::Credit)
-        ) || profile.amounts.equals_total.paid > 0 && column.is_text()
-            || self.inspector.may_be_amount(self.inspector.table, column)
-                && profile.has_numbers()
-                && !(profile.has_dates() || profile.is_flag())
-                && (profile.largest > CODE_MAX || !column.is_integer());
-        let by_amount = is_amount.then(|| self.amount_question(column, profile, sign));
-        let mut question = match by_amount.flatten() {
-            Some(question) => question,
-            // A number that no open row lacks is a tax or a subtotal, unless it is a code.
-            None if is_amount
-                && sign.is_none()
-                && !(column.is_integer() && profile.largest < 1000.0) =>
-            {
-                return None;
-            }
-            None => self.selection_question(column, profile, sign)?,
+impl<'a> Evidence<'_, 'a> {
+    /// Returns the question about an unused column of the invoice, or `None` if neither its name
+    /// nor its values give a reason to ask.
+    pub fn column_question(&self, column: &'a Column, profile: &ColumnProfile) -> Option<Question> {
+        let inspector = self.inspector;
+        let links_seller = || {
+            let table = inspector.link(column)?.table;
+            Hint::of_table(&table.name).filter(|hint| *hint == Hint::Seller)
         };
-        let name = &column.name;
-        question.finding = match sign {
-            Some(sign) => format!(
-                "{name:?} may be {}. It {}",
-                sign.meaning(),
-                question.finding
-            ),
-            None => format!("{name:?} {}", question.finding),
-        };
-        if sign.is_some() && question.rank != QuestionRank::NoEffectToday {
-            question.rank = question.rank.min(QuestionRank::Unusual);
+        let hint = Hint::of(column).or_else(links_seller);
+        let is_money = hint.is_some_and(Hint::is_money);
+        let is_code = column.is_integer()
+            && (profile.largest <= CODE_MAX
+                || profile.largest < 1000.0 && profile.is_list() && !is_money);
+        let is_number = inspector.may_be_amount(inspector.table, column)
+            && profile.has_numbers()
+            && !(profile.has_dates() || profile.is_flag() || is_code)
+            && !matches!(hint, Some(Hint::Seller | Hint::Party | Hint::Status));
+        let is_amount = is_number
+            || is_money && !(is_code && profile.set.rows > 0)
+            || profile.amounts.equals_total.paid > 0 && column.is_text();
+        if is_amount {
+            return self.amount_question(column, profile, hint);
         }
-        Some(question)
+        let is_flag = profile.is_flag() && (column.is_boolean() || column.is_integer());
+        let is_always_asked = ColumnSign::of(column).is_some()
+            || is_among(&column.name, COLLECTED_ELSEWHERE)
+            || matches!(hint, Some(Hint::OtherPayment | Hint::Removal))
+                && is_flag
+                && !inspector.is_key(inspector.table, column);
+        let question = self.selection_question(None, column, profile, hint, is_always_asked)?;
+        let is_party = matches!(hint, Some(Hint::Seller | Hint::Party));
+        let pays = Answer::column("it names the customer who pays", "customer", &column.name);
+        Some(question.answer((is_party && profile.values.len() > 1).then_some(pays)))
     }
 
     /// Returns the question about a column of numbers that may be an exchange rate, a paid or open
-    /// amount, or a further amount. Returns `None` if it looks like a tax or a subtotal, or is set
-    /// in no open row.
+    /// amount, or a further amount.
     fn amount_question(
         &self,
         column: &Column,
         profile: &ColumnProfile,
-        sign: Option<ColumnSign>,
+        hint: Option<Hint>,
     ) -> Option<Question> {
         let name = &column.name;
         let amounts = &profile.amounts;
-        let paid = self.paid_word;
-        let deduct = option("deduct", name);
-        let ignore = option("ignore", name);
-        let unset = self.is_unset(column, profile);
-        let mut question = Question {
-            rank: QuestionRank::Payments,
-            weight: amounts.nonzero.weight(),
-            finding: format!("has an amount in {}", amounts.nonzero),
-            advice: format!(
-                "Pass {deduct} to charge that much less, or {ignore} if the amount includes it"
-            ),
-            answer: guess("deduct", name),
-        };
         if profile.looks_like_rate() && !column.is_integer() {
-            let condition = format!("{} = 1", self.inspector.name(name));
-            question.finding = format!(
-                "seems to be an exchange rate, so the amount may be in the company's currency in {}",
+            let finding = format!(
+                "{name:?} seems to be an exchange rate, so the amount may be in the company's currency in {}",
                 amounts.not_one
             );
-            question.advice = format!(
-                "Pass {} to leave them out, convert the amount in owed, or pass {ignore} if it is in the invoice's currency",
-                option("where", &condition)
-            );
-            question.answer = guess("where", &condition);
-        } else if amounts.looks_paid() {
-            question.finding += &self.equals_total(amounts);
-            if amounts.uncounted.open == 0 && amounts.nonzero.open > 0 {
-                question.advice = format!(
-                    "The amount seems to count it already. Pass {ignore} if it does, or else {deduct}"
-                );
-                question.answer = guess("ignore", name);
-            } else if amounts.is_surely_paid() && column.is_number() {
-                question.answer = deduct;
-            }
-        } else if amounts.looks_open() {
-            question.finding += &format!(
-                ", and in {} of {} {paid} rows",
-                amounts.nonzero.paid, amounts.all.paid
-            );
-            let open = option("columns", &format!("amount_open={name}"));
-            question.advice = format!(
-                "Pass {open} if it is what remains to be paid, {deduct} to charge that much less, or {ignore}"
-            );
-            question.answer = guess_column("amount_open", name);
-        } else if profile.set.open == 0 {
-            sign?;
-            question.rank = QuestionRank::NoEffectToday;
-            question.answer = guess("where", &unset);
-        } else {
-            // Without a paid row, a number that is never zero may still be the rest or a deposit.
-            let is_unproven = amounts.all.paid == 0 && amounts.equals_total.open < amounts.all.open;
-            if profile.unset.rows == 0 && sign.is_none() && !is_unproven {
-                return None;
-            }
-            question.rank = QuestionRank::Amount;
-            question.answer = guess("where", &unset);
+            let topic = "Is the amount in the invoice's currency?";
+            let question = Question::new(QuestionRank::Payments, topic, finding)
+                .or_ignore("yes", name)
+                .answer(Answer::new(
+                    "no: leave those rows out",
+                    "only",
+                    format!("{name}=1"),
+                ))
+                .answer(Answer::edit("no: I will convert it in owed"));
+            return Some(question);
         }
-        Some(question)
+        let mut finding = format!("has an amount in {}", amounts.nonzero);
+        let is_known = ColumnSign::of(column).or(ColumnSign::of_text(column));
+        let is_part = amounts.misfits.open == 0;
+        let rank = if amounts.looks_paid() && hint != Some(Hint::Net) {
+            finding += &self.equals_total(amounts);
+            if amounts.uncounted.open == 0 && amounts.nonzero.open > 0 {
+                finding += ". The amount seems to count it already";
+            }
+            QuestionRank::Payments
+        } else if amounts.looks_open() {
+            let paid = self.paid_word;
+            let AmountComparison { nonzero, all, .. } = amounts;
+            finding += &format!(", and in {} of {} {paid} rows", nonzero.paid, all.paid);
+            QuestionRank::Payments
+        } else if profile.set.open == 0 {
+            let may_lack_it = !self.is_gross && hint.is_some_and(Hint::is_money);
+            (is_known.is_some() || may_lack_it).then_some(QuestionRank::Differs)?
+        } else {
+            match hint {
+                Some(Hint::Net) => return None,
+                Some(Hint::Tax) if self.is_gross && is_part => return None,
+                Some(Hint::Ordinary | Hint::Stamp) if profile.unset.open == 0 => return None,
+                Some(Hint::Ordinary | Hint::Stamp) => QuestionRank::Minor,
+                Some(Hint::PaidAmount | Hint::OpenAmount | Hint::Deduction) => {
+                    QuestionRank::Payments
+                }
+                Some(Hint::Tax | Hint::Surcharge) if !self.is_gross => QuestionRank::Payments,
+                Some(hint) if hint.excludes() => QuestionRank::Exclusion,
+                None if column.is_integer() && !is_part => QuestionRank::Minor,
+                Some(_) | None => QuestionRank::Amount,
+            }
+        };
+        let topic = "Does it change the amount to charge?";
+        let mut question = Question::new(rank, topic, described(name, hint, &finding))
+            .or_ignore("no, or the amount includes it", name);
+        question.weight = amounts.nonzero.weight();
+        if column.is_number() {
+            let may_be_rest = is_part && profile.set.open > 0;
+            let may_be_total = 2 * amounts.misfits.open > amounts.all.open;
+            let rest = Answer::column("it is what remains to be paid", "amount_open", name);
+            let total = Answer::column("it is the invoice's total", "amount", name);
+            question = question
+                .answer(Answer::new("charge that much less", "deduct", name))
+                .answer(Answer::new("add it, with its sign", "add", name))
+                .answer(may_be_rest.then_some(rest))
+                .answer(may_be_total.then_some(total));
+        } else {
+            question = question.answer(Answer::edit("yes: I will convert it in owed"));
+        }
+        let skip = Answer::new("do not charge rows that have one", "skip", name);
+        Some(question.answer((profile.unset.rows > 0).then_some(skip)))
     }
 
     /// Returns the clause of a finding that says in how many paid rows the number equals the total.
@@ -138,13 +140,16 @@ impl Evidence<'_, '_> {
         }
     }
 
-    /// Returns the question about a column whose values split the open rows, so that it may select
-    /// the rows to charge.
-    fn selection_question(
+    /// Returns the question about a column whose values may select the rows to charge. The column
+    /// is in the `related` row, or else in the invoice. Returns `None` if the open rows neither
+    /// differ in it nor have an alarming value, unless the column `is_always_asked`.
+    pub fn selection_question(
         &self,
+        related: Option<Reference<'a>>,
         column: &Column,
         profile: &ColumnProfile,
-        sign: Option<ColumnSign>,
+        hint: Option<Hint>,
+        is_always_asked: bool,
     ) -> Option<Question> {
         let ColumnProfile {
             all,
@@ -153,88 +158,91 @@ impl Evidence<'_, '_> {
             future,
             ..
         } = profile;
-        let is_key = self.inspector.is_key(self.inspector.table, column);
+        let table = related.map_or(self.inspector.table, |reference| reference.table);
+        let is_key = self.inspector.is_key(table, column);
         let is_mark = profile.is_flag() || profile.has_dates();
         let is_list = !is_mark && (profile.is_list() || is_key && profile.has_repeats());
-        let mut values: Vec<_> = profile
-            .values
-            .iter()
-            .filter(|(_, group)| group.open > 0)
-            .collect();
-        values.sort_by_key(|(_, group)| std::cmp::Reverse((group.paid, group.open)));
-        let differs = values.first().map_or(0, |(_, group)| group.open) < all.open;
-        let is_split = set.open > 0 && (unset.open > 0 || is_mark && set.is_rarely_paid(all));
-        let is_shown_by_value = is_list
+        let is_by_value = is_list
             || matches!(
-                sign,
-                Some(ColumnSign::Tenant | ColumnSign::Status | ColumnSign::DocumentType)
+                hint,
+                Some(Hint::Seller | Hint::Party | Hint::Kind | Hint::Status)
             );
-        // The rows in doubt, what sets them apart, and the condition that leaves them out.
-        let (doubted, finding, condition) = match &values[..] {
-            [(usual, first), rest @ ..] if is_shown_by_value => {
-                let doubted = rest
-                    .iter()
-                    .map(|(_, group)| *group)
-                    .max_by_key(|group| (group.is_rarely_paid(all), group.weight() as u64));
-                let condition = match usual {
-                    Some(value) => self
-                        .inspector
-                        .is_one_of(column, std::slice::from_ref(value)),
-                    None => self.is_unset(column, profile),
-                };
-                (
-                    doubted.unwrap_or(first),
-                    format!("is {}", listed(&values)),
-                    condition,
-                )
-            }
-            _ if future.open > 0 && !is_split => (
-                future,
-                format!("is in the future in {future}"),
-                self.is_not_in_future(column, profile),
-            ),
-            _ if set.open >= unset.open && unset.is_rarely_paid(all) => {
-                let finding = format!("is set in {set}, and not in {unset}");
-                (
-                    unset,
-                    finding,
-                    format!("NOT ({})", self.is_unset(column, profile)),
-                )
-            }
-            _ => (
-                set,
-                format!("is set in {set}"),
-                self.is_unset(column, profile),
-            ),
-        };
-        let is_unusual = all.paid == 0 || doubted.is_rarely_paid(all) || profile.follows_payment();
-        let rank = if !(is_shown_by_value && differs || is_split || future.open > 0) {
-            sign.map(|_| QuestionRank::NoEffectToday)?
+        let open_values = || profile.values.iter().filter(|(_, group)| group.open > 0);
+        let value_hint = open_values()
+            .filter(|_| is_by_value && hint != Some(Hint::Ordinary))
+            .find_map(|(value, _)| Hint::of_value(value.as_deref()?));
+        let is_split = set.open > 0 && (unset.open > 0 || is_mark && set.is_rarely_paid(all));
+        let differs = is_by_value && profile.values.values().all(|group| group.open < all.open);
+        let is_alarming = value_hint.is_some()
+            || matches!(hint, Some(Hint::Removal | Hint::OtherPayment))
+                && !is_by_value
+                && set.open > 0;
+        let has_effect = differs && all.open > 0 || is_split || future.open > 0 || is_alarming;
+        if !has_effect && !is_always_asked {
+            return None;
+        }
+        // The rows in doubt, and what sets them apart.
+        let (doubted, finding) = if is_by_value {
+            let mut groups: Vec<_> = open_values().map(|(_, group)| group).collect();
+            groups.sort_by_key(|group| std::cmp::Reverse((group.paid, group.open)));
+            let rare = (groups.iter().skip(1))
+                .max_by_key(|group| (group.is_rarely_paid(all), group.weight() as u64));
+            (*rare.unwrap_or(&all), format!("is {}", profile.listed()))
+        } else if future.open > 0 && !is_split {
+            (future, format!("is in the future in {future}"))
+        } else if set.open >= unset.open && unset.is_rarely_paid(all) {
+            (unset, format!("is set in {set}, and not in {unset}"))
         } else {
-            match (!is_key && (is_mark || is_list), is_unusual) {
-                (true, true) => QuestionRank::Unusual,
-                (true, false) | (false, true) => QuestionRank::Differs,
-                (false, false) => QuestionRank::Minor,
-            }
+            (set, format!("is set in {set}"))
         };
-        let select = option("where", &condition);
-        let ignore = option("ignore", &column.name);
-        Some(Question {
-            rank,
-            weight: doubted.weight(),
-            finding,
-            advice: format!("Select the rows to charge, as with {select}, or pass {ignore}"),
-            answer: match (sign, rank) {
-                // Today this changes nothing, and later it keeps a second seller's rows out.
-                (Some(ColumnSign::Tenant), QuestionRank::NoEffectToday)
-                    if all.open > 0 && profile.values.len() == 1 =>
-                {
-                    select
-                }
-                (None, QuestionRank::Minor) => guess("ignore", &column.name),
-                _ => guess("where", &condition),
-            },
-        })
+        let is_unusual = doubted.is_rarely_paid(all) || profile.follows_payment();
+        let is_code = !is_key && (is_mark || is_list);
+        let hint = hint.or(value_hint);
+        let rank = match hint {
+            _ if value_hint.is_some() => QuestionRank::Exclusion,
+            Some(hint) if hint.excludes() => QuestionRank::Exclusion,
+            Some(Hint::Kind | Hint::Status) if profile.values.len() > 1 => QuestionRank::Exclusion,
+            Some(hint) if hint.is_money() => QuestionRank::Unusual,
+            Some(Hint::Ordinary) if is_mark && is_unusual && all.paid > 0 => QuestionRank::Differs,
+            Some(_) => QuestionRank::Minor,
+            None if is_code && (is_unusual || all.paid == 0) => QuestionRank::Unusual,
+            None if is_code && !profile.has_dates() && profile.values.len() <= KINDS_MAX => {
+                QuestionRank::Differs
+            }
+            None if is_unusual && !is_list => QuestionRank::Differs,
+            None => QuestionRank::Minor,
+        };
+        let (subject, selector) = match related {
+            Some(reference) => (
+                format!("{}.{}", table.name, column.name),
+                self.relations.selector(reference, Some(column)),
+            ),
+            None => (column.name.clone(), column.name.clone()),
+        };
+        let topic = "Which rows are to be charged?";
+        let mut question = Question::new(rank, topic, described(&subject, hint, &finding))
+            .or_ignore("all: it does not matter", &subject);
+        question.weight = doubted.weight();
+        if is_by_value {
+            let values = format!("{selector}=");
+            let only = Answer::new("only those with some values", "only", &values);
+            let skip = Answer::new("all but those with some values", "skip", &values);
+            let other = Answer::new("only those with a value not shown", "only", &values);
+            question = question
+                .answer(only.some_of(profile.offers()))
+                .answer(skip.some_of(profile.offers()))
+                .answer((!profile.has_all_values()).then(|| other.typed("VALUE,...")));
+        }
+        if !is_by_value || is_key && is_split {
+            question = question
+                .answer(Answer::new("not those where it is set", "skip", &selector))
+                .answer(Answer::new("only those where it is set", "only", &selector));
+        }
+        if future.open > 0 && related.is_none() {
+            let condition = self.is_not_in_future(column, profile);
+            question = question.answer(Answer::new("none before that day", "where", condition));
+        }
+        Some(question)
     }
 
     /// Returns the question about which column is the due date, for a file that has none. Returns
@@ -248,60 +256,31 @@ impl Evidence<'_, '_> {
         };
         let mut dates: Vec<_> = unread.iter().filter(is_date).collect();
         dates.sort_by_key(|(_, profile)| std::cmp::Reverse(profile.future.open));
+        let (start, first) = dates.first()?;
+        let start = &start.name;
         let days = unread.iter().filter(|(column, profile)| {
             column.is_integer()
                 && self.inspector.may_be_amount(self.inspector.table, column)
                 && (5.0..=366.0).contains(&profile.largest)
         });
-        let start = &dates.first()?.0.name;
-        let mut choices: Vec<_> = days
-            .map(|(column, _)| format!("{start}+{}", column.name))
-            .collect();
-        let future = &dates[0].1.future;
         // A framework's time stamp gives a due date only together with a number of days.
-        let is_stamp = |name: &str| {
-            words(name)
-                .iter()
-                .any(|word| ["created", "inserted", "modified", "updated"].contains(&&**word))
+        let alone = dates.iter().filter(|(column, profile)| {
+            profile.future.open > 0 || Hint::of(column) != Some(Hint::Stamp)
+        });
+        let mut choices: Vec<_> = alone.map(|(column, _)| column.name.clone()).collect();
+        choices.extend(days.map(|(column, _)| format!("{start}+{}", column.name)));
+        choices.first()?;
+        let effect = match first.future.open {
+            0 => format!("the file charges {} at once", first.all),
+            _ => format!("{start:?} is in the future in {}", first.future),
         };
-        let alone = dates
-            .iter()
-            .filter(|(column, profile)| profile.future.open > 0 || !is_stamp(&column.name));
-        let at = if future.open > 0 { 0 } else { choices.len() };
-        choices.splice(at..at, alone.map(|(column, _)| column.name.clone()));
-        let effect = match future.open {
-            0 => format!("the file charges {} at once", dates[0].1.all),
-            _ => format!("{start:?} is in the future in {future}"),
-        };
-        Some(Question {
-            rank: QuestionRank::MissingPart,
-            weight: 0.0,
-            answer: guess_column("due", choices.first()?),
-            finding: format!("one of {choices:?} may be the due date: {effect}"),
-            advice: "Pass --columns due=DATE, due=DATE+DAYS with a column or a number of days, or due= to charge every open row at once".to_owned(),
-        })
-    }
-
-    /// SQL: the column has NULL, or one of its other spellings of "not set".
-    fn is_unset(&self, column: &Column, profile: &ColumnProfile) -> String {
-        let name = self.inspector.name(&column.name);
-        let spellings: Vec<_> = profile
-            .texts()
-            .filter(|text| !is_set(text))
-            .map(|text| self.inspector.text_literal(text))
-            .collect();
-        if column.is_boolean() && self.inspector.has_booleans() {
-            format!("{name} IS NOT TRUE")
-        } else if (column.is_number() || column.is_boolean())
-            && profile.texts().all(|text| text.parse::<f64>().is_ok())
-        {
-            format!("coalesce({}, 0) = 0", self.inspector.number(column))
-        } else if spellings.is_empty() {
-            format!("{name} IS NULL")
-        } else {
-            let text = self.inspector.table.dialect.text(&name);
-            format!("{name} IS NULL OR {text} IN ({})", spellings.join(", "))
-        }
+        let finding = format!("one of {choices:?} may be the due date: {effect}");
+        let offers = choices.iter().map(|name| Offer::name(name)).collect();
+        let question = Question::missing_part("When is a row due?", finding)
+            .answer(Answer::column("on this date", "due", "").one_of("DATE", offers))
+            .answer(Answer::column("some days after a date", "due", "").typed("DATE+DAYS"))
+            .answer(Answer::column("at once", "due", ""));
+        Some(question)
     }
 
     /// Returns the SQL condition that the time in the column is NULL or not in the future. Reads a
@@ -318,14 +297,10 @@ impl Evidence<'_, '_> {
     }
 }
 
-fn listed(values: &[(&Option<String>, &InvoiceGroup)]) -> String {
-    let shown = values
-        .iter()
-        .take(SHOWN_VALUES_MAX)
-        .map(|(value, group)| match value {
-            Some(text) => format!("{text:?} in {group}"),
-            None => format!("NULL in {group}"),
-        });
-    let more = (values.len() > SHOWN_VALUES_MAX).then(|| "...".to_owned());
-    shown.chain(more).collect::<Vec<_>>().join("; ")
+/// Joins a column's name, what it may mean, and what its values show.
+fn described(name: &str, hint: Option<Hint>, finding: &str) -> String {
+    match hint.and_then(Hint::meaning) {
+        Some(meaning) => format!("{name:?} may be {meaning}. It {finding}"),
+        None => format!("{name:?} {finding}"),
+    }
 }

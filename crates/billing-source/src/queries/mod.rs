@@ -69,7 +69,7 @@ impl Queries {
         };
         let queries = Queries {
             config: config.clone(),
-            doubts: doubt_columns(&database, &statements).await?,
+            doubts: doubt_columns(&database, &statements, &config.ignore).await?,
             void_signs,
             tables,
             has_tables: AtomicBool::new(false),
@@ -191,10 +191,11 @@ impl Queries {
     }
 }
 
-/// The columns beside the id's own that `owed` does not mention.
+/// The columns beside the id's own that neither `owed` nor `ignore` mentions.
 async fn doubt_columns(
     database: &Database,
     statements: &Statements,
+    ignore: &[String],
 ) -> Result<Option<DoubtColumns>, Error> {
     let Some(origin) = &statements.origin else {
         return Ok(None);
@@ -218,8 +219,10 @@ async fn doubt_columns(
         .iter()
         .filter(|column| is_mentioned(&column.name))
         .any(|column| ColumnSign::of(column).is_some_and(is_balance));
-    let is_ignored =
-        |name: &str, sign| !(is_mentioned(name) || counts_payments && is_balance(sign));
+    let is_ignored = |name: &str, sign| {
+        let is_answered = ignore.iter().any(|ignored| ignored == name);
+        !(is_answered || is_mentioned(name) || counts_payments && is_balance(sign))
+    };
     let id = (&*origin.column, statements.id_type);
     Ok(DoubtColumns::new(table, id, is_ignored))
 }

@@ -9,17 +9,16 @@ pub(super) const FILE_DEFAULT: &str = "billing.toml";
 const INIT_EXAMPLES: &str = "\
 Examples:
   billingctl source init    # the URL is in DATABASE_URL
-  billingctl source init shop.db --where 'company_id = 1' \\
-      --deduct payments.amount
+  billingctl source init shop.db --only company_id=1 --skip direct_debit \\
+      --deduct payments.amount --count payments.state=completed
   billingctl source init --table sales.bills --columns amount=gross \\
       --amounts minor --currency EUR";
 
 /// Find the table of invoices, and write a draft of billing.toml.
 ///
-/// If a column or another table may change what is owed, such as a discount or a table of payments,
-/// the command prints a question about it and exits with 2. Answer with options, or edit the draft.
-/// The last line is a command with an answer to each question. A value that begins with `?` is a
-/// guess, and counts only once you remove that mark.
+/// If the payer is in doubt, or a column or another table may change what is owed, the command asks.
+/// In a terminal it asks one question at a time, and ends with the command that repeats your
+/// answers. Otherwise it prints the questions with the options of each answer, and exits with 2.
 ///
 /// Prints the SQL that prepares the database, and the GRANTs for the worker. The file never
 /// contains a password.
@@ -35,8 +34,9 @@ pub struct SourceInit {
     /// The table, as `NAME` or `SCHEMA.NAME`.
     #[arg(long, value_name = "NAME")]
     pub table: Option<String>,
-    /// Columns for these fields: id, customer, amount, amount_paid, amount_open, currency, status,
-    /// due (also as DATE+DAYS), paid_at, provider_customer, payment_method, payment_reference (in
+    /// Columns for these fields: id, customer (also as KIND+ID), amount (also as a sum),
+    /// amount_paid, amount_open, currency, status, due (also as DATE+DAYS), paid_at,
+    /// provider_customer, payment_method, payment_reference (in
     /// the table of payments), and the result columns of version 1: reference, paid_at, fence,
     /// reason, next_attempt. `FIELD=` leaves an optional one out.
     #[arg(long, value_name = "FIELD=NAME,...", value_delimiter = ',', value_parser = field_and_column)]
@@ -53,13 +53,26 @@ pub struct SourceInit {
     /// The status value of a paid row.
     #[arg(long, value_name = "VALUE")]
     pub paid: Option<String>,
-    /// A condition for the rows to charge. It answers the questions about the columns in it.
+    /// Charge only the rows that have one of these values, or in which the column is set. NAME is a
+    /// column, TABLE.COLUMN in a related row, or a TABLE with a row for the invoice. May be repeated.
+    #[arg(long, value_name = "NAME[=VALUE,...]")]
+    pub only: Vec<String>,
+    /// Leave out the rows that --only would select. May be repeated.
+    #[arg(long, value_name = "NAME[=VALUE,...]")]
+    pub skip: Vec<String>,
+    /// Any other condition for the rows to charge. It answers the questions about the columns in it.
     #[arg(long = "where", value_name = "SQL")]
     pub conditions: Vec<String>,
     /// Charge less by a column, or by the sum over the rows of a table that refer to the invoice:
     /// `TABLE.COLUMN [BY COLUMN] [WHERE SQL]`. May be repeated.
     #[arg(long, value_name = "COLUMN|SUM")]
     pub deduct: Vec<String>,
+    /// Add a column or a sum, written as for --deduct. A negative number lowers the amount.
+    #[arg(long, value_name = "COLUMN|SUM")]
+    pub add: Vec<String>,
+    /// The rows of a sum that count, written as for --only. May be repeated.
+    #[arg(long, value_name = "TABLE.COLUMN[=VALUE,...]")]
+    pub count: Vec<String>,
     /// The table in which to book payments, written as for --deduct. Alone, it says that the
     /// invoice's own columns count them already.
     #[arg(long, value_name = "SUM")]
@@ -67,10 +80,10 @@ pub struct SourceInit {
     /// The zone of the times that have none, such as Europe/Berlin. Default: that of the database.
     #[arg(long, value_name = "ZONE")]
     pub time_zone: Option<String>,
-    /// Columns and tables that do not change what is owed.
+    /// Columns, tables and TABLE.COLUMN that do not change what is owed.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub ignore: Vec<String>,
-    /// Amount columns that the draft reads correctly, although it asks about them.
+    /// Columns that the draft reads correctly, although it asks about them.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub confirm: Vec<String>,
     /// How customers pay whose rows do not say it, as for `billing-worker --payers`.
@@ -100,7 +113,7 @@ pub enum SourceUnit {
     Minor,
     /// 12.50 is 12.50 EUR.
     Decimal,
-    /// The gap in a printed command.
+    /// The gap in a command that release 0.4 has printed.
     #[value(name = "?", hide = true)]
     Undecided,
 }

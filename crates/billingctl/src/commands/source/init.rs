@@ -5,25 +5,53 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use billing_source::{
-    Choices, ConfigDraft, Database, FileVersion, GUESS_MARK, Location, Unit, option,
+    Answer, Choices, Config, ConfigDraft, Database, Error, FileVersion, Location, QUESTIONS_MAX,
+    Question, QuestionRank, Round, Setting, Unit,
 };
+use clap::Parser;
 
 use super::print;
+use super::questions::{Reply, ask, ask_about_list, printed};
 use crate::{
     args::{SourceFileVersion, SourceInit, SourceUnit},
     commands::context::Context,
     failure::{Exit, Problem},
     output::json::object,
-    text::quoted,
+    text::{counted, quoted},
 };
 
+/// Release 0.4 printed its guesses with this mark before the value. Such an option answers nothing.
+const GUESS_MARK: char = '?';
+/// The options that take a list with commas.
+const LIST_FLAGS: [&str; 4] = ["columns", "open", "confirm", "ignore"];
 /// The last line of a draft with questions. A checksum of the lines before it follows.
 const SEAL: &str = "# Until you edit this draft, `billingctl source init` may replace it: ";
 
+/// The command's own options, to read the answers of a dialogue as a shell would pass them.
+#[derive(Parser)]
+#[command(args_override_self = true, no_binary_name = true)]
+struct Answers {
+    #[command(flatten)]
+    args: SourceInit,
+}
+
+/// What stays the same while the operator answers.
+struct Init<'a> {
+    args: &'a SourceInit,
+    url: String,
+    location: Location,
+}
+
+/// The answers so far, and the draft that follows from them.
+struct Progress {
+    settings: Vec<Setting>,
+    draft: ConfigDraft,
+}
+
 /// Inspects the database, writes the file, and prints the SQL that prepares the database. Adds the
 /// result columns of a version 1 file to the table, with `--add-columns` or after a confirmation.
-/// Fails if questions remain, and names the command that answers them. Replaces only an unedited
-/// draft, unless `--force` is given.
+/// In a terminal it asks its questions, and writes nothing before the last answer. Fails if
+/// questions remain. Replaces only an unedited draft, unless `--force` is given.
 pub async fn run(context: &mut Context<'_, '_>, args: &SourceInit) -> Result<Exit, Problem> {
     let file = args.file.display().to_string();
     if args.file.exists() && !args.force && !is_unedited_draft(&args.file) {
@@ -41,10 +69,29 @@ pub async fn run(context: &mut Context<'_, '_>, args: &SourceInit) -> Result<Exi
         Location::Sqlite(path) => Location::Sqlite(seen_from(&args.file, &path)?),
         other => other,
     };
-    let choices = choices(args)?;
-    let mut proposal = ConfigDraft::new(&database, location.clone(), &choices).await?;
+    let init = Init {
+        args,
+        url: url.clone(),
+        location: location.clone(),
+    };
+    let stored = stored_answers(&args.file);
+    let mut progress = init.draft(&choices(args).settings()).await?;
+    let is_dialogue = context.streams.stdin_is_terminal && context.streams.stderr_is_terminal;
+    if is_dialogue {
+        progress = init.keep_answers(context, progress, &stored).await?;
+        progress = init.converse(context, progress).await?;
+    }
+    let Progress {
+        settings,
+        draft: mut proposal,
+    } = progress;
     if let Some(text) = &proposal.text {
-        write(context, &args.file, text, &proposal.questions)?;
+        write(context, &args.file, text, proposal.questions.is_empty())?;
+        let lost = lost_answers(&stored, &proposal);
+        if !lost.is_empty() {
+            let lost = options(&lost).join(" ");
+            context.say(&format!("the replaced file also had these answers: {lost}"));
+        }
     }
     proposal.notes.iter().for_each(|note| context.say(note));
     if let Location::UrlEnv(variable) = &location
@@ -74,18 +121,228 @@ pub async fn run(context: &mut Context<'_, '_>, args: &SourceInit) -> Result<Exi
         print_statements(context, &file, &proposal)?;
     }
     if !proposal.questions.is_empty() {
-        let command = command(args, &choices, &location, &proposal);
-        return Err(questions(&file, &proposal, command));
+        let command = init.command(&settings, args.force && proposal.text.is_none());
+        return Err(open_questions(&file, &proposal, command));
+    }
+    for line in proposal.sample.lines() {
+        context.say(&line);
+    }
+    if is_dialogue {
+        context.say(&format!("to repeat this: {}", init.command(&settings, true)));
     }
     context.say("next: billingctl source check, with --expect and the sum that your application shows as owed");
     Ok(Exit::Done)
 }
 
-fn choices(args: &SourceInit) -> Result<Choices, Problem> {
-    let payers = match &args.payers {
-        Some(path) if path != Path::new("stripe") => Some(seen_from(&args.file, path)?),
-        other => other.clone(),
+impl Init<'_> {
+    /// Drafts the file that a command with these answers would write. Connects anew, because a
+    /// server may close a connection while the operator thinks.
+    async fn draft(&self, settings: &[Setting]) -> Result<Progress, Error> {
+        let answers = Answers::try_parse_from(settings.iter().map(Setting::argument))
+            .map_err(|error| Error::Setup(error.to_string()))?;
+        let payers = match &self.args.payers {
+            Some(path) if path != Path::new("stripe") => Some(
+                seen_from(&self.args.file, path).map_err(|problem| Error::Setup(problem.what()))?,
+            ),
+            other => other.clone(),
+        };
+        let choices = Choices {
+            add_columns: self.args.add_columns,
+            payers,
+            role: self.args.role.clone(),
+            ..choices(&answers.args)
+        };
+        let database = Database::open_in(&self.url, choices.time_zone.as_deref())?;
+        Ok(Progress {
+            draft: ConfigDraft::new(&database, self.location.clone(), &choices).await?,
+            settings: choices.settings(),
+        })
+    }
+
+    /// Drafts with `settings`. If they are wrong, it says why and returns the `earlier` draft.
+    async fn redraft(
+        &self,
+        context: &mut Context<'_, '_>,
+        settings: &[Setting],
+        earlier: Progress,
+    ) -> Result<Progress, Problem> {
+        match self.draft(settings).await {
+            Ok(progress) => Ok(progress),
+            Err(Error::Setup(why) | Error::Refused(why)) => {
+                context.say(&format!("that does not work: {why}"));
+                Ok(earlier)
+            }
+            Err(error) => Err(Problem::failed(
+                error.to_string(),
+                self.command(settings, self.args.force),
+            )),
+        }
+    }
+
+    /// Offers to begin with the answers of the file that will be replaced. The command's own
+    /// options win over them.
+    async fn keep_answers(
+        &self,
+        context: &mut Context<'_, '_>,
+        progress: Progress,
+        stored: &[Setting],
+    ) -> Result<Progress, Problem> {
+        let lost = lost_answers(stored, &progress.draft);
+        if lost.is_empty() {
+            return Ok(progress);
+        }
+        let finding = format!("the file has these answers: {}", options(&lost).join(" "));
+        let question = Question::missing_part("Do they still hold?", finding)
+            .answer(Answer::edit("yes, ask only about the rest"))
+            .answer(Answer::edit("no, ask again"));
+        let reply = ask(context, &question).ok_or_else(|| self.ended(&progress.settings))?;
+        if reply.position > 0 {
+            return Ok(progress);
+        }
+        let settings = [lost, progress.settings.clone()].concat();
+        self.redraft(context, &settings, progress).await
+    }
+
+    /// Asks one question at a time, and at last whether the due rows have the right payers. Returns
+    /// a draft with questions if the operator chooses to edit it.
+    async fn converse(
+        &self,
+        context: &mut Context<'_, '_>,
+        mut progress: Progress,
+    ) -> Result<Progress, Problem> {
+        let mut is_payer_confirmed = choices(self.args).columns.contains_key("customer");
+        let mut places = QUESTIONS_MAX;
+        let mut settings = progress.settings.clone();
+        let mut open = progress.draft.questions.clone();
+        loop {
+            let round = Round::new(&open, places);
+            let question = round.first.first();
+            let reply = match (question, &progress.draft.payer_confirmation) {
+                (Some(question), _) => ask(context, question),
+                (None, _) if !round.listed.is_empty() => ask_about_list(context, &round),
+                (None, Some(confirmation)) if !is_payer_confirmed => {
+                    context.say("");
+                    for line in progress.draft.sample.lines() {
+                        context.say(&line);
+                    }
+                    let reply = ask(context, confirmation);
+                    is_payer_confirmed = reply.as_ref().is_some_and(|reply| reply.position == 0);
+                    reply
+                }
+                (None, _) => return Ok(progress),
+            };
+            let reply = reply.ok_or_else(|| self.ended(&settings))?;
+            if reply.added.is_empty() && reply.withdrawn.is_empty() {
+                return self.edited(context, &settings).await;
+            }
+            if !reply.added.is_empty() {
+                context.say(&format!("  = {}", options(&reply.added).join(" ")));
+            }
+            settings.retain(|setting| !reply.withdrawn.contains(setting));
+            settings.extend_from_slice(&reply.added);
+            if let Some(question) = question {
+                if question.rank != QuestionRank::MissingPart {
+                    places = places.saturating_sub(1);
+                }
+                open.retain(|other| other.headline() != question.headline());
+                if leaves_alone(question, &reply, &open) {
+                    continue;
+                }
+            }
+            progress = self.redraft(context, &settings, progress).await?;
+            settings.clone_from(&progress.settings);
+            open.clone_from(&progress.draft.questions);
+        }
+    }
+
+    /// Returns the draft for an operator who will edit it. It keeps a question, so that a worker
+    /// refuses it until then.
+    async fn edited(
+        &self,
+        context: &mut Context<'_, '_>,
+        settings: &[Setting],
+    ) -> Result<Progress, Problem> {
+        let progress = self.draft(settings).await?;
+        if progress.draft.questions.is_empty() {
+            // Only the payer is left, and the draft has no question about it.
+            let mut settings = settings.to_vec();
+            settings.push(Setting::new("columns", "customer="));
+            return self.redraft(context, &settings, progress).await;
+        }
+        Ok(progress)
+    }
+
+    fn ended(&self, settings: &[Setting]) -> Problem {
+        let command = self.command(settings, self.args.force);
+        Problem::failed("the input has ended; nothing was written", command)
+    }
+
+    /// Returns the command with these answers. It has no password.
+    fn command(&self, settings: &[Setting], is_forced: bool) -> String {
+        let args = self.args;
+        let mut words = vec!["billingctl source init".to_owned()];
+        let is_public = !matches!(self.location, Location::UrlEnv(_));
+        words.extend(args.url.as_deref().filter(|_| is_public).map(quoted));
+        let path = |path: &PathBuf| path.display().to_string();
+        for (flag, value, default) in [
+            ("url-env", args.url_env.clone(), "DATABASE_URL"),
+            ("file", path(&args.file), "billing.toml"),
+            ("role", args.role.clone(), "billing_worker"),
+            ("payers", args.payers.as_ref().map(path).unwrap_or_default(), ""),
+        ] {
+            words.extend((value != default).then(|| Setting::new(flag, value).to_string()));
+        }
+        words.extend(args.add_columns.then(|| "--add-columns".to_owned()));
+        words.extend(is_forced.then(|| "--force".to_owned()));
+        words.extend(options(settings));
+        words.join(" ")
+    }
+}
+
+/// Whether the dialogue can go on with the `open` questions, without reading the database again.
+/// To ignore an unread column changes no other question. An answer that another question shares
+/// would end that one unseen.
+fn leaves_alone(question: &Question, reply: &Reply, open: &[Question]) -> bool {
+    let only_ignores = question.rank != QuestionRank::MissingPart
+        && question.rank != QuestionRank::Booking
+        && reply.withdrawn.is_empty()
+        && reply.added.iter().all(|setting| setting.flag == "ignore");
+    let confirms = reply.added.iter().any(|setting| setting.flag == "confirm");
+    let mut answers = open.iter().flat_map(|other| &other.answers);
+    only_ignores && !open.is_empty()
+        || confirms && answers.any(|answer| answer.settings == reply.added)
+}
+
+/// Returns the options for a shell, with one list for neighbours that allow it.
+fn options(settings: &[Setting]) -> Vec<String> {
+    let is_one_list = |a: &Setting, b: &Setting| a.flag == b.flag && LIST_FLAGS.contains(&&*a.flag);
+    let option = |list: &[Setting]| {
+        let values: Vec<_> = list.iter().map(|setting| &*setting.value).collect();
+        Setting::new(&list[0].flag, values.join(",")).to_string()
     };
+    settings.chunk_by(is_one_list).map(option).collect()
+}
+
+/// Returns the answers in an existing file. A file that cannot be read has none.
+fn stored_answers(file: &Path) -> Vec<Setting> {
+    let Ok(config) = Config::read(file) else {
+        return Vec::new();
+    };
+    let answers = config.answers().iter().filter_map(|text| Setting::parse(text));
+    let ignored = config.ignored().iter();
+    answers
+        .chain(ignored.map(|name| Setting::new("ignore", name)))
+        .collect()
+}
+
+fn lost_answers(stored: &[Setting], draft: &ConfigDraft) -> Vec<Setting> {
+    let mut lost = stored.to_vec();
+    lost.retain(|setting| !draft.answers.contains(setting));
+    lost
+}
+
+/// Returns the answers among the options.
+fn choices(args: &SourceInit) -> Choices {
     let is_decided = |value: &String| !value.starts_with(GUESS_MARK);
     let decided = |values: &[String]| {
         values
@@ -94,12 +351,11 @@ fn choices(args: &SourceInit) -> Result<Choices, Problem> {
             .cloned()
             .collect()
     };
-    Ok(Choices {
+    Choices {
         version: args.file_version.map(|version| match version {
             SourceFileVersion::Columns => FileVersion::Columns,
             SourceFileVersion::Queries => FileVersion::Queries,
         }),
-        add_columns: args.add_columns,
         table: args.table.clone(),
         columns: args
             .columns
@@ -116,14 +372,17 @@ fn choices(args: &SourceInit) -> Result<Choices, Problem> {
         open: decided(&args.open),
         paid: args.paid.clone().filter(is_decided),
         conditions: decided(&args.conditions),
+        only: args.only.clone(),
+        skip: args.skip.clone(),
+        count: args.count.clone(),
+        add: args.add.clone(),
         deduct: decided(&args.deduct),
         payments: args.payments.clone().filter(is_decided),
         time_zone: args.time_zone.clone(),
         ignore: decided(&args.ignore),
         confirm: decided(&args.confirm),
-        payers,
-        role: args.role.clone(),
-    })
+        ..Choices::default()
+    }
 }
 
 /// `path` as `file` must name it. A relative path stays relative, so that a copy of the folder
@@ -187,9 +446,9 @@ fn write(
     context: &mut Context<'_, '_>,
     file: &Path,
     text: &str,
-    questions: &[String],
+    is_finished: bool,
 ) -> Result<(), Problem> {
-    if !questions.is_empty() {
+    if !is_finished {
         fs::write(file, sealed(text)).map_err(|error| cannot_write(file, &error))?;
         context.say(&format!("wrote a draft to {}", file.display()));
         return Ok(());
@@ -248,91 +507,28 @@ fn print_statements(
         table: proposal.table.clone(),
         add_columns: proposal.preparation.clone(),
         grants: proposal.grants.clone(),
-        questions: proposal.questions.clone(),
+        questions: proposal.question_texts(),
     };
     print(context, &lines, file.to_owned(), json)
 }
 
-/// The command with the decisions so far, and an answer to each question. It has no password.
-fn command(
-    args: &SourceInit,
-    choices: &Choices,
-    location: &Location,
-    proposal: &ConfigDraft,
-) -> String {
-    let mut words = vec!["billingctl source init".to_owned()];
-    let url = args
-        .url
-        .as_deref()
-        .filter(|_| !matches!(location, Location::UrlEnv(_)));
-    words.extend(url.map(quoted));
-    let one = |value: &Option<String>| value.clone().unwrap_or_default();
-    let path = |path: &PathBuf| path.display().to_string();
-    let columns = choices
-        .columns
-        .iter()
-        .map(|(field, name)| format!("{field}={name}"));
-    let version = match choices.version {
-        Some(FileVersion::Columns) => "1",
-        Some(FileVersion::Queries) => "2",
-        None => "",
-    };
-    let unit = match choices.amounts {
-        Some(Unit::Minor) => "minor",
-        Some(Unit::Decimal) => "decimal",
-        None => "",
-    };
-    for (name, value, default) in [
-        ("url-env", args.url_env.clone(), "DATABASE_URL"),
-        ("file", path(&args.file), "billing.toml"),
-        ("file-version", version.to_owned(), ""),
-        ("role", args.role.clone(), "billing_worker"),
-        ("payers", one(&args.payers.as_ref().map(path)), ""),
-        ("time-zone", one(&choices.time_zone), ""),
-        ("table", one(&choices.table), ""),
-        ("columns", columns.collect::<Vec<_>>().join(","), ""),
-        ("amounts", unit.to_owned(), ""),
-        ("currency", one(&choices.currency), ""),
-        ("open", choices.open.join(","), ""),
-        ("paid", one(&choices.paid), ""),
-        ("payments", one(&choices.payments), ""),
-        ("ignore", choices.ignore.join(","), ""),
-        ("confirm", choices.confirm.join(","), ""),
-    ] {
-        words.extend((value != default).then(|| option(name, &value)));
-    }
-    words.extend(
-        choices
-            .conditions
-            .iter()
-            .map(|condition| option("where", condition)),
-    );
-    words.extend(choices.deduct.iter().map(|column| option("deduct", column)));
-    words.extend(args.add_columns.then(|| "--add-columns".to_owned()));
-    words.extend((args.force && proposal.text.is_none()).then(|| "--force".to_owned()));
-    words.extend_from_slice(&proposal.answers);
-    words.join(" ")
-}
-
-fn questions(file: &str, proposal: &ConfigDraft, command: String) -> Problem {
-    let mut lines = vec![match proposal.questions.len() {
-        1 => "1 question decides what is charged".to_owned(),
-        count => format!("{count} questions decide what is charged"),
+fn open_questions(file: &str, proposal: &ConfigDraft, command: String) -> Problem {
+    let round = Round::new(&proposal.questions, QUESTIONS_MAX);
+    let questions = counted(round.first.len() as u64, "question");
+    let mut lines = vec![match (round.first.len(), round.listed.len()) {
+        (0, _) => "a list decides what is charged".to_owned(),
+        (1, 0) => format!("{questions} decides what is charged"),
+        (_, 0) => format!("{questions} decide what is charged"),
+        (_, _) => format!("{questions} and a list decide what is charged"),
     }];
-    let numbered = proposal.questions.iter().zip(1..);
-    lines.extend(numbered.map(|(question, number)| format!("{number}. {question}")));
+    lines.extend(printed(&round));
     lines.push(match proposal.text {
-        Some(_) => {
-            format!("Answer with the command below, or edit {file} and delete its questions.")
+        Some(_) => format!(
+            "Add the options of your answers to the command below, or edit {file} and delete its questions."
+        ),
+        None => {
+            "Add the options of your answers to the command below; nothing was written.".to_owned()
         }
-        None => "Answer with the command below; nothing was written.".to_owned(),
     });
-    if proposal
-        .answers
-        .iter()
-        .any(|answer| answer.contains(GUESS_MARK))
-    {
-        lines.push(format!("Only you can decide the values with {GUESS_MARK}. Complete or replace each, and remove its mark: until then it answers nothing."));
-    }
     Problem::failed(lines.join("\n"), command)
 }

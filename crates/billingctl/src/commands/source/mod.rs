@@ -3,6 +3,7 @@
 
 mod check;
 mod init;
+mod questions;
 
 use super::context::Context;
 use crate::{
