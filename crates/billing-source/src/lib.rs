@@ -9,9 +9,12 @@ mod doubts;
 mod draft;
 mod error;
 mod layout;
+mod payers;
+mod probe;
 mod queries;
 mod result;
 mod row;
+mod sample;
 mod schema;
 mod signs;
 mod source;
@@ -21,11 +24,16 @@ mod trial;
 
 pub use config::{ColumnConfig, Config, Location, Unit};
 pub use database::Database;
-pub use draft::{Choices, ConfigDraft, FileVersion, GUESS_MARK, Unread, option};
+pub use draft::{
+    Answer, Choices, ConfigDraft, FileVersion, Gap, QUESTIONS_MAX, Question, QuestionRank, Round,
+    Setting, Unread,
+};
 pub use error::Error;
-pub use layout::Written;
+pub use layout::{Preflight, Written};
+pub use payers::PayerCheck;
 pub use result::{Dispute, InvoiceResult, MadeBy, Payment, Stage};
 pub use row::{Debt, Row, RowState};
+pub use sample::{Sample, SampleRow};
 pub use source::{Batches, Source};
 pub use spool::BATCH_ROWS;
 pub use summary::{Charge, Named, Summary, Survey};

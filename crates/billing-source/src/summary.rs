@@ -3,12 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 
 use billing_core::{CustomerId, money::grouped};
-use billing_sheets::{Totals, customer_name};
+use billing_env::Clock;
+use billing_sheets::{Anomalies, InvoiceTerms, Totals, customer_name};
+use jiff::civil::Date;
 
+use crate::database::{Database, Sql};
 use crate::doubts::DoubtFinder;
 use crate::error::Error;
+use crate::probe::RowProbe;
 use crate::row::{Debt, Row, RowState};
 use crate::source::{Batches, Source};
 
@@ -16,6 +21,8 @@ use crate::source::{Batches, Source};
 const CUSTOMERS_MAX: usize = 10_000;
 /// Further rows and customers of one kind are counted, and not named.
 const NAMED_MAX: usize = 20;
+/// The rows that are shown with their payers.
+const EXAMPLES_MAX: usize = 3;
 
 /// A row that a worker would charge.
 #[derive(Clone, Debug)]
@@ -43,6 +50,54 @@ impl Named {
     }
 }
 
+/// A due row that is shown with its payer.
+#[derive(Debug)]
+pub(crate) struct Example {
+    pub row: Row,
+    pub debt: Debt,
+    pub due: Option<Date>,
+}
+
+/// The first due rows, of different customers where possible.
+#[derive(Debug, Default)]
+pub(crate) struct Examples(Vec<Example>);
+
+impl Examples {
+    pub fn iter(&self) -> impl Iterator<Item = &Example> {
+        self.0.iter()
+    }
+
+    /// Whether no later row can improve the choice.
+    pub fn is_complete(&self) -> bool {
+        self.0.len() == EXAMPLES_MAX && self.last_repeat().is_none()
+    }
+
+    fn offer(&mut self, row: &Row, debt: &Debt, due: Option<Date>) {
+        if self.0.len() == EXAMPLES_MAX {
+            match self.last_repeat() {
+                Some(repeat) if !has_customer(&self.0, debt) => self.0.remove(repeat),
+                Some(_) | None => return,
+            };
+        }
+        self.0.push(Example {
+            row: row.clone(),
+            debt: debt.clone(),
+            due,
+        });
+    }
+
+    /// Returns the position of the last row whose customer has an earlier one.
+    fn last_repeat(&self) -> Option<usize> {
+        (0..self.0.len()).rfind(|at| has_customer(&self.0[..*at], &self.0[*at].debt))
+    }
+}
+
+fn has_customer(examples: &[Example], debt: &Debt) -> bool {
+    examples
+        .iter()
+        .any(|example| example.debt.customer == debt.customer)
+}
+
 /// The due rows. Prints as `1,204 due, 81,220.50 EUR; 3 customers without a payment method`.
 #[derive(Debug, Default)]
 pub struct Summary {
@@ -51,6 +106,8 @@ pub struct Summary {
     pub charges: Named,
     /// Rows among them that may not be owed.
     pub doubtful: Named,
+    /// Rows among them whose payment could not be booked. Only [`Survey::try_rows`] finds them.
+    pub unbookable: Named,
     pub without_payment_method: BTreeSet<CustomerId>,
     /// Rows that are no valid invoices.
     pub bad: Named,
@@ -58,10 +115,15 @@ pub struct Summary {
     pub held: Named,
     /// Rows that billingd has paid or given up, and that are still owed.
     pub finished: Named,
+    /// Among the rows that a worker would charge.
+    pub anomalies: Anomalies,
+    pub(crate) examples: Examples,
 }
 
 /// Reads all due rows, one batch at a time, and adds them up.
 pub struct Survey<'a> {
+    source: &'a Source,
+    probe: Option<RowProbe<'a>>,
     batches: Batches<'a>,
     doubt_finder: Option<DoubtFinder<'a>>,
     pub summary: Summary,
@@ -71,10 +133,23 @@ impl<'a> Survey<'a> {
     /// Runs the query for the due rows. `folder` is for a temporary file.
     pub async fn begin(source: &'a Source, folder: &Path) -> Result<Survey<'a>, Error> {
         Ok(Survey {
+            source,
+            probe: None,
             batches: source.due_rows(folder).await?,
             doubt_finder: source.doubt_finder(),
             summary: Summary::default(),
         })
+    }
+
+    /// Also makes the reads for each further row that a worker makes before its charge and in its
+    /// booking. `clock` limits the time for that.
+    pub fn try_rows(&mut self, clock: Arc<dyn Clock>) {
+        self.probe = Some(RowProbe::new(self.source, clock));
+    }
+
+    /// Returns what [`Survey::try_rows`] has left out, and its warnings.
+    pub fn notes(&self) -> Vec<String> {
+        self.probe.iter().flat_map(RowProbe::notes).collect()
     }
 
     /// Adds the next batch to the summary, and returns its rows that a worker would charge. Returns
@@ -83,13 +158,18 @@ impl<'a> Survey<'a> {
         &mut self,
         can_pay: impl Fn(&Row, &Debt) -> bool,
     ) -> Result<Option<Vec<Charge>>, Error> {
-        let Some(rows) = self.batches.next().await? else {
+        let Some(mut rows) = self.batches.next().await? else {
             return Ok(None);
+        };
+        let unbookable = match &mut self.probe {
+            Some(probe) => probe.try_rows(&mut rows).await?,
+            None => BTreeMap::new(),
         };
         let mut doubts = match &mut self.doubt_finder {
             Some(doubt_finder) => doubt_finder.doubts(&rows).await?,
             None => BTreeMap::new(),
         };
+        let days = due_days(self.source.layout().database(), &rows).await?;
         let summary = &mut self.summary;
         let mut charges = Vec::new();
         for row in &rows {
@@ -106,7 +186,12 @@ impl<'a> Survey<'a> {
                         debt: debt.clone(),
                         doubt: doubts.remove(id),
                     };
-                    summary.add(&charge, can_pay(row, debt));
+                    let due = row.due_s.and_then(|seconds| days.get(&seconds).copied());
+                    summary.add(&charge, due, can_pay(row, debt));
+                    summary.examples.offer(row, debt, due);
+                    if let Some(why) = unbookable.get(id) {
+                        summary.unbookable.add(id, why);
+                    }
                     charges.push(charge);
                 }
             }
@@ -115,8 +200,37 @@ impl<'a> Survey<'a> {
     }
 }
 
+/// Returns the day of each due time of these rows, by its unix seconds. The database converts them,
+/// because it alone knows the rules of its zone.
+async fn due_days(database: &Database, rows: &[Row]) -> Result<BTreeMap<i64, Date>, Error> {
+    let times: BTreeSet<_> = rows.iter().filter_map(|row| row.due_s).collect();
+    if times.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let dialect = database.dialect();
+    let mut sql = Sql::default();
+    let cells: Vec<_> = times
+        .iter()
+        .map(|seconds| dialect.day(&sql.bind(dialect, Some(&seconds.to_string()))))
+        .collect();
+    sql.text = format!("SELECT {}", cells.join(", "));
+    let days = database.session().await?.rows(&sql).await?;
+    Ok(times
+        .into_iter()
+        .zip(days.into_iter().flatten())
+        .filter_map(|(seconds, day)| Some((seconds, day?.parse().ok()?)))
+        .collect())
+}
+
 impl Summary {
-    fn add(&mut self, Charge { id, debt, doubt }: &Charge, can_pay: bool) {
+    fn add(&mut self, Charge { id, debt, doubt }: &Charge, due: Option<Date>, can_pay: bool) {
+        let terms = InvoiceTerms {
+            customer_id: debt.customer.to_string(),
+            amount_minor: debt.amount.get(),
+            currency: debt.currency,
+            due,
+        };
+        self.anomalies.add(id, terms);
         self.totals.add(id, debt.amount.get(), debt.currency);
         self.charges.add(id, debt);
         if let Some(doubt) = doubt {
@@ -128,6 +242,7 @@ impl Summary {
     }
 
     /// Indented lines: each currency with its largest amount, the first rows, the first problems.
+    /// Then the oldest due date and the possible duplicates.
     pub fn details(&self) -> Vec<String> {
         let mut lines: Vec<_> = self
             .totals
@@ -138,6 +253,7 @@ impl Summary {
             (&self.charges, "due"),
             (&self.doubtful, "doubtful"),
             (&self.held, "held"),
+            (&self.unbookable, "unbookable"),
             (&self.finished, "finished"),
             (&self.bad, "bad"),
         ] {
@@ -149,6 +265,7 @@ impl Summary {
         let customers = self.without_payment_method.iter().take(NAMED_MAX);
         let names = customers.map(|id| customer_name(id.as_str()));
         lines.extend(names.map(|name| format!("  customer {name} has no payment method")));
+        lines.extend(self.anomalies.lines());
         lines
     }
 }
@@ -178,6 +295,7 @@ impl fmt::Display for Summary {
         for (rows, kind) in [
             (&self.bad, "bad"),
             (&self.held, "held"),
+            (&self.unbookable, "unbookable"),
             (&self.doubtful, "doubtful"),
             (&self.finished, "finished"),
         ] {

@@ -3,6 +3,7 @@
 
 pub mod balances;
 mod charging;
+mod check;
 mod faults;
 mod init;
 mod mapping;
@@ -11,3 +12,4 @@ mod questions;
 mod recipes;
 pub mod shop;
 mod trial;
+mod void_signs;

@@ -3,9 +3,9 @@
 
 mod check;
 mod init;
+mod questions;
 mod trial;
 
-pub use self::check::PayerCheck;
 use super::context::Context;
 use crate::{
     args::{Format, Source},
