@@ -7,6 +7,7 @@ mod check;
 mod faults;
 mod init;
 mod mapping;
+mod payments;
 mod queries;
 mod questions;
 mod recipes;

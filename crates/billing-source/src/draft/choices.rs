@@ -41,6 +41,9 @@ pub struct Choices {
     pub add: Vec<String>,
     /// The table in which to book payments, in the form of such a sum.
     pub payments: Option<String>,
+    /// SQL for the columns of a new payment, by `[TABLE.]COLUMN`. Empty: the operator writes the
+    /// statements.
+    pub payment_values: BTreeMap<String, String>,
     pub time_zone: Option<String>,
     /// Columns and tables that do not change what is owed.
     pub ignore: Vec<String>,
@@ -67,6 +70,11 @@ impl Choices {
         let columns: Vec<_> = (self.columns.iter())
             .map(|(field, name)| format!("{field}={name}"))
             .collect();
+        let payment_values: Vec<_> = self
+            .payment_values
+            .iter()
+            .map(|(column, sql)| format!("{column}={sql}"))
+            .collect();
         let mut settings = Vec::new();
         for (flag, values) in [
             ("file-version", version.as_slice()),
@@ -81,6 +89,7 @@ impl Choices {
             ("deduct", &self.deduct),
             ("payments", self.payments.as_slice()),
             ("count", &self.count),
+            ("payment-value", &payment_values),
             ("only", &self.only),
             ("skip", &self.skip),
             ("where", &self.conditions),

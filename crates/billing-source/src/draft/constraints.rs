@@ -147,16 +147,6 @@ pub async fn has_triggers(database: &Database, table: &TableSchema) -> Result<bo
     Ok(!database.values(sql, &[&table.name]).await?.is_empty())
 }
 
-/// The quoted names of the sequences behind the serial columns of a PostgreSQL table.
-pub async fn sequences(database: &Database, table: &TableSchema) -> Result<Vec<String>, Error> {
-    let sql = "SELECT pg_get_serial_sequence(attrelid::regclass::text, attname)
-        FROM pg_attribute WHERE attrelid = $1::regclass AND atthasdef AND NOT attisdropped";
-    match table.dialect {
-        Dialect::Postgres => database.values(sql, &[&table.quoted()]).await,
-        Dialect::MySql | Dialect::Sqlite => Ok(Vec::new()),
-    }
-}
-
 /// Splits `sql` into the text outside its subqueries and the text inside them. Both are in lower
 /// case, and without string literals.
 pub fn split_subqueries(sql: &str) -> [String; 2] {

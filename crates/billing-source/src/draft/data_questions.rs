@@ -69,10 +69,9 @@ impl<'a> Drafter<'a> {
             );
         }
         notes.extend(self.inspector.skipped());
-        self.findings.booking = booking;
         self.findings.questions.extend(questions);
         self.findings.notes.extend(notes);
-        Ok(())
+        self.draft_booking(booking).await
     }
 
     /// Returns the questions about related tables and rows that the operator has not answered.

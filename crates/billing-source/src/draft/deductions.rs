@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use super::evidence::{Evidence, ReferringRows};
 use super::hints::Hint;
-use super::payment_statements::PaymentStatements;
 use super::profile::is_set;
 use super::question::{Answer, Question, QuestionRank, Setting, escaped};
 use super::references::{Reference, TableSum, split};
@@ -239,21 +238,20 @@ impl<'a> Drafter<'a> {
     }
 
     /// Adds questions and notes about the tables of `--deduct` and `--payments`. Returns the
-    /// statements that book a payment in the first of these tables that holds payments, if one
-    /// does.
+    /// position of the first sum whose table holds payments, if one does.
     pub(super) async fn examine_sums(
         &self,
         evidence: &Evidence<'_, 'a>,
         questions: &mut Vec<Question>,
         notes: &mut Vec<String>,
-    ) -> Result<Option<PaymentStatements<'a>>, Error> {
+    ) -> Result<Option<usize>, Error> {
         for sum in &self.findings.added_sums {
             let condition = sum.condition.as_deref().unwrap_or("1 = 1");
             let rows = evidence.follow(sum.reference, condition).await?;
             questions.extend(self.count_questions(evidence, sum, &rows));
         }
         let mut booking = None;
-        for sum in &self.findings.sums {
+        for (nth, sum) in self.findings.sums.iter().enumerate() {
             let mut rows = evidence
                 .follow(sum.reference, sum.condition.as_deref().unwrap_or("1 = 1"))
                 .await?;
@@ -284,7 +282,7 @@ impl<'a> Drafter<'a> {
                     || looks_paid
                     || is_payments_table(sum.reference))
             {
-                booking = Some(self.booking(sum, &rows, notes).await?);
+                booking = Some(nth);
             }
         }
         Ok(booking)

@@ -1,135 +1,132 @@
-//! Drafts the statements for the application's table of payments. Invents no value: an INSERT that
-//! the existing rows do not complete stays a comment.
+//! Drafts the statements that list, add and remove a payment in the application's tables. They stay
+//! comments while a value is unknown, and if a trigger may book the payment again.
 
 use super::Drafter;
-use super::constraints::{has_triggers, sequences};
-use super::evidence::ReferringRows;
+use super::constraints::mentions;
 use super::fields::usual_columns;
 use super::inspector::and;
-use super::profile::ColumnProfile;
-use super::references::{Reference, TableSum, points_at};
+use super::payment_catalogue::{ColumnDefault, may_book_again};
+use super::payment_examples::{Header, PaymentRow, PaymentRows};
+use super::payment_questions::REFERENCE_CHARS;
+use super::payment_values::{ColumnValue, NewColumn, can_hold, signed};
+use super::question::QuestionRank;
+use super::references::TableSum;
 use crate::database::Dialect;
-use crate::error::Error;
+use crate::error::{Error, setup_error};
 use crate::schema::{Column, TableSchema};
-use crate::signs::{ColumnSign, folded};
+use crate::signs::is_among;
 
-/// The length of a PaymentIntent's id.
-const REFERENCE_CHARS: u32 = 27;
+/// Further names of the column for a payment's reference.
+const REFERENCE_NAMES: &str = "reference_no reference_number ref transaction_identifier \
+    transaction_ref gateway_reference provider_reference stripe_id";
+/// Stands for a value that the operator must fill in.
+const GAP: &str = "...";
 
-/// The statements that list, add and remove rows in the application's table of payments.
+/// The statements that list, add and remove rows in the application's tables of payments.
 pub struct PaymentStatements<'a> {
-    pub table: &'a TableSchema,
-    /// `None`: the table has no column for a reference.
+    /// The tables that get a row.
+    pub tables: Vec<&'a TableSchema>,
+    /// `None`: no table has a column for a reference.
     pub payments: Option<String>,
-    pub on_paid: String,
-    pub on_returned: String,
-    /// False: the operator must complete or approve the two statements.
+    pub on_paid: Vec<String>,
+    pub on_returned: Vec<String>,
+    /// False: the operator must complete or approve the statements.
     pub is_complete: bool,
-    /// The INSERT draws from these sequences of PostgreSQL.
+    /// The INSERTs draw from these sequences of PostgreSQL.
     pub sequences: Vec<String>,
 }
 
+/// Writes the SQL for the payments of one sum.
+struct PaymentDraft<'d, 'a> {
+    drafter: &'d Drafter<'a>,
+    sum: &'d TableSum<'a>,
+    rows: &'d PaymentRows<'a>,
+    /// The column for the payment's reference, in [`PaymentRows::first`].
+    reference: Option<&'a Column>,
+}
+
 impl<'a> Drafter<'a> {
-    /// Drafts the statements that list, record and undo a payment in the table of `sum`, by the
-    /// example of its existing `rows`. They are incomplete if the table has a trigger, or if the
-    /// value for a column is unknown. Adds to `notes` the parts that it cannot complete.
-    pub(super) async fn booking(
-        &self,
-        sum: &TableSum<'a>,
-        rows: &ReferringRows<'a>,
-        notes: &mut Vec<String>,
-    ) -> Result<PaymentStatements<'a>, Error> {
-        let inspector = &self.inspector;
-        let Reference {
-            table, column, key, ..
-        } = sum.reference;
-        let reference = self.reference_column(sum, rows)?;
-        let mut names = Vec::new();
-        let mut values = Vec::new();
-        let mut unknown = Vec::new();
-        for (own, profile) in rows
-            .columns
-            .iter()
-            .filter(|(candidate, _)| candidate.name != sum.amount.name)
-        {
-            // Such as "Invoice" in `payable_type`.
-            let names_table = profile
-                .texts()
-                .any(|text| points_at(text, &inspector.table.name));
-            let is_serial = own.is_text()
-                && !profile.has_dates()
-                && profile
-                    .texts()
-                    .all(|text| text.contains(char::is_numeric) && !text.contains(' '));
-            let is_state = sum.selects_by(own)
-                || names_table && profile.values.len() == 1
-                || ColumnSign::of(own) == Some(ColumnSign::Status);
-            // The application may join by a key that every row has, and miss a row without it.
-            let is_link = !is_state && !own.unique && (is_serial || inspector.is_key(table, own));
-            let is_needed = own.required
-                || is_state
-                || is_link && profile.set.rows > 0 && profile.unset.rows == 0;
-            let value = if own.name == column.name {
-                Some(inspector.name(&key.name))
-            } else if reference.is_some_and(|reference| reference.name == own.name) {
-                Some(":reference".to_owned())
-            } else {
-                self.payment_value(own, profile, is_needed && !is_link)
-            };
-            if value.is_some() || is_needed {
-                unknown.extend(value.is_none().then_some(&own.name));
-                names.push(inspector.name(&own.name));
-                values.push(value.unwrap_or("...".to_owned()));
+    /// Drafts the statements for the table of the `nth` sum, and asks for each column that it cannot
+    /// fill. `None`: no table holds payments.
+    pub(super) async fn draft_booking(&mut self, nth: Option<usize>) -> Result<(), Error> {
+        let Some(nth) = nth else {
+            let names_table = self.choices.payments.is_some() || !self.choices.deduct.is_empty();
+            if names_table || self.choices.payment_values.is_empty() {
+                return Ok(());
+            }
+            return Err(setup_error!(
+                "--payment-value needs a table of payments: name it with --payments"
+            ));
+        };
+        let rows = self.payment_rows(&self.findings.sums[nth]).await?;
+        self.check_payment_values(&rows).await?;
+        let mut tables = vec![rows.entry.table];
+        if let Some(header) = &rows.header {
+            let table = header.row.table;
+            self.inspector.learn_names(table, &table.columns).await?;
+            self.findings.reads.push((table, "SELECT".to_owned()));
+            tables.push(table);
+        }
+        for table in self.inspector.other_tables() {
+            let mut values = self.choices.payment_values.values();
+            let is_new = tables.iter().all(|own| own.name != table.name);
+            if is_new && values.any(|sql| mentions(sql, &table.name)) {
+                self.findings.reads.push((table, "SELECT".to_owned()));
             }
         }
-        let name = inspector.table_name(table);
-        let amount = inspector.name(&sum.amount.name);
-        let invoice = format!(
-            "FROM {} WHERE {}",
-            inspector.table_name(inspector.table),
-            self.has_id().unwrap_or_default()
-        );
-        let insert = |is_negative| {
-            let sign = if is_negative { "-" } else { "" };
-            format!(
-                "INSERT INTO {name} ({amount}, {})\nSELECT {sign}:amount, {}\n{invoice}",
-                names.join(", "),
-                values.join(", ")
-            )
-        };
-        let own_rows = format!(
-            "FROM {name}\nWHERE {} = (SELECT {} {invoice})",
-            inspector.name(&column.name),
-            inspector.name(&key.name)
-        );
-        let counted = and(sum.condition.as_deref());
-        let reference = reference.map(|column| inspector.name(&column.name));
-        let obstacle = if has_triggers(inspector.database, table).await? {
-            // With a trigger that raises the paid amount, on_paid would book 50 as 100.
-            Some("a trigger on it may change the invoice, too".to_owned())
-        } else {
-            (!unknown.is_empty())
-                .then(|| format!("its rows do not show what belongs into {unknown:?}"))
-        };
-        notes.extend(obstacle.iter().map(|why| {
-            format!("warning: on_paid adds no row to {:?}, because {why}. The file has the statements as comments", table.name)
-        }));
-        if reference.is_none() {
-            notes.push(format!("found no column of {:?} for a payment's id, so the file has no `payments`: name one with --columns payment_reference=NAME", table.name));
+        let mut has_trigger = false;
+        for table in &tables {
+            let invoices = self.inspector.table;
+            has_trigger |= may_book_again(self.inspector.database, table, invoices).await?;
         }
-        Ok(PaymentStatements {
-            table,
-            payments: reference.as_ref().map(|reference| {
-                format!("SELECT coalesce({reference}, 'unnamed') AS reference {own_rows}{counted}")
-            }),
-            on_paid: insert(sum.is_negative),
-            on_returned: match reference {
-                Some(reference) => format!("DELETE {own_rows} AND {reference} = :reference"),
-                None => insert(!sum.is_negative).replace(", :paid_at", ", current_timestamp"),
-            },
-            is_complete: obstacle.is_none(),
-            sequences: sequences(inspector.database, table).await?,
-        })
+
+        let sum = &self.findings.sums[nth];
+        let draft = PaymentDraft {
+            drafter: self,
+            sum,
+            rows: &rows,
+            reference: self.reference_column(sum, rows.first())?,
+        };
+        let unknown = draft.unknown_columns();
+        let is_by_hand =
+            |new: &NewColumn<'_, 'a>| self.chosen_payment_value(new.row, new.column) == Some("");
+        let obstacle = if has_trigger {
+            Some("a trigger may book the payment again".to_owned())
+        } else if unknown.iter().any(is_by_hand) {
+            let names: Vec<_> = unknown.iter().map(|new| &new.column.name).collect();
+            Some(format!("the draft has no value for {names:?}"))
+        } else {
+            None
+        };
+        let mut questions = Vec::new();
+        // The answer about the rows that count changes the examples.
+        let mut open = self.findings.questions.iter();
+        let waits = open.any(|question| question.rank == QuestionRank::Payments);
+        for new in unknown.iter().filter(|_| obstacle.is_none() && !waits) {
+            let may_be_reference = draft.reference.is_none() && new.row.kind == rows.first().kind;
+            questions.push(self.payment_question(new, may_be_reference).await?);
+        }
+        let name = &rows.entry.table.name;
+        let mut notes = Vec::new();
+        notes.extend(obstacle.iter().map(|why| {
+            format!("warning: on_paid adds no row to {name:?}, because {why}. The file has the statements as comments: add them, and test them with `source check --try-on-copy`")
+        }));
+        if draft.reference.is_none() {
+            let name = &rows.first().table.name;
+            notes.push(format!("found no column of {name:?} for a payment's id, so the file has no `payments`: name one with --columns payment_reference=NAME"));
+        }
+        let statements = PaymentStatements {
+            tables,
+            payments: draft.payments(),
+            on_paid: draft.inserts(false),
+            on_returned: draft.deletes().unwrap_or_else(|| draft.inserts(true)),
+            is_complete: obstacle.is_none() && unknown.is_empty(),
+            sequences: draft.sequences(),
+        };
+        self.findings.booking = Some(statements);
+        self.findings.questions.extend(questions);
+        self.findings.notes.extend(notes);
+        Ok(())
     }
 
     /// Returns the column for a payment's reference: the column that the operator has chosen, one
@@ -137,84 +134,228 @@ impl<'a> Drafter<'a> {
     fn reference_column(
         &self,
         sum: &TableSum<'a>,
-        rows: &ReferringRows<'a>,
+        row: &PaymentRow<'a>,
     ) -> Result<Option<&'a Column>, Error> {
-        let table = sum.reference.table;
+        let table = row.table;
         if let Some(name) = self.choices.columns.get("payment_reference") {
             return (!name.is_empty()).then(|| table.column(name)).transpose();
         }
-        let mut texts: Vec<_> = rows.columns.iter().collect();
-        texts.retain(|(column, _)| {
-            let is_free = column.name != sum.reference.column.name
-                && self.inspector.foreign_key(table, column).is_none();
-            column.is_text() && is_free && can_hold(column, REFERENCE_CHARS)
+        let mut texts: Vec<_> = table.columns.iter().collect();
+        texts.retain(|column| {
+            let is_link = std::ptr::eq(*column, sum.reference.column)
+                || self.inspector.foreign_key(table, column).is_some();
+            column.is_text() && !is_link && can_hold(column, REFERENCE_CHARS)
         });
         let usual = usual_columns(table, "payment_reference");
-        let by_value = texts
-            .iter()
-            .find(|(_, profile)| profile.texts().any(|text| text.starts_with("pi_")));
+        let by_value = texts.iter().find(|column| {
+            let mut values = row.values(column).into_iter().flatten();
+            values.any(|text| text.starts_with("pi_"))
+        });
         let by_name = texts
             .iter()
-            .find(|(column, _)| usual.iter().any(|own| own.name == column.name));
-        Ok(by_value.or(by_name).map(|(column, _)| *column))
-    }
-
-    /// The SQL for `column` in a new payment, as part of a SELECT from the invoice.
-    fn payment_value(
-        &self,
-        column: &Column,
-        profile: &ColumnProfile,
-        is_needed: bool,
-    ) -> Option<String> {
-        let inspector = &self.inspector;
-        let name = &column.name;
-        let is_currency = folded(name).contains("currency");
-        let is_always_set = profile.unset.rows == 0 && (is_needed || profile.set.rows > 0);
-        if column.unique {
-            let uuid = match inspector.table.dialect {
-                Dialect::MySql if column.is_binary() => "unhex(replace(uuid(), '-', ''))",
-                _ if !(column.sql_type == "uuid" || column.is_text() && can_hold(column, 36)) => {
-                    return None;
-                }
-                Dialect::MySql => "uuid()",
-                Dialect::Postgres => "gen_random_uuid()",
-                Dialect::Sqlite => "lower(hex(randomblob(16)))",
-            };
-            return is_needed.then(|| uuid.to_owned());
-        }
-        let shared = inspector.table.columns.iter().find(|own| {
-            let is_used = |field| self.is_used_as(field, own);
-            let is_party = is_used("customer")
-                || is_used("currency")
-                || ColumnSign::of(own) == Some(ColumnSign::Tenant);
-            is_party && (own.name == *name || folded(&own.name) == folded(name) + "id")
-        });
-        if let Some(own) = shared {
-            Some(inspector.name(&own.name))
-        } else if is_currency && column.is_text() {
-            Some(":currency".to_owned())
-        } else if column.is_time() || profile.has_dates() {
-            let is_unset = is_needed && !column.required && profile.set.rows == 0;
-            let time = (is_always_set && profile.largest == 0.0).then_some(":paid_at");
-            is_unset.then_some("NULL").or(time).map(str::to_owned)
-        } else {
-            // A fee of 3 in the only payment so far says nothing about the next payment.
-            let is_amount = inspector.may_be_amount(inspector.table, column)
-                && profile.largest > 1.0
-                && !column.is_integer();
-            match profile.values.keys().collect::<Vec<_>>()[..] {
-                [Some(value)] if is_needed && !is_amount => Some(inspector.literal(column, value)),
-                [None] if is_needed => Some("NULL".to_owned()),
-                _ => None,
-            }
-        }
+            .find(|column| usual.iter().any(|own| own.name == column.name));
+        let by_rarer_name = texts
+            .iter()
+            .find(|column| is_among(&column.name, REFERENCE_NAMES));
+        Ok(by_value.or(by_name).or(by_rarer_name).copied())
     }
 }
 
-/// Whether the column's type allows a text of `chars` characters.
-fn can_hold(column: &Column, chars: u32) -> bool {
-    let length = column.sql_type.split(['(', ')']).nth(1);
-    length
-        .and_then(|digits| digits.parse().ok())
-        .is_none_or(|length: u32| length >= chars)
+impl<'d, 'a> PaymentDraft<'d, 'a> {
+    fn name(&self, column: &Column) -> String {
+        self.drafter.inspector.name(&column.name)
+    }
+
+    fn table_name(&self, row: &PaymentRow<'_>) -> String {
+        self.drafter.inspector.table_name(row.table)
+    }
+
+    /// Decides the value of one column. The operator's choice comes first.
+    fn value(&self, new: &NewColumn<'_, 'a>) -> ColumnValue {
+        let is = |other: &Column| std::ptr::eq(new.column, other);
+        let header = self.rows.header.as_ref();
+        match self.drafter.chosen_payment_value(new.row, new.column) {
+            Some("") => ColumnValue::Unknown,
+            Some(sql) if sql.eq_ignore_ascii_case("default") => ColumnValue::Omitted,
+            Some(sql) => ColumnValue::Sql(sql.to_owned()),
+            None if is(new.row.amount) => ColumnValue::Sql(signed(new.row.is_negative)),
+            None if is(self.sum.reference.column) => {
+                ColumnValue::Sql(self.name(self.sum.reference.key))
+            }
+            None if self.reference.is_some_and(is) => ColumnValue::Sql(":reference".to_owned()),
+            None => match header.filter(|header| is(header.link)) {
+                Some(header) => self
+                    .new_header(header)
+                    .map_or(ColumnValue::Unknown, ColumnValue::Sql),
+                None => self.drafter.payment_value(self.sum, new),
+            },
+        }
+    }
+
+    /// Returns the SQL for the key of the header that the previous statement has added. `None`: the
+    /// database does not number the headers, and they have no reference to find one by.
+    fn new_header(&self, header: &Header<'a>) -> Option<String> {
+        let inspector = &self.drafter.inspector;
+        let is_chosen = self.drafter.chosen_payment_value(&header.row, header.key);
+        let default = header.row.defaults.get(&header.key.name);
+        match (
+            default.filter(|_| is_chosen.is_none()),
+            header.row.table.dialect,
+        ) {
+            (Some(ColumnDefault::Serial(Some(sequence))), _) => {
+                Some(format!("currval({})", inspector.text_literal(sequence)))
+            }
+            // A counter entry would get the id of the entry.
+            (Some(ColumnDefault::Serial(None)), dialect) if self.rows.counter_entry.is_none() => {
+                let function = match dialect {
+                    Dialect::MySql => "last_insert_id()",
+                    Dialect::Postgres | Dialect::Sqlite => "last_insert_rowid()",
+                };
+                Some(function.to_owned())
+            }
+            _ => self.header_by_reference(header),
+        }
+    }
+
+    /// Returns the subquery for the key of the header that has `:reference`.
+    fn header_by_reference(&self, header: &Header<'a>) -> Option<String> {
+        let reference = self.reference?;
+        Some(format!(
+            "(SELECT header.{} FROM {} AS header WHERE header.{} = :reference)",
+            self.name(header.key),
+            self.table_name(&header.row),
+            self.name(reference)
+        ))
+    }
+
+    fn unknown_columns(&self) -> Vec<NewColumn<'d, 'a>> {
+        let mut unknown = Vec::new();
+        for row in self.rows.all() {
+            let columns = row.table.columns.iter();
+            unknown.extend(columns.map(|column| NewColumn::new(row, column)));
+        }
+        unknown.retain(|new| matches!(self.value(new), ColumnValue::Unknown));
+        unknown
+    }
+
+    /// `FROM invoices WHERE id = :id`.
+    fn invoice(&self) -> String {
+        let inspector = &self.drafter.inspector;
+        let has_id = self.drafter.has_id().unwrap_or_default();
+        format!(
+            "FROM {} WHERE {has_id}",
+            inspector.table_name(inspector.table)
+        )
+    }
+
+    /// Returns an INSERT for each row of a payment. A reversal has the opposite amounts.
+    fn inserts(&self, is_reversal: bool) -> Vec<String> {
+        let insert = |row: &PaymentRow<'a>| {
+            let mut names = Vec::new();
+            let mut values = Vec::new();
+            for column in &row.table.columns {
+                let sql = match self.value(&NewColumn::new(row, column)) {
+                    ColumnValue::Omitted => continue,
+                    ColumnValue::Sql(sql) => sql,
+                    ColumnValue::Unknown => GAP.to_owned(),
+                };
+                names.push(self.name(column));
+                values.push(if is_reversal { reversed(&sql) } else { sql });
+            }
+            format!(
+                "INSERT INTO {} ({})\nSELECT {}\n{}",
+                self.table_name(row),
+                names.join(", "),
+                values.join(", "),
+                self.invoice()
+            )
+        };
+        self.rows.all().into_iter().map(insert).collect()
+    }
+
+    /// `FROM payments WHERE` the entry belongs to the invoice.
+    fn entries(&self) -> String {
+        let entry = &self.rows.entry;
+        let refers = format!(
+            "{} = (SELECT {} {})",
+            self.name(self.sum.reference.column),
+            self.name(self.sum.reference.key),
+            self.invoice()
+        );
+        let condition = self.drafter.inspector.in_scope(entry.table, &refers);
+        format!("FROM {}\nWHERE {condition}", self.table_name(entry))
+    }
+
+    /// Returns the SQL for the reference of an entry, which may be in its header.
+    fn entry_reference(&self) -> Option<String> {
+        let reference = self.reference?;
+        let name = self.name(reference);
+        let header = &self.rows.header;
+        Some(match header {
+            Some(header) => format!(
+                "(SELECT header.{name} FROM {} AS header WHERE header.{} = {}.{})",
+                self.table_name(&header.row),
+                self.name(header.key),
+                self.drafter.inspector.name(&self.rows.entry.table.name),
+                self.name(header.link)
+            ),
+            None => name,
+        })
+    }
+
+    fn payments(&self) -> Option<String> {
+        Some(format!(
+            "SELECT coalesce({}, 'unnamed') AS reference {}{}",
+            self.entry_reference()?,
+            self.entries(),
+            and(self.sum.condition.as_deref())
+        ))
+    }
+
+    /// Returns the statements that delete the payment's entries, and then its header unless that
+    /// has entries for other invoices. `None`: the payment has no reference to find it by.
+    fn deletes(&self) -> Option<Vec<String>> {
+        let reference = self.reference?;
+        let entries = self.entries();
+        let mut deletes = vec![format!(
+            "DELETE {entries} AND {} = :reference",
+            self.entry_reference()?
+        )];
+        if let Some(header) = &self.rows.header {
+            deletes.push(format!(
+                "DELETE FROM {}\nWHERE {} = :reference\n  AND NOT EXISTS (SELECT 1 FROM {} AS entry WHERE entry.{} = {}.{})",
+                self.table_name(&header.row),
+                self.name(reference),
+                self.table_name(&self.rows.entry),
+                self.name(header.link),
+                self.drafter.inspector.name(&header.row.table.name),
+                self.name(header.key)
+            ));
+        }
+        Some(deletes)
+    }
+
+    fn sequences(&self) -> Vec<String> {
+        let mut sequences = Vec::new();
+        for default in self.rows.all().iter().flat_map(|row| row.defaults.values()) {
+            if let ColumnDefault::Serial(Some(name)) = default
+                && !sequences.contains(name)
+            {
+                sequences.push(name.clone());
+            }
+        }
+        sequences
+    }
+}
+
+/// Turns the value of a payment's column into that of its reversal. `on_returned` has no `:paid_at`.
+fn reversed(sql: &str) -> String {
+    let sql = sql
+        .replace("coalesce(:paid_at, current_timestamp)", ":paid_at")
+        .replace(":paid_at", "current_timestamp");
+    match &*sql {
+        ":amount" => signed(true),
+        "-:amount" => signed(false),
+        _ => sql.replace(":amount", "(-:amount)"),
+    }
 }

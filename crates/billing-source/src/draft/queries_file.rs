@@ -125,14 +125,12 @@ impl<'a> Drafter<'a> {
                 .into_iter()
                 .collect();
             let mut comment = comment.to_owned();
-            match payment {
-                Some(sql) if booking.is_some_and(|booking| booking.is_complete) => {
-                    statements.push(string(sql))
+            for sql in payment.into_iter().flatten() {
+                if booking.is_some_and(|booking| booking.is_complete) {
+                    statements.push(string(sql));
+                } else {
+                    comment += &format!("\n# Complete and add: {:?}", sql.replace('\n', " "));
                 }
-                Some(sql) => {
-                    comment += &format!("\n# Complete and add: {:?}", sql.replace('\n', " "))
-                }
-                None => {}
             }
             parts.push(if statements.is_empty() {
                 format!("{comment}\n# {key} = [\"UPDATE ... WHERE id = :id\"]")
@@ -342,7 +340,10 @@ impl<'a> Drafter<'a> {
             .booking
             .as_ref()
             .filter(|booking| booking.is_complete);
-        let booked = booking.map(|booking| (booking.table, "INSERT, DELETE".to_owned()));
+        let booked = booking
+            .iter()
+            .flat_map(|booking| &booking.tables)
+            .map(|table| (*table, "INSERT, DELETE".to_owned()));
         let mut privileges: Vec<_> = privileges.chain(booked).collect();
         let mut seen = BTreeSet::new();
         privileges.retain(|(table, what)| seen.insert((table.full_name(), what.clone())));

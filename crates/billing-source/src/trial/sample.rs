@@ -84,21 +84,25 @@ impl<'a> InvoiceTable<'a> {
         }
     }
 
-    /// Reads a lock of the form `... WHERE [FILTER AND] EXPRESSION = :id`.
+    /// Reads a lock of the form `... WHERE EXPRESSION = :id`, with any further conditions.
     fn of_lock(table: &'a TableSchema, lock: &str) -> Option<InvoiceTable<'a>> {
-        let (_, condition) = split_once_in_any_case(&one_line(lock), " where ")?;
-        let condition = condition.strip_suffix(":id")?.trim().strip_suffix('=')?;
-        let (filter, id) = match condition.to_ascii_lowercase().rfind(" and ") {
-            Some(at) => (&condition[..at], &condition[at + " and ".len()..]),
-            None => ("1 = 1", condition),
-        };
+        let (_, mut rest) = split_once_in_any_case(&one_line(lock), " where ")?;
+        let mut conditions = Vec::new();
+        while let Some((condition, others)) = split_once_in_any_case(&rest, " and ") {
+            conditions.push(condition);
+            rest = others;
+        }
+        conditions.push(rest);
+        let at = conditions.iter().position(|sql| sql.ends_with(":id"))?;
+        let has_id = std::mem::replace(&mut conditions[at], "1 = 1".to_owned());
+        let id = has_id.strip_suffix(":id")?.trim().strip_suffix('=')?;
         let mut columns = table.columns.iter();
         let key = columns.find(|column| mentions(id, &column.name))?;
         Some(InvoiceTable {
             table,
             key,
             id: table.dialect.text(id),
-            filter: filter.to_owned(),
+            filter: conditions.join(" AND "),
         })
     }
 

@@ -77,6 +77,10 @@ pub struct SourceInit {
     /// invoice's own columns count them already.
     #[arg(long, value_name = "SUM")]
     pub payments: Option<String>,
+    /// What a new payment gets in a column: SQL that may read the invoice's row, NULL or DEFAULT.
+    /// `COLUMN=` leaves the INSERT as a comment. May be repeated.
+    #[arg(long = "payment-value", value_name = "COLUMN=SQL", value_parser = column_and_sql)]
+    pub payment_values: Vec<(String, String)>,
     /// The zone of the times that have none, such as Europe/Berlin. Default: that of the database.
     #[arg(long, value_name = "ZONE")]
     pub time_zone: Option<String>,
@@ -133,4 +137,8 @@ fn field_and_column(text: &str) -> Result<(String, String), &'static str> {
         .split_once('=')
         .ok_or("write FIELD=NAME, such as amount=total")?;
     Ok((field.to_owned(), column.to_owned()))
+}
+
+fn column_and_sql(text: &str) -> Result<(String, String), &'static str> {
+    field_and_column(text).map_err(|_| "write COLUMN=SQL, such as account_id=4")
 }

@@ -378,6 +378,7 @@ fn choices(args: &SourceInit) -> Choices {
         add: args.add.clone(),
         deduct: decided(&args.deduct),
         payments: args.payments.clone().filter(is_decided),
+        payment_values: args.payment_values.iter().cloned().collect(),
         time_zone: args.time_zone.clone(),
         ignore: decided(&args.ignore),
         confirm: decided(&args.confirm),
