@@ -271,7 +271,8 @@ pub fn stem(name: &str) -> Vec<String> {
     for word in &mut stem {
         let ends = ["id", "no", "nr", "number", "nummer"].map(|end| word.strip_suffix(end));
         let starts = ["id", "cod"].map(|start| word.strip_prefix(start));
-        if let Some(rest) = ends.into_iter().chain(starts).flatten().find(is_party) {
+        let rest = ends.into_iter().chain(starts).flatten().find(is_party);
+        if let Some(rest) = rest {
             *word = rest.to_owned();
         }
     }

@@ -79,10 +79,10 @@ impl<'a> Drafter<'a> {
         if self.choices.open.is_empty() {
             open.retain(|value| Some(value) != paid.as_ref());
         }
-        let is_free = |value: &String| !open.contains(value) && Some(value) != paid.as_ref();
-        let offers = self.status_offers(column, &values).await?;
         // A payment that is returned needs a status that the row can be set to.
         open.sort_by_key(|value| value == NULL);
+        let is_free = |value: &String| !open.contains(value) && Some(value) != paid.as_ref();
+        let offers = self.status_offers(column, &values).await?;
         self.findings.status = Some(StatusColumn {
             column,
             offers,
