@@ -109,7 +109,7 @@ async fn init_asks_for_the_columns_that_it_cannot_fill(mut shop: Shop) -> Result
             remark text);
         INSERT INTO payments VALUES
             ('a', 501, 1, 100, 11, 'S-1', 'EUR', 'done', 1704153600, 'b-1', NULL),
-            ('b', 502, 2, 200, 11, 'S-2', 'EUR', 'done', 1704153700, 'b-2', 'late'),
+            ('b', 502, 2, 200, 11, 'S-2', 'EUR', 'done', 1704153700, 'b-2', NULL),
             ('c', 503, 3, 300, 11, 'S-3', 'EUR', 'done', 1704153800, 'b-3', NULL)",
     )
     .await?;
@@ -155,7 +155,9 @@ async fn a_payment_in_a_journal_gets_its_counter_entry(mut shop: Shop) -> Result
             UNION ALL SELECT id, 1400, 'debtors', total, DATE '2024-02-01' FROM invoices WHERE id < 4
             UNION ALL SELECT id, 8400, 'sales', total, DATE '2024-01-01' FROM invoices;
         INSERT INTO journal (invoice_id, account_id, side, amount, booked, source)
-            SELECT id, 1200, 'bank', -total, DATE '2024-02-01', 'statement 1' FROM invoices WHERE id < 4"
+            SELECT id, 1200, 'bank', -total, DATE '2024-02-01', 'statement 1' FROM invoices WHERE id < 4
+            UNION ALL SELECT 1, 1200, 'bank', 5, DATE '2024-03-01', 'refund'
+            UNION ALL SELECT 1, 8400, 'sales', -5, DATE '2024-03-01', NULL"
             .replace("DATE ", if shop.url.contains("://") { "DATE " } else { "" })
             .as_str(),
     )

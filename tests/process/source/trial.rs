@@ -275,9 +275,12 @@ async fn a_trial_finds_a_missing_counter_entry_in_a_large_journal() -> Result<()
     let copy = ShopCopy::with(&shop, &format!("{SCHEMA};\n{journal}")).await?;
     let bank = "INSERT INTO journal VALUES (NULL, :id, 'bank', :amount)";
     let debtors = "INSERT INTO journal VALUES (NULL, :id, 'debtors', -:amount)";
+    let from_bank = bank.replace(":amount", "-:amount");
+    let to_debtors = debtors.replace("-:amount", ":amount");
     for (statements, differences) in [
         (&[UPDATE][..], "missing_rows:journal"),
         (&[UPDATE, bank], "amount:journal.amount"),
+        (&[UPDATE, &from_bank, &to_debtors], "amount:journal.amount"),
         (&[UPDATE, bank, debtors], ""),
     ] {
         write_on_paid(&shop, statements)?;

@@ -119,13 +119,20 @@ impl<'a> Drafter<'a> {
             let invoice = invoices.iter().find(|row| row[key] == cells[link])?.clone();
             Some(Example { cells, invoice })
         });
+        let examples: Vec<_> = examples.collect();
+        // `owed` decides the sign of a sum that it deducts. A refund must not decide any other.
+        let is_negative = if sum.is_deducted {
+            sum.is_negative
+        } else {
+            is_mostly_negative(table, sum.amount, &examples)
+        };
         let entry = PaymentRow {
             kind: RowKind::Entry,
             table,
             amount: sum.amount,
-            is_negative: sum.is_negative,
+            is_negative,
             defaults: defaults(inspector.database, table).await?,
-            examples: examples.collect(),
+            examples,
         };
         Ok(PaymentRows {
             header: self.header(sum, &entry).await?,
@@ -222,12 +229,11 @@ impl<'a> Drafter<'a> {
         let Some(column) = found else {
             return Ok(None);
         };
-        let is_negative = |example: &Example| amount(table, column, &example.cells) < 0.0;
         Ok(Some(PaymentRow {
             kind: RowKind::Header,
             table,
             amount: column,
-            is_negative: !examples.is_empty() && examples.iter().all(is_negative),
+            is_negative: is_mostly_negative(table, column, &examples),
             defaults: defaults(self.inspector.database, table).await?,
             examples,
         }))
@@ -302,6 +308,11 @@ impl<'a> Drafter<'a> {
         }
         Ok(rows)
     }
+}
+
+fn is_mostly_negative(table: &TableSchema, column: &Column, examples: &[Example]) -> bool {
+    let is_negative = |example: &&Example| amount(table, column, &example.cells) < 0.0;
+    2 * examples.iter().filter(is_negative).count() > examples.len()
 }
 
 /// The number in `column` of `row`, or 0.

@@ -252,6 +252,14 @@ impl<'a> Comparison<'a> {
                     rounded(added)
                 );
                 (DifferenceKind::Amount, predicate)
+            } else if nearly_all(&paid, is_balanced)
+                && let Some(row) = change.added.iter().find(|row| is_reversed(row, at, &paid))
+            {
+                let predicate = format!(
+                    "is {} in a new row, but the application's rows of that kind have the opposite sign",
+                    shown(&row[at])
+                );
+                (DifferenceKind::Amount, predicate)
             } else if payment_column == Some(at) && !is_right {
                 let predicate = format!(
                     "adds up to {} in the new rows, but the application would book {expected}",
@@ -419,6 +427,18 @@ impl<'a> Comparison<'a> {
         }
         shown
     }
+}
+
+/// Whether the amount at `at` is on the wrong side of a journal: `row` shares a value, such as its
+/// account, with rows of the `paid` invoices that nearly all have the opposite sign.
+fn is_reversed(row: &Cells, at: usize, paid: &[&[Cells]]) -> bool {
+    let mut shared = (0..row.len()).filter(|other| *other != at && has_value(&row[*other]));
+    shared.any(|shared| {
+        let rows = paid.iter().copied().flatten();
+        let alike: Vec<_> = rows.filter(|other| other[shared] == row[shared]).collect();
+        alike.len() >= PAID_ROWS_TO_TRUST
+            && nearly_all(&alike, |other| amount(&other[at]) * amount(&row[at]) < 0.0)
+    })
 }
 
 /// Whether the table's name says that it has to do with payments.
