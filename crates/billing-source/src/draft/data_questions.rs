@@ -9,6 +9,7 @@ use billing_core::Currency;
 
 use super::evidence::{Evidence, TableReading};
 use super::hints::{Hint, is_gross};
+use super::inspector::has_fraction;
 use super::profile::{ColumnProfile, InvoiceCategory, SampledInvoice, number};
 use super::question::{Answer, Question};
 use super::references::Reference;
@@ -222,7 +223,7 @@ impl<'a> Drafter<'a> {
         let inspector = &self.inspector;
         let mut lists = unread.to_vec();
         lists.retain(|(column, profile)| {
-            let is_code = profile.is_list() || profile.is_flag();
+            let is_code = (profile.is_list() || profile.is_flag()) && !has_fraction(column);
             is_code && !column.unique && profile.set.rows > 0 && profile.values.len() > 1
                 || Hint::of(column) == Some(Hint::Status)
         });

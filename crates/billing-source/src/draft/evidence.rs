@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::constraints::mentions;
+use super::hints::names_code;
 use super::inspector::{ROWS_MAX, TableInspector, position};
 use super::profile::{
     AmountComparison, CODE_MAX, ColumnProfile, InvoiceCategory, InvoiceGroup, SampledInvoice,
@@ -194,9 +195,11 @@ impl<'s, 'a> Evidence<'s, 'a> {
 }
 
 impl TableInspector<'_> {
-    /// Whether the column is a number and no key.
+    /// Whether the column is a number, and neither a key nor a code.
     pub fn may_be_amount(&self, table: &TableSchema, column: &Column) -> bool {
-        column.is_number() && !self.is_key(table, column)
+        column.is_number()
+            && !self.is_key(table, column)
+            && !(column.is_integer() && names_code(&column.name))
     }
 
     /// Returns the columns of `table` that may be amounts.

@@ -51,8 +51,9 @@ const TAX: &str = "tax taxes vat gst mwst ust steuer* tva iva btw moms";
 const NET: &str = "net netto* netamount* subtotal* pretax* untaxed* basetotal* ht neto imponibile*";
 const GROSS: &str = "total* gross* due balance* outstanding* residual* brutto* gesamt* ttc";
 /// A number with one of these words is no money of the invoice.
-const MEASURE: &str = "percent* rate margin* marge* cost weight* quantity qty count days year \
-    month version level number* no nr num sequence limit* prozent* menge* tage jahr nummer* numero*";
+const MEASURE: &str = "percent* pct rate margin* marge* weight* quantity qty count days year \
+    month version level number* no nr num sequence limit* prozent* satz mwstsatz steuersatz taux menge* tage jahr nummer* numero*";
+const MONEY: &str = "amount* amt total* sum price* cost charge cent minor betrag* montant importe";
 const ORDINARY: &str = "city town street* zip* postcode postal country region address* addr phone \
     email* mail fax note* comment* memo remark* description* title subject text message footer \
     header term language* locale template theme color logo url file pdf project* department* ship* \
@@ -91,6 +92,8 @@ pub enum Hint {
     /// An amount that a total usually includes, such as a fee or a discount.
     Surcharge,
     Tax,
+    /// The rate of a tax or a discount.
+    Percentage,
     /// The amount before taxes.
     Net,
     /// A framework's time of the last change, or of the creation.
@@ -128,7 +131,18 @@ impl Hint {
         let is_other_payment = has_word(name, OTHER_PAYMENT)
             || is_among(name, COLLECTED_ELSEWHERE)
             || is_key(name) && is_all("payment");
+        let is_percentage = column.is_number()
+            && has_word(name, "percent* pct rate prozent* satz* taux")
+            && [TAX, SURCHARGE, DEDUCTION].iter().any(|list| has_word(name, list));
+        // `delivery_charge` is money, although a delivery's date or address is ordinary.
+        let is_amount = is_number && (!column.is_integer() || has_word(name, MONEY));
+        let is_ordinary = is_aside && (ends_with(KIND) || ends_with(STATUS))
+            || is_staff(name)
+            || has_word(name, ORDINARY)
+            || has_word(name, MEASURE);
+        let is_seller = is_all(SELLER) || has_word(name, "payee seller issuer") && ends_with("name");
         let hints = [
+            (Hint::Percentage, is_percentage),
             (Hint::Deduction, is_money(DEDUCTION)),
             (Hint::Removal, has_word(name, REMOVAL)),
             (Hint::OtherPayment, is_other_payment),
@@ -136,16 +150,13 @@ impl Hint {
             (Hint::Tax, is_money(TAX)),
             (Hint::Surcharge, is_money(SURCHARGE)),
             (Hint::PaidAmount, is_money(PAID) && !has_word(name, "term")),
-            (Hint::Seller, is_all(SELLER)),
+            (Hint::Seller, is_seller),
             (Hint::Party, is_all(PARTY)),
             (Hint::Hold, has_word(name, HOLD)),
             (Hint::Kind, ends_with(KIND) && !is_aside),
             (Hint::Status, ends_with(STATUS) && !is_aside),
             (Hint::Stamp, has_word(name, STAMP) && !is_staff(name)),
-            (
-                Hint::Ordinary,
-                is_aside || is_staff(name) || has_word(name, ORDINARY) || has_word(name, MEASURE),
-            ),
+            (Hint::Ordinary, is_ordinary && !is_amount),
         ];
         hints
             .into_iter()
@@ -200,6 +211,7 @@ impl Hint {
             Hint::Deduction => "a credit or a deposit",
             Hint::Surcharge => "a discount or a surcharge",
             Hint::Tax => "a tax",
+            Hint::Percentage => "the rate of a tax or a discount",
             Hint::Net | Hint::Stamp | Hint::Ordinary => return None,
         })
     }
@@ -279,6 +291,13 @@ pub fn stem(name: &str) -> Vec<String> {
     stem
 }
 
+/// Whether a whole number of this name is rather a key or a code than money, such as `trans_no`,
+/// `type` and `productid`.
+pub fn names_code(name: &str) -> bool {
+    let has_glued_id = folded(name).ends_with("id") && !has_word(name, "paid* void* valid* bid");
+    has_glued_id || stem(name) != words(name) || has_word(name, KIND) || has_word(name, STATUS)
+}
+
 /// Whether the name is that of a clerk, such as `created_by`.
 pub fn is_staff(name: &str) -> bool {
     has_word(name, STAFF)
@@ -326,8 +345,9 @@ mod tests {
             (Some(Hint::Seller), "group_id:int idempresa:int"),
             (Some(Hint::Deduction), "down_payment:real anzahlung:int"),
             (Some(Hint::Tax), "ov_gst:double"),
-            (Some(Hint::Ordinary), "billing_city:text tax_rate:real"),
-            (None, "gedruckt:bool"),
+            (Some(Hint::Ordinary), "billing_city:text margin:real"),
+            (Some(Hint::Percentage), "tax_rate:real"),
+            (None, "gedruckt:bool delivery_charge:real"),
         ] {
             for (name, sql_type) in columns.split(' ').filter_map(|text| text.split_once(':')) {
                 let column = Column {

@@ -591,6 +591,11 @@ pub fn names_a_time(column: &Column) -> bool {
             .any(|end| name.ends_with(end))
 }
 
+/// Whether the column's type is for numbers with decimal places.
+pub fn has_fraction(column: &Column) -> bool {
+    column.is_number() && !column.is_integer() && !column.sql_type.is_empty()
+}
+
 /// Returns the folded English singular of a table's name.
 pub fn singular(name: &str) -> String {
     let name = folded(name);

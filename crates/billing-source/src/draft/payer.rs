@@ -8,7 +8,7 @@ use billing_sheets::customer_id;
 
 use super::fields::usual_columns;
 use super::hints::{Hint, PayerName, stem};
-use super::inspector::{DistinctValues, Link, cell, singular};
+use super::inspector::{DistinctValues, Link, cell, has_fraction, singular};
 use super::profile::{is_set, value_offer};
 use super::question::{Answer, Question};
 use super::{Drafter, FileVersion};
@@ -73,8 +73,7 @@ impl<'a> Drafter<'a> {
         let usual = usual_columns(inspector.table, "customer");
         let mut found = Vec::new();
         for column in &inspector.table.columns {
-            let is_key = column.is_integer() || !(column.is_number() || column.is_time());
-            let can_name = (is_key || column.sql_type.is_empty()) && !column.is_boolean();
+            let can_name = !(has_fraction(column) || column.is_time() || column.is_boolean());
             if let Some(name) = self.payer_name(column)
                 && can_name
                 && column.readable
@@ -156,6 +155,7 @@ impl<'a> Drafter<'a> {
         });
         others.sort_by_key(|column| {
             (
+                has_fraction(column),
                 self.payer_name(column).is_none(),
                 inspector.link(column).is_none(),
                 column.unique || !inspector.is_key(inspector.table, column),

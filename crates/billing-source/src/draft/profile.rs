@@ -8,7 +8,7 @@ use std::fmt;
 use billing_core::{Currency, Money, money::grouped};
 
 use super::hints::Hint;
-use super::question::{Offer, SHOWN_VALUES_MAX, escaped, shown};
+use super::question::{Offer, escaped, shown};
 
 /// A column with more distinct values is no short list.
 const LIST_VALUES_MAX: usize = 30;
@@ -175,15 +175,6 @@ impl AmountComparison {
         equal.paid > 0 && 2 * equal.paid >= all.paid && equal.open < all.open
     }
 
-    /// Whether the number is the paid amount beyond doubt: no row contradicts
-    /// [`AmountComparison::looks_paid`], and some open row has 0, which a net amount would not.
-    pub fn is_surely_paid(&self) -> bool {
-        self.looks_paid()
-            && self.equals_total.paid == self.all.paid
-            && self.equals_total.open + self.misfits.open == 0
-            && self.nonzero.open < self.all.open
-    }
-
     /// Whether the number shows that the file charges more than remains. Either it is a paid amount
     /// that the file does not deduct, or it is the unpaid rest and below what the file charges. For
     /// example, the condition `paid < total` uses the column, and still charges 200 where 150 is
@@ -276,12 +267,12 @@ impl ColumnProfile {
         values.map(|value| value_offer(value.as_deref())).collect()
     }
 
-    /// Returns the first of [`ColumnProfile::offers`] as a part of a sentence.
-    pub fn listed(&self) -> String {
+    /// Returns the first `count` of [`ColumnProfile::offers`] as a part of a sentence.
+    pub fn listed(&self, count: usize) -> String {
         let offers = self.offers();
-        let more = (offers.len() > SHOWN_VALUES_MAX).then(|| "...".to_owned());
+        let more = (offers.len() > count).then(|| "...".to_owned());
         let labels = offers.into_iter().map(|offer| offer.label);
-        let labels: Vec<_> = labels.take(SHOWN_VALUES_MAX).chain(more).collect();
+        let labels: Vec<_> = labels.take(count).chain(more).collect();
         if labels.is_empty() {
             return "without values yet".to_owned();
         }

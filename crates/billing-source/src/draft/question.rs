@@ -277,10 +277,12 @@ impl Question {
         Question::new(QuestionRank::MissingPart, topic, finding)
     }
 
-    /// Adds an answer, unless it is `None`.
+    /// Adds an answer, unless it is `None`. That of [`Question::or_ignore`] stays the last, so that
+    /// an operator who always takes the first does not dismiss everything.
     #[must_use]
     pub fn answer(mut self, answer: impl Into<Option<Answer>>) -> Question {
-        self.answers.extend(answer.into());
+        let at = self.answers.len() - usize::from(self.subject.is_some());
+        self.answers.splice(at..at, answer.into());
         self
     }
 
@@ -288,7 +290,8 @@ impl Question {
     #[must_use]
     pub fn or_ignore(mut self, label: &str, subject: &str) -> Question {
         self.subject = Some(subject.to_owned());
-        self.answer(Answer::new(label, "ignore", subject))
+        self.answers.push(Answer::new(label, "ignore", subject));
+        self
     }
 
     /// Returns the finding and the question in one line.

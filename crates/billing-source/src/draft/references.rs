@@ -308,7 +308,7 @@ impl<'a> TableInspector<'a> {
             && [&*self.table.name, "invoice", "payable"]
                 .iter()
                 .any(|name| points_at(&column.name, name));
-        let Some((found, key)) = keys
+        let Some((found, key, known)) = keys
             .iter()
             .filter_map(|(key, known)| {
                 // Invoices and payments may both refer to an order.
@@ -318,10 +318,10 @@ impl<'a> TableInspector<'a> {
                     .iter()
                     .filter(|value| known.contains(**value))
                     .count();
-                (found > 0 && (is_shared || is_own && declared.is_none())).then_some((found, *key))
+                (found > 0 && (is_shared || is_own && declared.is_none())).then_some((found, *key, known))
             })
             .rev()
-            .max_by_key(|(found, _)| *found)
+            .max_by_key(|(found, ..)| *found)
         else {
             return keys
                 .first()
@@ -333,7 +333,12 @@ impl<'a> TableInspector<'a> {
             && Hint::of_table(&table.name) == Some(Hint::Removal)
             && !column.unique
             && found == values.len();
-        if is_named || marks_rows || !has_small_numbers && (key.unique || !is_key(&key.name)) {
+        // Ids with many gaps do not match ten times in a row by chance.
+        let fills_no_gap = is_key(&column.name)
+            && found == values.len()
+            && values.iter().collect::<BTreeSet<_>>().len() >= 10
+            && is_sparse(known);
+        if is_named || marks_rows || fills_no_gap || !has_small_numbers && (key.unique || !is_key(&key.name)) {
             return Some(to(key, false));
         }
         let is_primary = table
@@ -347,6 +352,13 @@ impl<'a> TableInspector<'a> {
         let is_code = 20 * values.iter().collect::<BTreeSet<_>>().len() < values.len();
         (!is_primary && !is_code && 4 * found >= values.len()).then(|| to(key, true))
     }
+}
+
+/// Whether the `ids` are whole numbers that fill at most 60 % of their range.
+fn is_sparse(ids: &BTreeSet<String>) -> bool {
+    let numbers = || ids.iter().filter_map(|id| id.parse::<i64>().ok());
+    let range = numbers().max().zip(numbers().min());
+    range.is_some_and(|(last, first)| 5 * ids.len() as u64 / 3 <= last.abs_diff(first))
 }
 
 fn set_values(rows: &[Cells], at: usize) -> impl Iterator<Item = &str> {

@@ -1,6 +1,7 @@
 //! Finds the column that says whether a row is paid, and what its values mean.
 
-use super::inspector::{DistinctValues, SAMPLE_MAX, cell, names_a_time};
+use super::hints::Hint;
+use super::inspector::{DistinctValues, SAMPLE_MAX, cell, has_fraction, names_a_time};
 use super::question::{Answer, Offer, Question, QuestionRank, Setting, shown};
 use super::{Drafter, FileVersion};
 use crate::error::Error;
@@ -265,7 +266,11 @@ impl<'a> Drafter<'a> {
             && self.choices.open.is_empty()
             && !unclear.0.is_empty();
         let mut others: Vec<_> = self.inspector.table.columns.iter().collect();
-        others.retain(|column| column.name != *name && !column.unique && !column.is_time());
+        others.retain(|column| column.name != *name && !column.unique && !column.is_time() && !has_fraction(column));
+        others.sort_by_key(|column| {
+            let is_named = matches!(Hint::of(column), Some(Hint::Status | Hint::Settled));
+            (!is_named, !column.is_boolean(), Hint::of(column).is_some())
+        });
         let other = Answer::column("another column says whether a row is paid", "status", "");
         let mut other = other.one_of("NAME", self.inspector.offers(&others));
         let mut none = Answer::column("no status says whether a row is paid", "status", "");

@@ -5,13 +5,15 @@
 use super::evidence::Evidence;
 use super::hints::{COLLECTED_ELSEWHERE, Hint};
 use super::profile::{AmountComparison, CODE_MAX, ColumnProfile};
-use super::question::{Answer, Offer, Question, QuestionRank};
+use super::question::{Answer, Offer, Question, QuestionRank, SHOWN_VALUES_MAX};
 use super::references::Reference;
 use crate::schema::Column;
 use crate::signs::{ColumnSign, folded, is_among};
 
 /// An unknown list with more values is rather a set of places or products than of kinds.
 const KINDS_MAX: usize = 6;
+/// The values that are shown of an ordinary column, or of an unknown key.
+const EXAMPLES_MAX: usize = 3;
 
 impl<'a> Evidence<'_, 'a> {
     /// Returns the question about an unused column of the invoice, or `None` if neither its name
@@ -32,6 +34,7 @@ impl<'a> Evidence<'_, 'a> {
             && !(profile.has_dates() || profile.is_flag() || is_code)
             && !matches!(hint, Some(Hint::Seller | Hint::Party | Hint::Status));
         let is_amount = is_number
+            || hint == Some(Hint::Percentage)
             || is_money && !(is_code && profile.set.rows > 0)
             || profile.amounts.equals_total.paid > 0 && column.is_text();
         if is_amount {
@@ -59,7 +62,7 @@ impl<'a> Evidence<'_, 'a> {
     ) -> Option<Question> {
         let name = &column.name;
         let amounts = &profile.amounts;
-        if profile.looks_like_rate() && !column.is_integer() {
+        if profile.looks_like_rate() && !column.is_integer() && hint != Some(Hint::Percentage) {
             let finding = format!(
                 "{name:?} seems to be an exchange rate, so the amount may be in the company's currency in {}",
                 amounts.not_one
@@ -96,12 +99,13 @@ impl<'a> Evidence<'_, 'a> {
             match hint {
                 Some(Hint::Net) => return None,
                 Some(Hint::Tax) if self.is_gross && is_part => return None,
+                Some(Hint::Percentage) if self.is_gross => return None,
                 Some(Hint::Ordinary | Hint::Stamp) if profile.unset.open == 0 => return None,
                 Some(Hint::Ordinary | Hint::Stamp) => QuestionRank::Minor,
                 Some(Hint::PaidAmount | Hint::OpenAmount | Hint::Deduction) => {
                     QuestionRank::Payments
                 }
-                Some(Hint::Tax | Hint::Surcharge) if !self.is_gross => QuestionRank::Payments,
+                Some(Hint::Tax | Hint::Surcharge | Hint::Percentage) if !self.is_gross => QuestionRank::Payments,
                 Some(hint) if hint.excludes() => QuestionRank::Exclusion,
                 None if column.is_integer() && !is_part => QuestionRank::Minor,
                 Some(_) | None => QuestionRank::Amount,
@@ -111,8 +115,9 @@ impl<'a> Evidence<'_, 'a> {
         let mut question = Question::new(rank, topic, described(name, hint, &finding))
             .or_ignore("no, or the amount includes it", name);
         question.weight = amounts.nonzero.weight();
-        if column.is_number() {
-            let may_be_rest = is_part && profile.set.open > 0;
+        if column.is_number() && hint != Some(Hint::Percentage) {
+            let is_named = hint.is_some_and(|hint| hint.is_money() && hint != Hint::OpenAmount);
+            let may_be_rest = is_part && profile.set.open > 0 && !is_named;
             let may_be_total = 2 * amounts.misfits.open > amounts.all.open;
             let rest = Answer::column("it is what remains to be paid", "amount_open", name);
             let total = Answer::column("it is the invoice's total", "amount", name);
@@ -121,11 +126,12 @@ impl<'a> Evidence<'_, 'a> {
                 .answer(Answer::new("add it, with its sign", "add", name))
                 .answer(may_be_rest.then_some(rest))
                 .answer(may_be_total.then_some(total));
-        } else {
-            question = question.answer(Answer::edit("yes: I will convert it in owed"));
         }
         let skip = Answer::new("do not charge rows that have one", "skip", name);
-        Some(question.answer((profile.unset.rows > 0).then_some(skip)))
+        let question = question
+            .answer((profile.unset.rows > 0).then_some(skip))
+            .answer(Answer::edit("I will compute the amount in owed"));
+        Some(question)
     }
 
     /// Returns the clause of a finding that says in how many paid rows the number equals the total.
@@ -187,7 +193,9 @@ impl<'a> Evidence<'_, 'a> {
             groups.sort_by_key(|group| std::cmp::Reverse((group.paid, group.open)));
             let rare = (groups.iter().skip(1))
                 .max_by_key(|group| (group.is_rarely_paid(all), group.weight() as u64));
-            (*rare.unwrap_or(&all), format!("is {}", profile.listed()))
+            let is_ordinary = hint == Some(Hint::Ordinary) || hint.is_none() && is_key;
+            let shown = if is_ordinary { EXAMPLES_MAX } else { SHOWN_VALUES_MAX };
+            (*rare.unwrap_or(&all), format!("is {}", profile.listed(shown)))
         } else if future.open > 0 && !is_split {
             (future, format!("is in the future in {future}"))
         } else if set.open >= unset.open && unset.is_rarely_paid(all) {

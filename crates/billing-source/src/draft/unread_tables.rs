@@ -2,7 +2,7 @@
 //! owed. If so, it builds a question for the operator.
 
 use super::evidence::{Evidence, ReferringRows};
-use super::hints::{Hint, PayerName, is_payments_name, is_staff};
+use super::hints::{Hint, PayerName, is_payments_name, is_staff, names_code};
 use super::inspector::DistinctValues;
 use super::profile::{AmountComparison, ColumnProfile};
 use super::question::{Answer, Offer, Question, QuestionRank};
@@ -101,7 +101,8 @@ impl<'a> Evidence<'_, 'a> {
         let question = |(column, profile): &(&Column, ColumnProfile)| {
             let hint = Hint::of(column);
             let is_flag = profile.is_flag() && (column.is_boolean() || column.is_integer());
-            let is_key = inspector.is_key(reference.table, column);
+            let is_key = inspector.is_key(reference.table, column)
+                || column.is_integer() && names_code(&column.name);
             let may_matter = match hint {
                 Some(Hint::Removal | Hint::Hold | Hint::Status) => true,
                 // The provider's id of a saved card is no other way of paying.
@@ -216,6 +217,7 @@ impl<'a> Evidence<'_, 'a> {
         let Reference { table, column, .. } = reference;
         let ReferringRows { with, without, .. } = rows;
         let mut state_columns = self.state_columns(reference, rows);
+        state_columns.retain(|(column, _)| !matches!(Hint::of(column), Some(Hint::Ordinary | Hint::Stamp)));
         state_columns.sort_by_key(|(column, profile)| {
             let is_named = matches!(Hint::of(column), Some(Hint::Status | Hint::Removal));
             (!profile.has_alarming_value(), !is_named)
