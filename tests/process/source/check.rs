@@ -56,7 +56,7 @@ async fn check_shows_three_payers_the_oldest_row_and_duplicates(shop: Shop) -> R
     shop.edit_mapping("version = 2", "version = 2\npayers = 'payers.csv'")?;
     shop.write(
         "payers.csv",
-        "customer_id,stripe_id,payment_method\n1,cus_ana,\n",
+        "customer_id,provider_customer,payment_method\n1,cus_ana,\n",
     )?;
     let anomalies = [
         "oldest due date: 2017-07-01 (5)",

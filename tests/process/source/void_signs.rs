@@ -84,9 +84,7 @@ async fn a_copy_with_another_amount_and_date_waits_for_an_answer() -> Result<()>
         billing
             .operator(&format!("invoice answer 1 {answer}"))
             .await?;
-        if answer == "--archived" {
-            billing.operator("invoice retry 2").await?;
-        }
+        billing.operator("invoice retry 2").await?;
         billing.charge_all(0, &[]).await?;
         assert_eq!(billing.charges().await?, charges);
     }
