@@ -2,10 +2,8 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::{binary, run};
 use toml::Value;
 
 use super::shop::{Billing, Shop, on_all_databases, on_both_databases};
@@ -23,23 +21,46 @@ on_all_databases!(
 );
 on_both_databases!(version_1_guesses_nothing);
 
-/// Expects exactly one question for each of `questions`, which is a part of it. Returns stderr.
+/// Expects exactly one question for each of `questions`, which is a part of it, and no list.
+/// Returns stderr.
 fn init(shop: &Shop, flags: &[&str], questions: &[&str]) -> Result<String> {
+    init_with_list(shop, flags, questions, &[])
+}
+
+fn init_with_list(shop: &Shop, flags: &[&str], asks: &[&str], lists: &[&str]) -> Result<String> {
     let run = shop.source(&[&["init"], flags].concat())?;
-    let is_numbered = |line: &&str| {
-        let number = line.split_once(". ").map(|(number, _)| number);
+    let said = run.stderr.clone();
+    let fits = |found: Vec<&str>, parts: &[&str]| {
+        let is_found = |part: &&str| found.iter().any(|text| text.contains(part));
+        found.len() == parts.len() && parts.iter().all(is_found)
+    };
+    let asked = questions(&said);
+    ensure!(
+        fits(asked.iter().map(String::as_str).collect(), asks) && fits(entries(&said), lists),
+        "expected {asks:?} and {lists:?}, got:\n{said}"
+    );
+    let is_done = asks.is_empty() && lists.is_empty();
+    run.expect(if is_done { 0 } else { 2 }, &[])?;
+    Ok(said)
+}
+
+/// Returns each numbered line with the indented lines below it.
+fn questions(said: &str) -> Vec<String> {
+    let lines: Vec<_> = said.lines().collect();
+    let is_numbered = |text: &String| {
+        let number = text.split_once(". ").map(|(number, _)| number);
         number.is_some_and(|number| number.parse::<u8>().is_ok())
     };
-    let asked: Vec<_> = run.stderr.lines().filter(is_numbered).collect();
-    let is_asked = |words: &&str| asked.iter().any(|line| line.contains(words));
-    ensure!(
-        asked.len() == questions.len() && questions.iter().all(is_asked),
-        "expected {questions:?}, got:\n{}",
-        run.stderr
-    );
-    let said = run.stderr.clone();
-    run.expect(if questions.is_empty() { 0 } else { 2 }, &[])?;
-    Ok(said)
+    lines
+        .chunk_by(|_, next| next.starts_with("     "))
+        .map(|lines| lines.join("\n"))
+        .filter(is_numbered)
+        .collect()
+}
+
+fn entries(said: &str) -> Vec<&str> {
+    let lines = said.lines();
+    lines.filter(|line| line.starts_with("   - ")).collect()
 }
 
 /// An SQLite table with `columns` beside those of [`PLAIN`]. A row has id, status and `columns`.
@@ -143,8 +164,8 @@ async fn all_questions_come_in_one_run(shop: Shop) -> Result<()> {
     )
     .await?;
     let mut open = vec![
-        ("12.50 (--amounts minor)", "--amounts=minor"),
-        (r#""status" is "dunned""#, "--open=open,dunned"),
+        ("12.50: --amounts minor", "--amounts=minor"),
+        (r#""dunned" in 1 row"#, "--open=open,dunned"),
         (
             "currency=customers.currency",
             "--columns=currency=customers.currency",
@@ -252,7 +273,7 @@ async fn a_table_needs_no_status(shop: Shop) -> Result<()> {
     init(
         &shop,
         &["--force", "--currency=EUR", "--where=customer = 7"],
-        &["which rows are unpaid?"],
+        &["Which rows are unpaid?"],
     )
     .map(drop)
 }
@@ -266,12 +287,12 @@ async fn version_1_guesses_nothing(mut shop: Shop) -> Result<()> {
         ALTER TABLE invoices ADD COLUMN payment_method text DEFAULT 'card'",
     )
     .await?;
-    shop.source(&["init"])?.expect(2, &["Pass --table"])?;
+    shop.source(&["init"])?.expect(2, &["--table NAME"])?;
     let mut flags = vec!["--table=invoices", "--file-version=1"];
     let questions = [
-        r#"amount=NAME with one of ["amount", "total"]"#,
-        "--currency EUR",
-        "10.50 (--amounts minor) or 1050.00 (--amounts decimal)",
+        "Which column has the amount?",
+        "--currency CODE",
+        "10.50: --amounts minor",
     ];
     init(&shop, &flags, &questions)?;
     assert!(file(&shop).is_err());
@@ -347,7 +368,7 @@ async fn check_compares_with_the_books_and_shows_what_the_file_leaves_unread() -
     )?;
     let shown = [
         "due now: 12.50 EUR; due later: 4.00 EUR",
-        r#"1. "storniert" is set in 1 due row, 2.50 EUR"#,
+        r#"1. "storniert" may be the mark of a deleted or void row. It is set in 1 due row, 2.50 EUR"#,
         "is read in UTC",
     ];
     for (sum, code) in [
@@ -485,32 +506,142 @@ async fn adopt(shop: &Shop, case: &Value) -> Result<()> {
     for step in list(case, "runs") {
         let asks = texts(step, "asks");
         flags.extend(texts(step, "add"));
-        said = init(shop, &flags, &asks)?;
-        // The printed command, pasted unread, must ask again or be right.
-        if asks.is_empty() || !paste(shop, &said)?.contains("what is charged") {
-            let owed = shop.owed()?;
-            ensure!(Some(&*owed) == text("owed"), "{owed} after:\n{said}");
+        said = init_with_list(shop, &flags, &asks, &texts(step, "lists"))?;
+        if !shop.url.contains("://") {
+            try_each_answer(shop, &flags, &said)?;
         }
     }
     ensure!(
         texts(case, "says").iter().all(|words| said.contains(words)),
         "{said}"
     );
-    if text("owed").is_none() {
-        shop.check(1, &["open question"])?;
+    let Some(owed) = text("owed") else {
+        return shop.check(1, &["open question"]).map(drop);
+    };
+    ensure!(shop.owed()? == owed, "{} after:\n{said}", shop.owed()?);
+    let mut check = vec!["check"];
+    for sum in texts(case, "expect") {
+        check.extend(["--expect", sum]);
+    }
+    let check = shop.source(&check)?;
+    let repeated = questions(&check.stderr);
+    ensure!(repeated.is_empty(), "check repeats {repeated:?}");
+    check.expect(0, &[]).map(drop)
+}
+
+/// Gives each printed answer that needs no value, and expects that it ends its question.
+fn try_each_answer(shop: &Shop, flags: &[&str], said: &str) -> Result<()> {
+    for question in questions(said) {
+        let mut lines = question.lines();
+        let (_, headline) =
+            (lines.next().and_then(|line| line.split_once(". "))).context("empty")?;
+        for (_, options) in lines.filter_map(|line| line.split_once(": --")) {
+            if options.contains(|c: char| c.is_uppercase() || c == '"')
+                || options.contains("without")
+            {
+                continue;
+            }
+            let options = format!("--{options}");
+            let mut arguments = [&["init", "--file=tried.toml"], flags].concat();
+            arguments.extend(options.split(' '));
+            let run = shop.source(&arguments)?;
+            ensure!(
+                (run.code == Some(0) || run.stderr.contains("what is charged"))
+                    && !run.stderr.contains(headline),
+                "{options} does not end {headline}:\n{}",
+                run.stderr
+            );
+        }
     }
     Ok(())
 }
 
-/// Runs the command in the last line of `said` in a shell. Returns stderr.
-fn paste(shop: &Shop, said: &str) -> Result<String> {
-    let (_, words) = said.rsplit_once("next: billingctl").context("no command")?;
-    let mut shell = Command::new("sh");
-    shell
-        .args(["-c", &format!("\"$0\" {words}")])
-        .arg(binary("billingctl")?);
-    Ok(run(shell
-        .current_dir(&shop.folder)
-        .env("DATABASE_URL", &shop.url))?
-    .stderr)
+/// Adds 40 open and 80 paid invoices, whose further `columns` take turns between two values.
+async fn wide_shop(columns: &[(&str, &str, [&str; 2])]) -> Result<Shop> {
+    let types: Vec<_> = (columns.iter())
+        .map(|(name, sql_type, _)| format!("{name} {sql_type}"))
+        .collect();
+    let rows = (0..120).map(|id| {
+        let status = if id % 3 == 0 { "open" } else { "paid" };
+        let values: Vec<_> = columns.iter().map(|(.., values)| values[id % 2]).collect();
+        format!("({id}, '{status}', 1000, {})", values.join(", "))
+    });
+    let columns = format!("total_cents int, {}", types.join(", "));
+    plain_shop(&columns, &rows.collect::<Vec<_>>().join(", ")).await
+}
+
+#[tokio::test]
+async fn ordinary_columns_stand_in_one_list_and_check_names_only_a_new_one() -> Result<()> {
+    let shop = wide_shop(&[
+        ("billing_city", "text", ["'York'", "'Bath'"]),
+        ("client_note", "text", ["''", "'Thank you'"]),
+        ("salesman_id", "int", ["3", "4"]),
+        ("direct_debit", "boolean", ["0", "1"]),
+    ])
+    .await?;
+    let listed = ["billing_city", "client_note", "salesman_id"];
+    let said = init_with_list(&shop, &[], &["direct_debit"], &listed)?;
+    let ignore = format!("--ignore {}", listed.join(","));
+    assert!(said.contains(&ignore), "{said}");
+    let flags = ["--skip=direct_debit", "--ignore", &listed.join(",")];
+    init(&shop, &flags, &[])?;
+    let selection = shop.table().await?.selection();
+    let mapping = shop.table().await?.mapping();
+    shop.edit_mapping("\"salesman_id\",", "\"salesman_id\", \"other\",")?;
+    let edited = shop.table().await?;
+    assert_eq!([edited.selection(), edited.mapping()], [selection, mapping]);
+
+    shop.sql("ALTER TABLE invoices ADD anulada boolean;\nUPDATE invoices SET anulada = id = 6")
+        .await?;
+    let named = questions(&shop.source(&["check"])?.stderr);
+    assert!(
+        named.len() == 1 && named[0].contains("anulada"),
+        "{named:?}"
+    );
+    init(&shop, &[&flags[..], &["--force"]].concat(), &["anulada"])?;
+    let said = init_with_list(&shop, &[], &["direct_debit", "anulada"], &listed)?;
+    assert!(said.contains("also had these answers: --skip direct_debit --ignore billing_city"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_ninth_way_of_paying_waits_for_the_next_run_and_unknown_flags_go_to_the_list()
+-> Result<()> {
+    let debits: Vec<_> = (1..=9).map(|nth| format!("debit_{nth}")).collect();
+    let mut names: Vec<_> = debits.iter().map(String::as_str).collect();
+    names.push("xyz");
+    let columns: Vec<_> = (names.iter())
+        .map(|name| (*name, "boolean", ["0", "1"]))
+        .collect();
+    let shop = wide_shop(&columns).await?;
+    let said = init_with_list(&shop, &[], &names[..8], &["xyz"])?;
+    assert!(said.contains("The next run has 1 further question"));
+    init(&shop, &["--ignore", &names[..8].join(",")], &names[8..]).map(drop)
+}
+
+#[tokio::test]
+async fn a_typing_error_or_another_payers_card_is_refused() -> Result<()> {
+    let shop = plain_shop(
+        "total_cents int, user_id int",
+        "(1, 'open', 1, 1), (2, 'paid', 1, 1)",
+    )
+    .await?;
+    shop.sql("CREATE TABLE users (id integer PRIMARY KEY, stripe_id text)")
+        .await?;
+    for (flag, code, words) in [
+        ("--skip=stauts=void", 2, "neither a column"),
+        ("--skip=users.blocked", 2, "has no column"),
+        ("--count=payments.state=done", 2, "--count"),
+        ("--add=status", 2, "is no number"),
+        (
+            "--columns=provider_customer=users.stripe_id",
+            2,
+            "not the customer who pays",
+        ),
+        ("--skip=currency=ERU", 0, "no row has \"ERU\""),
+    ] {
+        shop.source(&["init", "--columns=customer=customer_id", flag])?
+            .expect(code, &[words])?;
+    }
+    Ok(())
 }

@@ -4,6 +4,7 @@
 pub mod balances;
 mod charging;
 mod check;
+mod dialogue;
 mod faults;
 mod init;
 mod mapping;

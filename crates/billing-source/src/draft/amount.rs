@@ -48,7 +48,11 @@ impl<'a> Drafter<'a> {
         let prefers_balance = self.version == FileVersion::Queries || totals.is_empty();
         let found = if !chosen_balance.is_empty() {
             chosen_balance
-        } else if prefers_balance && !balances.is_empty() && !self.is_chosen("amount") && !self.is_chosen("amount_open") {
+        } else if prefers_balance
+            && !balances.is_empty()
+            && !self.is_chosen("amount")
+            && !self.is_chosen("amount_open")
+        {
             balances
         } else {
             totals
@@ -127,7 +131,8 @@ impl<'a> Drafter<'a> {
         let rest = additions.iter().fold(rest, |sql, (term, _)| sql + term);
         let owed = terms.iter().fold(rest.clone(), |sql, (term, _)| sql + term);
         let owed = self.rounded(amount, &owed);
-        self.check_deductions(amount, [&rest, &owed], &additions, &terms).await?;
+        self.check_deductions(amount, [&rest, &owed], &additions, &terms)
+            .await?;
         // The amount counts as the rest after payments only if it is 0 in most paid rows, or if the
         // deducted sums may be payments. A discount of 10 does not make a row of 100 partly paid.
         let paid = self.inspector.count(&self.is_paid()).await?;
@@ -162,8 +167,9 @@ impl<'a> Drafter<'a> {
         let rows = self.count_owed(&format!("NOT ({is_exact})")).await?;
         if rows > 0 {
             let name = &amount.name;
-            let finding =
-                format!("{name:?} is a float that gives no exact hundredths in {rows} of the open rows");
+            let finding = format!(
+                "{name:?} is a float that gives no exact hundredths in {rows} of the open rows"
+            );
             self.ask(
                 Question::missing_part("May the draft round them?", finding)
                     .answer(Answer::new("yes", "confirm", name))
@@ -231,7 +237,11 @@ impl<'a> Drafter<'a> {
             let topic = format!("Does {name:?} stay as it is when {:?} grows?", paid.name);
             self.ask(
                 Question::missing_part(topic, "no paid row shows it")
-                    .answer(Answer::column("yes: charge their difference", "amount_paid", &paid.name))
+                    .answer(Answer::column(
+                        "yes: charge their difference",
+                        "amount_paid",
+                        &paid.name,
+                    ))
                     .answer(Answer::column("no, it falls", "amount_open", name)),
             );
         }
@@ -324,7 +334,10 @@ impl<'a> Drafter<'a> {
             && amount.is_number();
         if !is_alike && !self.is_chosen("amount_paid") {
             let name = &paid.name;
-            let topic = format!("Are {:?} and {name:?} numbers of the same unit?", amount.name);
+            let topic = format!(
+                "Are {:?} and {name:?} numbers of the same unit?",
+                amount.name
+            );
             self.ask(
                 Question::missing_part(topic, "")
                     .answer(Answer::column("yes", "amount_paid", name))
@@ -464,17 +477,29 @@ impl<'a> Drafter<'a> {
         codes.retain(|code| Currency::new(code).is_ok_and(|currency| currency.decimals() != 2));
         if !codes.is_empty() {
             let name = &amount.name;
-            let topic = format!("Does {name:?} count the smallest unit of {codes:?}, and not hundredths?");
-            let own = self.findings.columns.get("currency").map(|column| &column.name);
-            let skip = self.findings.linked_currency.as_ref().or(own).map(|column| {
-                let values = format!("{column}={}", codes.join(","));
-                Answer::new("no: leave those rows out", "skip", values)
-            });
+            let topic =
+                format!("Does {name:?} count the smallest unit of {codes:?}, and not hundredths?");
+            let own = self
+                .findings
+                .columns
+                .get("currency")
+                .map(|column| &column.name);
+            let skip = self
+                .findings
+                .linked_currency
+                .as_ref()
+                .or(own)
+                .map(|column| {
+                    let values = format!("{column}={}", codes.join(","));
+                    Answer::new("no: leave those rows out", "skip", values)
+                });
             self.ask(
                 Question::missing_part(topic, "the draft reads 600 as 600 JPY or 0.600 KWD")
                     .answer(Answer::new("yes", "confirm", name))
                     .answer(skip)
-                    .answer(Answer::edit("no: I will convert the amounts in the statements")),
+                    .answer(Answer::edit(
+                        "no: I will convert the amounts in the statements",
+                    )),
             );
         }
         Ok(())

@@ -140,7 +140,10 @@ impl<'a> Drafter<'a> {
         let value = |field| self.expression(field).unwrap_or("NULL".to_owned());
         let is_open = self.is_open();
         let mut is_covered = [&findings.is_invoice[..], &findings.is_collected].concat();
-        let has_open_status = findings.status.as_ref().and_then(|status| status.is_open.clone());
+        let has_open_status = findings
+            .status
+            .as_ref()
+            .and_then(|status| status.is_open.clone());
         is_covered.push(has_open_status.unwrap_or("1 = 0".to_owned()));
         let category = format!(
             "CASE WHEN {is_open} THEN CASE WHEN NOT {} THEN 'later' ELSE 'due' END
@@ -259,7 +262,11 @@ impl<'a> Drafter<'a> {
         Ok(Question::missing_part("Which rows are unpaid?", finding)
             .answer(pick("a status or a flag says it", "status", &statuses))
             .answer(pick("a column has the paid part", "amount_paid", &numbers))
-            .answer(pick("a column has the unpaid rest", "amount_open", &numbers))
+            .answer(pick(
+                "a column has the unpaid rest",
+                "amount_open",
+                &numbers,
+            ))
             .answer(paid_at)
             .answer(Answer::new("a table has the payments", "deduct", "").one_of("SUM", sums))
             .answer(Answer::column(

@@ -82,11 +82,7 @@ impl<'a> Drafter<'a> {
             let sum = self.table_sum(text, choices.deduct.contains(text)).await?;
             self.findings.sums.push(sum);
         }
-        for text in choices
-            .deduct
-            .iter()
-            .collect::<BTreeSet<_>>()
-        {
+        for text in choices.deduct.iter().collect::<BTreeSet<_>>() {
             match table.column(text) {
                 Ok(column) if self.is_used_as("amount_paid", column) => {}
                 Ok(column) => {
@@ -108,7 +104,11 @@ impl<'a> Drafter<'a> {
     }
 
     /// Reads `TABLE.COLUMN [BY COLUMN] [WHERE SQL]`, and adds the conditions of `--count`.
-    pub(super) async fn table_sum(&mut self, text: &str, is_deducted: bool) -> Result<TableSum<'a>, Error> {
+    pub(super) async fn table_sum(
+        &mut self,
+        text: &str,
+        is_deducted: bool,
+    ) -> Result<TableSum<'a>, Error> {
         let (rest, condition) = split(text, " where ");
         let (name, by) = split(rest, " by ");
         let found = name.rsplit_once('.').and_then(|(table, column)| {
@@ -201,7 +201,10 @@ impl<'a> Drafter<'a> {
         }
         let is_paid = self.has_paid_status().unwrap_or(format!("{owed} <= 0"));
         let mut conditions = self.findings.is_invoice.clone();
-        conditions.extend([is_paid, format!("{} > 0", self.total().unwrap_or("1".to_owned()))]);
+        conditions.extend([
+            is_paid,
+            format!("{} > 0", self.total().unwrap_or("1".to_owned())),
+        ]);
         let is_paid = conditions.join(" AND ");
         let paid = self.inspector.count(&is_paid).await?;
         let overpaid = self
@@ -226,8 +229,11 @@ impl<'a> Drafter<'a> {
             return Ok(());
         };
         let finding = format!("the draft applies --add and --deduct, but {finding}");
-        let mut question = Question::missing_part("Is that right?", finding)
-            .answer(Answer::new("yes", "confirm", &amount.name));
+        let mut question = Question::missing_part("Is that right?", finding).answer(Answer::new(
+            "yes",
+            "confirm",
+            &amount.name,
+        ));
         for setting in self.choices.settings() {
             if setting.flag == "add" || setting.flag == "deduct" {
                 let label = format!("no, {:?} is wrong", setting.value);
@@ -310,22 +316,32 @@ impl<'a> Drafter<'a> {
                 Some(Hint::Ordinary | Hint::Stamp | Hint::OtherPayment) => QuestionRank::Minor,
                 Some(_) | None => QuestionRank::Payments,
             };
-            let finding = format!("the draft counts all rows of {table:?}{}", describe_values(&[entry]));
+            let finding = format!(
+                "the draft counts all rows of {table:?}{}",
+                describe_values(&[entry])
+            );
             let count = |label, value| Answer::new(label, "count", value);
-            let mut question = Question::new(rank, "Which of them count?", finding)
-                .or_ignore("all", &subject);
+            let mut question =
+                Question::new(rank, "Which of them count?", finding).or_ignore("all", &subject);
             if profile.has_dates() || profile.set.rows == 0 && !column.is_text() {
                 let spellings = profile.values.keys().map(Option::as_deref);
-                let mut unset: Vec<_> = spellings.filter(|text| !text.is_some_and(is_set)).collect();
+                let mut unset: Vec<_> =
+                    spellings.filter(|text| !text.is_some_and(is_set)).collect();
                 unset.extend((!unset.contains(&None)).then_some(None));
                 let unset: Vec<_> = unset.into_iter().map(escaped).collect();
                 question = question
-                    .answer(count("not those where it is set", format!("{subject}={}", unset.join(","))))
+                    .answer(count(
+                        "not those where it is set",
+                        format!("{subject}={}", unset.join(",")),
+                    ))
                     .answer(count("only those where it is set", subject));
             } else {
                 let values = format!("{subject}=");
                 question = question
-                    .answer(count("those with some values", values.clone()).some_of(profile.value_offers()))
+                    .answer(
+                        count("those with some values", values.clone())
+                            .some_of(profile.value_offers()),
+                    )
                     .answer(count("those with values not shown", values).typed("VALUE,..."));
             }
             questions.push(question);
@@ -349,11 +365,17 @@ impl<'a> Drafter<'a> {
             && self.findings.total.is_some()
             && !self.is_ignored(&subject)
         {
-            let finding =
-                format!("{table:?} has more payments than the amount counts for {}", sums.uncounted);
+            let finding = format!(
+                "{table:?} has more payments than the amount counts for {}",
+                sums.uncounted
+            );
             let withdrawn = vec![Setting::new("payments", text)];
             let mut question = Question::new(QuestionRank::Payments, "Which is right?", finding)
-                .answer(Answer::new("the table: charge that much less", "deduct", text))
+                .answer(Answer::new(
+                    "the table: charge that much less",
+                    "deduct",
+                    text,
+                ))
                 .or_ignore("the amount", &subject)
                 .answer(Answer::withdraw("these are no payments", withdrawn));
             // The question about the rows that count comes first, and may end this one.
@@ -369,7 +391,9 @@ impl<'a> Drafter<'a> {
         let is_left_out = format!("({condition}) IS NOT TRUE");
         let others = evidence.follow(sum.reference, &is_left_out).await?;
         let mut columns: Vec<_> = others.columns.iter().collect();
-        columns.retain(|(column, _)| sum.selects_by(column) && Hint::of(column) != Some(Hint::Removal));
+        columns.retain(|(column, _)| {
+            sum.selects_by(column) && Hint::of(column) != Some(Hint::Removal)
+        });
         let Some((first, _)) = columns.first() else {
             return Ok(questions);
         };

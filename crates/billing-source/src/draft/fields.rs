@@ -127,9 +127,11 @@ pub fn find_table<'a>(
         _ => String::new(),
     };
     let answer = Answer::new("this table", "table", "").one_of("NAME", offers.collect());
-    Ok(Err(
-        Question::missing_part("Which table has the invoices?", finding).answer(answer)
-    ))
+    Ok(Err(Question::missing_part(
+        "Which table has the invoices?",
+        finding,
+    )
+    .answer(answer)))
 }
 
 /// The columns of `table` that have the most usual name for `field`.
@@ -272,9 +274,8 @@ impl<'a> Drafter<'a> {
         // A status may change, so a kind or a seller is the better part of a key.
         let mut kinds: Vec<_> = table.columns.iter().collect();
         kinds.retain(|column| matches!(Hint::of(column), Some(Hint::Kind | Hint::Seller)));
-        let is_on_kind = |sql: &String| {
-            (kinds.iter()).any(|kind| self.inspector.reads_column(sql, &kind.name))
-        };
+        let is_on_kind =
+            |sql: &String| (kinds.iter()).any(|kind| self.inspector.reads_column(sql, &kind.name));
         let (on_kinds, others): (Vec<_>, Vec<_>) = conditions.into_iter().partition(is_on_kind);
         self.inspector.id_scope = on_kinds;
         let mut repeats = self.count_repeats(id).await?;
@@ -300,7 +301,10 @@ impl<'a> Drafter<'a> {
         let confirm = Answer::new("yes, the application ensures it", "confirm", name);
         let mut question =
             Question::missing_part(topic, finding).answer(can_confirm.then_some(confirm));
-        for kind in kinds.iter().filter(|kind| !self.is_in_condition(&kind.name)) {
+        for kind in kinds
+            .iter()
+            .filter(|kind| !self.is_in_condition(&kind.name))
+        {
             let values = self.inspector.values(kind).await?;
             let offers = values.0.iter().map(|value| value_offer(value.as_deref()));
             let label = format!("only among the rows of one {:?}", kind.name);

@@ -52,7 +52,7 @@ const NET: &str = "net netto* netamount* subtotal* pretax* untaxed* basetotal* h
 const GROSS: &str = "total* gross* due balance* outstanding* residual* brutto* gesamt* ttc";
 /// A number with one of these words is no money of the invoice.
 const MEASURE: &str = "percent* pct rate margin* marge* weight* quantity qty count days year \
-    month version level number* no nr num sequence limit* prozent* satz mwstsatz steuersatz taux menge* tage jahr nummer* numero*";
+    month version level number* no nr num sequence limit* kurs wechselkurs* exchange* prozent* satz mwstsatz steuersatz taux menge* tage jahr nummer* numero*";
 const MONEY: &str = "amount* amt total* sum price* cost charge cent minor betrag* montant importe";
 const ORDINARY: &str = "city town street* zip* postcode postal country region address* addr phone \
     email* mail fax note* comment* memo remark* description* title subject text message footer \
@@ -133,14 +133,17 @@ impl Hint {
             || is_key(name) && is_all("payment");
         let is_percentage = column.is_number()
             && has_word(name, "percent* pct rate prozent* satz* taux")
-            && [TAX, SURCHARGE, DEDUCTION].iter().any(|list| has_word(name, list));
+            && [TAX, SURCHARGE, DEDUCTION]
+                .iter()
+                .any(|list| has_word(name, list));
         // `delivery_charge` is money, although a delivery's date or address is ordinary.
         let is_amount = is_number && (!column.is_integer() || has_word(name, MONEY));
         let is_ordinary = is_aside && (ends_with(KIND) || ends_with(STATUS))
             || is_staff(name)
             || has_word(name, ORDINARY)
             || has_word(name, MEASURE);
-        let is_seller = is_all(SELLER) || has_word(name, "payee seller issuer") && ends_with("name");
+        let is_seller =
+            is_all(SELLER) || has_word(name, "payee seller issuer") && ends_with("name");
         let hints = [
             (Hint::Percentage, is_percentage),
             (Hint::Deduction, is_money(DEDUCTION)),
@@ -166,8 +169,10 @@ impl Hint {
     /// Returns what the name of a table suggests about the invoices that have a row in it.
     pub fn of_table(name: &str) -> Option<Hint> {
         let ends_with = |list| words(name).last().is_some_and(|word| has_word(word, list));
+        let has_payments = is_payments_name(name)
+            || has_word(name, PAYMENT_TABLES) && !has_word(name, "reminder term method log");
         let hints = [
-            (Hint::PaidAmount, is_payments_name(name)),
+            (Hint::PaidAmount, has_payments),
             (Hint::Deduction, has_word(name, DEDUCTION)),
             (Hint::Removal, has_word(name, REMOVAL)),
             (Hint::OtherPayment, has_word(name, OTHER_PAYMENT)),
@@ -327,10 +332,12 @@ pub fn names_currency(name: &str) -> bool {
 pub fn has_word(name: &str, stems: &str) -> bool {
     let whole = folded(name);
     let words = words(name);
-    stems.split_whitespace().any(|stem| match stem.strip_suffix('*') {
-        Some(part) => whole.contains(part),
-        None => (words.iter()).any(|word| word == stem || word.strip_suffix('s') == Some(stem)),
-    })
+    stems
+        .split_whitespace()
+        .any(|stem| match stem.strip_suffix('*') {
+            Some(part) => whole.contains(part),
+            None => (words.iter()).any(|word| word == stem || word.strip_suffix('s') == Some(stem)),
+        })
 }
 
 #[cfg(test)]

@@ -480,20 +480,31 @@ impl<'a> TableInspector<'a> {
         let names = [&*name, name.strip_suffix("id").unwrap_or(&name)];
         let is_key_name = names[1] != folded(&from.name);
         let is_named = |word: &str| {
-            let plural = |name: &&str| ["n", "en", "es"].iter().any(|end| word == format!("{name}{end}"));
+            let plural = |name: &&str| {
+                ["n", "en", "es"]
+                    .iter()
+                    .any(|end| word == format!("{name}{end}"))
+            };
             names.contains(&&*singular(word)) || names.iter().any(plural)
         };
         let fit = |table: &'a TableSchema| {
             let mut parts = words(&table.name);
             parts.retain(|word| !is_among(word, "info master data"));
-            let has_name = parts.last().is_some_and(|word| is_named(word.trim_start_matches("tbl")));
+            let has_name = parts
+                .last()
+                .is_some_and(|word| is_named(word.trim_start_matches("tbl")));
             let keys = || table.columns.iter().filter(|column| column.unique);
             let namesake = keys().find(|key| key.name == from.name && is_key_name);
             let id = keys().find(|key| is_among(&key.name, "id rowid"));
             let (rank, key) = if is_named(&folded(&table.name)) {
                 (0, namesake.or(id)?)
             } else if has_name {
-                (1, namesake.or(id).filter(|_| from.is_integer() || is_key_name)?)
+                (
+                    1,
+                    namesake
+                        .or(id)
+                        .filter(|_| from.is_integer() || is_key_name)?,
+                )
             } else {
                 (2, namesake.filter(|_| !from.unique)?)
             };
@@ -515,7 +526,11 @@ impl<'a> TableInspector<'a> {
             columns.all(|own| !mentions(sql, &own.name) || table.column(&own.name).is_ok())
         };
         let scope = self.id_scope.iter().filter(applies).map(String::as_str);
-        [condition].into_iter().chain(scope).collect::<Vec<_>>().join(" AND ")
+        [condition]
+            .into_iter()
+            .chain(scope)
+            .collect::<Vec<_>>()
+            .join(" AND ")
     }
 
     /// The column of the invoice to which `column` of `table` refers, if a foreign key says it.
@@ -599,7 +614,12 @@ pub fn has_fraction(column: &Column) -> bool {
 /// Returns the folded English singular of a table's name.
 pub fn singular(name: &str) -> String {
     let name = folded(name);
-    let endings = [("ies", "y"), ("people", "person"), ("sses", "ss"), ("s", "")];
+    let endings = [
+        ("ies", "y"),
+        ("people", "person"),
+        ("sses", "ss"),
+        ("s", ""),
+    ];
     let mut forms = endings.iter();
     let found = forms.find_map(|(end, new)| Some(format!("{}{new}", name.strip_suffix(end)?)));
     found.unwrap_or(name)

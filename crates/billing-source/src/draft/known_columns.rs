@@ -179,7 +179,11 @@ impl<'a> Drafter<'a> {
             self.ask(
                 Question::missing_part("Are they paid?", finding)
                     .answer(Answer::new("yes: do not charge them", "skip", name))
-                    .answer(Answer::new("no, a part payment sets it too", "confirm", name))
+                    .answer(Answer::new(
+                        "no, a part payment sets it too",
+                        "confirm",
+                        name,
+                    ))
                     .or_ignore("no, and no payment sets it", name),
             );
         }
@@ -204,10 +208,16 @@ impl<'a> Drafter<'a> {
                 let topic = "Must a payment write it?";
                 let skip = Answer::new("no, but a row is paid if it is set", "skip", name);
                 self.ask(
-                    Question::new(QuestionRank::Booking, topic, format!("{name:?} has {values}"))
-                        .answer(skip.and("ignore", name))
-                        .or_ignore("no, and it does not matter", name)
-                        .answer(Answer::edit("yes: I will add it to on_paid and on_returned")),
+                    Question::new(
+                        QuestionRank::Booking,
+                        topic,
+                        format!("{name:?} has {values}"),
+                    )
+                    .answer(skip.and("ignore", name))
+                    .or_ignore("no, and it does not matter", name)
+                    .answer(Answer::edit(
+                        "yes: I will add it to on_paid and on_returned",
+                    )),
                 );
             }
         }

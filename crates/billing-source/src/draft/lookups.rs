@@ -102,7 +102,9 @@ impl<'a> Drafter<'a> {
         }
         self.ask(
             Question::missing_part("What is the currency of an invoice?", finding)
-                .answer(Answer::column("it is in a column", "currency", "").one_of("COLUMN", offers))
+                .answer(
+                    Answer::column("it is in a column", "currency", "").one_of("COLUMN", offers),
+                )
                 .answer(one_currency("all have the same, such as EUR"))
                 .answer(Answer::edit("I will write it into owed")),
         );
@@ -113,7 +115,9 @@ impl<'a> Drafter<'a> {
     fn links(&self) -> Vec<Link<'a>> {
         let mut columns: Vec<_> = self.inspector.table.columns.iter().collect();
         columns.retain(|column| !self.is_used_as("customer", column));
-        let others = columns.into_iter().filter_map(|from| self.inspector.link(from));
+        let others = columns
+            .into_iter()
+            .filter_map(|from| self.inspector.link(from));
         self.findings.payer.into_iter().chain(others).collect()
     }
 
@@ -149,10 +153,13 @@ impl<'a> Drafter<'a> {
             let only = Answer::new("no: charge only some values", "only", format!("{name}="));
             let chosen = vec![Setting::new("currency", code)];
             self.ask(
-                Question::missing_part(format!("Are all rows in {code}?"), format!("{name:?} has {values}"))
-                    .or_ignore("yes", name)
-                    .answer(only.some_of(offers.collect()))
-                    .answer(Answer::withdraw("no: read it from the column", chosen)),
+                Question::missing_part(
+                    format!("Are all rows in {code}?"),
+                    format!("{name:?} has {values}"),
+                )
+                .or_ignore("yes", name)
+                .answer(only.some_of(offers.collect()))
+                .answer(Answer::withdraw("no: read it from the column", chosen)),
             );
         }
         Ok(())
@@ -210,7 +217,8 @@ impl<'a> Drafter<'a> {
                 && self.version == FileVersion::Queries
                 && let Some(link) = self.findings.payer
             {
-                if let Some(column) = provider_ids(link.table, field).filter(|column| column.readable)
+                if let Some(column) =
+                    provider_ids(link.table, field).filter(|column| column.readable)
                     && self.has_ids(link.table, column, prefixes).await?
                 {
                     self.look_up(field, link, column, link.is_declared).await?;
@@ -325,7 +333,9 @@ impl<'a> Drafter<'a> {
                 Question::missing_part(format!("Is that the {field} of the invoice?"), finding)
                     .answer(Answer::column("yes", field, &source))
                     .answer(no)
-                    .answer(Answer::column("no, another column is", field, "").typed("[TABLE.]COLUMN")),
+                    .answer(
+                        Answer::column("no, another column is", field, "").typed("[TABLE.]COLUMN"),
+                    ),
             );
         }
         Ok(())

@@ -193,7 +193,7 @@ struct Findings<'a> {
     /// The payer's row.
     payer: Option<Link<'a>>,
     /// Other columns that could have named the payer.
-    rival_payers: Vec<&'a str>,
+    rivals: Vec<&'a str>,
     /// The currency's column, as `--skip` takes it, if it is in a linked row.
     linked_currency: Option<String>,
     relations: Relations<'a>,
@@ -240,7 +240,9 @@ impl<'a> Drafter<'a> {
     async fn find_relations(&mut self) -> Result<(), Error> {
         let mut relations = self.inspector.relations(self.row_key()).await?;
         if let Some(payer) = self.findings.payer {
-            relations.parents.retain(|parent| parent.key.name != payer.from.name);
+            relations
+                .parents
+                .retain(|parent| parent.key.name != payer.from.name);
             relations.parents.push(payer.into());
         }
         self.findings.relations = relations;
@@ -257,18 +259,27 @@ impl<'a> Drafter<'a> {
         question::sort(questions);
         let mut seen = BTreeSet::new();
         questions.retain(|question| seen.insert(question.headline()));
-        for answer in questions.iter_mut().flat_map(|question| &mut question.answers) {
-            if answer.settings.iter().any(|setting| setting.flag == "table") {
+        for answer in questions
+            .iter_mut()
+            .flat_map(|question| &mut question.answers)
+        {
+            if answer
+                .settings
+                .iter()
+                .any(|setting| setting.flag == "table")
+            {
                 answer.withdrawn.clone_from(&of_table);
             }
             let settings = answer.completed(answer.gap.as_ref().map_or("", |gap| gap.placeholder));
             let is_computed = |setting: &Setting| {
                 let (field, name) = setting.value.split_once('=').unwrap_or_default();
-                let is_own = name.is_empty() || name == "NAME" || self.inspector.table.column(name).is_ok();
+                let is_own =
+                    name.is_empty() || name == "NAME" || self.inspector.table.column(name).is_ok();
                 setting.flag == "columns" && (!is_own || field == "status" && name.is_empty())
             };
             if self.version == FileVersion::Columns
-                && (settings.iter()).any(|setting| choices::needs_queries(setting) || is_computed(setting))
+                && (settings.iter())
+                    .any(|setting| choices::needs_queries(setting) || is_computed(setting))
             {
                 answer.settings.insert(0, Setting::new("file-version", "2"));
             }
@@ -278,10 +289,7 @@ impl<'a> Drafter<'a> {
     /// Returns the columns and tables that `source check` need not name.
     fn ignored(&self) -> Vec<String> {
         let mut names = self.choices.ignore.clone();
-        if self.findings.columns.contains_key("customer") {
-            let rivals = self.findings.rival_payers.iter();
-            names.extend(rivals.map(|name| (*name).to_owned()));
-        }
+        names.extend(self.findings.rivals.iter().map(|name| (*name).to_owned()));
         names.sort();
         names.dedup();
         names
@@ -389,7 +397,10 @@ impl<'a> Drafter<'a> {
         let invoices = self.inspector.table;
         let tables = self.inspector.tables;
         let has_column = |table: &TableSchema, name: &str| {
-            let mut parts = table.columns.iter().flat_map(|column| column.name.split(','));
+            let mut parts = table
+                .columns
+                .iter()
+                .flat_map(|column| column.name.split(','));
             parts.any(|part| part == name)
         };
         for name in &self.choices.confirm {

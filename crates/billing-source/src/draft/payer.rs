@@ -46,10 +46,10 @@ impl<'a> Drafter<'a> {
         let columns: Vec<_> = candidates.iter().map(|(_, column)| *column).collect();
         // A column such as `user_id` may still be the seller, which is another question.
         for rival in &columns {
-            let is_payer = column.is_some_and(|column| column.name == rival.name);
-            if !is_payer && !matches!(Hint::of(rival), Some(Hint::Party | Hint::Seller)) {
+            let has_lost = column.is_some_and(|column| column.name != rival.name);
+            if has_lost && !matches!(Hint::of(rival), Some(Hint::Party | Hint::Seller)) {
                 self.findings.examined.insert(&rival.name);
-                self.findings.rival_payers.push(&rival.name);
+                self.findings.rivals.push(&rival.name);
             }
         }
         let Some(column) = column else {

@@ -362,7 +362,10 @@ impl Round {
     /// Returns the answer to the whole list. It names each entry, so that it does not dismiss a
     /// column that is added later.
     pub fn dismissal(&self) -> Answer {
-        let subjects = self.listed.iter().flat_map(|entry| entry.subject.as_deref());
+        let subjects = self
+            .listed
+            .iter()
+            .flat_map(|entry| entry.subject.as_deref());
         let names = subjects.collect::<Vec<_>>().join(",");
         Answer::new("none of these changes what is owed", "ignore", names)
     }

@@ -179,7 +179,11 @@ impl<'a> TableInspector<'a> {
             return Ok(None);
         }
         let name = table.dialect.quoted(&key.name);
-        let list = ids.iter().map(i64::to_string).collect::<Vec<_>>().join(", ");
+        let list = ids
+            .iter()
+            .map(i64::to_string)
+            .collect::<Vec<_>>()
+            .join(", ");
         let own = self.newest(table, &format!("{name} IN ({list})")).await?;
         if own.len() < ids.len() {
             return Ok(None);
@@ -318,7 +322,8 @@ impl<'a> TableInspector<'a> {
                     .iter()
                     .filter(|value| known.contains(**value))
                     .count();
-                (found > 0 && (is_shared || is_own && declared.is_none())).then_some((found, *key, known))
+                (found > 0 && (is_shared || is_own && declared.is_none()))
+                    .then_some((found, *key, known))
             })
             .rev()
             .max_by_key(|(found, ..)| *found)
@@ -338,7 +343,11 @@ impl<'a> TableInspector<'a> {
             && found == values.len()
             && values.iter().collect::<BTreeSet<_>>().len() >= 10
             && is_sparse(known);
-        if is_named || marks_rows || fills_no_gap || !has_small_numbers && (key.unique || !is_key(&key.name)) {
+        if is_named
+            || marks_rows
+            || fills_no_gap
+            || !has_small_numbers && (key.unique || !is_key(&key.name))
+        {
             return Some(to(key, false));
         }
         let is_primary = table

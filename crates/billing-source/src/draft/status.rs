@@ -88,8 +88,7 @@ impl<'a> Drafter<'a> {
             column,
             offers,
             failed: values.among(FAILED).into_iter().find(is_free),
-            is_open: is_open
-                .or((!open.is_empty()).then(|| self.has_status(column, &open))),
+            is_open: is_open.or((!open.is_empty()).then(|| self.has_status(column, &open))),
             values,
             is_closed_list,
             open,
@@ -238,7 +237,11 @@ impl<'a> Drafter<'a> {
     }
 
     /// Returns the questions about the values that mean open and paid.
-    fn status_questions(&self, status: &StatusColumn<'_>, unclear: &DistinctValues) -> Vec<Question> {
+    fn status_questions(
+        &self,
+        status: &StatusColumn<'_>,
+        unclear: &DistinctValues,
+    ) -> Vec<Question> {
         let StatusColumn {
             values, open, paid, ..
         } = status;
@@ -266,7 +269,9 @@ impl<'a> Drafter<'a> {
             && self.choices.open.is_empty()
             && !unclear.0.is_empty();
         let mut others: Vec<_> = self.inspector.table.columns.iter().collect();
-        others.retain(|column| column.name != *name && !column.unique && !column.is_time() && !has_fraction(column));
+        others.retain(|column| {
+            column.name != *name && !column.unique && !column.is_time() && !has_fraction(column)
+        });
         others.sort_by_key(|column| {
             let is_named = matches!(Hint::of(column), Some(Hint::Status | Hint::Settled));
             (!is_named, !column.is_boolean(), Hint::of(column).is_some())
@@ -314,8 +319,14 @@ impl<'a> Drafter<'a> {
         let finding = format!("rows whose {status:?} is {partly_paid:?} would be charged in full");
         let values = partly_paid.iter().map(|value| Setting::new("open", value));
         let question = Question::new(QuestionRank::Booking, "What do they still owe?", finding)
-            .answer(Answer::new("the amount is what remains", "confirm", &amount.name))
-            .answer(Answer::new("the amount less a paid part", "columns", "amount_paid=").typed("NAME"))
+            .answer(Answer::new(
+                "the amount is what remains",
+                "confirm",
+                &amount.name,
+            ))
+            .answer(
+                Answer::new("the amount less a paid part", "columns", "amount_paid=").typed("NAME"),
+            )
             .answer(Answer::withdraw("do not charge them", values.collect()));
         self.ask(question);
     }

@@ -7,7 +7,7 @@ use billing_sheets::Totals;
 
 use super::evidence::{Evidence, TableReading};
 use super::fields::usual_columns;
-use super::hints::is_gross;
+use super::hints::{Hint, is_gross};
 use super::inspector::{ROWS_MAX, TableInspector, position};
 use super::profile::{InvoiceCategory, SampledInvoice, number};
 use super::question::{Setting, sort};
@@ -168,12 +168,18 @@ impl Unread {
         questions.retain(|question| !evidence.is_about_read_column(question, sql));
         let mut columns: Vec<_> = evidence.columns.iter().collect();
         columns.retain(|(column, profile)| {
-            (!is_read(column) || profile.amounts.shows_overcharge())
+            // A draft's balance equals its total, as a paid amount would.
+            let is_balance =
+                Hint::of(column) == Some(Hint::OpenAmount) && profile.amounts.looks_paid();
+            let overcharges =
+                profile.amounts.shows_overcharge() && !is_balance && !is_answered(&column.name);
+            (!is_read(column) || overcharges)
                 && !evidence.is_ignored(&column.name)
                 && total.is_none_or(|total| total.name != column.name)
         });
         questions.extend(
-            (columns.iter()).filter_map(|(column, profile)| evidence.column_question(column, profile)),
+            (columns.iter())
+                .filter_map(|(column, profile)| evidence.column_question(column, profile)),
         );
         let is_due_at_once = answers.contains(&Setting::new("columns", "due=").argument());
         questions.extend(

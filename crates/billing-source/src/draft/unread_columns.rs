@@ -3,7 +3,8 @@
 //! statistics of its values.
 
 use super::evidence::Evidence;
-use super::hints::{COLLECTED_ELSEWHERE, Hint};
+use super::fields::usual_columns;
+use super::hints::{COLLECTED_ELSEWHERE, Hint, has_word};
 use super::profile::{AmountComparison, CODE_MAX, ColumnProfile};
 use super::question::{Answer, Offer, Question, QuestionRank, SHOWN_VALUES_MAX};
 use super::references::Reference;
@@ -80,6 +81,8 @@ impl<'a> Evidence<'_, 'a> {
         }
         let mut finding = format!("has an amount in {}", amounts.nonzero);
         let is_known = ColumnSign::of(column).or(ColumnSign::of_text(column));
+        let totals = usual_columns(self.inspector.table, "amount");
+        let is_total = totals.iter().any(|total| total.name == *name);
         let is_part = amounts.misfits.open == 0;
         let rank = if amounts.looks_paid() && hint != Some(Hint::Net) {
             finding += &self.equals_total(amounts);
@@ -98,6 +101,10 @@ impl<'a> Evidence<'_, 'a> {
         } else {
             match hint {
                 Some(Hint::Net) => return None,
+                // Another total, a copy of the total, or a rate of 1.
+                None if is_total && profile.unset.open == 0 => return None,
+                None if amounts.equals_total.open == amounts.all.open => return None,
+                None if amounts.not_one.open == 0 => return None,
                 Some(Hint::Tax) if self.is_gross && is_part => return None,
                 Some(Hint::Percentage) if self.is_gross => return None,
                 Some(Hint::Ordinary | Hint::Stamp) if profile.unset.open == 0 => return None,
@@ -105,7 +112,9 @@ impl<'a> Evidence<'_, 'a> {
                 Some(Hint::PaidAmount | Hint::OpenAmount | Hint::Deduction) => {
                     QuestionRank::Payments
                 }
-                Some(Hint::Tax | Hint::Surcharge | Hint::Percentage) if !self.is_gross => QuestionRank::Payments,
+                Some(Hint::Tax | Hint::Surcharge | Hint::Percentage) if !self.is_gross => {
+                    QuestionRank::Payments
+                }
                 Some(hint) if hint.excludes() => QuestionRank::Exclusion,
                 None if column.is_integer() && !is_part => QuestionRank::Minor,
                 Some(_) | None => QuestionRank::Amount,
@@ -181,7 +190,7 @@ impl<'a> Evidence<'_, 'a> {
         let differs = is_by_value && profile.values.values().all(|group| group.open < all.open);
         let is_alarming = value_hint.is_some()
             || matches!(hint, Some(Hint::Removal | Hint::OtherPayment))
-                && !is_by_value
+                && !(is_by_value || is_key && has_word(&column.name, "method"))
                 && set.open > 0;
         let has_effect = differs && all.open > 0 || is_split || future.open > 0 || is_alarming;
         if !has_effect && !is_always_asked {
@@ -194,8 +203,15 @@ impl<'a> Evidence<'_, 'a> {
             let rare = (groups.iter().skip(1))
                 .max_by_key(|group| (group.is_rarely_paid(all), group.weight() as u64));
             let is_ordinary = hint == Some(Hint::Ordinary) || hint.is_none() && is_key;
-            let shown = if is_ordinary { EXAMPLES_MAX } else { SHOWN_VALUES_MAX };
-            (*rare.unwrap_or(&all), format!("is {}", profile.listed(shown)))
+            let shown = if is_ordinary {
+                EXAMPLES_MAX
+            } else {
+                SHOWN_VALUES_MAX
+            };
+            (
+                *rare.unwrap_or(&all),
+                format!("is {}", profile.listed(shown)),
+            )
         } else if future.open > 0 && !is_split {
             (future, format!("is in the future in {future}"))
         } else if set.open >= unset.open && unset.is_rarely_paid(all) {

@@ -3,7 +3,7 @@
 
 use super::evidence::{Evidence, ReferringRows};
 use super::hints::{Hint, PayerName, is_payments_name, is_staff, names_code};
-use super::inspector::DistinctValues;
+use super::inspector::{DistinctValues, has_fraction};
 use super::profile::{AmountComparison, ColumnProfile};
 use super::question::{Answer, Offer, Question, QuestionRank};
 use super::references::{Reference, points_at};
@@ -96,8 +96,8 @@ impl<'a> Evidence<'_, 'a> {
         is_same_document: bool,
     ) -> Vec<Question> {
         let inspector = self.inspector;
-        let has_seller = (inspector.table.columns.iter())
-            .any(|column| Hint::of(column) == Some(Hint::Seller));
+        let has_seller =
+            (inspector.table.columns.iter()).any(|column| Hint::of(column) == Some(Hint::Seller));
         let question = |(column, profile): &(&Column, ColumnProfile)| {
             let hint = Hint::of(column);
             let is_flag = profile.is_flag() && (column.is_boolean() || column.is_integer());
@@ -110,7 +110,8 @@ impl<'a> Evidence<'_, 'a> {
                 Some(Hint::Seller) => !has_seller && is_key,
                 Some(Hint::Kind | Hint::Settled) => is_same_document,
                 Some(_) => false,
-                None => !is_key && (is_flag || is_same_document && profile.is_list()),
+                None if is_key || has_fraction(column) => false,
+                None => is_flag || is_same_document && profile.is_list(),
             };
             let subject = format!("{}.{}", reference.table.name, column.name);
             if !may_matter || column.name == reference.column.name || self.is_ignored(&subject) {
@@ -217,7 +218,8 @@ impl<'a> Evidence<'_, 'a> {
         let Reference { table, column, .. } = reference;
         let ReferringRows { with, without, .. } = rows;
         let mut state_columns = self.state_columns(reference, rows);
-        state_columns.retain(|(column, _)| !matches!(Hint::of(column), Some(Hint::Ordinary | Hint::Stamp)));
+        state_columns
+            .retain(|(column, _)| !matches!(Hint::of(column), Some(Hint::Ordinary | Hint::Stamp)));
         state_columns.sort_by_key(|(column, profile)| {
             let is_named = matches!(Hint::of(column), Some(Hint::Status | Hint::Removal));
             (!profile.has_alarming_value(), !is_named)
@@ -230,7 +232,9 @@ impl<'a> Evidence<'_, 'a> {
         if with.covered > 0 {
             let rows = if with.covered == 1 { "row" } else { "rows" };
             let covered = with.covered;
-            affected.push(format!("{covered} open {rows} that the draft finds covered"));
+            affected.push(format!(
+                "{covered} open {rows} that the draft finds covered"
+            ));
         }
         if with.open == 0 && with.paid > 0 {
             affected.push(format!("{} of the {} rows", with.paid, self.paid_word));
@@ -262,7 +266,7 @@ impl<'a> Evidence<'_, 'a> {
             _ if has_alarm || table.name == self.inspector.table.name => QuestionRank::Exclusion,
             _ if with.open + with.covered == 0 => QuestionRank::Minor,
             _ if without.open == 0 && self.is_alike(reference, rows) => QuestionRank::Minor,
-            _ if sums.is_some() => QuestionRank::Unusual,
+            _ if sums.is_some() || hint.is_some_and(Hint::is_money) => QuestionRank::Unusual,
             _ => QuestionRank::Differs,
         };
         let mut question = Question::new(rank, "Does it change what is owed?", finding)
@@ -272,7 +276,11 @@ impl<'a> Evidence<'_, 'a> {
         let sum = |label, flag| Answer::new(label, flag, "").one_of("SUM", offers.clone());
         let counted = sum("the amount counts these payments already", "payments");
         let selector = self.relations.selector(reference, None);
-        let skip = Answer::new("do not charge an invoice with such a row", "skip", &selector);
+        let skip = Answer::new(
+            "do not charge an invoice with such a row",
+            "skip",
+            &selector,
+        );
         let only = Answer::new("charge only an invoice with such a row", "only", &selector);
         question = question
             .answer(counted.filter(|_| is_open && rank == QuestionRank::Payments))
@@ -304,7 +312,10 @@ impl<'a> Evidence<'_, 'a> {
         profile: &ColumnProfile,
     ) -> Option<Answer> {
         let selector = self.relations.selector(reference, Some(column));
-        let label = format!("do not charge an invoice with a row whose {:?}", column.name);
+        let label = format!(
+            "do not charge an invoice with a row whose {:?}",
+            column.name
+        );
         if profile.has_dates() {
             Some(Answer::new(label + " is set", "skip", selector))
         } else {

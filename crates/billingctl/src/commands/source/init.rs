@@ -128,7 +128,10 @@ pub async fn run(context: &mut Context<'_, '_>, args: &SourceInit) -> Result<Exi
         context.say(&line);
     }
     if is_dialogue {
-        context.say(&format!("to repeat this: {}", init.command(&settings, true)));
+        context.say(&format!(
+            "to repeat this: {}",
+            init.command(&settings, true)
+        ));
     }
     context.say("next: billingctl source check, with --expect and the sum that your application shows as owed");
     Ok(Exit::Done)
@@ -288,7 +291,11 @@ impl Init<'_> {
             ("url-env", args.url_env.clone(), "DATABASE_URL"),
             ("file", path(&args.file), "billing.toml"),
             ("role", args.role.clone(), "billing_worker"),
-            ("payers", args.payers.as_ref().map(path).unwrap_or_default(), ""),
+            (
+                "payers",
+                args.payers.as_ref().map(path).unwrap_or_default(),
+                "",
+            ),
         ] {
             words.extend((value != default).then(|| Setting::new(flag, value).to_string()));
         }
@@ -328,7 +335,10 @@ fn stored_answers(file: &Path) -> Vec<Setting> {
     let Ok(config) = Config::read(file) else {
         return Vec::new();
     };
-    let answers = config.answers().iter().filter_map(|text| Setting::parse(text));
+    let answers = config
+        .answers()
+        .iter()
+        .filter_map(|text| Setting::parse(text));
     let ignored = config.ignored().iter();
     answers
         .chain(ignored.map(|name| Setting::new("ignore", name)))
