@@ -306,13 +306,21 @@ impl<'a> Drafter<'a> {
     ) -> Vec<Question> {
         let table = &sum.reference.table.name;
         let mut questions = Vec::new();
+        // If all rows add up to each paid invoice's total, then each of their values counts.
+        let adds_up = rows.sums.iter().any(|(amount, sums)| {
+            amount.name == sum.amount.name && sums.equals_total.paid == sums.all.paid
+        });
         for entry in evidence.state_columns(sum.reference, rows) {
             let (column, profile) = entry;
             let subject = format!("{table}.{}", column.name);
             if sum.selects_by(column) || self.is_ignored(table) || self.is_ignored(&subject) {
                 continue;
             }
+            let is_proven = adds_up && profile.values.values().all(|group| group.paid > 0);
             let rank = match Hint::of(column) {
+                _ if is_proven && !profile.has_alarming_value() && profile.values.len() > 1 => {
+                    QuestionRank::Minor
+                }
                 Some(Hint::Ordinary | Hint::Stamp | Hint::OtherPayment) => QuestionRank::Minor,
                 Some(_) | None => QuestionRank::Payments,
             };

@@ -166,6 +166,14 @@ impl Unread {
             .await?;
         questions.extend(evidence.parent_questions(is_read).await?);
         questions.retain(|question| !evidence.is_about_read_column(question, sql));
+        // The file reads a balance, and keeps the paid amount in step with it.
+        let is_booked = |column: &Column| match config {
+            Config::Queries(config) => {
+                Hint::of(column) == Some(Hint::PaidAmount)
+                    && config.on_paid.iter().any(|sql| mentions(sql, &column.name))
+            }
+            Config::Columns(_) => false,
+        };
         let mut columns: Vec<_> = evidence.columns.iter().collect();
         columns.retain(|(column, profile)| {
             // A draft's balance equals its total, as a paid amount would.
@@ -173,7 +181,7 @@ impl Unread {
                 Hint::of(column) == Some(Hint::OpenAmount) && profile.amounts.looks_paid();
             let overcharges =
                 profile.amounts.shows_overcharge() && !is_balance && !is_answered(&column.name);
-            (!is_read(column) || overcharges)
+            (!(is_read(column) || is_booked(column)) || overcharges)
                 && !evidence.is_ignored(&column.name)
                 && total.is_none_or(|total| total.name != column.name)
         });
