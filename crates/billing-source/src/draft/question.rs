@@ -277,10 +277,12 @@ impl Question {
         Question::new(QuestionRank::MissingPart, topic, finding)
     }
 
-    /// Adds an answer, unless it is `None`.
+    /// Adds an answer, unless it is `None`. That of [`Question::or_ignore`] stays the last, so that
+    /// an operator who always takes the first does not dismiss everything.
     #[must_use]
     pub fn answer(mut self, answer: impl Into<Option<Answer>>) -> Question {
-        self.answers.extend(answer.into());
+        let at = self.answers.len() - usize::from(self.subject.is_some());
+        self.answers.splice(at..at, answer.into());
         self
     }
 
@@ -288,7 +290,8 @@ impl Question {
     #[must_use]
     pub fn or_ignore(mut self, label: &str, subject: &str) -> Question {
         self.subject = Some(subject.to_owned());
-        self.answer(Answer::new(label, "ignore", subject))
+        self.answers.push(Answer::new(label, "ignore", subject));
+        self
     }
 
     /// Returns the finding and the question in one line.
@@ -359,7 +362,10 @@ impl Round {
     /// Returns the answer to the whole list. It names each entry, so that it does not dismiss a
     /// column that is added later.
     pub fn dismissal(&self) -> Answer {
-        let subjects = self.listed.iter().flat_map(|entry| entry.subject.as_deref());
+        let subjects = self
+            .listed
+            .iter()
+            .flat_map(|entry| entry.subject.as_deref());
         let names = subjects.collect::<Vec<_>>().join(",");
         Answer::new("none of these changes what is owed", "ignore", names)
     }

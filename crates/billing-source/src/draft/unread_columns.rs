@@ -3,15 +3,18 @@
 //! statistics of its values.
 
 use super::evidence::Evidence;
-use super::hints::{COLLECTED_ELSEWHERE, Hint};
+use super::fields::usual_columns;
+use super::hints::{COLLECTED_ELSEWHERE, Hint, has_word};
 use super::profile::{AmountComparison, CODE_MAX, ColumnProfile};
-use super::question::{Answer, Offer, Question, QuestionRank};
+use super::question::{Answer, Offer, Question, QuestionRank, SHOWN_VALUES_MAX};
 use super::references::Reference;
 use crate::schema::Column;
 use crate::signs::{ColumnSign, folded, is_among};
 
 /// An unknown list with more values is rather a set of places or products than of kinds.
 const KINDS_MAX: usize = 6;
+/// The values that are shown of an ordinary column, or of an unknown key.
+const EXAMPLES_MAX: usize = 3;
 
 impl<'a> Evidence<'_, 'a> {
     /// Returns the question about an unused column of the invoice, or `None` if neither its name
@@ -32,6 +35,7 @@ impl<'a> Evidence<'_, 'a> {
             && !(profile.has_dates() || profile.is_flag() || is_code)
             && !matches!(hint, Some(Hint::Seller | Hint::Party | Hint::Status));
         let is_amount = is_number
+            || hint == Some(Hint::Percentage)
             || is_money && !(is_code && profile.set.rows > 0)
             || profile.amounts.equals_total.paid > 0 && column.is_text();
         if is_amount {
@@ -59,7 +63,7 @@ impl<'a> Evidence<'_, 'a> {
     ) -> Option<Question> {
         let name = &column.name;
         let amounts = &profile.amounts;
-        if profile.looks_like_rate() && !column.is_integer() {
+        if profile.looks_like_rate() && !column.is_integer() && hint != Some(Hint::Percentage) {
             let finding = format!(
                 "{name:?} seems to be an exchange rate, so the amount may be in the company's currency in {}",
                 amounts.not_one
@@ -77,6 +81,8 @@ impl<'a> Evidence<'_, 'a> {
         }
         let mut finding = format!("has an amount in {}", amounts.nonzero);
         let is_known = ColumnSign::of(column).or(ColumnSign::of_text(column));
+        let totals = usual_columns(self.inspector.table, "amount");
+        let is_total = totals.iter().any(|total| total.name == *name);
         let is_part = amounts.misfits.open == 0;
         let rank = if amounts.looks_paid() && hint != Some(Hint::Net) {
             finding += &self.equals_total(amounts);
@@ -95,13 +101,20 @@ impl<'a> Evidence<'_, 'a> {
         } else {
             match hint {
                 Some(Hint::Net) => return None,
+                // Another total, a copy of the total, or a rate of 1.
+                None if is_total && profile.unset.open == 0 => return None,
+                None if amounts.equals_total.open == amounts.all.open => return None,
+                None if amounts.not_one.open == 0 => return None,
                 Some(Hint::Tax) if self.is_gross && is_part => return None,
+                Some(Hint::Percentage) if self.is_gross => return None,
                 Some(Hint::Ordinary | Hint::Stamp) if profile.unset.open == 0 => return None,
                 Some(Hint::Ordinary | Hint::Stamp) => QuestionRank::Minor,
                 Some(Hint::PaidAmount | Hint::OpenAmount | Hint::Deduction) => {
                     QuestionRank::Payments
                 }
-                Some(Hint::Tax | Hint::Surcharge) if !self.is_gross => QuestionRank::Payments,
+                Some(Hint::Tax | Hint::Surcharge | Hint::Percentage) if !self.is_gross => {
+                    QuestionRank::Payments
+                }
                 Some(hint) if hint.excludes() => QuestionRank::Exclusion,
                 None if column.is_integer() && !is_part => QuestionRank::Minor,
                 Some(_) | None => QuestionRank::Amount,
@@ -111,8 +124,9 @@ impl<'a> Evidence<'_, 'a> {
         let mut question = Question::new(rank, topic, described(name, hint, &finding))
             .or_ignore("no, or the amount includes it", name);
         question.weight = amounts.nonzero.weight();
-        if column.is_number() {
-            let may_be_rest = is_part && profile.set.open > 0;
+        if column.is_number() && hint != Some(Hint::Percentage) {
+            let is_named = hint.is_some_and(|hint| hint.is_money() && hint != Hint::OpenAmount);
+            let may_be_rest = is_part && profile.set.open > 0 && !is_named;
             let may_be_total = 2 * amounts.misfits.open > amounts.all.open;
             let rest = Answer::column("it is what remains to be paid", "amount_open", name);
             let total = Answer::column("it is the invoice's total", "amount", name);
@@ -121,11 +135,12 @@ impl<'a> Evidence<'_, 'a> {
                 .answer(Answer::new("add it, with its sign", "add", name))
                 .answer(may_be_rest.then_some(rest))
                 .answer(may_be_total.then_some(total));
-        } else {
-            question = question.answer(Answer::edit("yes: I will convert it in owed"));
         }
         let skip = Answer::new("do not charge rows that have one", "skip", name);
-        Some(question.answer((profile.unset.rows > 0).then_some(skip)))
+        let question = question
+            .answer((profile.unset.rows > 0).then_some(skip))
+            .answer(Answer::edit("I will compute the amount in owed"));
+        Some(question)
     }
 
     /// Returns the clause of a finding that says in how many paid rows the number equals the total.
@@ -175,7 +190,7 @@ impl<'a> Evidence<'_, 'a> {
         let differs = is_by_value && profile.values.values().all(|group| group.open < all.open);
         let is_alarming = value_hint.is_some()
             || matches!(hint, Some(Hint::Removal | Hint::OtherPayment))
-                && !is_by_value
+                && !(is_by_value || is_key && has_word(&column.name, "method"))
                 && set.open > 0;
         let has_effect = differs && all.open > 0 || is_split || future.open > 0 || is_alarming;
         if !has_effect && !is_always_asked {
@@ -187,7 +202,16 @@ impl<'a> Evidence<'_, 'a> {
             groups.sort_by_key(|group| std::cmp::Reverse((group.paid, group.open)));
             let rare = (groups.iter().skip(1))
                 .max_by_key(|group| (group.is_rarely_paid(all), group.weight() as u64));
-            (*rare.unwrap_or(&all), format!("is {}", profile.listed()))
+            let is_ordinary = hint == Some(Hint::Ordinary) || hint.is_none() && is_key;
+            let shown = if is_ordinary {
+                EXAMPLES_MAX
+            } else {
+                SHOWN_VALUES_MAX
+            };
+            (
+                *rare.unwrap_or(&all),
+                format!("is {}", profile.listed(shown)),
+            )
         } else if future.open > 0 && !is_split {
             (future, format!("is in the future in {future}"))
         } else if set.open >= unset.open && unset.is_rarely_paid(all) {
