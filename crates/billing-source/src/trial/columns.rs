@@ -95,7 +95,8 @@ impl RowComparison<'_> {
         let after = &self.after[at];
         let values: BTreeSet<_> = self.paid.iter().map(|row| &row[at]).collect();
         let is_list = (1..=PAID_STATUSES_MAX).contains(&values.len())
-            && values.iter().all(|value| is_code(value));
+            && values.iter().all(|value| is_code(value))
+            && (column.is_integer() || !may_be_amount(column));
         let is_party = after
             .as_deref()
             .is_some_and(|text| self.party.contains(&text));
