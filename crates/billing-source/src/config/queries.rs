@@ -28,7 +28,7 @@ pub struct QueryConfig {
     /// What `source init` could not decide. The worker refuses a file that has one left.
     #[serde(default)]
     pub questions: Vec<String>,
-    /// The options of `source init` that made the file, apart from `--ignore`. No worker reads them.
+    /// The options of `source init` that made the file, but not `--ignore`. No worker reads them.
     #[serde(default)]
     pub answers: Vec<String>,
     /// The columns and tables that do not change what is owed, so that `source check` omits them.

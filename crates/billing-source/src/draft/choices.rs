@@ -30,8 +30,8 @@ pub struct Choices {
     pub paid: Option<String>,
     /// SQL that every owed row must satisfy. It answers the questions about the columns in it.
     pub conditions: Vec<String>,
-    /// Selections, as `NAME [BY COLUMN][=VALUE,...]`: the rows to charge, the rows to leave out, and
-    /// the rows of a sum that count.
+    /// Selections, as `NAME [BY COLUMN][=VALUE,...]`: the rows to charge, the rows to leave out,
+    /// and the rows of a sum that count.
     pub only: Vec<String>,
     pub skip: Vec<String>,
     pub count: Vec<String>,

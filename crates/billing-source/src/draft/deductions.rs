@@ -40,8 +40,8 @@ impl<'a> Drafter<'a> {
         Ok(None)
     }
 
-    /// Applies `--add`. Returns the SQL terms to append to the amount, such as ` + coalesce(fee, 0)`,
-    /// each with its column. A number keeps its sign, so an adjustment of -5 lowers the amount.
+    /// Applies `--add`. Returns the SQL terms to append, such as ` + coalesce(fee, 0)`, each with
+    /// its column. A number keeps its sign, so an adjustment of -5 lowers the amount.
     pub(super) async fn additions(&mut self) -> Result<Vec<(String, &'a Column)>, Error> {
         let table = self.inspector.table;
         let mut terms = Vec::new();

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::constraints::mentions;
-use super::hints::names_code;
+use super::hints::{ends_with_id, names_code};
 use super::inspector::{ROWS_MAX, TableInspector, position};
 use super::profile::{
     AmountComparison, CODE_MAX, ColumnProfile, InvoiceCategory, InvoiceGroup, SampledInvoice,
@@ -61,7 +61,7 @@ pub struct ReferringRows<'a> {
 
 impl<'s, 'a> Evidence<'s, 'a> {
     /// Scans the invoice table once, and builds the profile of each column. `judge` says how the
-    /// file reads a row. Keeps the open invoices and the newest paid ones, for [`Evidence::follow`].
+    /// file reads a row. Keeps the open and the newest paid invoices, for [`Evidence::follow`].
     pub async fn read(
         inspector: &'s TableInspector<'a>,
         relations: &'s Relations<'a>,
@@ -212,7 +212,10 @@ impl TableInspector<'_> {
 
     /// Whether the column is unique, is a foreign key, or has the name of a key.
     pub fn is_key(&self, table: &TableSchema, column: &Column) -> bool {
-        column.unique || is_key(&column.name) || self.foreign_key(table, column).is_some()
+        column.unique
+            || is_key(&column.name)
+            || ends_with_id(&column.name)
+            || self.foreign_key(table, column).is_some()
     }
 }
 

@@ -78,8 +78,8 @@ pub fn check_names<'a>(mut chosen: impl Iterator<Item = &'a String>) -> Result<(
     }
 }
 
-/// Returns the table of invoices: the `chosen` one, the only one, or the only one with a usual name.
-/// Otherwise it returns the question about the table, because all other steps need the answer.
+/// Returns the table of invoices: the `chosen` one, the only one, or the only one with a usual
+/// name. Otherwise it returns the question about the table, whose answer all other steps need.
 pub fn find_table<'a>(
     tables: &'a [TableSchema],
     chosen: Option<&str>,
@@ -265,8 +265,8 @@ impl<'a> Drafter<'a> {
     }
 
     /// Finds the operator's conditions that make `id` unique, as `type = 10` does in a table that
-    /// numbers each kind of document by itself. Every statement gets them. Asks in any case, because
-    /// a payment is written to every row with its id.
+    /// numbers each kind of document by itself. Every statement gets them. Asks in any case,
+    /// because a payment is written to every row with its id.
     async fn check_unique(&mut self, id: &Column) -> Result<(), Error> {
         let table = self.inspector.table;
         let mut conditions = self.findings.own_conditions.clone();
@@ -297,7 +297,7 @@ impl<'a> Drafter<'a> {
             0 => format!("no value of {name:?} repeats today, but no index forbids it"),
             _ => format!("{repeats} rows repeat a value of {name:?}"),
         };
-        let topic = "Is it unique? A payment is written to every row with its id";
+        let topic = "A payment is written to every row with its id. Is it unique?";
         let confirm = Answer::new("yes, the application ensures it", "confirm", name);
         let mut question =
             Question::missing_part(topic, finding).answer(can_confirm.then_some(confirm));

@@ -131,11 +131,11 @@ impl Hint {
         let is_other_payment = has_word(name, OTHER_PAYMENT)
             || is_among(name, COLLECTED_ELSEWHERE)
             || is_key(name) && is_all("payment");
-        let is_percentage = column.is_number()
-            && has_word(name, "percent* pct rate prozent* satz* taux")
+        let is_rate = has_word(name, "percent* pct rate prozent* satz* taux")
             && [TAX, SURCHARGE, DEDUCTION]
                 .iter()
                 .any(|list| has_word(name, list));
+        let is_percentage = column.is_number() && (is_rate || has_word(name, "taxrate* vatrate*"));
         // `delivery_charge` is money, although a delivery's date or address is ordinary.
         let is_amount = is_number && (!column.is_integer() || has_word(name, MONEY));
         let is_ordinary = is_aside && (ends_with(KIND) || ends_with(STATUS))
@@ -276,7 +276,7 @@ impl PayerName {
     }
 }
 
-/// Returns the words of a name without those that make it a key: `customer` for `customer_no`,
+/// Returns the words of a name without words such as `id`: `customer` for `customer_no`,
 /// `fk_customer`, `idcustomer` and `customerid`.
 pub fn stem(name: &str) -> Vec<String> {
     let mut stem = words(name);
@@ -299,8 +299,15 @@ pub fn stem(name: &str) -> Vec<String> {
 /// Whether a whole number of this name is rather a key or a code than money, such as `trans_no`,
 /// `type` and `productid`.
 pub fn names_code(name: &str) -> bool {
-    let has_glued_id = folded(name).ends_with("id") && !has_word(name, "paid* void* valid* bid");
-    has_glued_id || stem(name) != words(name) || has_word(name, KIND) || has_word(name, STATUS)
+    ends_with_id(name)
+        || stem(name) != words(name)
+        || has_word(name, KIND)
+        || has_word(name, STATUS)
+}
+
+/// Whether the name is that of a key without a separator, such as `productid`.
+pub fn ends_with_id(name: &str) -> bool {
+    folded(name).ends_with("id") && !has_word(name, "paid* void* valid* bid")
 }
 
 /// Whether the name is that of a clerk, such as `created_by`.

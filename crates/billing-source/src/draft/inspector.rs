@@ -474,7 +474,7 @@ impl<'a> TableInspector<'a> {
     }
 
     /// Returns the table that the name of `from` suggests, with its key: `currencies.id` for
-    /// `currency_id`, `shop_users.id` for `user_id`, and `debtors_master.debtor_no` for `debtor_no`.
+    /// `currency_id`, `shop_users.id` for `user_id`, and `debtors.debtor_no` for `debtor_no`.
     fn named_target(&self, from: &Column) -> Option<(&'a TableSchema, &'a Column)> {
         let name = stem(&from.name).concat();
         let names = [&*name, name.strip_suffix("id").unwrap_or(&name)];

@@ -285,6 +285,8 @@ impl<'a> Drafter<'a> {
         if open.is_empty() || has_doubt {
             let mut offers = status.offers.clone();
             offers.retain(|offer| Some(&offer.value) != paid.as_ref());
+            // The first value of `--open` reopens a row, so the usual ones come first.
+            offers.sort_by_key(|offer| !open.contains(&offer.value));
             let charge = |label| Answer::new(label, "open", "");
             questions.push(
                 Question::missing_part("Which values are to be charged?", &finding)

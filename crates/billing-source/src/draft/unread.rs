@@ -26,8 +26,8 @@ pub struct Unread {
     /// The rows that are due now or later.
     pub open: Totals,
     pub due_later: Totals,
-    /// Columns and tables that may change the amount owed, with their sums, apart from those that
-    /// the file has an answer for. The most important is first.
+    /// Columns and tables that may change the amount owed, with their sums, unless the file has an
+    /// answer for them. The most important is first.
     pub candidates: Vec<String>,
     /// What the search has left out.
     pub notes: Vec<String>,
@@ -183,6 +183,7 @@ impl Unread {
                 profile.amounts.shows_overcharge() && !is_balance && !is_answered(&column.name);
             (!(is_read(column) || is_booked(column)) || overcharges)
                 && !evidence.is_ignored(&column.name)
+                && !answers.contains(&Setting::new("confirm", &column.name).argument())
                 && total.is_none_or(|total| total.name != column.name)
         });
         questions.extend(

@@ -16,8 +16,8 @@ Examples:
 
 /// Find the table of invoices, and write a draft of billing.toml.
 ///
-/// If the payer is in doubt, or a column or another table may change what is owed, the command asks.
-/// In a terminal it asks one question at a time, and ends with the command that repeats your
+/// If the payer is in doubt, or a column or another table may change what is owed, the command
+/// asks. In a terminal it asks one question at a time, and ends with the command that repeats your
 /// answers. Otherwise it prints the questions with the options of each answer, and exits with 2.
 ///
 /// Prints the SQL that prepares the database, and the GRANTs for the worker. The file never
@@ -54,13 +54,14 @@ pub struct SourceInit {
     #[arg(long, value_name = "VALUE")]
     pub paid: Option<String>,
     /// Charge only the rows that have one of these values, or in which the column is set. NAME is a
-    /// column, TABLE.COLUMN in a related row, or a TABLE with a row for the invoice. May be repeated.
+    /// column, TABLE.COLUMN in a related row, or a TABLE with a row for the invoice. May be
+    /// repeated.
     #[arg(long, value_name = "NAME[=VALUE,...]")]
     pub only: Vec<String>,
     /// Leave out the rows that --only would select. May be repeated.
     #[arg(long, value_name = "NAME[=VALUE,...]")]
     pub skip: Vec<String>,
-    /// Any other condition for the rows to charge. It answers the questions about the columns in it.
+    /// Any other condition for the rows to charge. It answers the questions about its columns.
     #[arg(long = "where", value_name = "SQL")]
     pub conditions: Vec<String>,
     /// Charge less by a column, or by the sum over the rows of a table that refer to the invoice:
