@@ -34,8 +34,8 @@ impl<'a> Drafter<'a> {
         Some(sql.trim())
     }
 
-    /// Refuses a `--payment-value` for an unknown column, NULL for a column that forbids it, and SQL
-    /// that the database rejects. `source check` examines SQL with parameters.
+    /// Refuses a `--payment-value` for an unknown column, NULL for a column that forbids it, and
+    /// SQL that the database rejects. `source check` examines SQL with parameters.
     pub(super) async fn check_payment_values(&self, rows: &PaymentRows<'a>) -> Result<(), Error> {
         let mut names = Vec::new();
         for row in rows.all() {

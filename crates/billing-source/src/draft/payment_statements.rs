@@ -46,8 +46,8 @@ struct PaymentDraft<'d, 'a> {
 }
 
 impl<'a> Drafter<'a> {
-    /// Drafts the statements for the table of the `nth` sum, and asks for each column that it cannot
-    /// fill. `None`: no table holds payments.
+    /// Drafts the statements for the table of the `nth` sum, and asks for each column that it
+    /// cannot fill. `None`: no table holds payments.
     pub(super) async fn draft_booking(&mut self, nth: Option<usize>) -> Result<(), Error> {
         let Some(nth) = nth else {
             let names_table = self.choices.payments.is_some() || !self.choices.deduct.is_empty();
@@ -348,7 +348,7 @@ impl<'d, 'a> PaymentDraft<'d, 'a> {
     }
 }
 
-/// Turns the value of a payment's column into that of its reversal. `on_returned` has no `:paid_at`.
+/// Turns a payment's value into that of its reversal. `on_returned` has no `:paid_at`.
 fn reversed(sql: &str) -> String {
     let sql = sql
         .replace("coalesce(:paid_at, current_timestamp)", ":paid_at")

@@ -268,7 +268,7 @@ impl<'a> Drafter<'a> {
             if is_party(own) && is_namesake(own) {
                 return true;
             }
-            // A payment has its own id, status, time and amount, even where they equal the invoice's.
+            // A payment has its own id, status, time and amount, even if the invoice's are equal.
             let is_own = new.time().is_some()
                 || ColumnSign::of(column) == Some(ColumnSign::Status)
                 || self.is_changed(own)

@@ -275,8 +275,8 @@ impl<'a> Comparison<'a> {
         differences
     }
 
-    /// Whether `on_paid` has lowered a column of the invoice from `booked` to 0. That is the payment
-    /// in the application's own unit, which `owed` may have converted.
+    /// Whether `on_paid` has lowered a column of the invoice from `booked` to 0. That is the
+    /// payment in the application's own unit, which `owed` may have converted.
     fn clears_balance(&self, booked: f64) -> bool {
         let Some(sample) = self.sample else {
             return false;

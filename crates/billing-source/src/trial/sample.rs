@@ -133,7 +133,7 @@ impl<'a> InvoiceTable<'a> {
         ))
     }
 
-    /// Reads the invoices in the order of `ids`, and leaves out those that the table lacks. A table
+    /// Reads the invoices in the order of `ids`, and leaves out an id that the table lacks. Each
     /// of `references` costs one query.
     pub async fn read(
         &self,
