@@ -119,13 +119,15 @@ impl<'a> Drafter<'a> {
             let invoice = invoices.iter().find(|row| row[key] == cells[link])?.clone();
             Some(Example { cells, invoice })
         });
-        let examples: Vec<_> = examples.collect();
+        let mut examples: Vec<_> = examples.collect();
         // `owed` decides the sign of a sum that it deducts. A refund must not decide any other.
         let is_negative = if sum.is_deducted {
             sum.is_negative
         } else {
             is_mostly_negative(table, sum.amount, &examples)
         };
+        // A refund has other accounts and kinds than a payment.
+        examples.retain(|example| (amount(table, sum.amount, &example.cells) < 0.0) == is_negative);
         let entry = PaymentRow {
             kind: RowKind::Entry,
             table,
