@@ -218,7 +218,8 @@ async fn names_and_values_stay_text(mut shop: Shop) -> Result<()> {
         "--amounts=minor",
         "--currency=EUR",
     ];
-    init(&shop, &flags, &[r#""x\"\"\"\nversion = 1""#])?;
+    let value = r#""x\"\"\"\nversion = 1""#;
+    init(&shop, &flags, &[value, "means paid?"])?;
     flags.extend(["--open=o'pen :amount", "--paid=p\\'\n\"\"\""]);
     init_with_grants(&mut shop, &flags).await?;
     let billing = Billing::start(&shop).await?;

@@ -2,7 +2,7 @@
 //! operator to the draft.
 
 use super::hints::{Hint, PayerName, names_invoices};
-use super::inspector::cell;
+use super::inspector::{cell, has_fraction};
 use super::profile::value_offer;
 use super::question::{Answer, Offer, Question};
 use super::{Drafter, FileVersion};
@@ -270,8 +270,17 @@ impl<'a> Drafter<'a> {
     async fn check_unique(&mut self, id: &Column) -> Result<(), Error> {
         let table = self.inspector.table;
         let mut conditions = self.findings.own_conditions.clone();
-        conditions.retain(|_| self.version == FileVersion::Queries);
-        // A status may change, so a kind or a seller is the better part of a key.
+        // A payment may change a status or an amount, so these can be no part of a key.
+        let may_change = |column: &Column| {
+            let hint = Hint::of(column);
+            has_fraction(column)
+                || matches!(hint, Some(Hint::Status | Hint::Settled | Hint::PaidAmount))
+        };
+        conditions.retain(|sql| {
+            let mut changing = table.columns.iter().filter(|column| may_change(column));
+            self.version == FileVersion::Queries
+                && !changing.any(|column| self.inspector.reads_column(sql, &column.name))
+        });
         let mut kinds: Vec<_> = table.columns.iter().collect();
         kinds.retain(|column| matches!(Hint::of(column), Some(Hint::Kind | Hint::Seller)));
         let is_on_kind =

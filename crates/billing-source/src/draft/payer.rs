@@ -232,11 +232,35 @@ impl<'a> Drafter<'a> {
         })
     }
 
+    /// Links a key whose name suggests no table to the only table of customers, as `userid` to
+    /// `tblclients`. The draft asks before it takes a currency or a provider's id from there.
+    fn link_customers(&self, from: &'a Column) -> Option<Link<'a>> {
+        let mut tables = self.inspector.other_tables();
+        tables.retain(|table| {
+            let last = words(&table.name).pop().unwrap_or_default();
+            PayerName::of(&singular(last.trim_start_matches("tbl"))) == Some(PayerName::Clear)
+        });
+        let [table] = tables[..] else {
+            return None;
+        };
+        let key = table.columns.iter().find(|column| column.unique)?;
+        let is_free = self
+            .inspector
+            .foreign_key(self.inspector.table, from)
+            .is_none();
+        (is_free && key.readable && key.is_integer() && from.is_integer()).then_some(Link {
+            from,
+            table,
+            key,
+            is_declared: false,
+        })
+    }
+
     /// Finds the payer's row. Asks if the column refers to several tables, because person 5 and
     /// group 5 would be one payer.
     async fn link_payer(&mut self, column: &'a Column) -> Result<(), Error> {
         let Some((kind, kinds)) = self.kind_column(column).await? else {
-            self.findings.payer = self.inspector.link(column);
+            self.findings.payer = self.inspector.link(column).or(self.link_customers(column));
             return Ok(());
         };
         self.findings.examined.insert(&kind.name);
