@@ -1,5 +1,5 @@
-//! Shows who would pay a few due rows. A file that takes the wrong column for the customer still has
-//! the right total, so only a name reveals it.
+//! Shows who would pay a few due rows. A file that takes the wrong column for the customer still
+//! has the right total, so only a name reveals it.
 
 use std::fmt;
 use std::path::Path;
@@ -112,7 +112,7 @@ impl Sample {
     }
 }
 
-/// Prints as `row "17", 80.00 EUR, due 2026-12-01: "Ana Ruiz", customer 7, at the provider "cus_1"`.
+/// Prints as `row "17", 80.00 EUR, due 2026-12-01: "Ana", customer 7, at the provider "cus_1"`.
 impl fmt::Display for SampleRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let money = Money::new(self.debt.amount.get(), self.debt.currency);

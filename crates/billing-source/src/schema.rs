@@ -104,8 +104,8 @@ impl TableSchema {
             .collect())
     }
 
-    /// Returns the table with these names, which are in lower case. `None`: it is a view, or lies in
-    /// another database of MySQL or SQLite.
+    /// Returns the table with these names, which are in lower case. `None`: it is a view, or lies
+    /// in another database of MySQL or SQLite.
     pub async fn find(
         database: &Database,
         schema: Option<&str>,

@@ -4,7 +4,7 @@
 //! - A column says it: `voided_at` is set, or the status is a word such as `cancelled`.
 //! - A condition of `owed` has stopped holding, and the payment does not explain that. `owed` must
 //!   omit a void row that is unpaid, so its conditions show how this application voids a row. With
-//!   `status = 2 AND paid < total` and an `on_paid` that only raises `paid`, the status 5 is a sign.
+//!   `status = 2 AND paid < total` and an `on_paid` that only raises `paid`, status 5 is a sign.
 //!
 //! The second kind is no sign if most paid rows have it: the application then files them so.
 
