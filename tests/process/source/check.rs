@@ -142,6 +142,13 @@ async fn a_number_that_other_documents_share_is_charged_if_each_statement_says_w
         (":id AND kind = 10", ":id"),
         ("kind=10 AND", "alloc > 0 AND"),
         ("10 = kind AND", ""),
+        // `owed` may return a row that `lock` does not mean.
+        ("kind = 10 AND cents", "kind < 12 AND cents"),
+        ("alloc = alloc + :amount", "kind = 11"),
+        (
+            "on_returned = ",
+            "on_failed = 'INSERT INTO trans SELECT 99, num, 0, 0 FROM trans WHERE num = :id'\non_returned = ",
+        ),
     ] {
         shop.write_queries(&FILE.replace(old, new))?;
         let held = "held row \"1\": its table has several rows with this id";

@@ -80,6 +80,13 @@ impl Phrase {
         code.contains(['<', '>']) || self.names().any(|name| name == "between")
     }
 
+    /// Whether these words stand anywhere in `statement`, also in a subquery.
+    pub fn occurs_in(&self, statement: &Template) -> bool {
+        let own = self.normalized();
+        let all = Phrase(tokens(statement)).normalized();
+        (0..all.len()).any(|start| all[start..].starts_with(&own))
+    }
+
     /// Returns its tokens without case, quotes, and the table before a column. Two conditions on
     /// one table mean the same if these are equal.
     fn normalized(&self) -> Vec<String> {
@@ -168,10 +175,23 @@ impl Clauses {
     /// Whether `other` has each row of this statement, in any state of the database: both have the
     /// same single table, and this one repeats each condition of `other`.
     pub fn is_within(&self, other: &Clauses) -> bool {
-        let own: Vec<_> = self.conditions.iter().map(Phrase::normalized).collect();
-        let is_repeated = |condition: &Phrase| own.contains(&condition.normalized());
+        let is_repeated = |condition: &Phrase| self.repeats(condition);
         matches!((&self.table, &other.table), (Some(a), Some(b)) if a.name == b.name)
             && other.conditions.iter().all(is_repeated)
+    }
+
+    /// Whether one of its conditions has the words of `condition`.
+    pub fn repeats(&self, condition: &Phrase) -> bool {
+        let words = condition.normalized();
+        self.conditions.iter().any(|own| own.normalized() == words)
+    }
+
+    /// Returns its conditions without `:id`, such as `type = 10`.
+    pub fn scope(&self) -> Vec<&Phrase> {
+        self.conditions
+            .iter()
+            .filter(|condition| condition.0.iter().all(|token| token.text != ":id"))
+            .collect()
     }
 }
 

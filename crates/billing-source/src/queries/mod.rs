@@ -404,9 +404,9 @@ impl Layout for Queries {
         if session.count(&changed).await? <= 1 {
             return Ok(None);
         }
-        if found > 1 || !statements.change_only_locked_rows() {
+        if found > 1 || !statements.agree_on_row() {
             return Ok(Some(
-                "its table has several rows with this id, so the statements could change another one: let `owed` return a unique column as id, or let `lock` select only the invoice, and repeat its conditions in each UPDATE and DELETE of that table",
+                "its table has several rows with this id, so the statements could change another one: let `owed` return a unique column as id, or let `lock` select only the invoice by columns that stay as they are, and repeat its conditions in `owed` and in each statement on that table",
             ));
         }
         if let Some(state) = &statements.state

@@ -1,6 +1,6 @@
 //! Parses the user's statements, and builds the queries around `owed`.
 
-use super::clauses::Clauses;
+use super::clauses::{Clauses, Phrase};
 use super::template::Template;
 use crate::config::QueryConfig;
 use crate::database::{Dialect, IdType, Origin, ResultColumn, Session, Sql};
@@ -172,17 +172,35 @@ impl Statements {
         )
     }
 
-    /// Whether the statements change only rows that `lock` selects, in the table from which `owed`
-    /// takes its ids. For example, `lock` and each UPDATE say `type = 10 AND number = :id`.
-    pub fn change_only_locked_rows(&self) -> bool {
-        let Some(lock) = self.find_row.as_ref().and_then(Clauses::of) else {
+    /// Whether an id means the same row to `owed`, `lock` and the statements, although other rows
+    /// of its table have that id too. The *scope* of `lock`, such as `type = 10`, tells them apart.
+    /// `owed` and each statement that selects from that table by `:id` must repeat the scope, and
+    /// no statement may move a row out of it.
+    pub fn agree_on_row(&self) -> bool {
+        let lock = self.find_row.as_ref().and_then(Clauses::of);
+        let (Some(lock), Some(owed), Some(origin)) = (lock, Clauses::of(&self.owed), &self.origin)
+        else {
             return false;
         };
-        self.on_event
-            .iter()
-            .flatten()
-            .filter(|statement| self.changes_origin(statement))
-            .all(|statement| Clauses::of(statement).is_some_and(|own| own.is_within(&lock)))
+        let scope = lock.scope();
+        let columns: Vec<_> = scope.iter().copied().flat_map(Phrase::names).collect();
+        let table = origin.table.to_lowercase();
+        let keeps_scope = |statement: &Template| {
+            if self.changes_origin(statement) {
+                return Clauses::of(statement).is_some_and(|own| {
+                    let mut assignments = own.assignments.iter();
+                    own.is_within(&lock) && !assignments.any(|set| columns.contains(&set.column))
+                });
+            }
+            let has = |word: &str| statement.words.contains(word);
+            let selects_by_id = has(&table)
+                && (has("select") || has("update") || has("delete"))
+                && statement.parameters().any(|name| name == "id");
+            !selects_by_id || scope.iter().all(|condition| condition.occurs_in(statement))
+        };
+        !scope.is_empty()
+            && scope.iter().all(|condition| owed.repeats(condition))
+            && self.on_event.iter().flatten().all(keeps_scope)
     }
 
     /// Returns a query that finds the invoice's row in a single table, with its parts: `lock`, or
