@@ -25,7 +25,7 @@ pub struct RowProbe<'a> {
     began: MonoTime,
     tried: u64,
     skipped: u64,
-    /// False once the database has refused the locking read that tries the policies for UPDATE.
+    /// False once the locking read that tries the policies for UPDATE has failed.
     may_lock: bool,
     /// The first row for which the query `state` has returned nothing.
     without_state: Option<String>,
@@ -90,8 +90,8 @@ impl<'a> RowProbe<'a> {
         source.prefetch_payments(vec![&mut row]).await?;
         if self.may_lock {
             match source.obey_policies(&mut row).await {
-                Err(Error::Denied(_) | Error::ReadOnly(_) | Error::Replica) => {
-                    self.may_lock = false
+                Err(Error::Denied(_) | Error::Locked(_) | Error::ReadOnly(_) | Error::Replica) => {
+                    self.may_lock = false;
                 }
                 obeyed => obeyed?,
             }
@@ -108,6 +108,9 @@ impl<'a> RowProbe<'a> {
                 grouped(self.skipped),
                 grouped(self.tried)
             ));
+        }
+        if !self.may_lock {
+            notes.push("not checked: whether row-level security forbids an update".to_owned());
         }
         notes.extend(self.without_state.iter().map(|id| {
             format!("warning: `state` returns nothing for the due row {id:?}, so a worker may not see that it is voided later")
