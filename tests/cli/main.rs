@@ -3,6 +3,7 @@
 mod backup;
 mod closed_pipe;
 mod completion;
+mod exports;
 mod golden;
 mod readable;
 mod run;

@@ -2,25 +2,14 @@
 
 use billing_core::{Currency, Money};
 
-use crate::text::{is_digits, quoted, unanimous, wrong};
+use crate::{
+    currencies::{codes_of_sign, of_code_or_sign},
+    text::{is_digits, quoted, unanimous, wrong},
+};
 
 /// Characters between thousands that are never a decimal mark.
 const GROUP_MARKS: [char; 5] = [' ', '\u{a0}', '\u{202f}', '\'', '’'];
 const MARKS: [DecimalMark; 2] = [DecimalMark::Point, DecimalMark::Comma];
-/// Currency signs, and the currencies that use them.
-const SIGNS: [(&str, &str); 11] = [
-    ("€", "EUR"),
-    ("$", "USD CAD AUD NZD SGD HKD TWD MXN ARS CLP COP"),
-    ("US$", "USD"),
-    ("R$", "BRL"),
-    ("£", "GBP"),
-    ("¥", "JPY CNY"),
-    ("₹", "INR"),
-    ("Fr.", "CHF"),
-    ("kr", "DKK ISK NOK SEK"),
-    ("zł", "PLN"),
-    ("Kč", "CZK"),
-];
 
 /// The character before the fraction of an amount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,7 +76,7 @@ fn split_affixes(text: &str) -> Option<(&str, &str, &str)> {
 
 /// Returns the number in a cell in thousandths, read with a decimal point and with a decimal comma.
 /// `None` for a reading that is invalid or has more than three places.
-pub(crate) fn thousandths(text: &str) -> [Option<u64>; 2] {
+pub fn thousandths(text: &str) -> [Option<u64>; 2] {
     MARKS.map(|mark| {
         let (whole, fraction) = mark.split(split_affixes(text)?.1)?;
         format!("{whole}{fraction:0<3}")
@@ -97,13 +86,24 @@ pub(crate) fn thousandths(text: &str) -> [Option<u64>; 2] {
     })
 }
 
+/// Returns the currencies that the code or sign in an amount may stand for: one for `5,00 €` and
+/// `-USD 5`, several for `$5`, and none for `5`.
+pub fn amount_currencies(text: &str) -> Vec<Currency> {
+    let (before, _, after) = split_affixes(text).unwrap_or_default();
+    [before, after]
+        .into_iter()
+        .map(|affix| of_code_or_sign(affix.trim_matches([' ', ',', '-', '−', '(', ')'])))
+        .find(|currencies| !currencies.is_empty())
+        .unwrap_or_default()
+}
+
 /// Whether two cells can be one amount that was split at its comma.
 pub(crate) fn is_split_amount(first: &str, second: &str) -> bool {
     let Some(("", _, unit)) = split_affixes(second) else {
         return false;
     };
-    let is_sign = SIGNS.iter().any(|(sign, _)| *sign == unit);
-    (unit.is_empty() || is_sign || Currency::new(unit).is_ok())
+    (unit.is_empty() || !of_code_or_sign(unit).is_empty())
+        && !first.is_empty()
         && !first.contains(',')
         && !second.contains(',')
         && thousandths(&format!("{first},{second}")) != [None; 2]
@@ -133,9 +133,7 @@ pub fn decimal_amount(
             return Err(fault("is negative; billingd cannot charge a credit"));
         }
         let code = currency.as_str();
-        let is_sign = SIGNS
-            .iter()
-            .any(|(sign, codes)| *sign == affix && codes.contains(code));
+        let is_sign = codes_of_sign(affix).is_some_and(|codes| codes.contains(code));
         if !(affix.is_empty() || is_sign || affix.eq_ignore_ascii_case(code)) {
             return Err(fault(&format!(
                 "has {}, which does not stand for {code}",

@@ -27,7 +27,38 @@ pub struct Column {
     pub(crate) is_amount: bool,
     pub(crate) is_keyword: bool,
     aliases: &'static str,
-    pub(crate) preferred: &'static str,
+    pub(crate) rank: fn(&Heading) -> Option<u8>,
+}
+
+/// A heading that may be proposed for a column. See [`Column::ranked_by`].
+pub struct Heading<'a> {
+    pub text: &'a str,
+    /// `text` without letter case, accents and punctuation.
+    pub name: &'a str,
+    /// It is one of the column's aliases, or the column's name with a typing error.
+    pub is_alias: bool,
+    /// The `name` of every heading in the line.
+    pub names: &'a [String],
+    pub(crate) place: usize,
+    pub(crate) rows: &'a [Vec<String>],
+}
+
+impl Heading<'_> {
+    /// The cells below the heading that are not empty, from the first rows only.
+    pub fn values(&self) -> impl Iterator<Item = &str> + Clone {
+        self.rows
+            .iter()
+            .filter_map(|row| row.get(self.place))
+            .map(String::as_str)
+            .filter(|cell| !cell.is_empty())
+    }
+
+    /// For each of the first rows, the cell below this heading and the cell at `other` in `names`.
+    pub fn values_beside(&self, other: usize) -> impl Iterator<Item = (&str, &str)> {
+        self.rows
+            .iter()
+            .filter_map(move |row| Some((row.get(self.place)?.as_str(), row.get(other)?.as_str())))
+    }
 }
 
 impl Column {
@@ -42,7 +73,7 @@ impl Column {
             is_amount: false,
             is_keyword: false,
             aliases: "",
-            preferred: "",
+            rank: |heading| heading.is_alias.then_some(0),
         }
     }
 
@@ -101,10 +132,10 @@ impl Column {
         Column { aliases, ..self }
     }
 
-    /// Sets the headings to propose before any alias, the best first. Write them like aliases,
-    /// without `*`.
-    pub const fn preferred(self, preferred: &'static str) -> Column {
-        Column { preferred, ..self }
+    /// Sets the function that chooses among the headings. The lowest rank is proposed, and `None`
+    /// never. By default, all aliases have one rank, and other headings have none.
+    pub const fn ranked_by(self, rank: fn(&Heading) -> Option<u8>) -> Column {
+        Column { rank, ..self }
     }
 
     /// Whether a heading, without letter case, accents and punctuation, is an alias, or the name
@@ -136,10 +167,11 @@ impl Mapping {
         pair.map(|(_, heading)| heading.as_str())
     }
 
-    /// Adds `heading` as the choice for the column. Replaces commas, apostrophes and control
+    /// Makes `heading` the choice for the column. Replaces commas, apostrophes and control
     /// characters with spaces, because they would need escaping. Headings match without them.
-    pub(crate) fn with(mut self, column: &Column, heading: &str) -> Mapping {
+    pub fn with(mut self, column: &Column, heading: &str) -> Mapping {
         let heading = heading.replace(|c: char| c.is_control() || ",'".contains(c), " ");
+        self.0.retain(|(key, _)| !column.has_key(key));
         self.0.push((column.key.to_owned(), heading));
         self
     }

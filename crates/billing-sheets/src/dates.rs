@@ -1,8 +1,12 @@
-//! Reads dates as spreadsheets write them: `31.12.2026`, `12/31/2026`, `31 Dec 2026`.
+//! Reads dates as spreadsheets write them: `31.12.2026`, `12/31/2026`, `31 Dec 2026`,
+//! `20261231`.
+
+use std::ops::RangeInclusive;
 
 use jiff::{
     ToSpan,
     civil::{Date, Time},
+    tz::Offset,
 };
 
 use crate::text::{is_digits, quoted, unanimous};
@@ -22,6 +26,10 @@ const CLEAR_FORMATS: [&str; 12] = [
     "%b. %d, %Y",
     "%d %b, %Y",
 ];
+/// The years of a date that has only digits. No number is such a date both with its year first and
+/// with its year last, because 19, 20 and 21 are no months.
+const COMPACT_YEARS: RangeInclusive<i16> = 1970..=2199;
+const OFFSET_HOURS_MAX: i32 = 14;
 const TIME_FORMATS: [&str; 4] = ["%H:%M", "%H:%M:%S%.f", "%I:%M %p", "%I:%M:%S %p"];
 
 /// The order of day and month in a date that ends with the year.
@@ -74,6 +82,13 @@ struct Readings {
 
 impl Readings {
     fn of(text: &str) -> Option<Readings> {
+        if text.len() == 8 && is_digits(text) {
+            return Some(Readings {
+                day_first: compact_date(&text[4..], &text[2..4], &text[..2]),
+                month_first: compact_date(&text[4..], &text[..2], &text[2..4]),
+                year_first: compact_date(&text[..4], &text[4..6], &text[6..]),
+            });
+        }
         let parts: Vec<_> = text.splitn(3, ['.', '/', '-']).map(str::trim).collect();
         let [first, second, last] = parts.try_into().ok()?;
         let date = |year: &str, month: &str, day: &str| {
@@ -95,6 +110,55 @@ impl Readings {
             year_first: date(first, second, last),
         })
     }
+}
+
+fn compact_date(year: &str, month: &str, day: &str) -> Option<Date> {
+    Date::new(year.parse().ok()?, month.parse().ok()?, day.parse().ok()?)
+        .ok()
+        .filter(|date| COMPACT_YEARS.contains(&date.year()))
+}
+
+/// Splits `2026-12-04 12:33 -0500` into its local time and its offset. Also reads `UTC`, `GMT+1`
+/// and `2026-12-04+01:00`. Without an offset, returns the whole text. A name such as `CST` is no
+/// offset, because several zones share it.
+pub fn split_offset(text: &str) -> (&str, Option<Offset>) {
+    if let Some(local) = [" UTC", " GMT", "Z"]
+        .iter()
+        .find_map(|zone| text.strip_suffix(zone))
+    {
+        return (local.trim_end(), Some(Offset::UTC));
+    }
+    let split = text.rfind(['+', '-']).and_then(|sign| {
+        let (local, offset) = text.split_at(sign);
+        // In `04-12-2026`, the last number is the year.
+        let follows_day = local.len() == "2026-12-04".len() && offset.contains(':');
+        if !(local.contains(':') || follows_day) {
+            return None;
+        }
+        let local = local.trim_end_matches("UTC").trim_end_matches("GMT");
+        Some((local.trim_end(), Some(parse_offset(offset)?)))
+    });
+    split.unwrap_or((text, None))
+}
+
+/// Reads `+1`, `-05`, `-0500` or `+05:30`.
+fn parse_offset(text: &str) -> Option<Offset> {
+    let (sign, digits) = text.split_at_checked(1)?;
+    let (hours, minutes) = match digits.split_once(':') {
+        Some(parts) => parts,
+        None if digits.len() == 4 => digits.split_at_checked(2)?,
+        None => (digits, "00"),
+    };
+    if hours.len() > 2 || minutes.len() != 2 {
+        return None;
+    }
+    let hours: i32 = hours.parse().ok()?;
+    let minutes: i32 = minutes.parse().ok()?;
+    if hours > OFFSET_HOURS_MAX || minutes >= 60 {
+        return None;
+    }
+    let seconds = (hours * 60 + minutes) * 60;
+    Offset::from_seconds(if sign == "-" { -seconds } else { seconds }).ok()
 }
 
 /// Splits `2026-12-04 12:33` into the text of its date, and its time. Without a time that can be
@@ -124,6 +188,7 @@ pub fn date(text: &str, order: Option<DateOrder>) -> Option<Result<Date, String>
     }
     let readings = Readings::of(text).map(|all| (all.day_first, all.month_first, all.year_first));
     match (readings.unwrap_or_default(), order) {
+        ((None, None, year_first), _) if is_digits(text) => year_first.map(Ok),
         ((None, None, _), _) => CLEAR_FORMATS
             .iter()
             .filter_map(|format| Date::strptime(format, text).ok())

@@ -1,15 +1,20 @@
 //! Finds the header and the separator of a table, and matches the headings with the columns.
 
-use std::{cmp::Reverse, io::Read};
+use std::{
+    cmp::Reverse,
+    io::{self, Read},
+};
 
 use crate::{
-    Column, Mapping, Options, Unreadable,
+    Column, Heading, Mapping, Options, Unreadable,
     records::Records,
     text::{folded, listed, quoted},
 };
 
 /// The header must be among this many lines at the top.
 const TOP_LINES_MAX: usize = 50;
+/// Lines below the header whose values help to choose among its headings.
+const SAMPLE_LINES: usize = 30;
 /// Mappings that one message offers.
 const CHOICES_SHOWN_MAX: usize = 4;
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
@@ -20,6 +25,8 @@ pub struct Header {
     pub line: u64,
     /// The mapping in use, if some headings only resemble their columns. The user must confirm it.
     pub proposal: Option<Mapping>,
+    /// The mapping in use: the proposal, or else that of the user.
+    pub mapping: Mapping,
     pub(crate) separator: char,
     pub(crate) headings: Vec<String>,
     /// For each column, its index in `headings`.
@@ -76,14 +83,16 @@ impl Header {
             .map(|line| line.text.as_str())
             .and_then(declared_separator);
         let mut best: Option<Candidate> = None;
+        let mut best_offset = 0;
         for offset in usize::from(declared.is_some())..TOP_LINES_MAX {
             for separator in declared.into_iter().chain(SEPARATORS) {
                 if let Some(record) = records.peek(offset, separator)?
                     && let Ok(cells) = record.cells
                 {
-                    let next = Candidate::new(record.line, separator, cells, columns, options);
+                    let next = Candidate::new(record.line, separator, cells, &[], columns, options);
                     if best.as_ref().is_none_or(|best| next.rank() > best.rank()) {
                         best = Some(next);
+                        best_offset = offset;
                     }
                 }
             }
@@ -93,7 +102,11 @@ impl Header {
         }
         let line = best.as_ref().map_or(first.line, |best| best.line);
         let header = match best {
-            Some(best) => best.into_header(columns, options),
+            Some(best) => {
+                let rows = rows_below(records, best_offset, best.separator)?;
+                Candidate::new(line, best.separator, best.headings, &rows, columns, options)
+                    .into_header(columns, options)
+            }
             None => first
                 .cells
                 .map_err(|unsplit| unsplit.reason)
@@ -103,9 +116,47 @@ impl Header {
     }
 }
 
+/// The readable rows among the [`SAMPLE_LINES`] lines after the line at `offset`. Consumes none.
+fn rows_below(
+    records: &mut Records<impl Read>,
+    offset: usize,
+    separator: char,
+) -> io::Result<Vec<Vec<String>>> {
+    let mut rows = Vec::new();
+    let mut next = offset + 1;
+    while next <= offset + SAMPLE_LINES
+        && let Some(record) = records.peek(next, separator)?
+    {
+        next += record.line_count.max(1);
+        rows.extend(record.cells.ok());
+    }
+    Ok(rows)
+}
+
 /// Reads `sep=;`, the line that tells Excel the separator.
 fn declared_separator(line: &str) -> Option<char> {
     line.trim_matches('"').strip_prefix("sep=")?.chars().next()
+}
+
+/// The places of the headings that have the column's best rank. A heading that is the column's key
+/// wins if no other heading is an alias.
+fn best_places(column: &Column, headings: &[Heading]) -> Vec<usize> {
+    let aliases: Vec<_> = headings.iter().filter(|heading| heading.is_alias).collect();
+    if let [only] = aliases[..]
+        && only.text == column.key
+    {
+        return vec![only.place];
+    }
+    let ranked: Vec<_> = headings
+        .iter()
+        .filter_map(|heading| Some(((column.rank)(heading)?, heading.place)))
+        .collect();
+    let best = ranked.iter().map(|(rank, _)| *rank).min();
+    ranked
+        .into_iter()
+        .filter(|(rank, _)| Some(*rank) == best)
+        .map(|(_, place)| place)
+        .collect()
 }
 
 /// A line that may be the header.
@@ -115,7 +166,7 @@ struct Candidate {
     headings: Vec<String>,
     /// For each column, the headings with its name, or with the name that the user chose.
     exact: Vec<Vec<usize>>,
-    /// For each column without such a name, the unused headings that resemble it.
+    /// For each column without such a name, the unused headings with its best rank.
     similar: Vec<Vec<usize>>,
 }
 
@@ -124,6 +175,7 @@ impl Candidate {
         line: u64,
         separator: char,
         headings: Vec<String>,
+        rows: &[Vec<String>],
         columns: &[Column],
         options: &Options,
     ) -> Candidate {
@@ -136,27 +188,31 @@ impl Candidate {
             .collect();
         let named = |name: &String| places().filter(|place| names[*place] == *name).collect();
         let exact: Vec<Vec<usize>> = wanted.iter().map(named).collect();
-        let similar = columns
-            .iter()
-            .zip(&exact)
-            .map(|(column, exact)| {
-                let is_open = exact.is_empty() && chosen(column).is_none();
-                let unused = places().filter(|place| is_open && !wanted.contains(&names[*place]));
-                let similar: Vec<_> = unused
-                    .clone()
-                    .filter(|place| column.resembles(&names[*place]))
-                    .collect();
-                let best = column
-                    .preferred
-                    .split_whitespace()
-                    .find_map(|name| unused.clone().find(|place| names[*place] == name));
-                match (&similar[..], best) {
-                    ([place], _) if headings[*place] == column.key => similar,
-                    (_, Some(best)) => vec![best],
-                    (_, None) => similar,
-                }
-            })
-            .collect();
+        // A command line that names all needed columns must keep working without a confirmation.
+        // So only an alias is then proposed for an optional column.
+        let is_complete = columns.iter().zip(&exact).all(|(column, exact)| {
+            !column.needs_heading
+                || !exact.is_empty()
+                || headings.iter().any(|heading| heading == column.key)
+        });
+        let mut similar: Vec<Vec<usize>> = Vec::new();
+        for (column, exact) in columns.iter().zip(&exact) {
+            let is_open = exact.is_empty() && chosen(column).is_none();
+            let unused = places()
+                .filter(|place| is_open && !wanted.contains(&names[*place]))
+                .filter(|place| similar.iter().all(|taken| *taken != [*place]))
+                .map(|place| Heading {
+                    text: &headings[place],
+                    name: &names[place],
+                    is_alias: column.resembles(&names[place]),
+                    names: &names,
+                    place,
+                    rows,
+                })
+                .filter(|heading| heading.is_alias || column.needs_heading || !is_complete);
+            let best = best_places(column, &unused.collect::<Vec<_>>());
+            similar.push(best);
+        }
         Candidate {
             line,
             separator,
@@ -261,7 +317,8 @@ impl Candidate {
         Ok(Header {
             declined: columns.iter().copied().filter(is_declined).collect(),
             line: self.line,
-            proposal: (mapping != options.columns).then_some(mapping),
+            proposal: (mapping != options.columns).then(|| mapping.clone()),
+            mapping,
             separator: self.separator,
             headings: self.headings,
             places,

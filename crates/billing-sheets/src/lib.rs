@@ -4,6 +4,7 @@
 
 mod amounts;
 mod columns;
+mod currencies;
 mod dates;
 mod header;
 mod lines;
@@ -16,9 +17,10 @@ mod totals;
 mod workbook;
 mod workbook_cells;
 
-pub use amounts::{DecimalMark, decimal_amount, typed_amount};
-pub use columns::{CUSTOMER_ID, Column, INVOICE_ID, Mapping};
-pub use dates::{DateOrder, date, split_time};
+pub use amounts::{DecimalMark, amount_currencies, decimal_amount, thousandths, typed_amount};
+pub use columns::{CUSTOMER_ID, Column, Heading, INVOICE_ID, Mapping};
+pub use currencies::{currencies, has_other_meaning};
+pub use dates::{DateOrder, date, split_offset, split_time};
 pub use header::Header;
 pub use lines::open_file;
 pub use options::{Encoding, Options, Unreadable};

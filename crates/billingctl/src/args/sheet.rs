@@ -55,11 +55,15 @@ pub struct InvoiceSheet {
     /// The currency of your own books. Needed for amounts in it, such as Odoo's Amount Due Signed.
     #[arg(long, value_name = "CODE", value_parser = Currency::new, help_heading = HEADING)]
     pub company_currency: Option<Currency>,
+    /// The statuses of the rows to charge, such as 'Pending payment,On hold'. Rows with another
+    /// status are skipped.
+    #[arg(long, value_name = "STATUS,...", value_delimiter = ',', help_heading = HEADING)]
+    pub open: Vec<String>,
     /// What the amounts mean in a file with one line per item.
     #[arg(long, value_enum, value_name = "HOW", help_heading = HEADING)]
     pub items: Option<ItemAmounts>,
-    /// A column that only seems to show a payment, a credit, an open amount or a void invoice. May
-    /// be repeated.
+    /// A column that only seems to show a payment, a credit, an open amount, a void invoice or the
+    /// currency. May be repeated.
     #[arg(long, value_name = "HEADING", help_heading = HEADING)]
     pub ignore_column: Vec<String>,
     /// A row that has the sum of its neighbours is an invoice, and not their total.

@@ -2,12 +2,14 @@
 
 use billing_sheets::{CUSTOMER_ID, Column, INVOICE_ID};
 
+use super::ranking;
+
 pub const STATUS: Column = Column::optional("status")
     .keyword()
     .aliases("invoicestatus paymentstatus zahlstatus zahlungsstatus");
 pub const COLUMNS: [Column; 9] = [
-    INVOICE_ID,
-    CUSTOMER_ID,
+    INVOICE_ID.ranked_by(ranking::invoice_id),
+    CUSTOMER_ID.ranked_by(ranking::customer_id),
     Column::required("amount_minor")
         .key("amount")
         .amount()
@@ -15,22 +17,20 @@ pub const COLUMNS: [Column; 9] = [
             "amount* total totalamount invoiceamount* balance* openbalance outstanding* betrag* \
          brutto* rechnungsbetrag* gesamtbetrag* summe offen offenerbetrag* restbetrag* linetotal",
         )
-        .preferred(
-            "amountremaining openbalance openamount balancedue invoicebalance invoiceamountdue \
-             amountdue balance outstanding offenerbetrag restbetrag",
-        ),
+        .ranked_by(ranking::amount),
     Column::optional("currency")
-        .aliases("currency* curr ccy wahrung* waehrung* whg wkz devise moneda"),
+        .aliases("currency* curr ccy wahrung* waehrung* whg wkz devise moneda")
+        .ranked_by(ranking::currency),
     Column::optional("due_at").aliases(
         "due* datedue paymentdue* fallig* faellig* zahlbarbis zahlungsziel echeance vencimiento \
          invoiceduedate",
-    ),
+    ).ranked_by(ranking::due_at),
     Column::optional("priority").aliases("prio*"),
-    STATUS,
+    STATUS.ranked_by(ranking::status),
     Column::optional("transaction_type")
         .keyword()
         .aliases("type belegart"),
-    Column::optional("debit_mark").keyword(),
+    Column::optional("debit_mark").keyword().ranked_by(ranking::debit_mark),
 ];
 pub type Cells = [String; COLUMNS.len()];
 // Indexes into `COLUMNS` and `Cells`.
@@ -38,3 +38,5 @@ pub const CUSTOMER: usize = 1;
 pub const AMOUNT: usize = 2;
 pub const CURRENCY: usize = 3;
 pub const DUE_AT: usize = 4;
+pub const STATUS_CELL: usize = 6;
+pub const TRANSACTION_TYPE: usize = 7;

@@ -1,6 +1,6 @@
 //! Tells from an English or German heading what its column says about the money that is owed.
 
-use billing_sheets::folded;
+use billing_sheets::{folded, is_one_of};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -53,16 +53,17 @@ const HEADINGS: [(Kind, &str); 11] = [
     (
         Kind::Total,
         "total totalamount amounttotal grandtotal gross grossamount originalamount invoiceamount \
-         brutto bruttobetrag gesamtbetrag rechnungsbetrag",
+         ordertotal ordertotalamount amountincludingvat amountincludingtax totalinclvat \
+         totalincltax brutto bruttobetrag gesamtbetrag gesamtbetragbrutto rechnungsbetrag",
     ),
     (
         Kind::Open,
         "balance balancedue openbalance open openamount outstanding outstandingamount \
          amountoutstanding outstandingbalance remaining amountremaining remainingamount \
          remainingbalance unpaid unpaidamount amounttocollect owed amountowed owing amountowing \
-         offen offenerbetrag restbetrag",
+         amountunpaid amountopen offen offenerbetrag betragoffen restbetrag",
     ),
-    (Kind::Due, "amountdue dueamount totaldue"),
+    (Kind::Due, "amountdue dueamount totaldue amounttobepaid"),
     (
         Kind::PaidAmount,
         "amountpaid paidamount paidtodate totalpaid payments amountreceived bezahlterbetrag",
@@ -75,7 +76,8 @@ const HEADINGS: [(Kind, &str); 11] = [
     (
         Kind::PaidDate,
         "datepaid paiddate paidat paidon fullypaidondate settledat settledon settleddate \
-         datesettled bezahltam zahlungseingang",
+         datesettled clearingdate clearingdocument bezahltam zahlungseingang ausgleichsdatum \
+         ausgleichsbeleg",
     ),
     (
         Kind::Paid,
@@ -98,7 +100,9 @@ const AMBIGUOUS_HEADINGS: [(Kind, &str); 3] = [
         Kind::PaidIfAmount,
         "payment received collected amountcollected collectedamount receivedamount deposit \
          deposits depositamount prepayment downpayment credit credits creditamount creditnotes \
-         zahlung zahlungen gutschrift erhalten creditnote creditmemo return haben",
+         zahlung zahlungen gutschrift erhalten creditnote creditmemo return haben applied \
+         amountapplied appliedamount paymentsapplied paymentsmade totalpayments totalreceived \
+         amountallocated betragerhalten erhaltenerbetrag zahlungseingange",
     ),
     (
         Kind::OpenIfAmount,
@@ -117,7 +121,7 @@ const PARTS: [(Kind, &str); 6] = [
         Kind::Foreign,
         "incurrency amountcurrency foreignamount foreigntotal foreignbalance foreignopen \
          foreigncurrency transactioncurrency documentcurrency invoicecurrency fremdwahrung \
-         belegwahrung endevise",
+         belegwahrung endevise doccurr",
     ),
     (Kind::Status, "status"),
     (
@@ -141,18 +145,68 @@ const UNRELATED: &str = "customerbalance clientbalance accountbalance creditbala
     startingbalance endingbalance openingbalance runningbalance customerstatus clientstatus \
     customertype subscription plan tier expected days policy terms";
 
+/// Parts of headings that name a currency of the company or its bank, and not that of the invoice.
+pub const COMPANY_WORDS: &str = "local loccurr lcy lcurr base basis home haus company functional \
+    accounting reporting group converted settlement payout fee";
+
 /// Whether an amount is in the company's currency, like Odoo's `Amount Due Signed`.
 pub fn names_company_currency(heading: &str) -> bool {
     const WORDS: &str = "signed companycurrency basecurrency basegrandtotal basetotal homecurrency \
-        homeamount homebalance hometotal localcurrency lcy bcy hauswahrung basiswahrung";
+        homeamount homebalance hometotal localcurrency loccurr lcy bcy hauswahrung basiswahrung";
     let heading = folded(heading);
     WORDS.split(' ').any(|word| heading.contains(word)) && !heading.contains("incurrency")
+}
+
+/// Whether the [`folded`] heading contains one of `parts`, which are separated by spaces.
+pub fn contains_any(parts: &str, name: &str) -> bool {
+    parts.split(' ').any(|part| name.contains(part))
+}
+
+/// Whether the [`folded`] heading has a word for a sum of money.
+pub fn names_amount(name: &str) -> bool {
+    const WORDS: &str = "amount amt total balance price value betrag summe saldo preis montant";
+    contains_any(WORDS, name) || (name.contains("umsatz") && !name.contains("wkz"))
+}
+
+/// Whether a heading is like `Document Currency` or `WKZ Umsatz`. `Amount in Currency` and
+/// `Currency Rate` are not.
+pub fn names_currency(heading: &str) -> bool {
+    const PARTS: &str = "currenc wahrung waehrung valuta moneda moeda waluta parabirimi";
+    const WORDS: &str = "cur curr ccy crcy cy wkz whg waers devise divisa";
+    let name = folded(heading);
+    let mut words = heading.split(|c: char| !c.is_alphabetic());
+    (contains_any(PARTS, &name) || words.any(|word| is_one_of(WORDS, word)))
+        && !names_amount(&name)
+        && !contains_any(
+            "rate kurs factor incurrency endevise remaining paid due",
+            &name,
+        )
+}
+
+/// Whether a heading says that its amount is what remains to be paid, also among other words, as in
+/// `Balance (USD)`.
+pub fn names_open_amount(heading: &str) -> bool {
+    const OPEN: &str = "balance outstanding remaining unpaid residual amountdue amtdue dueamount \
+        openamount amountopen owed owing offen restbetrag saldo";
+    const OTHER: &str = "previous prior before original forward impact date datum status stock \
+        quantity qty hours allowed disc tax vat";
+    let name = folded(heading);
+    match meaning(heading) {
+        None => false,
+        Some(Meaning { kind, is_certain }) => match kind {
+            Kind::Open | Kind::Due if is_certain => true,
+            Kind::OpenIfAmount => true,
+            Kind::Open | Kind::Foreign => contains_any(OPEN, &name) && !contains_any(OTHER, &name),
+            _ => false,
+        },
+    }
 }
 
 /// Returns what a column with this heading says about an invoice, or `None` if it is known to say
 /// nothing. An unknown column may be a status, as with "paid" in a column of notes.
 pub fn meaning(heading: &str) -> Option<Meaning> {
-    let heading = folded(heading);
+    let is_currency = names_currency(heading);
+    let heading = folded(&heading.replace("Amt", "Amount"));
     let stems = PREFIXES
         .iter()
         .filter_map(|prefix| heading.strip_prefix(prefix))
@@ -173,9 +227,10 @@ pub fn meaning(heading: &str) -> Option<Meaning> {
     }
     // "Pending balance" is not Stripe's "Ending balance".
     let heading = heading.replace("pending", "");
-    let contains = |parts: &str| parts.split(' ').any(|part| heading.contains(part));
-    let found = PARTS.iter().find(|(_, parts)| contains(parts));
-    (!contains(UNRELATED)).then(|| Meaning {
+    let found = PARTS
+        .iter()
+        .find(|(_, parts)| !is_currency && contains_any(parts, &heading));
+    (!contains_any(UNRELATED, &heading)).then(|| Meaning {
         kind: found.map_or(Kind::Status, |(kind, _)| *kind),
         is_certain: false,
     })

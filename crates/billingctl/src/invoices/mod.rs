@@ -1,11 +1,14 @@
 //! Files of invoices and payments: reads them, and generates invoices for tests.
 
 mod columns;
+mod currency_columns;
 mod generate;
 mod headings;
 mod items;
 mod notation;
+mod open_statuses;
 mod payments;
+mod ranking;
 mod reader;
 mod settlement;
 mod statuses;

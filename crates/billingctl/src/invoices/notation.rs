@@ -3,8 +3,8 @@
 
 use billing_core::{AmountMinor, Currency, Money};
 use billing_sheets::{
-    DateOrder, DecimalMark, Header, date, decimal_amount, is_one_of, is_rounded,
-    is_workbook_number, quoted, split_time, wrong,
+    DateOrder, DecimalMark, Header, amount_currencies, currencies, date, decimal_amount, is_one_of,
+    is_rounded, is_workbook_number, quoted, split_offset, split_time, wrong,
 };
 use jiff::{
     Timestamp,
@@ -12,7 +12,7 @@ use jiff::{
     tz::TimeZone,
 };
 
-use super::columns::{AMOUNT, CURRENCY, Cells, DUE_AT};
+use super::columns::{AMOUNT, COLUMNS, CURRENCY, Cells, DUE_AT};
 use crate::args::{Amounts, Dates, InvoiceSheet};
 
 const NO_ZONE: &str = "has no time zone: pass --time-zone, or add an offset \
@@ -39,6 +39,10 @@ pub struct Notation {
     /// `--time-zone`, or its default, decides a due date in the first rows.
     pub depends_on_zone: bool,
     currency: Option<Currency>,
+    /// The code or sign in an amount decides the currency of a row that has none. That is so
+    /// without `--currency`, or if the first rows have several. One sign in all rows may be only the
+    /// format of a spreadsheet's column.
+    amounts_name_currency: bool,
     /// From a heading such as `Betrag (EUR)`.
     heading_currency: Option<Currency>,
 }
@@ -52,10 +56,11 @@ enum Unit {
 impl Notation {
     /// Works out how the file writes its values, from the flags, the header and a sample of rows.
     /// Also returns the flags that it has guessed, if any. The error names all flags that are
-    /// missing.
+    /// missing. `currency_headings` are the unused columns that have currencies.
     pub fn of(
         header: &Header,
         sample: &[&Cells],
+        currency_headings: &[&str],
         sheet: &InvoiceSheet,
         is_workbook: bool,
     ) -> Result<(Notation, Option<SuggestedFlags>), String> {
@@ -67,12 +72,21 @@ impl Notation {
         let heading_currency = heading
             .split(|c: char| !c.is_alphabetic())
             .filter(|word| !is_one_of("all top", word))
-            .find_map(|word| Currency::new(word).ok());
+            .find_map(|word| Currency::new(word).ok())
+            .or_else(|| {
+                let mut signs = heading.matches(['€', '£']);
+                signs.next().and_then(|sign| currencies(sign).pop())
+            });
+        let mut signs: Vec<_> = column(AMOUNT).map(amount_currencies).collect();
+        signs.retain(|currencies| !currencies.is_empty());
+        signs.dedup();
+        let lacks_currency = header.heading(CURRENCY).is_none() && sheet.currency.is_none();
+        let asks_for_column = lacks_currency && !currency_headings.is_empty();
         let heading = quoted(heading);
         let mut sheet = sheet.clone();
         let mut flags = Vec::new();
         let mut questions = Vec::new();
-        if let Some(mapping) = &header.proposal {
+        if let Some(mapping) = header.proposal.as_ref().filter(|_| !asks_for_column) {
             flags.push(format!("--columns {mapping}"));
             sheet.sheet.columns = Some(mapping.clone());
         }
@@ -87,7 +101,7 @@ impl Notation {
         }
         let says_utc = header.heading(DUE_AT).is_some_and(names_utc);
         let has_no_zone = |due: &str| {
-            !(due.is_empty() || due.ends_with(" UTC") || due.parse::<Timestamp>().is_ok())
+            !(due.is_empty() || split_offset(due).1.is_some() || due.parse::<Timestamp>().is_ok())
         };
         let notation = Notation {
             mark,
@@ -106,11 +120,12 @@ impl Notation {
                 Some(Amounts::DecimalComma) => Unit::Major(Some(DecimalMark::Comma)),
             },
             date_order: match sheet.dates {
-                None => DateOrder::proved_by(column(DUE_AT)),
+                None => DateOrder::proved_by(column(DUE_AT).map(|due| split_offset(due).0)),
                 Some(Dates::Dmy) => Some(DateOrder::DayFirst),
                 Some(Dates::Mdy) => Some(DateOrder::MonthFirst),
             },
             currency: sheet.currency,
+            amounts_name_currency: sheet.currency.is_none() || signs.len() > 1,
             heading_currency,
         };
         // The wrong unit would charge a hundred times too much or too little.
@@ -131,7 +146,17 @@ impl Notation {
             }
             Unit::Minor | Unit::Major(_) => {}
         }
-        if header.heading(CURRENCY).is_none() && sheet.currency.is_none() {
+        if asks_for_column {
+            let choices: Vec<_> = currency_headings
+                .iter()
+                .map(|heading| header.mapping.clone().with(&COLUMNS[CURRENCY], heading))
+                .map(|mapping| format!("--columns {mapping}"))
+                .collect();
+            questions.push(format!(
+                "name the column with the currency of {heading}: pass {}",
+                choices.join(" or ")
+            ));
+        } else if lacks_currency && (signs.is_empty() || signs.iter().any(|sign| sign.len() > 1)) {
             questions.push("the header does not name currency: pass --currency CODE".to_owned());
         }
         let flags = (!flags.is_empty()).then(|| flags.join(" "));
@@ -146,7 +171,7 @@ impl Notation {
     fn both_units(&self, sample: &[&Cells]) -> String {
         let example = sample.iter().find_map(|cells| {
             let text = &cells[AMOUNT];
-            let currency = self.currency(&cells[CURRENCY]).ok()?;
+            let currency = self.currency(cells).ok()?;
             let major = Money::new(decimal_amount(text, currency, None).ok()?, currency);
             let minor = Money::new(text.parse().ok()?, currency);
             (major != minor)
@@ -159,18 +184,32 @@ impl Notation {
         )
     }
 
-    /// Parses a currency code or `€`. An empty cell means `--currency`.
-    pub fn currency(&self, text: &str) -> Result<Currency, String> {
-        let code = match text {
-            "" => {
-                return self
-                    .currency
-                    .ok_or_else(|| "currency is missing".to_owned());
-            }
-            "€" => "EUR",
-            code => code,
+    /// Returns the currency of a row: that of its cell, or else of its amount, or else `--currency`.
+    /// `--currency` also decides a sign that several currencies share.
+    pub fn currency(&self, cells: &Cells) -> Result<Currency, String> {
+        let text = &cells[CURRENCY];
+        let possible = if !text.is_empty() {
+            currencies(text)
+        } else if self.amounts_name_currency {
+            amount_currencies(&cells[AMOUNT])
+        } else {
+            Vec::new()
         };
-        Currency::new(code).map_err(|bound| wrong(text, &bound))
+        let default = self
+            .currency
+            .filter(|default| possible.is_empty() || possible.contains(default));
+        match possible[..] {
+            [currency] => Ok(currency),
+            [] if text.is_empty() => default
+                .ok_or_else(|| "currency is missing: pass --currency CODE for such rows".to_owned()),
+            [] => Currency::new(text).map_err(|bound| wrong(text, &bound)),
+            [first, second, ..] => default.ok_or_else(|| {
+                format!(
+                    "{} has several currencies, such as {first} and {second}: pass --currency CODE, or write the code",
+                    quoted(if text.is_empty() { &cells[AMOUNT] } else { text })
+                )
+            }),
+        }
     }
 
     /// Parses an invoice's amount. Returns `None` for 0.00, which exports show for a paid invoice.
@@ -232,10 +271,8 @@ impl Notation {
     /// in UTC. Refuses a time of day without a zone, or one that a change of the clocks makes
     /// ambiguous.
     pub fn due_at(&self, text: &str) -> Result<prost_types::Timestamp, String> {
-        let (local, zone) = match text.strip_suffix(" UTC") {
-            Some(local) => (local, Some(TimeZone::UTC)),
-            None => (text, self.zone.clone()),
-        };
+        let (local, offset) = split_offset(text);
+        let zone = offset.map(TimeZone::fixed).or_else(|| self.zone.clone());
         let zone_of_dates = zone.clone().unwrap_or(TimeZone::UTC);
         let bound = match due_at(text, &zone_of_dates) {
             Ok(time) => return Ok(time),

@@ -14,12 +14,14 @@ use billing_sheets::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    columns::{AMOUNT, COLUMNS, CURRENCY, CUSTOMER, Cells, DUE_AT},
+    columns::{AMOUNT, COLUMNS, CUSTOMER, Cells, DUE_AT},
+    currency_columns::CurrencyColumns,
     headings::Kind,
     items::{Rule, Terms},
     notation::{Notation, SuggestedFlags},
+    open_statuses::OpenStatuses,
     settlement::{NotOwed, Settlement, not_ignored},
-    statuses::{CREDITS, OTHER_DOCUMENTS, OWED, PARTLY_PAID, SETTLED, is_mark, mark_pairs},
+    statuses::{CREDITS, OTHER_DOCUMENTS, OWED, SETTLED, is_mark, mark_pairs},
     total_rows::TotalRows,
     unread::UnreadColumns,
 };
@@ -53,6 +55,8 @@ pub enum Content {
         cause: String,
         may_reduce_invoice: bool,
     },
+    /// A further line of the invoice above it, whose first line has the whole amount.
+    Continuation,
     /// A title or a total.
     Skipped {
         reason: String,
@@ -75,7 +79,7 @@ impl Content {
                 ..
             } => slice::from_ref(id),
             Content::Broken { ids, .. } => ids,
-            Content::OtherDocument { .. } | Content::Skipped { .. } => &[],
+            Content::OtherDocument { .. } | Content::Continuation | Content::Skipped { .. } => &[],
         }
     }
 }
@@ -100,6 +104,10 @@ pub struct InvoiceLines<R> {
     items: Option<ItemAmounts>,
     previous_id: String,
     previous_customer: String,
+    /// The cells of the columns, and all cells, of the last row that has an amount.
+    first_line: Option<(Cells, Vec<String>)>,
+    statuses: OpenStatuses,
+    currencies: CurrencyColumns,
     unread: UnreadColumns,
     /// None: the operator has said that the file has no totals.
     total_rows: Option<TotalRows>,
@@ -117,21 +125,33 @@ impl<R: Read> InvoiceLines<R> {
     ) -> Result<(Self, Option<SuggestedFlags>), Unreadable> {
         let mut table = Table::open_with_proposal(input, COLUMNS, &sheet.sheet.options())?;
         table.numbers_after_amount = sheet.numbers_after_amount;
-        table.may_be_incomplete = |cells| other_document(cells).is_some();
+        table.may_be_incomplete = |cells| {
+            other_document(cells).is_some() || (!cells[0].is_empty() && cells[AMOUNT].is_empty())
+        };
         let sample: Vec<_> = iter::from_fn(|| next_entry(&mut table))
             .take(SAMPLE_ROWS)
             .collect::<io::Result<_>>()?;
         let rows = sample.iter().filter_map(|(entry, _)| match entry {
-            Entry::Row(row) => Some(&row.cells),
+            Entry::Row(row) => Some(row),
             Entry::Skipped(_) | Entry::Broken(_) => None,
         });
         let header = table.header();
-        let rows = rows.collect::<Vec<_>>();
-        let (notation, proposal) =
-            Notation::of(header, &rows, sheet, table.is_workbook()).map_err(Unreadable::Refused)?;
-        let sums_items = sheet.items == Some(ItemAmounts::Sum);
-        let settlement = Settlement::of(header, &sheet.ignore_column, sums_items)
-            .map_err(Unreadable::Refused)?;
+        let mut sampled_currencies = CurrencyColumns::new(header, sheet);
+        for row in rows.clone() {
+            sampled_currencies.add(row.line, &row.cells, &row.all, None);
+        }
+        let rows: Vec<_> = rows.map(|row| &row.cells).collect();
+        let currency_headings = sampled_currencies.headings();
+        let (notation, proposal) = Notation::of(
+            header,
+            &rows,
+            &currency_headings,
+            sheet,
+            table.is_workbook(),
+        )
+        .map_err(Unreadable::Refused)?;
+        let settlement = Settlement::of(header, sheet).map_err(Unreadable::Refused)?;
+        let statuses = OpenStatuses::of(header, &rows, &sheet.open).map_err(Unreadable::Refused)?;
         if settlement.per_item && sheet.items == Some(ItemAmounts::Once) {
             return Err(Unreadable::Refused(format!(
                 "{} is the amount of one item: pass --items sum, or name the invoice's amount in --columns",
@@ -142,6 +162,9 @@ impl<R: Read> InvoiceLines<R> {
             .filter(|(place, _)| !settlement.reads(*place) || settlement.is_status(*place));
         let lines = InvoiceLines {
             unread: UnreadColumns::new(unread),
+            currencies: CurrencyColumns::new(header, sheet),
+            statuses,
+            first_line: None,
             sample: sample.into_iter(),
             table,
             notation,
@@ -185,11 +208,40 @@ impl<R: Read> InvoiceLines<R> {
         (id.contains(' ') || !id.is_ascii()) && (has_total || lacks_number)
     }
 
+    /// Whether the heading of the amount says that it is that of a whole invoice.
+    fn names_invoice_amount(&self) -> bool {
+        let kind = self.settlement.amount_kind;
+        matches!(kind, Some(Kind::Total | Kind::Open | Kind::Due))
+    }
+
+    /// Whether a row without an amount only continues the invoice above it, as the second item of
+    /// an order does in a shop's export. Its other cells must be empty, or repeat the first line.
+    fn continues_invoice(&self, cells: &Cells, all: &[String]) -> bool {
+        self.first_line.as_ref().is_some_and(|(first, first_all)| {
+            cells[AMOUNT].is_empty()
+                && cells[0] == first[0]
+                && iter::zip(cells, first).all(|(cell, first)| cell.is_empty() || cell == first)
+                && self.settlement.adds_nothing(first_all, all)
+        })
+    }
+
+    /// Says why a row without an amount is broken.
+    fn missing_amount(&self, cells: &Cells, all: &[String]) -> String {
+        if self.continues_invoice(cells, all) && !self.settlement.per_item {
+            "amount_minor is missing: pass --items once if the first line of an invoice has its whole amount"
+        } else if cells[CUSTOMER].is_empty() {
+            "customer_id is missing"
+        } else {
+            "amount_minor is missing"
+        }
+        .to_owned()
+    }
+
     /// Chooses how several lines of one invoice make its amount. `amounts_differ` says that some
     /// invoice of the file has lines with different amounts.
     pub(super) fn rule(&self, amounts_differ: bool) -> Rule {
         let kind = self.settlement.amount_kind;
-        let names_invoice = matches!(kind, Some(Kind::Total | Kind::Open | Kind::Due));
+        let names_invoice = self.names_invoice_amount();
         match self.items {
             Some(ItemAmounts::Sum) => Rule::Sum {
                 even_if_equal: kind == Some(Kind::Item) || (amounts_differ && !names_invoice),
@@ -201,18 +253,21 @@ impl<R: Read> InvoiceLines<R> {
         }
     }
 
-    /// Makes the checks that need all lines. Refuses the file if an unread column seems to mark
-    /// credits, or if a line may be a total. Otherwise returns notes about the unread columns.
+    /// Makes the checks that need all lines. Refuses the file if an unread column has other
+    /// currencies or seems to mark credits, or if a line may be a total. Otherwise returns notes
+    /// about the columns.
     pub(super) fn finish(&self) -> Result<Vec<String>, Unreadable> {
         let total = || {
             self.total_rows
                 .as_ref()?
                 .question(!self.table.is_verbatim())
         };
-        if let Some(question) = self.unread.question().or_else(total) {
+        let currencies = self.currencies.question(self.table.header());
+        if let Some(question) = currencies.or_else(|| self.unread.question()).or_else(total) {
             return Err(Unreadable::Refused(question));
         }
-        Ok(self.unread.notes().collect())
+        let notes = self.currencies.notes().chain(self.statuses.note());
+        Ok(notes.chain(self.unread.notes()).collect())
     }
 
     /// Says why the amounts of the good lines may be in another currency than their invoices. None:
@@ -234,7 +289,14 @@ impl<R: Read> InvoiceLines<R> {
         else {
             return Ok(None);
         };
+        let has_whole_amounts =
+            self.items == Some(ItemAmounts::Once) || self.names_invoice_amount();
         let (number, content) = match entry? {
+            (Entry::Row(row), _)
+                if has_whole_amounts && self.continues_invoice(&row.cells, &row.all) =>
+            {
+                (row.line, Content::Continuation)
+            }
             (
                 Entry::Row(Row {
                     line, cells, all, ..
@@ -253,16 +315,18 @@ impl<R: Read> InvoiceLines<R> {
                         self.broken(line, vec![id], reason)?
                     }
                 };
+                let charged_in = match &content {
+                    Content::Item { terms, .. } => Some(terms.currency),
+                    _ => None,
+                };
+                self.currencies.add(line, &cells, &all, charged_in);
                 if let Some(rows) = &mut self.total_rows {
-                    let amount = self
-                        .notation
-                        .currency(&cells[CURRENCY])
-                        .and_then(|currency| {
-                            Ok((
-                                self.notation.signed_amount(&cells[AMOUNT], currency)?,
-                                currency,
-                            ))
-                        });
+                    let amount = self.notation.currency(&cells).and_then(|currency| {
+                        Ok((
+                            self.notation.signed_amount(&cells[AMOUNT], currency)?,
+                            currency,
+                        ))
+                    });
                     rows.add(
                         line,
                         &cells[0],
@@ -271,7 +335,11 @@ impl<R: Read> InvoiceLines<R> {
                     );
                 }
                 if !cells[0].is_empty() {
-                    [self.previous_id, self.previous_customer, ..] = cells;
+                    self.previous_id.clone_from(&cells[0]);
+                    self.previous_customer.clone_from(&cells[CUSTOMER]);
+                }
+                if !cells[AMOUNT].is_empty() {
+                    self.first_line = Some((cells, all));
                 }
                 (line, content)
             }
@@ -315,7 +383,7 @@ impl<R: Read> InvoiceLines<R> {
             id,
             customer,
             amount,
-            currency,
+            _,
             due,
             priority,
             status,
@@ -341,9 +409,18 @@ impl<R: Read> InvoiceLines<R> {
         }
         if let Some(cell) = [transaction_type, status]
             .into_iter()
-            .find(|cell| is_one_of(SETTLED, cell))
+            .find(|cell| is_one_of(SETTLED, cell) && !self.statuses.names(cell))
         {
             return Err(NotOwed::Settled(quoted(cell)));
+        }
+        if self.statuses.leaves_out(status) {
+            return Err(NotOwed::Settled(format!(
+                "{} is not in --open",
+                quoted(status)
+            )));
+        }
+        if amount.is_empty() {
+            return Err(self.missing_amount(cells, all).into());
         }
         if is_total(&id) || self.may_be_label(&id) {
             if self.table.is_verbatim() || !is_total(&id) {
@@ -363,7 +440,7 @@ impl<R: Read> InvoiceLines<R> {
             }
             _ => customer_id(customer)?,
         };
-        let currency = self.notation.currency(currency)?;
+        let currency = self.notation.currency(cells)?;
         let amount = if self.settlement.per_item {
             self.notation.signed_amount(amount, currency)?
         } else {
@@ -375,15 +452,7 @@ impl<R: Read> InvoiceLines<R> {
         };
         let parse = |text: &str| self.notation.signed_amount(text, currency).ok();
         let owed = self.settlement.owed(amount, status, all, parse)?;
-        for (name, cell) in [("status", status), ("transaction_type", transaction_type)] {
-            let words = cell.replace(|c: char| c.is_ascii_digit(), "");
-            if !(cell.is_empty() || is_one_of(OWED, &words) || is_one_of(PARTLY_PAID, cell)) {
-                return Err(NotOwed::Unclear(format!(
-                    "{name} {} is unknown: clear it if the invoice is open, or pass --columns {name}= to ignore the column",
-                    quoted(cell)
-                )));
-            }
-        }
+        self.statuses.check(status, transaction_type)?;
         let is_debit = debit_mark.is_empty()
             || is_one_of(OWED, debit_mark)
             || mark_pairs().any(|(debit, _)| is_mark(debit, debit_mark));

@@ -2,17 +2,19 @@
 //! amounts, and marks such as a date of payment. Columns that disagree raise a *question*: the row
 //! is not charged until the operator corrects it or ignores the column.
 
-use billing_sheets::{Header, date, folded, is_one_of, quoted, split_time};
+use billing_sheets::{Header, Mapping, date, folded, is_one_of, quoted, split_offset, split_time};
 
 use super::{
-    columns::AMOUNT,
-    headings::{Kind, Meaning, meaning, names_company_currency},
+    columns::{AMOUNT, STATUS, STATUS_CELL},
+    headings::{Kind, Meaning, contains_any, meaning, names_company_currency, names_open_amount},
     notation::names_minor_units,
+    open_statuses::is_named,
     statuses::{
-        AFTER_PAID, CREDITS, NO, NOTHING, OTHER_DOCUMENTS, OWED, PARTLY_PAID, SETTLED, UNPAID, YES,
-        is_zero,
+        AFTER_PAID, CREDITS, MAYBE_PAID, NO, NOTHING, ORDER_STATUS_HEADINGS, OTHER_DOCUMENTS, OWED,
+        PARTLY_PAID, SETTLED, UNPAID, YES, is_owed, is_zero,
     },
 };
+use crate::args::{InvoiceSheet, ItemAmounts};
 
 /// Why a row is not charged.
 pub enum NotOwed {
@@ -47,6 +49,11 @@ impl Column {
     fn is_certainly(&self, kind: Kind) -> bool {
         self.meaning.kind == kind && self.meaning.is_certain
     }
+
+    fn is_payment_status(&self) -> bool {
+        self.is_certainly(Kind::Status)
+            && contains_any("pay paid financial zahl", &folded(&self.heading))
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -60,9 +67,22 @@ impl Cell<'_> {
         format!("{} is {}", quoted(&self.column.heading), quoted(self.text))
     }
 
+    /// Asks about the cell. Ignoring a column such as `Amount Paid` would charge the paid rows, so
+    /// only a heading with other meanings gets that advice.
     fn question(self, doubt: &str) -> NotOwed {
+        if !self.column.meaning.is_certain {
+            return self.question_about_column(doubt);
+        }
         NotOwed::Unclear(format!(
-            "{}, {doubt}: correct the row, or pass --ignore-column {}",
+            "{}, {doubt}: correct the row, or export the open amount and name it in --columns",
+            self.shown()
+        ))
+    }
+
+    fn question_about_column(self, doubt: &str) -> NotOwed {
+        NotOwed::Unclear(format!(
+            "{}, {doubt}: correct the row, or delete it if it is not owed; only if the column \
+             says nothing about what is owed, pass --ignore-column {}",
             self.shown(),
             crate::text::quoted(&self.column.heading)
         ))
@@ -101,20 +121,8 @@ impl Cell<'_> {
             })
     }
 
-    /// Under a heading such as `Payment Status`, any word that does not say that the invoice is
-    /// owed.
-    fn is_unknown_payment_status(self) -> bool {
-        let heading = folded(&self.column.heading);
-        let words = self.text.replace(|c: char| c.is_ascii_digit(), "");
-        self.column.meaning.is_certain
-            && ["pay", "paid", "financial", "zahl"]
-                .iter()
-                .any(|part| heading.contains(part))
-            && !(self.is_unset() || is_one_of(OWED, &words))
-    }
-
     fn is_date(self) -> bool {
-        let day = split_time(self.text).0;
+        let day = split_time(split_offset(self.text).0).0;
         self.text.parse::<jiff::civil::Date>().is_ok()
             || (day.parse::<u64>().is_err() && date(day, None).is_some())
     }
@@ -142,6 +150,22 @@ pub struct Settlement {
     /// The amount is that of one item.
     pub per_item: bool,
     in_company_currency: bool,
+    /// The heading of the amount says that it is in the invoice's currency.
+    is_foreign: bool,
+    /// The values of `--open`.
+    open_statuses: Vec<String>,
+    /// The value of `--columns`, for advice.
+    mapping: Mapping,
+    /// The place of a column such as `Order Status`, if no other column tells paid rows apart.
+    order_status: Option<usize>,
+}
+
+/// Whether a column of this kind has a sum for the whole invoice.
+fn is_sum(kind: Kind) -> bool {
+    matches!(
+        kind,
+        Kind::Total | Kind::Open | Kind::Due | Kind::PaidAmount | Kind::Credit
+    )
 }
 
 /// The unused headings that neither `--columns` nor `--ignore-column` has switched off.
@@ -155,9 +179,9 @@ pub fn not_ignored<'a>(
 }
 
 impl Settlement {
-    /// Finds the columns that can change what a line owes. `ignored` are the values of
-    /// `--ignore-column`.
-    pub fn of(header: &Header, ignored: &[String], sums_items: bool) -> Result<Settlement, String> {
+    /// Finds the columns that can change what a line owes.
+    pub fn of(header: &Header, sheet: &InvoiceSheet) -> Result<Settlement, String> {
+        let ignored = &sheet.ignore_column;
         let is_unused = |name: &str| {
             header
                 .unused()
@@ -171,6 +195,9 @@ impl Settlement {
         }
         let amount_heading = header.heading(AMOUNT).unwrap_or_default();
         let in_company_currency = names_company_currency(amount_heading);
+        let amount_meaning = meaning(amount_heading);
+        let is_foreign = amount_meaning.is_some_and(|meaning| meaning.kind == Kind::Foreign);
+        let is_open = names_open_amount(amount_heading);
         // The CSV of `invoice list`. Its `owed_minor` is the amount before payments.
         let is_own_list = amount_heading == "amount_minor"
             && ["owed_minor", "due_minor"].into_iter().all(is_unused);
@@ -180,6 +207,11 @@ impl Settlement {
                 "due_minor" if is_own_list => meaning("open_minor")?,
                 heading => meaning(heading)?,
             };
+            // Beside NetSuite's `Amount Remaining (Foreign Currency)`, a plain `Amount Remaining` is
+            // in the company's currency.
+            if is_foreign && is_open && is_sum(meaning.kind) {
+                return None;
+            }
             // A program that writes billingd's own format has worked out what is owed.
             if amount_heading == "amount_minor"
                 && matches!(
@@ -189,10 +221,7 @@ impl Settlement {
             {
                 meaning.kind = Kind::Status;
             }
-            if matches!(
-                meaning.kind,
-                Kind::Total | Kind::Open | Kind::Due | Kind::PaidAmount | Kind::Credit
-            ) {
+            if is_sum(meaning.kind) {
                 meaning.is_certain &= names_minor_units(heading)
                     == names_minor_units(amount_heading)
                     && names_company_currency(heading) == in_company_currency;
@@ -207,17 +236,75 @@ impl Settlement {
                 meaning,
             })
         });
-        let amount_kind = meaning(amount_heading)
-            .filter(|meaning| {
-                meaning.is_certain || matches!(meaning.kind, Kind::Item | Kind::Foreign)
-            })
-            .map(|meaning| meaning.kind);
-        Ok(Settlement {
+        let amount_kind = amount_meaning.and_then(|Meaning { kind, is_certain }| {
+            if is_open && !is_certain {
+                // `Amount Due (USD)` may still include the payments, as Stripe's does.
+                let is_due = contains_any("due pay zahlen", &folded(amount_heading));
+                Some(if is_due { Kind::Due } else { Kind::Open })
+            } else {
+                (is_certain || matches!(kind, Kind::Item | Kind::Foreign)).then_some(kind)
+            }
+        });
+        let mut settlement = Settlement {
             columns: columns.collect(),
             amount_kind,
             in_company_currency,
-            per_item: sums_items || amount_kind == Some(Kind::Item),
+            is_foreign,
+            per_item: sheet.items == Some(ItemAmounts::Sum) || amount_kind == Some(Kind::Item),
+            open_statuses: sheet.open.clone(),
+            mapping: header.mapping.clone(),
+            order_status: None,
+        };
+        let shows_payments = header.heading(STATUS_CELL).is_some()
+            || settlement.deducts_payments()
+            || settlement.has(Kind::PaidDate)
+            || settlement.has(Kind::Paid)
+            || settlement.columns.iter().any(Column::is_payment_status);
+        if !shows_payments {
+            settlement.order_status = not_ignored(header, ignored)
+                .find(|(_, heading)| is_one_of(ORDER_STATUS_HEADINGS, heading))
+                .map(|(place, _)| place);
+        }
+        Ok(settlement)
+    }
+
+    /// Whether `row` says nothing new about the money of the invoice that begins with `first`. A
+    /// line with a payment of 30 in a column of credits does.
+    pub fn adds_nothing(&self, first: &[String], row: &[String]) -> bool {
+        self.columns.iter().all(|column| {
+            let text = row.get(column.place).map_or("", String::as_str);
+            let is_harmless = match column.meaning.kind {
+                Kind::Amount | Kind::Item => true,
+                Kind::Status => {
+                    !column.meaning.is_certain
+                        && [SETTLED, PARTLY_PAID, CREDITS]
+                            .iter()
+                            .all(|words| !is_one_of(words, text))
+                }
+                _ => false,
+            };
+            is_harmless
+                || text.is_empty()
+                || first.get(column.place).is_some_and(|cell| cell == text)
         })
+    }
+
+    /// Asks about a word in a further column of statuses that may mean "paid". Under a heading such
+    /// as `Payment Status`, that is every word that does not say that the invoice is owed.
+    fn check_status(&self, cell: Cell) -> Result<(), NotOwed> {
+        let may_be_paid = if cell.column.is_payment_status() {
+            !(cell.is_unset() || is_owed(cell.text) || is_one_of(PARTLY_PAID, cell.text))
+        } else {
+            self.order_status == Some(cell.column.place) && is_one_of(MAYBE_PAID, cell.text)
+        };
+        if !may_be_paid {
+            return Ok(());
+        }
+        Err(NotOwed::Unclear(format!(
+            "{}, which is an unknown status: pass --columns {}, and name the statuses of open invoices with --open",
+            cell.shown(),
+            self.mapping.clone().with(&STATUS, &cell.column.heading)
+        )))
     }
 
     /// Whether the heading at this place says that its column can change what is owed.
@@ -283,7 +370,15 @@ impl Settlement {
         let mut question = Ok(());
         for column in &self.columns {
             let text = row.get(column.place).map_or("", String::as_str);
-            match evidence.add(Cell { column, text }, status, &parse) {
+            let is_named_open = column.meaning.kind == Kind::Status
+                && is_named(&self.open_statuses, text)
+                && !is_one_of(PARTLY_PAID, text);
+            if is_named_open {
+                continue;
+            }
+            let cell = Cell { column, text };
+            let added = evidence.add(cell, status, &parse);
+            match added.and_then(|()| self.check_status(cell)) {
                 Err(settled @ NotOwed::Settled(_)) => return Err(settled),
                 added => question = question.and(added),
             }
@@ -355,9 +450,7 @@ impl Settlement {
                 value == amount || totals.iter().any(|(_, other)| *other == value)
             }
         };
-        if self.amount_kind == Some(Kind::Foreign)
-            || foreign.iter().any(|(_, minor)| agrees(*minor))
-        {
+        if self.is_foreign || foreign.iter().any(|(_, minor)| agrees(*minor)) {
             return Ok(false);
         }
         Err(NotOwed::Unclear(format!(
@@ -393,7 +486,13 @@ impl Settlement {
             if *value == 0 && open == 0 {
                 return Err(cell.settles());
             } else if !fits || !(*value == open || is_before_payments) {
-                return Err(cell.question("which differs from the amount"));
+                // More than the amount may be the customer's running balance.
+                let doubt = "which differs from the amount";
+                return Err(if *value > amount {
+                    cell.question_about_column(doubt)
+                } else {
+                    cell.question(doubt)
+                });
             }
         }
         Ok(stated)
@@ -446,9 +545,6 @@ impl<'a> Evidence<'a> {
             {
                 self.payment = Some(cell);
             }
-            Kind::Status if cell.is_unknown_payment_status() => {
-                return Err(cell.question("which is an unknown status"));
-            }
             Kind::OpenIfAmount if is(SETTLED) => return Err(cell.settles()),
             Kind::OpenIfAmount => self.open.extend(parse(text).map(|open| (cell, open))),
             Kind::PaidIfAmount if cell.is_yes() => return Err(cell.settles()),
@@ -485,7 +581,13 @@ impl<'a> Evidence<'a> {
                     },
                 );
             }
-            Kind::PaidDate => self.payment = Some(cell),
+            // A status such as "partially paid" says more than the date of that payment.
+            Kind::PaidDate => {
+                self.payment = self
+                    .payment
+                    .filter(|other| is_one_of(PARTLY_PAID, other.text))
+                    .or(Some(cell));
+            }
             Kind::PaidAmount | Kind::Credit | Kind::Paid => match parse(text) {
                 // Some programs write payments as negative amounts.
                 Some(paid) => self.deductions.push((cell, paid.abs())),

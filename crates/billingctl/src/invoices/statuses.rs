@@ -7,15 +7,22 @@ use billing_sheets::is_one_of;
 pub const OWED: &str = "open unpaid notpaid outstanding due notdue notdueyet duetoday duetomorrow \
     dueindays overdue overdueday overduedays pastdue sent unsent notsent viewed issued approved \
     authorised posted paymentdue awaitingpayment pending failed invoice salesinvoice accrec \
+    pendingpayment paymentpending wcpending wcfailed late overdueon dueon zahlungausstehend \
     offen unbezahlt fallig faellig uberfallig ueberfaellig gemahnt versendet rechnung";
 /// Those of `OWED` that contradict a payment in full. `sent` does not.
 pub const UNPAID: &str = "open unpaid notpaid offen unbezahlt";
 /// Statuses of invoices that the customer does not owe.
 pub const SETTLED: &str = "paid deposited closed void voided cancelled canceled refunded draft \
     paidinfull fullypaid autopaid settled uncollectible deleted writtenoff reversed cancel inpayment \
-    bezahlt ausgeglichen storniert entwurf";
-pub const PARTLY_PAID: &str =
-    "partial partiallypaid overduepartiallypaid partlypaid teilbezahlt teilweisebezahlt";
+    markedaspaid markedasrefunded wccancelled wcrefunded bezahlt ausgeglichen storniert entwurf";
+/// Statuses that mean "paid" in a shop, and only "delivered" in other programs.
+pub const MAYBE_PAID: &str = "completed complete processing wccompleted wcprocessing succeeded \
+    success captured abgeschlossen fertiggestellt inbearbeitung";
+/// Headings of a status that may tell paid rows apart, although they do not name payments.
+pub const ORDER_STATUS_HEADINGS: &str =
+    "orderstatus orderstate poststatus documentstatus transactionstatus bestellstatus belegstatus";
+pub const PARTLY_PAID: &str = "partial partiallypaid overduepartiallypaid partlypaid partpaid \
+    teilbezahlt teilweisebezahlt";
 /// Types of rows that may reduce an invoice with the same number.
 pub const CREDITS: &str = "payment creditmemo creditnote salescreditnote customercreditnote \
     outrefund refund zahlung gutschrift storno stornorechnung rechnungskorrektur avoir abono \
@@ -33,6 +40,11 @@ const MARK_PAIRS: &str = "d/c dr/cr debit/credit s/h soll/haben d/k debet/kredit
     debe/haber d/a dare/avere debito/credito wn/ma +/- i/c si/sc inv/cn inv/crn invoice/credit r/g \
     re/gs f/a facture/avoir factura/abono fattura/notadicredito factuur/creditnota \
     faktura/kreditnota outinvoice/outrefund 380/381 借/贷 借方/貸方";
+
+/// Whether a status or a type says that the row is owed in full.
+pub fn is_owed(cell: &str) -> bool {
+    is_one_of(OWED, &cell.replace(|c: char| c.is_ascii_digit(), ""))
+}
 
 /// Returns each known pair of a debit mark and a credit mark, such as `d` and `c`.
 pub fn mark_pairs() -> impl Iterator<Item = (&'static str, &'static str)> {

@@ -69,7 +69,8 @@ pub struct Invoices {
 impl Invoices {
     /// Reads the whole file before any invoice is returned, to find the lines that share an id.
     /// `progress` receives the number of a line now and then. Refuses a file with too many broken
-    /// lines, with a line that may be a total, or with an unread column that seems to mark credits.
+    /// lines, with a line that may be a total, or with an unread column that has other
+    /// currencies or seems to mark credits.
     pub fn read(
         mut lines: InvoiceLines<impl Read>,
         mut progress: impl FnMut(u64),
@@ -156,6 +157,7 @@ impl Invoices {
             Content::Skipped { reason } => {
                 return Some(LineOutcome::Skipped(Skipped { line, reason }));
             }
+            Content::Continuation => return None,
             Content::Broken { reason, .. } => return broken(reason),
         };
         let group = self.groups.get(&id_hash(&id));
@@ -211,6 +213,7 @@ fn add_to_groups(groups: &mut HashMap<IdHash, Group>, line: &ParsedLine) {
             (Content::Item { terms, amount, .. }, None) => {
                 group.items = Some(Box::new(Items::new(line.number, terms.clone(), *amount)));
             }
+            (Content::Continuation, _) => {}
             (Content::Broken { .. }, _) => {
                 group.obstacle.get_or_insert((line.number, "is broken"));
             }

@@ -90,6 +90,22 @@ fn due_dates_are_in_the_chosen_zone_unless_the_file_names_one() {
         ("due_at", "2026-12-04 12:33 UTC", "2026-12-04 12:33 UTC"),
         ("Due (UTC)", "2026-12-04 12:33", "2026-12-04 12:33 UTC"),
         ("due_at", "2026-10-25 02:30", "a change of the clocks"),
+        ("due_at", "20261204", "2026-12-03 23:00 UTC"),
+        ("due_at", "31122026", "2026-12-30 23:00 UTC"),
+        ("due_at", "01022026", "2 January 2026 with --dates mdy"),
+        (
+            "due_at",
+            "2026-12-04 12:33:00 -0500",
+            "2026-12-04 17:33 UTC",
+        ),
+        (
+            "due_at",
+            "12/31/2026 1:05 PM +05:30",
+            "2026-12-31 07:35 UTC",
+        ),
+        ("due_at", "31.12.2026 00:00 GMT+2", "2026-12-30 22:00 UTC"),
+        ("due_at", "2026-12-04+03:00", "2026-12-03 21:00 UTC"),
+        ("due_at", "2026-12-04 12:33 CST", "due_at must be"),
         ("due_at", "today", "due_at must be"),
     ] {
         let file =

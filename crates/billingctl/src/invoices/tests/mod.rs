@@ -390,6 +390,14 @@ fn only_an_open_status_is_submitted() {
         "",
         "enter the open amount",
     );
-    check(file("On hold"), "", "--columns status=");
+    check(file("On hold"), "", "pass --open STATUS,...");
+    check(file("On hold"), "--open on_hold", "2: a c 1");
+    check(file("Overdue 12 days"), "--open overdue_5_days", "2: a c 1");
+    check(file("Partial"), "--open partial", "enter the open amount");
+    check(file(""), "--open open", "status is empty");
+    check(file(""), "--open open,", "2: a c 1");
+    for status in ["Failed", "Completed", "-1"] {
+        assert!(read(file(status), "--open open,1").is_empty(), "{status}");
+    }
     check(file("Overdue 5 days"), "", "2: a c 1");
 }
