@@ -8,8 +8,15 @@ use crate::{
     script::Script,
 };
 
-/// The flags that the operator copies from a message. The first value of each counts.
-const COPIED_FLAGS: [&str; 4] = ["--columns", "--amounts", "--open", "--items"];
+/// The flags that the operator copies from a message, each with the words that may stand before it.
+/// The operator ignores a column only as part of the advice to read another.
+const COPIED_FLAGS: [(&str, &[&str]); 5] = [
+    ("--columns", &["pass", "need"]),
+    ("--amounts", &["pass", "need", "with", "'"]),
+    ("--open", &["pass"]),
+    ("--items", &["pass"]),
+    ("--ignore-column", &["'"]),
+];
 const RUNS_MAX: usize = 5;
 
 type Flags<'a> = BTreeMap<&'a str, String>;
@@ -38,12 +45,8 @@ fn dry_run(file: &str, flags: &Flags) -> CliResult {
 fn follow_advice(file: &str, own_flags: &str) -> (CliResult, String) {
     let mut flags: Flags = COPIED_FLAGS
         .into_iter()
-        .chain([
-            "--currency",
-            "--company-currency",
-            "--dates",
-            "--ignore-column",
-        ])
+        .map(|(flag, _)| flag)
+        .chain(["--currency"])
         .filter_map(|flag| Some((flag, value_of(flag, own_flags)?)))
         .collect();
     let mut messages = String::new();
@@ -51,10 +54,9 @@ fn follow_advice(file: &str, own_flags: &str) -> (CliResult, String) {
         let result = dry_run(file, &flags);
         messages += &result.stderr;
         let before = flags.clone();
-        for flag in COPIED_FLAGS {
-            // "--open leaves out" and "name it in --columns" have no value to copy.
-            let advice = ["pass", "need", "with", "'"]
-                .into_iter()
+        for (flag, words) in COPIED_FLAGS {
+            let advice = words
+                .iter()
                 .find_map(|word| value_of(&format!("{word} {flag}"), &result.stderr));
             flags.extend(advice.map(|value| (flag, value)));
         }

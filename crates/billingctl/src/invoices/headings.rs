@@ -1,5 +1,6 @@
 //! Tells from an English or German heading what its column says about the money that is owed.
 
+use billing_core::Currency;
 use billing_sheets::{folded, is_one_of};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,8 +54,9 @@ const HEADINGS: [(Kind, &str); 11] = [
     (
         Kind::Total,
         "total totalamount amounttotal grandtotal gross grossamount originalamount invoiceamount \
-         ordertotal ordertotalamount amountincludingvat amountincludingtax totalinclvat \
-         totalincltax brutto bruttobetrag gesamtbetrag gesamtbetragbrutto rechnungsbetrag",
+         totalinvoiceamount ordertotal ordertotalamount amountincludingvat amountincludingtax \
+         totalinclvat totalincltax brutto bruttobetrag gesamtbetrag gesamtbetragbrutto \
+         rechnungsbetrag",
     ),
     (
         Kind::Open,
@@ -106,7 +108,9 @@ const AMBIGUOUS_HEADINGS: [(Kind, &str); 3] = [
     ),
     (
         Kind::OpenIfAmount,
-        "due topay lefttopay stilldue rest zuzahlen",
+        "due topay lefttopay stilldue amounttopay amountpayable amountnotpaid pendingamount \
+         amountpending totalowed totalowing totalopen opentotal rest zuzahlen nochzuzahlen \
+         nochoffen offenesumme resteapayer openstaand importependiente",
     ),
     (
         Kind::Paid,
@@ -157,6 +161,14 @@ pub fn names_company_currency(heading: &str) -> bool {
     WORDS.split(' ').any(|word| heading.contains(word)) && !heading.contains("incurrency")
 }
 
+/// The code or sign of a currency in a heading such as `Betrag (EUR)` or `Total €`.
+pub fn currency_in(heading: &str) -> Option<&str> {
+    heading
+        .split(|c: char| !c.is_alphabetic())
+        .find(|word| !is_one_of("all top", word) && Currency::new(word).is_ok())
+        .or_else(|| heading.matches(['€', '£']).next())
+}
+
 /// Whether the [`folded`] heading contains one of `parts`, which are separated by spaces.
 pub fn contains_any(parts: &str, name: &str) -> bool {
     parts.split(' ').any(|part| name.contains(part))
@@ -194,8 +206,8 @@ pub fn names_open_amount(heading: &str) -> bool {
     match meaning(heading) {
         None => false,
         Some(Meaning { kind, is_certain }) => match kind {
-            Kind::Open | Kind::Due if is_certain => true,
-            Kind::OpenIfAmount => true,
+            Kind::Open if is_certain || name.starts_with("open") => true,
+            Kind::Due | Kind::OpenIfAmount => true,
             Kind::Open | Kind::Foreign => contains_any(OPEN, &name) && !contains_any(OTHER, &name),
             _ => false,
         },
@@ -206,10 +218,14 @@ pub fn names_open_amount(heading: &str) -> bool {
 /// nothing. An unknown column may be a status, as with "paid" in a column of notes.
 pub fn meaning(heading: &str) -> Option<Meaning> {
     let is_currency = names_currency(heading);
+    // `Open (USD)` is an open amount, but perhaps not in the currency of the invoice.
+    let code = currency_in(heading).map(folded).unwrap_or_default();
     let heading = folded(&heading.replace("Amt", "Amount"));
+    let without_code = heading.strip_suffix(&code).unwrap_or(&heading);
+    let has_code = without_code != heading;
     let stems = PREFIXES
         .iter()
-        .filter_map(|prefix| heading.strip_prefix(prefix))
+        .filter_map(|prefix| without_code.strip_prefix(prefix))
         .flat_map(|rest| {
             SUFFIXES
                 .iter()
@@ -222,6 +238,7 @@ pub fn meaning(heading: &str) -> Option<Meaning> {
                 .find(|(_, words)| words.split(' ').any(|word| word == stem))
         };
         if let Some(&(kind, _)) = stems.clone().find_map(known) {
+            let is_certain = is_certain && !has_code;
             return Some(Meaning { kind, is_certain });
         }
     }

@@ -12,7 +12,10 @@ use jiff::{
     tz::TimeZone,
 };
 
-use super::columns::{AMOUNT, COLUMNS, CURRENCY, Cells, DUE_AT};
+use super::{
+    columns::{AMOUNT, COLUMNS, CURRENCY, Cells, DUE_AT},
+    headings::currency_in,
+};
 use crate::args::{Amounts, Dates, InvoiceSheet};
 
 const NO_ZONE: &str = "has no time zone: pass --time-zone, or add an offset \
@@ -69,14 +72,7 @@ impl Notation {
         let says_minor = names_minor_units(heading);
         let is_ours = is_one_of("amountminor", heading);
         let mark = DecimalMark::proved_by(column(AMOUNT));
-        let heading_currency = heading
-            .split(|c: char| !c.is_alphabetic())
-            .filter(|word| !is_one_of("all top", word))
-            .find_map(|word| Currency::new(word).ok())
-            .or_else(|| {
-                let mut signs = heading.matches(['€', '£']);
-                signs.next().and_then(|sign| currencies(sign).pop())
-            });
+        let heading_currency = currency_in(heading).and_then(|word| currencies(word).pop());
         let mut signs: Vec<_> = column(AMOUNT).map(amount_currencies).collect();
         signs.retain(|currencies| !currencies.is_empty());
         signs.dedup();

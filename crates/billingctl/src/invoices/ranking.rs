@@ -29,7 +29,8 @@ const OPEN_AMOUNTS: &str = "amountremaining remainingamount openbalance openamou
     amountdue balance outstanding offenerbetrag restbetrag";
 /// Parts of the headings of payments, credits and parts of a total.
 const NOT_OWED: &str = "paid payment received applied allocated collected settled refund credit \
-    deposit adjust discount fee shipping tip zahlung zahlt erhalten eingang skonto rabatt";
+    deposit adjust discount fee shipping subtotal quantity qty hours weight zahlung zahlt erhalten \
+    eingang skonto rabatt";
 
 /// The position of the heading in a list of [`folded`](billing_sheets::folded) headings.
 fn position(list: &str, heading: &Heading) -> Option<u8> {
@@ -92,24 +93,28 @@ pub fn amount(heading: &Heading) -> Option<u8> {
         });
     }
     let includes_tax = contains_any("incl inkl brutto gross", name);
-    let is_part = contains_any("tax vat net excl steuer mwst", name) && !includes_tax;
+    let is_part = !includes_tax
+        && (contains_any("tax vat netto excl steuer mwst", name)
+            || name.starts_with("net")
+            || name.ends_with("net"));
     if is_part || contains_any(NOT_OWED, name) {
         return None;
     }
+    let is_known = heading.is_alias || meaning.kind == Kind::Total;
+    let resembles_total = name.starts_with("umsatz") || name.contains("total");
     match meaning.kind {
         Kind::Foreign if names_amount(name) && !in_company_currency => Some(30),
-        Kind::Total if !in_company_currency => Some(31),
+        Kind::Total if meaning.is_certain && !in_company_currency => Some(31),
         Kind::Amount | Kind::Item | Kind::Total | Kind::Foreign | Kind::Status => {
-            let is_known =
-                heading.is_alias || meaning.kind == Kind::Total || name.starts_with("umsatz");
-            let rank = if in_company_currency {
-                34
+            if !is_known {
+                resembles_total.then_some(35)
+            } else if in_company_currency {
+                Some(34)
             } else if includes_tax {
-                32
+                Some(32)
             } else {
-                33
-            };
-            is_known.then_some(rank)
+                Some(33)
+            }
         }
         _ => None,
     }
@@ -173,11 +178,13 @@ pub fn due_at(heading: &Heading) -> Option<u8> {
     alias_or(DUE_DATES, heading).filter(|_| !has_amounts && !names_amount(heading.name))
 }
 
+/// An open amount says more about payments than the status of an order does.
 pub fn status(heading: &Heading) -> Option<u8> {
-    alias_or(
-        &format!("{PAYMENT_STATUSES} {ORDER_STATUS_HEADINGS}"),
-        heading,
-    )
+    alias_or(PAYMENT_STATUSES, heading).or_else(|| {
+        let rank = position(ORDER_STATUS_HEADINGS, heading)? + 10;
+        let has_open_amount = heading.names.iter().any(|name| names_open_amount(name));
+        (!has_open_amount).then_some(rank)
+    })
 }
 
 /// A heading such as `Soll/Haben-Kennzeichen` or `Debit/Credit Ind.`.

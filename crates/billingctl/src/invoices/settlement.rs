@@ -6,7 +6,10 @@ use billing_sheets::{Header, Mapping, date, folded, is_one_of, quoted, split_off
 
 use super::{
     columns::{AMOUNT, STATUS, STATUS_CELL},
-    headings::{Kind, Meaning, contains_any, meaning, names_company_currency, names_open_amount},
+    headings::{
+        Kind, Meaning, contains_any, currency_in, meaning, names_company_currency,
+        names_open_amount,
+    },
     notation::names_minor_units,
     open_statuses::is_named,
     statuses::{
@@ -74,7 +77,8 @@ impl Cell<'_> {
             return self.question_about_column(doubt);
         }
         NotOwed::Unclear(format!(
-            "{}, {doubt}: correct the row, or export the open amount and name it in --columns",
+            "{}, {doubt}: correct the row, or name a column in --columns that has all payments \
+             deducted, under a heading such as \"Open Amount\"",
             self.shown()
         ))
     }
@@ -136,6 +140,8 @@ struct Evidence<'a> {
     foreign: Vec<(Cell<'a>, i64)>,
     /// All totals, in whatever unit or currency.
     totals: Vec<(Cell<'a>, i64)>,
+    /// The value of a plain `Amount`, which may be the total.
+    plain_amount: Option<i64>,
     /// Payments and credits.
     deductions: Vec<(Cell<'a>, i64)>,
     /// A cell that shows a payment, but not its amount.
@@ -195,6 +201,9 @@ impl Settlement {
         }
         let amount_heading = header.heading(AMOUNT).unwrap_or_default();
         let in_company_currency = names_company_currency(amount_heading);
+        // Beside `Total (EUR)`, `Paid (EUR)` is in the same currency.
+        let code = currency_in(amount_heading).unwrap_or_default();
+        let meaning = |heading: &str| meaning(&heading.replace(code, ""));
         let amount_meaning = meaning(amount_heading);
         let is_foreign = amount_meaning.is_some_and(|meaning| meaning.kind == Kind::Foreign);
         let is_open = names_open_amount(amount_heading);
@@ -211,6 +220,14 @@ impl Settlement {
             // in the company's currency.
             if is_foreign && is_open && is_sum(meaning.kind) {
                 return None;
+            }
+            // Beside the invoice's own open amount, `Remaining Amt. (LCY)` can only show a credit.
+            if is_open
+                && !in_company_currency
+                && names_company_currency(heading)
+                && names_open_amount(heading)
+            {
+                meaning.kind = Kind::Total;
             }
             // A program that writes billingd's own format has worked out what is owed.
             if amount_heading == "amount_minor"
@@ -238,9 +255,12 @@ impl Settlement {
         });
         let amount_kind = amount_meaning.and_then(|Meaning { kind, is_certain }| {
             if is_open && !is_certain {
-                // `Amount Due (USD)` may still include the payments, as Stripe's does.
-                let is_due = contains_any("due pay zahlen", &folded(amount_heading));
-                Some(if is_due { Kind::Due } else { Kind::Open })
+                if !contains_any("due pay zahlen", &folded(amount_heading)) {
+                    return Some(Kind::Open);
+                }
+                // `Due` may still include the payments. Without a status, an equal payment is the
+                // only sign of a paid row.
+                header.heading(STATUS_CELL).map(|_| Kind::Due)
             } else {
                 (is_certain || matches!(kind, Kind::Item | Kind::Foreign)).then_some(kind)
             }
@@ -559,6 +579,7 @@ impl<'a> Evidence<'a> {
                 let paid = parse(text).filter(|paid| *paid != 0);
                 self.deductions.extend(paid.map(|paid| (cell, paid.abs())));
             }
+            Kind::Amount if is_certain => self.plain_amount = parse(text),
             Kind::Amount | Kind::Item | Kind::Status => {}
             Kind::Open | Kind::Due => match parse(text) {
                 // A flag must not become a charge of 1.00.
@@ -608,7 +629,7 @@ impl<'a> Evidence<'a> {
             .fold(0_i64, |sum, (_, amount)| sum.saturating_add(*amount));
         let deducted = self.total.map(|total| total.saturating_sub(open));
         let adds_up = if kind == Kind::Due {
-            deducted == Some(sum)
+            self.total.or(self.plain_amount) == Some(open.saturating_add(sum))
         } else {
             deducted.is_none_or(|deducted| deducted >= *largest)
         };
