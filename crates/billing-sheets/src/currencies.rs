@@ -143,7 +143,7 @@ mod tests {
         for line in NAMES.lines() {
             let (code, names) = line.split_once(' ').expect(line);
             assert!(Currency::new(code).is_ok(), "{line}");
-            let is_folded = |word| word == "/" || folded(word) == word;
+            let is_folded = |word: &str| word == "/" || folded(word) == word;
             assert!(names.split(' ').all(is_folded), "{line}");
         }
     }

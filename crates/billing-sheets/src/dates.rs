@@ -130,8 +130,8 @@ pub fn split_offset(text: &str) -> (&str, Option<Offset>) {
     }
     let split = text.rfind(['+', '-']).and_then(|sign| {
         let (local, offset) = text.split_at(sign);
-        // In `04-12-2026`, the last number is the year.
-        let follows_day = local.len() == "2026-12-04".len() && offset.contains(':');
+        // Only XML's dates have an offset without a time. `31.12.2026-10:00` has a time.
+        let follows_day = offset.contains(':') && local.parse::<Date>().is_ok();
         if !(local.contains(':') || follows_day) {
             return None;
         }

@@ -1,20 +1,28 @@
 //! Finds the unread columns that have currencies, by their values, and compares them with the
-//! currency of each line to charge. Otherwise `--currency EUR` would turn 90,000 JPY into 90,000 EUR.
+//! currency of each line to charge. Otherwise `--currency EUR` would turn 90,000 JPY into
+//! 90,000 EUR.
 
 use billing_core::Currency;
-use billing_sheets::{Header, amount_currencies, currencies, folded, has_other_meaning, quoted};
+use billing_sheets::{
+    Header, amount_currencies, currencies, folded, has_other_meaning, is_one_of, quoted,
+};
 
 use super::{
     columns::{AMOUNT, COLUMNS, CURRENCY, Cells},
     headings::{
-        COMPANY_WORDS, Kind, meaning, names_amount, names_company_currency, names_currency,
+        COMPANY_WORDS, Kind, contains_any, meaning, names_amount, names_company_currency,
+        names_currency,
     },
     settlement::not_ignored,
+    statuses::NOTHING,
 };
 use crate::{args::InvoiceSheet, text};
 
-/// A column whose first values have no currency is not read further, unless its heading names one.
+/// A column with so many more other values than currencies is not read further, unless its heading
+/// names a currency.
 const OTHER_VALUES_MAX: u64 = 100;
+/// A column further to the right is read only if its heading names a currency.
+const COLUMNS_MAX: usize = 256;
 
 /// The first line to charge whose cell does not fit its currency.
 struct Conflict {
@@ -51,8 +59,8 @@ pub struct CurrencyColumns {
     other_than_default: Option<(u64, Currency)>,
 }
 
-/// Whether a column like `Local Currency` cannot be about the amount to charge. That is so if it has
-/// an amount of its own, like `Amount in local currency`.
+/// Whether a column like `Local Currency` cannot be about the amount to charge. That is so if it
+/// has an amount of its own, like `Amount in local currency`.
 fn belongs_to_other_amount(header: &Header, heading: &str) -> bool {
     let name = folded(heading);
     let amount = folded(header.heading(AMOUNT).unwrap_or_default());
@@ -81,6 +89,7 @@ impl CurrencyColumns {
             .collect();
         let columns = header
             .unused()
+            .filter(|(place, heading)| *place < COLUMNS_MAX || names_currency(heading))
             .filter(|(_, heading)| !belongs_to_other_amount(header, heading))
             .map(|(place, heading)| Column {
                 place,
@@ -129,6 +138,7 @@ impl CurrencyColumns {
         self.columns
             .iter()
             .filter(|column| column.has_currencies() && !column.is_ignored && !column.has_totals)
+            .filter(|column| !folded(&column.heading).is_empty())
             .map(|column| column.heading.as_str())
             .collect()
     }
@@ -143,39 +153,46 @@ impl CurrencyColumns {
     /// Returns a question for the operator if an unread column contradicts a line's currency.
     pub fn question(&self, header: &Header) -> Option<String> {
         let (column, conflict) = self.conflicts().find(|(column, _)| !column.is_ignored)?;
-        let currency = conflict.currency;
+        let Conflict {
+            line,
+            cell,
+            currency,
+            ..
+        } = conflict;
+        let heading = &column.heading;
         let used = header.heading(CURRENCY).filter(|_| conflict.is_from_column);
-        let mapping = header
-            .mapping
-            .clone()
-            .with(&COLUMNS[CURRENCY], &column.heading);
-        let (source, remedy) = match used {
-            Some(used) => (
-                format!("{} says {currency}", quoted(used)),
-                format!(
-                    "pass --columns {mapping} --ignore-column {}",
-                    text::quoted(used)
-                ),
+        let source = used.map_or("the line is read in".to_owned(), |used| {
+            format!("{} says", quoted(used))
+        });
+        let fact = format!(
+            "line {line}: {} has {}, but {source} {currency}",
+            quoted(heading),
+            quoted(cell)
+        );
+        let ignore = format!("--ignore-column {}", text::quoted(heading));
+        let mapping = header.mapping.clone().with(&COLUMNS[CURRENCY], heading);
+        let remedy = match used {
+            // The customer does not owe the company's currency, so that column is never offered.
+            Some(_) if contains_any(COMPANY_WORDS, &folded(heading)) => {
+                return Some(format!(
+                    "{fact}: pass {ignore} if the amount is in {currency}, or else export it in the invoice's currency"
+                ));
+            }
+            _ if folded(heading).is_empty() => "give that column a heading".to_owned(),
+            Some(used) => format!(
+                "pass --columns {mapping} --ignore-column {}",
+                text::quoted(used)
             ),
-            None if column.has_totals => (
-                format!("the line is read in {currency}"),
-                "correct --currency, or add a column of currencies".to_owned(),
-            ),
-            None => (
-                format!("the line is read in {currency}"),
-                format!("pass --columns {mapping}"),
-            ),
+            None if column.has_totals => "correct --currency".to_owned(),
+            None => format!("pass --columns {mapping}"),
         };
         Some(format!(
-            "line {}: {} has {}, but {source}: {remedy} if the amounts are in the currency of that column; only if they are not, pass --ignore-column {}",
-            conflict.line,
-            quoted(&column.heading),
-            quoted(&conflict.cell),
-            text::quoted(&column.heading)
+            "{fact}: {remedy} if the amounts are in the currency of that column; only if they are not, pass {ignore}"
         ))
     }
 
-    /// Says where a flag has overruled the file's currencies, or the file has overruled `--currency`.
+    /// Says where a flag has overruled the file's currencies, or the file has overruled
+    /// `--currency`.
     pub fn notes(&self) -> impl Iterator<Item = String> {
         let ignored = self.conflicts().map(|(column, conflict)| {
             format!(
@@ -207,8 +224,8 @@ impl Column {
         is_from_column: bool,
     ) -> bool {
         let is_given_up =
-            !self.is_named && self.currency_values == 0 && self.other_values >= OTHER_VALUES_MAX;
-        if is_given_up || matches!(cell, "" | "-") {
+            !self.is_named && self.other_values >= self.currency_values + OTHER_VALUES_MAX;
+        if is_given_up || matches!(cell, "" | "-") || is_one_of(NOTHING, cell) {
             return false;
         }
         let possible = if self.has_totals {

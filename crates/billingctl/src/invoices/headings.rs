@@ -83,7 +83,7 @@ const HEADINGS: [(Kind, &str); 11] = [
     ),
     (
         Kind::Paid,
-        "paid fullypaid paidinfull settled closed bezahlt ausgeglichen",
+        "paid fullypaid paidinfull settled closed bezahlt gezahlt ausgeglichen",
     ),
     (
         Kind::Void,
@@ -151,7 +151,7 @@ const UNRELATED: &str = "customerbalance clientbalance accountbalance creditbala
 
 /// Parts of headings that name a currency of the company or its bank, and not that of the invoice.
 pub const COMPANY_WORDS: &str = "local loccurr lcy lcurr base basis home haus company functional \
-    accounting reporting group converted settlement payout fee";
+    accounting reporting group converted settlement payout payment fee business";
 
 /// Whether an amount is in the company's currency, like Odoo's `Amount Due Signed`.
 pub fn names_company_currency(heading: &str) -> bool {

@@ -43,8 +43,8 @@ pub struct Notation {
     pub depends_on_zone: bool,
     currency: Option<Currency>,
     /// The code or sign in an amount decides the currency of a row that has none. That is so
-    /// without `--currency`, or if the first rows have several. One sign in all rows may be only the
-    /// format of a spreadsheet's column.
+    /// without `--currency`, or if the first rows have several. One sign in all rows may be only
+    /// the format of a spreadsheet's column.
     amounts_name_currency: bool,
     /// From a heading such as `Betrag (EUR)`.
     heading_currency: Option<Currency>,
@@ -180,8 +180,8 @@ impl Notation {
         )
     }
 
-    /// Returns the currency of a row: that of its cell, or else of its amount, or else `--currency`.
-    /// `--currency` also decides a sign that several currencies share.
+    /// Returns the currency of a row: that of its cell, or else of its amount, or else
+    /// `--currency`. That flag also decides a sign that several currencies share.
     pub fn currency(&self, cells: &Cells) -> Result<Currency, String> {
         let text = &cells[CURRENCY];
         let possible = if !text.is_empty() {

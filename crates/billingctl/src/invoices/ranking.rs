@@ -19,8 +19,9 @@ use super::{
 const INVOICE_IDS: &str = "documentno docno billingdocument invoiceref invoicereference \
     ordernumber orderno order# orderid order bestellnummer belegfeld1 transactionnumber reference";
 const CUSTOMER_IDS: &str = "billtocustomerno selltocustomerno customeraccount customercode \
-    clientno customeremail recipientemail billingemail emailbilling email emailaddress partner \
-    invoicepartnerdisplayname contact recipient to empfanger kundenname kontakt account konto";
+    accountref clientno customeremail recipientemail billingemail emailbilling email emailaddress \
+    partner invoicepartnerdisplayname contact recipient to empfanger kundenname kontakt account \
+    konto";
 const DUE_DATES: &str = "netduedate paymentduedate nettofalligkeit";
 const PAYMENT_STATUSES: &str = "financialstatus paymentstate paidstatus";
 /// Open amounts, the best first. A plain `Balance` may be that of the customer.
@@ -162,11 +163,16 @@ pub fn currency(heading: &Heading) -> Option<u8> {
         return None;
     }
     let is_companys = contains_any(COMPANY_WORDS, heading.name);
-    Some(match (is_companys, is_named, has_codes) {
-        (false, true, true) => 0,
-        (false, false, true) => 1,
-        (false, _, false) => 2,
-        (true, ..) => 3,
+    Some(if is_companys {
+        4
+    } else if !has_codes {
+        3
+    } else if !is_named {
+        2
+    } else if contains_any("invoice doc transaction order beleg rechnung", heading.name) {
+        0
+    } else {
+        1
     })
 }
 

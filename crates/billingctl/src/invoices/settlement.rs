@@ -216,8 +216,8 @@ impl Settlement {
                 "due_minor" if is_own_list => meaning("open_minor")?,
                 heading => meaning(heading)?,
             };
-            // Beside NetSuite's `Amount Remaining (Foreign Currency)`, a plain `Amount Remaining` is
-            // in the company's currency.
+            // Beside NetSuite's `Amount Remaining (Foreign Currency)`, a plain `Amount Remaining`
+            // is in the company's currency.
             if is_foreign && is_open && is_sum(meaning.kind) {
                 return None;
             }
@@ -602,12 +602,12 @@ impl<'a> Evidence<'a> {
                     },
                 );
             }
-            // A status such as "partially paid" says more than the date of that payment.
             Kind::PaidDate => {
-                self.payment = self
-                    .payment
-                    .filter(|other| is_one_of(PARTLY_PAID, other.text))
-                    .or(Some(cell));
+                // "Partially paid" says more than a date, and a date more than a document's number.
+                let says_more = |other: &Cell| {
+                    is_one_of(PARTLY_PAID, other.text) || (other.is_date() && !cell.is_date())
+                };
+                self.payment = self.payment.filter(says_more).or(Some(cell));
             }
             Kind::PaidAmount | Kind::Credit | Kind::Paid => match parse(text) {
                 // Some programs write payments as negative amounts.

@@ -7,8 +7,9 @@ use billing_sheets::is_one_of;
 pub const OWED: &str = "open unpaid notpaid outstanding due notdue notdueyet duetoday duetomorrow \
     dueindays overdue overdueday overduedays pastdue sent unsent notsent viewed issued approved \
     authorised posted paymentdue awaitingpayment pending failed invoice salesinvoice accrec \
-    pendingpayment paymentpending wcpending wcfailed late overdueon dueon zahlungausstehend \
-    offen unbezahlt fallig faellig uberfallig ueberfaellig gemahnt versendet rechnung";
+    pendingpayment paymentpending wcpending wcfailed late overdueon dueon saved \
+    offen unbezahlt fallig faellig uberfallig ueberfaellig gemahnt versendet rechnung \
+    zahlungausstehend";
 /// Those of `OWED` that contradict a payment in full. `sent` does not.
 pub const UNPAID: &str = "open unpaid notpaid offen unbezahlt";
 /// Statuses of invoices that the customer does not owe.
