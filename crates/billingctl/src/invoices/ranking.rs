@@ -159,7 +159,8 @@ pub fn currency(heading: &Heading) -> Option<u8> {
     let is_named = names_currency(heading.text);
     let has_only_currencies = values().all(|(_, found)| !found.is_empty())
         && heading.values().any(|value| !has_other_meaning(value));
-    if !(is_named || has_only_currencies) {
+    // `EUR` is no heading, but a value in a file that has no header.
+    if !(is_named || has_only_currencies) || !currencies(heading.text).is_empty() {
         return None;
     }
     let is_companys = contains_any(COMPANY_WORDS, heading.name);
