@@ -1,12 +1,12 @@
 //! Decides by its status whether a row is open: from `--open`, or else from the known words.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, slice};
 
 use billing_sheets::{Header, folded, is_one_of, quoted};
 
 use super::{
     columns::{AMOUNT, Cells, STATUS, STATUS_CELL, TRANSACTION_TYPE},
-    statuses::{PARTLY_PAID, is_owed},
+    statuses::{CREDITS, MAYBE_PAID, OTHER_DOCUMENTS, PARTLY_PAID, SETTLED, is_owed},
 };
 use crate::text::{self, counted};
 
@@ -16,6 +16,8 @@ const STATUSES_SHOWN_MAX: usize = 20;
 pub struct OpenStatuses {
     /// The values of `--open`.
     named: Vec<String>,
+    /// The values of `--open` that no row has had so far.
+    unmatched: Vec<String>,
     has_column: bool,
     /// The statuses in the first rows that are open without `--open`. Advice must name them, or the
     /// flag would leave their rows out.
@@ -26,7 +28,7 @@ pub struct OpenStatuses {
 
 /// Whether one of the values of `--open` is this status. Letter case and punctuation in words do
 /// not matter, and `Overdue 5 days` also names `Overdue 12 days`.
-pub fn is_named(named: &[String], status: &str) -> bool {
+fn is_named(named: &[String], status: &str) -> bool {
     let letters = |text: &str| folded(text).replace(|c: char| c.is_ascii_digit(), "");
     named.iter().any(|name| {
         name.trim() == status
@@ -40,8 +42,18 @@ fn is_known(status: &str) -> bool {
 }
 
 impl OpenStatuses {
-    /// Fails if `--open` has no column to apply to.
+    /// Fails if `--open` has no column to apply to, or has a word such as `paid`.
     pub fn of(header: &Header, sample: &[&Cells], named: &[String]) -> Result<Self, String> {
+        let not_owed = [SETTLED, CREDITS, OTHER_DOCUMENTS];
+        if let Some(name) = named
+            .iter()
+            .find(|name| not_owed.iter().any(|words| is_one_of(words, name)))
+        {
+            return Err(format!(
+                "--open has {}, which means that a row is not owed: remove it, and correct the status of such a row if it is unpaid",
+                quoted(name)
+            ));
+        }
         let has_column = header.heading(STATUS_CELL).is_some();
         if !(named.is_empty() || has_column || header.heading(TRANSACTION_TYPE).is_some()) {
             let heading = header
@@ -63,8 +75,11 @@ impl OpenStatuses {
                 known.push(status.replace(',', " "));
             }
         }
+        let mut unmatched = named.to_vec();
+        unmatched.retain(|name| !name.trim().is_empty());
         Ok(OpenStatuses {
             named: named.to_vec(),
+            unmatched,
             has_column,
             known,
             left_out: BTreeMap::new(),
@@ -72,8 +87,29 @@ impl OpenStatuses {
     }
 
     /// Whether `--open` has this status or type.
-    pub fn names(&self, cell: &str) -> bool {
+    fn names(&self, cell: &str) -> bool {
         is_named(&self.named, cell)
+    }
+
+    /// Notes that a row has this status or type.
+    pub fn add(&mut self, cell: &str) {
+        self.unmatched
+            .retain(|name| !is_named(slice::from_ref(name), cell));
+    }
+
+    /// Returns a question for the operator if `--open` may have a typing error: one of its values
+    /// is in no row, and it leaves out a status that may mean unpaid.
+    pub fn question(&self) -> Option<String> {
+        let name = self.unmatched.first()?;
+        let status = self
+            .left_out
+            .keys()
+            .find(|status| !is_one_of(MAYBE_PAID, status))?;
+        Some(format!(
+            "no row has {} of --open, and rows with {} would be skipped: correct that value, or remove it",
+            quoted(name),
+            quoted(status)
+        ))
     }
 
     /// Whether `--open` is given and lacks this status. Counts such a line for the note.

@@ -254,8 +254,8 @@ impl<R: Read> InvoiceLines<R> {
     }
 
     /// Makes the checks that need all lines. Refuses the file if an unread column has other
-    /// currencies or seems to mark credits, or if a line may be a total. Otherwise returns notes
-    /// about the columns.
+    /// currencies or seems to mark credits, if `--open` may be mistyped, or if a line may be a
+    /// total. Otherwise returns notes about the columns.
     pub(super) fn finish(&self) -> Result<Vec<String>, Unreadable> {
         let total = || {
             self.total_rows
@@ -263,7 +263,11 @@ impl<R: Read> InvoiceLines<R> {
                 .question(!self.table.is_verbatim())
         };
         let currencies = self.currencies.question(self.table.header());
-        if let Some(question) = currencies.or_else(|| self.unread.question()).or_else(total) {
+        let question = currencies
+            .or_else(|| self.statuses.question())
+            .or_else(|| self.unread.question())
+            .or_else(total);
+        if let Some(question) = question {
             return Err(Unreadable::Refused(question));
         }
         let notes = self.currencies.notes().chain(self.statuses.note());
@@ -391,6 +395,8 @@ impl<R: Read> InvoiceLines<R> {
             debit_mark,
         ] = cells;
         let id = id.clone();
+        self.statuses.add(status);
+        self.statuses.add(transaction_type);
         if let Some((cell, is_credit)) = other_document(cells) {
             // A payment of 50 below the same customer's invoice of 80 may leave only 30.
             let may_belong_above =
@@ -409,7 +415,7 @@ impl<R: Read> InvoiceLines<R> {
         }
         if let Some(cell) = [transaction_type, status]
             .into_iter()
-            .find(|cell| is_one_of(SETTLED, cell) && !self.statuses.names(cell))
+            .find(|cell| is_one_of(SETTLED, cell))
         {
             return Err(NotOwed::Settled(quoted(cell)));
         }

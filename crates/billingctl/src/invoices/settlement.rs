@@ -11,7 +11,6 @@ use super::{
         names_open_amount,
     },
     notation::names_minor_units,
-    open_statuses::is_named,
     statuses::{
         AFTER_PAID, CREDITS, MAYBE_PAID, NO, NOTHING, ORDER_STATUS_HEADINGS, OTHER_DOCUMENTS, OWED,
         PARTLY_PAID, SETTLED, UNPAID, YES, is_owed, is_zero,
@@ -158,8 +157,6 @@ pub struct Settlement {
     in_company_currency: bool,
     /// The heading of the amount says that it is in the invoice's currency.
     is_foreign: bool,
-    /// The values of `--open`.
-    open_statuses: Vec<String>,
     /// The value of `--columns`, for advice.
     mapping: Mapping,
     /// The place of a column such as `Order Status`, if no other column tells paid rows apart.
@@ -271,7 +268,6 @@ impl Settlement {
             in_company_currency,
             is_foreign,
             per_item: sheet.items == Some(ItemAmounts::Sum) || amount_kind == Some(Kind::Item),
-            open_statuses: sheet.open.clone(),
             mapping: header.mapping.clone(),
             order_status: None,
         };
@@ -390,12 +386,6 @@ impl Settlement {
         let mut question = Ok(());
         for column in &self.columns {
             let text = row.get(column.place).map_or("", String::as_str);
-            let is_named_open = column.meaning.kind == Kind::Status
-                && is_named(&self.open_statuses, text)
-                && !is_one_of(PARTLY_PAID, text);
-            if is_named_open {
-                continue;
-            }
             let cell = Cell { column, text };
             let added = evidence.add(cell, status, &parse);
             match added.and_then(|()| self.check_status(cell)) {

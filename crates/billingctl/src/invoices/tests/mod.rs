@@ -397,7 +397,8 @@ fn only_an_open_status_is_submitted() {
     check(file(""), "--open open", "status is empty");
     check(file(""), "--open open,", "2: a c 1");
     for status in ["Failed", "Completed", "-1"] {
-        assert!(read(file(status), "--open open,1").is_empty(), "{status}");
+        let file = format!("{}\nb,c,1,EUR,1", file(status));
+        assert_eq!(read(file, "--open 1"), ["3: b c 1 EUR now 0"], "{status}");
     }
     check(file("Overdue 5 days"), "", "2: a c 1");
 }
