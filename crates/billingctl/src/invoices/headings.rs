@@ -214,6 +214,12 @@ pub fn names_open_amount(heading: &str) -> bool {
     }
 }
 
+/// Whether a heading is a plain `Balance` or `Saldo (EUR)`, as in a statement of account.
+pub fn may_be_running_balance(heading: &str) -> bool {
+    let code = currency_in(heading).unwrap_or_default();
+    is_one_of("balance saldo", &heading.replace(code, ""))
+}
+
 /// Returns what a column with this heading says about an invoice, or `None` if it is known to say
 /// nothing. An unknown column may be a status, as with "paid" in a column of notes.
 pub fn meaning(heading: &str) -> Option<Meaning> {

@@ -7,8 +7,8 @@ use billing_sheets::{Header, Mapping, date, folded, is_one_of, quoted, split_off
 use super::{
     columns::{AMOUNT, STATUS, STATUS_CELL},
     headings::{
-        Kind, Meaning, contains_any, currency_in, meaning, names_company_currency,
-        names_open_amount,
+        Kind, Meaning, contains_any, currency_in, may_be_running_balance, meaning,
+        names_company_currency, names_open_amount,
     },
     notation::names_minor_units,
     statuses::{
@@ -69,15 +69,19 @@ impl Cell<'_> {
         format!("{} is {}", quoted(&self.column.heading), quoted(self.text))
     }
 
-    /// Asks about the cell. Ignoring a column such as `Amount Paid` would charge the paid rows, so
-    /// only a heading with other meanings gets that advice.
+    /// Asks about the cell. Ignoring a column with payments would charge the paid rows. So that
+    /// advice needs an ambiguous heading, and a cell without an amount, a date or a word for paid.
     fn question(self, doubt: &str) -> NotOwed {
-        if !self.column.meaning.is_certain {
+        let may_show_payment = self.text.contains(char::is_numeric)
+            || self.is_yes()
+            || self.notes_payment()
+            || is_one_of(PARTLY_PAID, self.text);
+        if !(self.column.meaning.is_certain || may_show_payment) {
             return self.question_about_column(doubt);
         }
         NotOwed::Unclear(format!(
-            "{}, {doubt}: correct the row, or name a column in --columns that has all payments \
-             deducted, under a heading such as \"Open Amount\"",
+            "{}, {doubt}: correct the row, delete it if it is not owed, or name a column in \
+             --columns that has all payments deducted, under a heading such as \"Open Amount\"",
             self.shown()
         ))
     }
@@ -498,11 +502,13 @@ impl Settlement {
             } else if !fits || !(*value == open || is_before_payments) {
                 // More than the amount may be the customer's running balance.
                 let doubt = "which differs from the amount";
-                return Err(if *value > amount {
-                    cell.question_about_column(doubt)
-                } else {
-                    cell.question(doubt)
-                });
+                return Err(
+                    if *value > amount && may_be_running_balance(&cell.column.heading) {
+                        cell.question_about_column(doubt)
+                    } else {
+                        cell.question(doubt)
+                    },
+                );
             }
         }
         Ok(stated)
