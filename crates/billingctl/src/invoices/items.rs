@@ -75,6 +75,10 @@ impl Items {
         }
     }
 
+    pub fn customer_id(&self) -> &str {
+        &self.terms.customer_id
+    }
+
     /// Adds a further line of the invoice. Notes the first line whose terms differ, which
     /// [`Items::invoice`] then refuses.
     pub fn add(&mut self, line: u64, terms: &Terms, amount: i64) {

@@ -14,14 +14,14 @@ use billing_sheets::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    columns::{AMOUNT, COLUMNS, CUSTOMER, Cells, DUE_AT},
+    columns::{AMOUNT, COLUMNS, CUSTOMER, Cells, DUE_AT, TRANSACTION_TYPE},
     currency_columns::CurrencyColumns,
     headings::Kind,
     items::{Rule, Terms},
     notation::{Notation, SuggestedFlags},
     open_statuses::OpenStatuses,
     settlement::{NotOwed, Settlement, not_ignored},
-    statuses::{CREDITS, OTHER_DOCUMENTS, OWED, SETTLED, is_mark, mark_pairs},
+    statuses::{CREDITS, OTHER_DOCUMENTS, OWED, SAP_CREDITS, SETTLED, is_mark, mark_pairs},
     total_rows::TotalRows,
     unread::UnreadColumns,
 };
@@ -34,6 +34,8 @@ const SAMPLE_ROWS: usize = 1_000;
 pub struct ParsedLine {
     pub number: u64,
     pub content: Content,
+    /// The line is a payment or a credit of this customer, and no amount has it deducted.
+    pub credited_customer: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -237,6 +239,24 @@ impl<R: Read> InvoiceLines<R> {
         .to_owned()
     }
 
+    /// See [`ParsedLine::credited_customer`]. In billingd's own format, a negative amount is only a
+    /// broken line.
+    fn credited_customer(&self, cells: &Cells, all: &[String]) -> Option<String> {
+        let is_negative = self
+            .notation
+            .currency(cells)
+            .and_then(|currency| self.notation.signed_amount(&cells[AMOUNT], currency))
+            .is_ok_and(|minor| minor < 0);
+        let is_credit = other_document(cells).is_some_and(|(_, is_credit)| is_credit)
+            || is_one_of(SAP_CREDITS, &cells[TRANSACTION_TYPE])
+            || (is_negative && !self.table.is_verbatim());
+        if !self.settlement.is_loose_credit(is_credit, all) {
+            return None;
+        }
+        let customer = customer_id(&cells[CUSTOMER]).ok()?;
+        Some(customer.to_string())
+    }
+
     /// Chooses how several lines of one invoice make its amount. `amounts_differ` says that some
     /// invoice of the file has lines with different amounts.
     pub(super) fn rule(&self, amounts_differ: bool) -> Rule {
@@ -295,6 +315,7 @@ impl<R: Read> InvoiceLines<R> {
         };
         let has_whole_amounts =
             self.items == Some(ItemAmounts::Once) || self.names_invoice_amount();
+        let mut credited_customer = None;
         let (number, content) = match entry? {
             (Entry::Row(row), _)
                 if has_whole_amounts && self.continues_invoice(&row.cells, &row.all) =>
@@ -324,6 +345,9 @@ impl<R: Read> InvoiceLines<R> {
                     _ => None,
                 };
                 self.currencies.add(line, &cells, &all, charged_in);
+                if charged_in.is_none() {
+                    credited_customer = self.credited_customer(&cells, &all);
+                }
                 if let Some(rows) = &mut self.total_rows {
                     let amount = self.notation.currency(&cells).and_then(|currency| {
                         Ok((
@@ -355,7 +379,11 @@ impl<R: Read> InvoiceLines<R> {
                 (line, self.broken(line, ids, reason)?)
             }
         };
-        Ok(Some(ParsedLine { number, content }))
+        Ok(Some(ParsedLine {
+            number,
+            content,
+            credited_customer,
+        }))
     }
 
     /// Fails if the line may be an item of any invoice.

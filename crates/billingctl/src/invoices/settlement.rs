@@ -13,7 +13,7 @@ use super::{
     notation::names_minor_units,
     statuses::{
         AFTER_PAID, CREDITS, MAYBE_PAID, NO, NOTHING, ORDER_STATUS_HEADINGS, OTHER_DOCUMENTS, OWED,
-        PARTLY_PAID, SETTLED, UNPAID, YES, is_owed, is_zero,
+        PARTLY_PAID, SAP_CREDITS, SETTLED, UNPAID, YES, is_owed, is_zero,
     },
 };
 use crate::args::{InvoiceSheet, ItemAmounts};
@@ -161,6 +161,8 @@ pub struct Settlement {
     in_company_currency: bool,
     /// The heading of the amount says that it is in the invoice's currency.
     is_foreign: bool,
+    /// The open amounts may be a running balance, which has only earlier payments deducted.
+    may_be_statement: bool,
     /// The value of `--columns`, for advice.
     mapping: Mapping,
     /// The place of a column such as `Order Status`, if no other column tells paid rows apart.
@@ -266,7 +268,13 @@ impl Settlement {
                 (is_certain || matches!(kind, Kind::Item | Kind::Foreign)).then_some(kind)
             }
         });
+        let has_plain_balance = if is_open {
+            may_be_running_balance(amount_heading)
+        } else {
+            not_ignored(header, ignored).any(|(_, heading)| may_be_running_balance(heading))
+        };
         let mut settlement = Settlement {
+            may_be_statement: has_plain_balance && header.heading(STATUS_CELL).is_none(),
             columns: columns.collect(),
             amount_kind,
             in_company_currency,
@@ -366,6 +374,29 @@ impl Settlement {
     pub fn deducts_payments(&self) -> bool {
         let kinds = [Kind::Open, Kind::Due, Kind::PaidAmount, Kind::Credit];
         self.amount_is_open() || kinds.into_iter().any(|kind| self.has(kind))
+    }
+
+    /// Whether the row is a payment or a credit that the amounts of its customer's invoices may
+    /// still include. `is_credit`: the cells of `--columns` say that the row is one.
+    pub fn is_loose_credit(&self, is_credit: bool, row: &[String]) -> bool {
+        if self.deducts_payments() && !self.may_be_statement {
+            return false;
+        }
+        let mut cells = self.columns.iter().map(|column| Cell {
+            column,
+            text: row.get(column.place).map_or("", String::as_str),
+        });
+        // SAP clears a payment together with its invoice.
+        let is_cleared = cells.clone().any(|cell| {
+            cell.column.is_certainly(Kind::PaidDate)
+                && contains_any("clearing ausgleich", &folded(&cell.column.heading))
+                && !cell.is_unset()
+        });
+        let has_credit_type = cells.any(|cell| {
+            cell.column.is_certainly(Kind::Status)
+                && (is_one_of(CREDITS, cell.text) || is_one_of(SAP_CREDITS, cell.text))
+        });
+        (is_credit || has_credit_type) && !is_cleared
     }
 
     /// Whether each line of an invoice repeats its whole amount. That is so if the items have a
@@ -555,6 +586,9 @@ impl<'a> Evidence<'a> {
             Kind::Status if is("closed") && !folded(&cell.column.heading).contains("stat") => {}
             Kind::Status if is(SETTLED) || (is_certain && (is(CREDITS) || is(OTHER_DOCUMENTS))) => {
                 return Err(cell.settles());
+            }
+            Kind::Status if is_certain && is(SAP_CREDITS) => {
+                return Err(cell.question("so the row may be a payment or a credit"));
             }
             Kind::Status | Kind::PaidIfAmount | Kind::OpenIfAmount
                 if is(PARTLY_PAID) || cell.notes_payment() =>

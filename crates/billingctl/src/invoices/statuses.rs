@@ -28,6 +28,8 @@ pub const PARTLY_PAID: &str = "partial partiallypaid overduepartiallypaid partly
 pub const CREDITS: &str = "payment creditmemo creditnote salescreditnote customercreditnote \
     outrefund refund zahlung gutschrift storno stornorechnung rechnungskorrektur avoir abono \
     notadecredito notadicredito creditnota kreditnota";
+/// SAP's document types of a customer's payment and credit memo. Elsewhere, `DZ` is Algeria.
+pub const SAP_CREDITS: &str = "dz dg";
 /// Types of rows that have nothing to do with an invoice with the same number.
 pub const OTHER_DOCUMENTS: &str = "salesreceipt estimate quote accpay angebot";
 /// Words after "paid" in a note about a payment. "Paid search" is none.

@@ -40,8 +40,8 @@ pub enum LineOutcome {
 /// Stands for an id, so that millions of ids fit into memory.
 type IdHash = [u8; 16];
 
-fn id_hash(invoice_id: &str) -> IdHash {
-    let hash = blake3::hash(invoice_id.as_bytes());
+fn id_hash(id: &str) -> IdHash {
+    let hash = blake3::hash(id.as_bytes());
     std::array::from_fn(|nth| hash.as_bytes()[nth])
 }
 
@@ -54,10 +54,19 @@ struct Group {
     obstacle: Option<(u64, &'static str)>,
 }
 
+/// A payment or a credit in a line of its own.
+struct Credit {
+    line: u64,
+    customer: IdHash,
+    invoice: Option<IdHash>,
+}
+
 /// An iterator over the outcomes of a file, in the order of its lines.
 pub struct Invoices {
     spool: BufReader<SpooledTempFile>,
     groups: HashMap<IdHash, Group>,
+    /// For each customer, the first line with a payment or a credit for an unknown invoice.
+    loose_credits: HashMap<IdHash, u64>,
     rule: Rule,
     pub last_line: u64,
     /// What the operator should know about the file as a whole.
@@ -78,6 +87,7 @@ impl Invoices {
         let mut spool = BufWriter::new(new_spool(&std::env::temp_dir()));
         let mut seen = HashSet::new();
         let mut groups = HashMap::new();
+        let mut credits = Vec::new();
         let mut last_line = 0;
         let mut broken = 0;
         while let Some(line) = lines.read()? {
@@ -85,6 +95,13 @@ impl Invoices {
                 if !seen.insert(hash) {
                     groups.insert(hash, Group::default());
                 }
+            }
+            if let Some(customer) = &line.credited_customer {
+                credits.push(Credit {
+                    line: line.number,
+                    customer: id_hash(customer),
+                    invoice: line.content.ids().first().map(|id| id_hash(id)),
+                });
             }
             last_line = line.number;
             if let Content::Broken { reason, .. } = &line.content {
@@ -118,6 +135,7 @@ impl Invoices {
         let rule = lines.rule(items.any(|items| items.amounts_differ));
         Ok(Invoices {
             currency_question: lines.currency_question(),
+            loose_credits: loose_credits(&credits, &groups),
             spool,
             groups,
             rule,
@@ -136,6 +154,7 @@ impl Invoices {
         ParsedLine {
             number: line,
             content,
+            ..
         }: ParsedLine,
     ) -> Option<LineOutcome> {
         let broken = |reason| Some(LineOutcome::Broken(Broken { line, reason }));
@@ -169,6 +188,11 @@ impl Invoices {
         let items = group
             .and_then(|group| group.items.as_deref())
             .unwrap_or(&alone);
+        if let Some(other) = self.loose_credits.get(&id_hash(items.customer_id())) {
+            return broken(format!(
+                "invoice {id} is left out, because line {other} is a payment or credit of its customer: export each invoice's \"Open Amount\", or deduct that line from its invoice and delete it"
+            ));
+        }
         let first = items.first_line;
         match items.invoice(&id, self.rule) {
             Err(fault) => broken(format!("invoice {id} {fault}")),
@@ -199,6 +223,22 @@ impl Iterator for Invoices {
             }
         }
     }
+}
+
+/// Returns each customer's first credit for an unknown invoice. A credit with the number of one of
+/// the customer's invoices keeps only that invoice out.
+fn loose_credits(credits: &[Credit], groups: &HashMap<IdHash, Group>) -> HashMap<IdHash, u64> {
+    let mut loose = HashMap::new();
+    for credit in credits {
+        let names_invoice = credit
+            .invoice
+            .and_then(|id| groups.get(&id)?.items.as_deref())
+            .is_some_and(|items| id_hash(items.customer_id()) == credit.customer);
+        if !names_invoice {
+            loose.entry(credit.customer).or_insert(credit.line);
+        }
+    }
+    loose
 }
 
 fn add_to_groups(groups: &mut HashMap<IdHash, Group>, line: &ParsedLine) {
