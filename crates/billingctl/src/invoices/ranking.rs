@@ -9,8 +9,8 @@ use billing_sheets::{
 
 use super::{
     headings::{
-        COMPANY_WORDS, Kind, contains_any, meaning, names_amount, names_company_currency,
-        names_currency, names_open_amount,
+        COMPANY_WORDS, Kind, contains_any, may_be_running_balance, meaning, names_amount,
+        names_company_currency, names_currency, names_open_amount,
     },
     statuses::{ORDER_STATUS_HEADINGS, mark_pairs},
 };
@@ -134,10 +134,16 @@ fn is_amount(cell: &str) -> bool {
 /// Whether a balance grows by the amount of each row, as in a statement of account. For invoices of
 /// 80 and 50 it shows 80 and 130, and 210 would be charged.
 fn is_running_balance(heading: &Heading) -> bool {
-    if !is_one_of("balance saldo", heading.name) {
+    if !may_be_running_balance(heading.text) {
         return false;
     }
-    let is_row_amount = |name: &str| is_one_of("amount total gross net debit betrag soll", name);
+    let is_row_amount = |name: &str| {
+        (names_amount(name) || is_one_of("gross net debit charge charges invoiced soll", name))
+            && !contains_any(NOT_OWED, name)
+    };
+    let follows = |(before, _): (u64, u64), (balance, amount): (u64, u64)| {
+        before > 0 && amount > 0 && before.checked_add(amount) == Some(balance)
+    };
     let number = |cell: &str| thousandths(cell).into_iter().flatten().next();
     (0..heading.names.len())
         .filter(|place| is_row_amount(&heading.names[*place]))
@@ -146,9 +152,9 @@ fn is_running_balance(heading: &Heading) -> bool {
                 .values_beside(place)
                 .filter_map(|(balance, amount)| number(balance).zip(number(amount)))
                 .collect();
-            iter::zip(&rows, rows.iter().skip(1)).any(|((before, _), (balance, amount))| {
-                *before > 0 && *amount > 0 && before.checked_add(*amount) == Some(*balance)
-            })
+            // The newest row may come first.
+            iter::zip(&rows, rows.iter().skip(1))
+                .any(|(upper, lower)| follows(*upper, *lower) || follows(*lower, *upper))
         })
 }
 
