@@ -20,10 +20,14 @@ mod signs;
 mod source;
 mod spool;
 mod summary;
+mod trial;
 
 pub use config::{ColumnConfig, Config, Location, Unit};
 pub use database::Database;
-pub use draft::{Choices, ConfigDraft, FileVersion, GUESS_MARK, Unread, option};
+pub use draft::{
+    Answer, Choices, ConfigDraft, FileVersion, Gap, QUESTIONS_MAX, Question, QuestionRank, Round,
+    Setting, Unread,
+};
 pub use error::Error;
 pub use layout::{Preflight, Written};
 pub use payers::PayerCheck;
@@ -33,3 +37,4 @@ pub use sample::{Sample, SampleRow};
 pub use source::{Batches, Source};
 pub use spool::BATCH_ROWS;
 pub use summary::{Charge, Named, Summary, Survey};
+pub use trial::{Difference, DifferenceKind, RowRole, Trial, TrialTable};

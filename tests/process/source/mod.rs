@@ -4,11 +4,14 @@
 pub mod balances;
 mod charging;
 mod check;
+mod dialogue;
 mod faults;
 mod init;
 mod mapping;
+mod payments;
 mod queries;
 mod questions;
 mod recipes;
 pub mod shop;
+mod trial;
 mod void_signs;
