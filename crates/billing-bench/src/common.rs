@@ -2,6 +2,8 @@
 
 use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
 
+use billing_testkit::harness::{RELEASES, Release};
+
 /// Options of every measurement.
 #[derive(Debug, clap::Args)]
 pub struct CommonArgs {
@@ -29,4 +31,13 @@ impl CommonArgs {
     pub fn each_round(&self) -> RangeInclusive<u8> {
         1..=self.rounds
     }
+}
+
+/// Parses a value of `--against`.
+pub fn release(name: &str) -> Result<&'static Release, String> {
+    let found = RELEASES.iter().find(|release| release.is_named(name));
+    found.ok_or_else(|| {
+        let versions: Vec<_> = RELEASES.iter().map(|release| release.version).collect();
+        format!("the releases are {}", versions.join(", "))
+    })
 }

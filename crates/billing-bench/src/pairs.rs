@@ -5,12 +5,12 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result};
-use billing_testkit::harness::{RELEASES, Release};
+use billing_testkit::harness::Release;
 use serde::Serialize;
 
 use crate::{
     cluster::{self, BenchCluster},
-    common::CommonArgs,
+    common::{CommonArgs, release},
     disk,
     invoices::Invoices,
     load::{Measurement, Size},
@@ -44,14 +44,6 @@ pub struct Args {
     /// the history, which takes minutes
     #[arg(long, value_delimiter = ',', value_name = "VERSION,...", value_parser = release)]
     against: Vec<&'static Release>,
-}
-
-fn release(name: &str) -> Result<&'static Release, String> {
-    let found = RELEASES.iter().find(|release| release.is_named(name));
-    found.ok_or_else(|| {
-        let versions: Vec<_> = RELEASES.iter().map(|release| release.version).collect();
-        format!("the releases are {}", versions.join(", "))
-    })
 }
 
 #[derive(Debug, clap::Args)]
@@ -193,7 +185,7 @@ async fn start_clusters(common: &CommonArgs, args: &Args) -> Result<BTreeMap<Set
     // All builds come first: a cluster might change its leader while the compiler takes the cores.
     let mut programs = BTreeMap::new();
     for release in &args.against {
-        programs.insert(Setup::of(release), release.optimized_node()?);
+        programs.insert(Setup::of(release), release.optimized("billingd")?);
     }
     let mut clusters = BTreeMap::new();
     clusters.insert(Setup::default(), BenchCluster::start(common).await?);

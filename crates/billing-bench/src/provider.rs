@@ -98,6 +98,8 @@ struct Level {
 pub struct Shop {
     provider: Provider,
     pub direct: Direct,
+    /// The worker's program. At first it is that of this build.
+    pub worker_program: PathBuf,
     folder: PathBuf,
     payers: File,
     /// Invoices that were submitted and not charged yet.
@@ -125,6 +127,7 @@ impl Shop {
         Ok(Shop {
             direct: Direct::to(provider.address(), certificate.der().clone())?,
             provider,
+            worker_program: binary("billing-worker")?,
             folder: folder.to_owned(),
             payers,
             due: 0,
@@ -154,7 +157,7 @@ impl Shop {
             .address()
             .rsplit_once(':')
             .context("no port")?;
-        let mut command = Command::new(binary("billing-worker")?);
+        let mut command = Command::new(&self.worker_program);
         command
             .args(["--endpoints", &cluster.nodes.endpoints().join(",")])
             .args(["--provider-url", &format!("https://localhost:{port}")])

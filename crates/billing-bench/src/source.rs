@@ -4,16 +4,17 @@
 use std::{
     collections::BTreeMap,
     fs,
+    path::Path,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::{Postgres, Process, invoice, wait_until};
+use billing_testkit::harness::{Postgres, Process, Release, binary, invoice, wait_until};
 use serde::Serialize;
 
 use crate::{
     cluster::BenchCluster,
-    common::CommonArgs,
+    common::{CommonArgs, release},
     cpu,
     pace::SANDBOX_FLAGS,
     provider::{LOG_CHARGES, Shop, charged, stop_worker},
@@ -36,11 +37,13 @@ const TABLES: &str = "
 /// In the seconds of [`charged`].
 const BOOKED_AT: &str =
     "SELECT invoice_id, extract(day FROM at) * 86400 + extract(epoch FROM at::time) FROM payments";
+/// `payments` is as `source init` drafts it.
 const CONFIG: &str = r#"version = 2
 amounts = "decimal"
 owed = """SELECT id, customer, total - paid AS amount, 'EUR' AS currency, due_date + {days} AS due
     FROM invoices WHERE total > paid"""
-payments = "SELECT reference FROM payments WHERE invoice_id = :id"
+payments = """SELECT coalesce(reference, 'unnamed') AS reference FROM payments
+    WHERE invoice_id = (SELECT id FROM invoices WHERE id = :id)"""
 on_paid = ["UPDATE invoices SET paid = paid + :amount WHERE id = :id",
     "INSERT INTO payments VALUES (:id, :reference)"]
 database.url_env = "DATABASE_URL"
@@ -57,6 +60,10 @@ pub struct Args {
     /// Count on until a rescan has ended, up to this time
     #[arg(long, default_value_t = 60, value_name = "SECONDS")]
     count_for_max: u64,
+    /// Also measure each table with the worker of this release, such as 0.4. The first run builds
+    /// it from the history, which takes minutes
+    #[arg(long, value_name = "VERSION", value_parser = release)]
+    against: Option<&'static Release>,
 }
 
 /// The figures of one run by their titles, in the order of the report.
@@ -85,19 +92,35 @@ impl Figures {
 }
 
 const PACE: &str = "charges/s";
+const FIRST_SCAN: &str = "start to the first scan's end, s";
 const MEMORY: &str = "worker's peak MB";
 
 pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
+    let own_worker = binary("billing-worker")?;
+    let released = match args.against {
+        Some(release) => Some((release.version, release.optimized("billing-worker")?)),
+        None => None,
+    };
     let mut runs = vec![from_file(common, args).await?];
     let mut head = vec![String::new(), "file".to_owned()];
     for &rows in &args.invoices {
         eprintln!("charging from a table of {rows} rows");
-        let mut figures = from_table(common, args, rows).await?;
+        let mut figures = from_table(common, args, rows, &own_worker).await?;
         figures.add_ratio("charges/s, times the file's", PACE, runs[0].get(PACE));
         let first = runs.get(1).unwrap_or(&figures).get(MEMORY);
         figures.add_ratio("peak MB, times the first table's", MEMORY, first);
-        runs.push(figures);
-        head.push(format!("{} rows", number(rows.into())));
+        let title = format!("{} rows", number(rows.into()));
+        head.push(title.clone());
+        let Some((version, worker)) = &released else {
+            runs.push(figures);
+            continue;
+        };
+        eprintln!("the same with the worker of {version}");
+        let earlier = from_table(common, args, rows, worker).await?;
+        let base = earlier.get(FIRST_SCAN);
+        figures.add_ratio("first scan, times the release's", FIRST_SCAN, base);
+        runs.extend([figures, earlier]);
+        head.push(format!("{title}, {version}"));
     }
     let line = |(title, _): &(&str, f64)| {
         let cells = runs
@@ -133,13 +156,14 @@ async fn from_file(common: &CommonArgs, args: &Args) -> Result<Figures> {
     Ok(figures)
 }
 
-async fn from_table(common: &CommonArgs, args: &Args, rows: u32) -> Result<Figures> {
+async fn from_table(common: &CommonArgs, args: &Args, rows: u32, worker: &Path) -> Result<Figures> {
     let postgres = Postgres::start_with_defaults()
         .await?
         .context("PostgreSQL is not installed")?;
     postgres.psql(&TABLES.replace("{rows}", &rows.to_string()))?;
     let cluster = BenchCluster::start(common).await?;
-    let shop = Shop::open(cluster.folder(), &SANDBOX_FLAGS).await?;
+    let mut shop = Shop::open(cluster.folder(), &SANDBOX_FLAGS).await?;
+    worker.clone_into(&mut shop.worker_program);
     let first_scan = async |due_in_days: &str| {
         let file = cluster.folder().join("billing.toml");
         fs::write(&file, CONFIG.replace("{days}", due_in_days))?;
@@ -163,10 +187,7 @@ async fn from_table(common: &CommonArgs, args: &Args, rows: u32) -> Result<Figur
 
     let began = Instant::now();
     let mut worker = first_scan("0").await?;
-    figures.add(
-        "start to the first scan's end, s",
-        began.elapsed().as_secs_f64(),
-    );
+    figures.add(FIRST_SCAN, began.elapsed().as_secs_f64());
     let log = count_charges(&mut worker, args, 2, &mut figures).await?;
     figures.add("slowest booking, s", slowest_booking_s(&log, &postgres)?);
     let rescan = lines(&log, SCANNED).filter_map(charged).nth(1);

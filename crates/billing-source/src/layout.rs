@@ -6,6 +6,7 @@ use billing_core::FencingToken;
 use crate::database::{Cells, Database, Origin, Sql};
 use crate::doubts::DoubtColumns;
 use crate::error::Error;
+use crate::indexes::MissingIndex;
 use crate::result::InvoiceResult;
 use crate::row::{InvoiceColumns, Row};
 
@@ -66,6 +67,10 @@ pub(crate) trait Layout: Send + Sync {
     async fn notes(&self) -> Result<Vec<String>, Error>;
 
     async fn warnings(&self) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
+    }
+
+    async fn missing_indexes(&self) -> Result<Vec<MissingIndex>, Error> {
         Ok(Vec::new())
     }
 

@@ -9,6 +9,7 @@ use crate::config::{Config, Location};
 use crate::database::Sql;
 use crate::doubts::DoubtFinder;
 use crate::error::Error;
+use crate::indexes::MissingIndex;
 use crate::layout::{Layout, Written, json, source_name};
 use crate::queries::Queries;
 use crate::result::InvoiceResult;
@@ -147,6 +148,12 @@ impl Source {
             warnings.push(NO_STATE.to_owned());
         }
         Ok(warnings)
+    }
+
+    /// Returns the large tables that a statement of the file searches row by row for each invoice.
+    /// Empty for a version 1 file, whose id must have an index.
+    pub async fn missing_indexes(&self) -> Result<Vec<MissingIndex>, Error> {
+        self.layout.missing_indexes().await
     }
 
     /// Creates billingd's tables of results and events if they are missing. If they exist, tries to

@@ -493,7 +493,8 @@ async fn a_moved_database_needs_its_fingerprint_and_its_lost_rows_are_noticed() 
     billing.charge_all(0, &["charged=2 "]).await?;
     let moved = format!("sqlite = '{restored}'\nname = 'invoices'");
     shop.edit_mapping("url_env = \"DATABASE_URL\"", &moved)?;
-    billing.charge_all(1, &["Add fingerprints"]).await?;
+    let words = ["Add fingerprints", "a copy", "pg_upgrade", "`hostname:`"];
+    billing.charge_all(1, &words).await?;
 
     let log = shop.read("worker.log")?;
     let (_, advice) = log.split_once("? Add ").context("advice")?;

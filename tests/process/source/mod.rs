@@ -4,9 +4,11 @@
 pub mod balances;
 mod charging;
 mod faults;
+mod indexes;
 mod init;
 mod mapping;
 mod queries;
 mod questions;
 mod recipes;
+mod scans;
 pub mod shop;

@@ -118,6 +118,10 @@ pub trait Connection: Send {
 
     async fn describe(&mut self, sql: &str) -> Result<Vec<ResultColumn>, Error>;
 
+    async fn parameter_types(&mut self, _sql: &str) -> Result<Vec<String>, Error> {
+        Err(Error::Refused("its parameters have no types".to_owned()))
+    }
+
     async fn validate(&mut self, sql: &Sql) -> Result<(), Error> {
         self.describe(&sql.text).await.map(drop)
     }

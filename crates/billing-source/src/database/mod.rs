@@ -5,6 +5,7 @@ mod address;
 mod dialect;
 mod driver;
 mod mysql;
+mod plan;
 mod postgres;
 mod sqlite;
 mod url;
@@ -20,6 +21,7 @@ pub(crate) use self::address::Address;
 pub(crate) use self::dialect::{Dialect, IdType};
 pub(crate) use self::driver::{Cells, Origin, ResultColumn, Sql};
 use self::driver::{Connection, Driver, Sink};
+pub(crate) use self::plan::{Access, Comparison, MANY_ROWS, Operand, TableRead};
 use crate::error::{Error, setup_error};
 
 /// The server with its replicas, the schemas of the role, and the role if policies choose its rows.
@@ -266,6 +268,14 @@ impl Session<'_> {
     pub async fn describe(&mut self, sql: &Sql) -> Result<Vec<ResultColumn>, Error> {
         let mut connection = self.take()?;
         let answer = within(STATEMENT_TIMEOUT, connection.describe(&sql.text)).await;
+        self.put_back(connection, answer)
+    }
+
+    /// Returns the quoted names of the types that PostgreSQL infers for a statement's parameters.
+    /// Does not run it. The session must not be in a transaction.
+    pub async fn parameter_types(&mut self, sql: &Sql) -> Result<Vec<String>, Error> {
+        let mut connection = self.take()?;
+        let answer = within(STATEMENT_TIMEOUT, connection.parameter_types(&sql.text)).await;
         self.put_back(connection, answer)
     }
 

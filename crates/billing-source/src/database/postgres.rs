@@ -13,7 +13,7 @@ use rustls::pki_types::{CertificateDer, pem::PemObject};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::task::AbortHandle;
 use tokio_postgres::config::{Host, SslMode};
-use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
+use tokio_postgres::types::{Format, FromSql, IsNull, ToSql, Type, to_sql_checked};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::dialect::Dialect;
@@ -252,7 +252,9 @@ impl Connection for PostgresConnection {
         let parameters = untyped(sql).into_iter().map(|value| (value, Type::UNKNOWN));
         let mut rows = pin!(self.client.query_typed_raw(&sql.text, parameters).await?);
         while let Some(row) = rows.try_next().await? {
-            let cells: Result<_, _> = (0..row.len()).map(|cell| row.try_get(cell)).collect();
+            let cells: Result<_, _> = (0..row.len())
+                .map(|cell| row.try_get(cell).map(|Text(text)| text))
+                .collect();
             sink(cells.map_err(|error| Error::Refused(describe(&error)))?)?;
         }
         Ok(())
@@ -273,6 +275,19 @@ impl Connection for PostgresConnection {
         let columns = self.result_columns(sql).await;
         self.script("ROLLBACK").await?;
         columns
+    }
+
+    async fn parameter_types(&mut self, sql: &str) -> Result<Vec<String>, Error> {
+        // As in `describe`, the statement is closed before the transaction ends.
+        self.script("BEGIN").await?;
+        let name = |of: &Type| Dialect::Postgres.table(Some(of.schema()), of.name());
+        let types = self
+            .client
+            .prepare(sql)
+            .await
+            .map(|statement| statement.params().iter().map(name).collect());
+        self.script("ROLLBACK").await?;
+        Ok(types?)
     }
 
     /// Only EXPLAIN checks privileges. It accepts no CALL.
@@ -298,6 +313,23 @@ impl Connection for PostgresConnection {
             )),
             _ => Err(Error::Replica),
         }
+    }
+}
+
+/// A cell of text, or of JSON as EXPLAIN returns it. `None` is NULL.
+struct Text(Option<String>);
+
+impl FromSql<'_> for Text {
+    fn from_sql(of: &Type, raw: &[u8]) -> Result<Text, Box<dyn std::error::Error + Sync + Send>> {
+        String::from_sql(of, raw).map(|text| Text(Some(text)))
+    }
+
+    fn from_sql_null(_: &Type) -> Result<Text, Box<dyn std::error::Error + Sync + Send>> {
+        Ok(Text(None))
+    }
+
+    fn accepts(of: &Type) -> bool {
+        *of == Type::JSON || <String as FromSql>::accepts(of)
     }
 }
 

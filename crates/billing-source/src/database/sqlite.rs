@@ -268,6 +268,11 @@ fn read_rows(
             break;
         }
     }
+    drop(rows);
+    // A cached EXPLAIN would not show a new index.
+    if statement.is_explain() > 0 {
+        statement.discard();
+    }
     Ok(())
 }
 

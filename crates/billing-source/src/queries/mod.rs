@@ -2,8 +2,10 @@
 //! tables, and the user's statements book them in the application.
 
 mod checks;
+mod lateral;
 mod own_tables;
 mod read;
+mod sample;
 mod statements;
 mod template;
 mod write;
@@ -23,6 +25,7 @@ use crate::config::{QueryConfig, archived_states};
 use crate::database::{Address, Cells, Database, Dialect, Origin, Session, Sql};
 use crate::doubts::DoubtColumns;
 use crate::error::{Error, setup_error};
+use crate::indexes::{MissingIndex, missing_indexes};
 use crate::layout::{Layout, POLICIES_REFUSE, Written, json, source_name};
 use crate::result::InvoiceResult;
 use crate::row::{InvoiceColumns, Row, RowState};
@@ -118,14 +121,13 @@ impl Queries {
         } else {
             BTreeMap::new()
         };
+        self.reader().add_statuses(session, rows).await?;
         for row in rows {
             let stored = results.remove(&row.id);
             let is_closed = stored.as_ref().is_some_and(|stored| stored.closed);
             if row.owed && is_closed {
                 // A worker may have closed the row since it was read.
                 *row = self.reader().row(session, &row.id).await?;
-            } else if !row.owed {
-                self.reader().add_status(session, row).await?;
             }
             row.is_voided = !row.owed && row.status.iter().any(|word| self.means_void(word));
             if let Some(stored) = stored {
@@ -285,6 +287,11 @@ impl Layout for Queries {
 
     async fn warnings(&self) -> Result<Vec<String>, Error> {
         self.tables.warnings(&self.database).await
+    }
+
+    async fn missing_indexes(&self) -> Result<Vec<MissingIndex>, Error> {
+        let statements = sample::statements(&self.database, &self.statements, &self.config).await?;
+        missing_indexes(&self.database, &statements).await
     }
 
     async fn create_tables(&self) -> Result<(), Error> {

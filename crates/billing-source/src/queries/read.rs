@@ -1,16 +1,18 @@
 //! Puts a row together from `owed`, `state` and billingd's table of results. `owed`, `state` and
 //! `payments` are the user's queries in `billing.toml`.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use super::lateral::{by_position, rows_by_id};
 use super::own_tables::StoredResult;
 use super::statements::Statements;
-use super::template::Value;
+use super::template::{Template, Value};
 use crate::database::{Cells, Session, Sql};
 use crate::error::Error;
 use crate::row::{Row, RowState, Unit, filled, take};
 
-/// Copies of the query `payments` in one statement. SQLite allows 500.
+/// Copies of the query `payments` in one union. SQLite allows 500.
 const PAYMENT_QUERIES_MAX: usize = 50;
 
 /// Reads the user's tables.
@@ -92,32 +94,22 @@ impl Reader<'_> {
         let Some(query) = &self.statements.payments else {
             return Ok(());
         };
-        for rows in rows.chunks_mut(PAYMENT_QUERIES_MAX) {
-            let mut sql = Sql::default();
-            for (nth, row) in rows.iter().enumerate() {
-                let union = if nth == 0 { "" } else { " UNION ALL " };
-                let id = Some(&*row.id).filter(|id| self.statements.id_type.accepts(id));
-                let numbered = query
-                    .clone()
-                    .wrapped(&format!("{union}SELECT '{nth}', p.* FROM ("), ") AS p");
-                sql = numbered.append_to(sql, &[("id", Value::Text(id))]);
-            }
-            let listed = session
-                .rows(&sql)
+        let ids: Vec<_> = rows.iter().map(|row| self.usable_id(row)).collect();
+        let listed = match rows_by_id(session, query, &ids).await? {
+            Some(listed) => listed,
+            None => rows_by_union(session, query, &ids)
                 .await
-                .map_err(|error| error.of("payments"))?;
-            for (nth, row) in rows.iter_mut().enumerate() {
-                let nth = Some(nth.to_string());
-                row.raw.payments = Some(
-                    listed
-                        .iter()
-                        .filter(|cells| cells[0] == nth)
-                        .filter_map(|cells| cells[1].clone())
-                        .collect(),
-                );
-            }
+                .map_err(|error| error.of("payments"))?,
+        };
+        for (row, listed) in rows.iter_mut().zip(listed) {
+            row.raw.payments = Some(listed.into_iter().flatten().flatten().collect());
         }
         Ok(())
+    }
+
+    /// Returns the row's id, or `None` if the database cannot convert it to the type of its ids.
+    fn usable_id<'r>(&self, row: &'r Row) -> Option<&'r str> {
+        Some(row.id.as_str()).filter(|id| self.statements.id_type.accepts(id))
     }
 
     /// Reads one row from `owed`, and adds its status as [`Reader::add_status`] does.
@@ -135,41 +127,103 @@ impl Reader<'_> {
     /// the answer also decides its state: paid, missing or other. Without `state`, it only checks
     /// whether such a row exists.
     pub async fn add_status(&self, session: &mut Session<'_>, row: &mut Row) -> Result<(), Error> {
-        let Statements {
-            state,
-            find_row,
-            id_type,
-            ..
-        } = self.statements;
-        let exists = match (state, find_row) {
-            _ if !id_type.accepts(&row.id) => false,
-            (Some(state), _) => {
+        let exists = match self.status_query(row.owed) {
+            _ if self.usable_id(row).is_none() => false,
+            Some((name, query)) => {
                 let found = session
-                    .rows(&state.bind_id(Some(&row.id)))
+                    .rows(&query.bind_id(Some(&row.id)))
                     .await
-                    .map_err(|error| error.of("state"))?;
-                let exists = !found.is_empty();
-                let [status, reference] = take(&mut found.into_iter().flatten()).map(filled);
-                row.status = status.map(|status| status.to_lowercase());
-                row.reference = reference;
-                exists
+                    .map_err(|error| error.of(name))?;
+                self.read_status(row, found)
             }
-            (None, Some(find_row)) if !row.owed => {
-                let exists = find_row.clone().wrapped("SELECT '' WHERE EXISTS (", ")");
-                let found = session.rows(&exists.bind_id(Some(&row.id))).await;
-                !found.map_err(|error| error.of("lock"))?.is_empty()
-            }
-            (None, _) => true,
+            None => true,
         };
-        if !row.owed {
-            row.state = match row.status.as_deref() {
-                _ if !exists => RowState::Missing,
-                Some("paid") => RowState::Paid,
-                Some(_) | None => RowState::Other,
-            };
+        set_state(row, exists);
+        Ok(())
+    }
+
+    /// Does [`Reader::add_status`] for each row that is not owed, in one query where it can.
+    pub async fn add_statuses(
+        &self,
+        session: &mut Session<'_>,
+        rows: &mut [Row],
+    ) -> Result<(), Error> {
+        let rows: Vec<_> = rows.iter_mut().filter(|row| !row.owed).collect();
+        let ids: Vec<_> = rows.iter().map(|row| self.usable_id(row)).collect();
+        let answers = match self.status_query(false) {
+            Some((_, query)) => rows_by_id(session, &query, &ids).await?,
+            None => None,
+        };
+        let mut answers = answers.into_iter().flatten();
+        for row in rows {
+            match answers.next() {
+                // The first of several rows counts, and a join may return them in another order.
+                Some(found) if found.len() <= 1 && self.usable_id(row).is_some() => {
+                    let exists = self.read_status(row, found);
+                    set_state(row, exists);
+                }
+                Some(_) | None => self.add_status(session, row).await?,
+            }
         }
         Ok(())
     }
+
+    /// Returns the query that says whether a row exists, with its key in the file. That is `state`
+    /// if the file has it.
+    fn status_query(&self, is_owed: bool) -> Option<(&'static str, Cow<'_, Template>)> {
+        match (&self.statements.state, &self.statements.find_row) {
+            (Some(state), _) => Some(("state", Cow::Borrowed(state))),
+            (None, Some(find_row)) if !is_owed => {
+                let exists = find_row.clone().wrapped("SELECT '' WHERE EXISTS (", ")");
+                Some(("lock", Cow::Owned(exists)))
+            }
+            (None, _) => None,
+        }
+    }
+
+    /// Sets the row's status and reference from the result of [`Reader::status_query`], and
+    /// returns whether the row exists.
+    fn read_status(&self, row: &mut Row, found: Vec<Cells>) -> bool {
+        let exists = !found.is_empty();
+        if self.statements.state.is_some() {
+            let [status, reference] = take(&mut found.into_iter().flatten()).map(filled);
+            row.status = status.map(|status| status.to_lowercase());
+            row.reference = reference;
+        }
+        exists
+    }
+}
+
+/// Sets the state of a row that is not owed from its status.
+fn set_state(row: &mut Row, exists: bool) {
+    if !row.owed {
+        row.state = match row.status.as_deref() {
+            _ if !exists => RowState::Missing,
+            Some("paid") => RowState::Paid,
+            Some(_) | None => RowState::Other,
+        };
+    }
+}
+
+/// Returns the rows of `query` for each id, in the order of the ids. Runs unions with a copy of
+/// the query for each id. MySQL and SQLite prepare such a statement once for each connection.
+async fn rows_by_union(
+    session: &mut Session<'_>,
+    query: &Template,
+    ids: &[Option<&str>],
+) -> Result<Vec<Vec<Cells>>, Error> {
+    let mut all = Vec::new();
+    for ids in ids.chunks(PAYMENT_QUERIES_MAX) {
+        let mut sql = Sql::default();
+        for (id, position) in ids.iter().zip(1..) {
+            let union = if position == 1 { "" } else { " UNION ALL " };
+            sql.text += &format!("{union}SELECT '{position}', p.* FROM (");
+            sql = query.append_to(sql, &[("id", Value::Text(*id))]);
+            sql.text += ") AS p";
+        }
+        all.extend(by_position(session.rows(&sql).await?, ids.len())?);
+    }
+    Ok(all)
 }
 
 /// Whether the application expects no further attempt: the row is not owed, or its status is

@@ -209,6 +209,17 @@ impl Statements {
         })
     }
 
+    /// Returns the query for the first few rows of `owed`, in any order. [`Row::read`] reads them.
+    ///
+    /// [`Row::read`]: crate::row::Row::read
+    pub fn some_owed(&self, count: usize) -> Sql {
+        Sql::plain(format!(
+            "SELECT {} FROM ({}) AS o LIMIT {count}",
+            self.invoice.select(self.dialect),
+            self.owed.bind(&[]).text
+        ))
+    }
+
     /// Returns the query for the owed rows with these ids, or `None` if no row can have one of
     /// them.
     pub fn owed_by_ids(&self, ids: &[&str]) -> Option<Sql> {

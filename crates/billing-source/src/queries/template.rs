@@ -131,6 +131,30 @@ impl Template {
     pub fn bind_id(&self, id: Option<&str>) -> Sql {
         self.bind(&[("id", Value::Text(id))])
     }
+
+    /// Returns the statement's text with an SQL expression in place of each parameter.
+    /// `expression` gets the parameter's position, from 0.
+    pub fn with_expressions(&self, expression: impl Fn(usize) -> String) -> String {
+        let mut text = String::new();
+        for (nth, (before, _)) in self.pieces.iter().enumerate() {
+            text.push_str(before);
+            text.push_str(&expression(nth));
+        }
+        text + &self.tail
+    }
+
+    /// Returns a name with which no name in the statement begins. So no name in SQL around the
+    /// statement can hide one of its own, or be hidden by it.
+    pub fn unused_prefix(&self) -> String {
+        let mut number = 0;
+        loop {
+            let prefix = format!("billingd{number}_");
+            if !self.words.iter().any(|word| word.starts_with(&prefix)) {
+                return prefix;
+            }
+            number += 1;
+        }
+    }
 }
 
 enum Token {

@@ -53,19 +53,19 @@ impl Release {
         name == self.version || name == self.commit
     }
 
-    /// Builds its `billingd` as its own `make build` does, which takes minutes. Later calls find
-    /// the program in `target/released/COMMIT/optimized/`.
-    pub fn optimized_node(&self) -> Result<PathBuf> {
+    /// Builds one of its programs as its own `make build` does, which takes minutes. Later calls
+    /// find the program in `target/released/COMMIT/optimized/`.
+    pub fn optimized(&self, name: &str) -> Result<PathBuf> {
         let builds = Builds::lock()?;
         let folder = builds.folder_of(self.commit).join("optimized");
-        let billingd = folder.join("billingd");
-        if !billingd.is_file() {
-            let built = compile_optimized_node(&builds.unpack(self.commit)?)?;
+        let program = folder.join(name);
+        if !program.is_file() {
+            let built = compile_optimized(&builds.unpack(self.commit)?, name)?;
             fs::create_dir_all(&folder)?;
-            fs::rename(built.join("billingd"), &billingd)?;
+            fs::rename(built.join(name), &program)?;
         }
         builds.remove_work()?;
-        Ok(billingd)
+        Ok(program)
     }
 }
 
@@ -194,9 +194,9 @@ fn compile_programs(source: &Path, own_target: &Path) -> Result<PathBuf> {
     Ok(compile(build, source)?.join("debug"))
 }
 
-/// Builds `billingd` with the command of the release's `make build`, and returns its folder. The
+/// Builds a program with the command of the release's `make build`, and returns its folder. The
 /// packages of that command decide the features of the dependencies, also if only one is linked.
-fn compile_optimized_node(source: &Path) -> Result<PathBuf> {
+fn compile_optimized(source: &Path, name: &str) -> Result<PathBuf> {
     let mut make = Command::new("make");
     make.args(["--dry-run", "--no-print-directory", "build", "CARGO="])
         .current_dir(source)
@@ -210,7 +210,7 @@ fn compile_optimized_node(source: &Path) -> Result<PathBuf> {
     let mut build = cargo();
     build
         .args(String::from_utf8(recipe.stdout)?.split_whitespace())
-        .args(["--bin", "billingd"]);
+        .args(["--bin", name]);
     Ok(compile(build, source)?.join("release"))
 }
 

@@ -143,6 +143,7 @@ impl Source {
             health,
             has_changed: AtomicBool::new(false),
         };
+        source.log_missing_indexes().await;
         source.confirm(options.confirm).await?;
         Ok(source)
     }

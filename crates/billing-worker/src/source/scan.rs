@@ -11,6 +11,7 @@ use billing_core::rule;
 use billing_env::MonoTime;
 use billing_source::{BATCH_ROWS, RowState};
 use futures::TryStreamExt;
+use futures::future::join;
 
 use super::Source;
 use super::error::SourceError;
@@ -26,6 +27,9 @@ const PAUSE_FACTOR: u32 = 9;
 const PAUSE_MAX: Duration = Duration::from_secs(10 * 60);
 /// The longest rest between two batches.
 const REST_MAX: Duration = Duration::from_secs(1);
+/// A table may outgrow its indexes while the worker runs. After a rescan whose work took this long,
+/// the worker looks for missing ones again.
+const SLOW_SCAN: Duration = Duration::from_secs(30);
 
 /// What runs beside a scan.
 #[derive(Clone, Copy)]
@@ -69,6 +73,15 @@ impl ScanBreaks<'_, '_> {
         self.rows_since_last = 0;
         self.last_ended = clock.monotonic();
     }
+}
+
+/// What a scan has found among the due rows so far.
+struct ScanCounts {
+    /// How many more chargeable rows the scan may submit.
+    wanted: u64,
+    submitted: u64,
+    /// The rows whose attempts are used up.
+    failed: u64,
 }
 
 impl Source {
@@ -129,75 +142,121 @@ impl Source {
         let mut batches = self.database.due_rows(self.state_folder()).await?;
         // After the rows, so that it knows of every restore that they show.
         let mut lost = LostPayments::read(self, write_back.state()).await?;
-        let mut wanted = self.options.limit.unwrap_or(u64::MAX);
         let mut read = 0;
-        let mut submitted: u64 = 0;
-        let mut failed = 0;
-        while wanted > 0
-            && let Some(rows) = batches.next().await?
-        {
-            read += rows.len();
-            breaks.after(rows.len()).await;
-            let mut plans = reader.plan_rows(rows).await?;
-            self.check_admitted().await?;
-            let finished = [Some(InvoiceStatus::Paid), Some(InvoiceStatus::Cancelled)];
-            let finished = plans
-                .extract_if(.., |planned| finished.contains(&planned.status()))
-                .collect();
-            plans.extend(self.act(finished, write_back).await?);
-            let mut new = Vec::new();
-            for planned in plans {
-                if planned.status() == Some(InvoiceStatus::Failed) {
-                    failed += 1;
+        let mut counts = ScanCounts {
+            wanted: self.options.limit.unwrap_or(u64::MAX),
+            submitted: 0,
+            failed: 0,
+        };
+        let mut plans = None;
+        while counts.wanted > 0 {
+            // The database and the worker prepare the next batch while the nodes store this one.
+            let submit = async {
+                match plans.take() {
+                    Some(plans) => self.submit(plans, &mut lost, &mut counts, write_back).await,
+                    None => Ok(()),
                 }
-                let row = &planned.row;
-                let known = planned.ledger.stated();
-                let is_wanted = self
-                    .only_row
-                    .as_ref()
-                    .is_none_or(|id| id.as_str() == row.id);
-                let is_chargeable = match (&planned.step, known) {
-                    (RowStep::Charge(_), Some(known)) => {
-                        known.has_status(InvoiceStatus::Pending)
-                            && known.facts.next_attempt_in_ms == 0
-                    }
-                    (step, known) => known.is_none() && step.changes_ledger(),
+            };
+            let plan_next = async {
+                let Some(rows) = batches.next().await? else {
+                    return Ok(None);
                 };
-                if is_chargeable && let Ok(debt) = &row.debt {
-                    if wanted == 0 || lost.stop_repeat(&planned, debt).await? {
-                        continue;
-                    }
-                    if is_wanted && self.can_pay(row, debt) {
-                        wanted -= 1;
-                    }
-                }
-                if is_wanted && known.is_none() {
-                    new.push(planned);
-                }
-            }
-            reader.carry_out(&mut new).await?;
-            for planned in new {
-                if planned.step.changes_ledger() {
-                    submitted += 1;
-                }
-                if let RowStep::Ask(question) = &planned.step {
-                    self.health.ask(&planned.row.id, question);
-                }
+                read += rows.len();
+                breaks.after(rows.len()).await;
+                reader.plan_rows(rows).await.map(Some)
+            };
+            let (submitted, next) = join(submit, plan_next).await;
+            submitted?;
+            plans = next?;
+            if plans.is_none() {
+                break;
             }
         }
-        if submitted > 0 {
-            tracing::info!(rows = submitted, "submitted");
+        if counts.submitted > 0 {
+            tracing::info!(rows = counts.submitted, "submitted");
         }
-        if self.health.count_failed(failed) {
+        if self.health.count_failed(counts.failed) {
             tracing::warn!(
                 "due rows whose attempts are used up: {}; `billingctl invoice retry ID` charges one again",
-                grouped(failed)
+                grouped(counts.failed)
             );
         }
         write_back.retry_unwritten();
         let took = clock.monotonic().since(began);
         tracing::debug!(rows = read, took_us = took.as_micros(), "scanned");
-        Ok(PAUSE_MAX.min(took.saturating_sub(breaks.rested) * PAUSE_FACTOR))
+        let work = took.saturating_sub(breaks.rested);
+        if matches!(kind, ScanKind::Rescan) && work >= SLOW_SCAN {
+            self.log_missing_indexes().await;
+        }
+        Ok(PAUSE_MAX.min(work * PAUSE_FACTOR))
+    }
+
+    /// Logs the indexes that the file's statements lack. A failure to find them stops nothing.
+    pub(super) async fn log_missing_indexes(&self) {
+        match self.database.missing_indexes().await {
+            Ok(missing) => {
+                for index in missing {
+                    tracing::warn!("{index}");
+                }
+            }
+            Err(error) => tracing::warn!("cannot look for missing indexes: {error}"),
+        }
+    }
+
+    /// Submits the new rows in a batch of due rows, and takes the step for each row whose invoice
+    /// is PAID or CANCELLED.
+    async fn submit(
+        &self,
+        mut plans: Vec<RowPlan>,
+        lost: &mut LostPayments<'_>,
+        counts: &mut ScanCounts,
+        write_back: &WriteBack<'_>,
+    ) -> Result<(), SourceError> {
+        self.check_admitted().await?;
+        let finished = [Some(InvoiceStatus::Paid), Some(InvoiceStatus::Cancelled)];
+        let finished = plans
+            .extract_if(.., |planned| finished.contains(&planned.status()))
+            .collect();
+        plans.extend(self.act(finished, write_back).await?);
+        let mut new = Vec::with_capacity(plans.len());
+        for planned in plans {
+            if planned.status() == Some(InvoiceStatus::Failed) {
+                counts.failed += 1;
+            }
+            let row = &planned.row;
+            let known = planned.ledger.stated();
+            let is_wanted = self
+                .only_row
+                .as_ref()
+                .is_none_or(|id| id.as_str() == row.id);
+            let is_chargeable = match (&planned.step, known) {
+                (RowStep::Charge(_), Some(known)) => {
+                    known.has_status(InvoiceStatus::Pending) && known.facts.next_attempt_in_ms == 0
+                }
+                (step, known) => known.is_none() && step.changes_ledger(),
+            };
+            if is_chargeable && let Ok(debt) = &row.debt {
+                if counts.wanted == 0 || lost.stop_repeat(&planned, debt).await? {
+                    continue;
+                }
+                if is_wanted && self.can_pay(row, debt) {
+                    counts.wanted -= 1;
+                }
+            }
+            if is_wanted && known.is_none() {
+                new.push(planned);
+            }
+        }
+        self.rows().carry_out(&mut new).await?;
+        for planned in new {
+            if planned.step.changes_ledger() {
+                counts.submitted += 1;
+            }
+            if let RowStep::Ask(question) = &planned.step {
+                self.health.ask(&planned.row.id, question);
+            }
+        }
+        Ok(())
     }
 
     /// Takes the steps for invoices that the ledger has: changes the ledger, logs the due rows that

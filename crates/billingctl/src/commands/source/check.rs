@@ -5,7 +5,9 @@ use std::path::Path;
 
 use billing_core::{CustomerId, Money};
 use billing_sheets::{CUSTOMER_ID, Column, Entry, Options, customer_id, open_file};
-use billing_source::{Charge, Config, Debt, Error, Named, Row, Source, Summary, Survey, Unread};
+use billing_source::{
+    Charge, Config, Debt, Error, MissingIndex, Named, Row, Source, Summary, Survey, Unread,
+};
 
 use super::print;
 use crate::{
@@ -29,6 +31,11 @@ pub async fn run(
     let config = source.config();
     let payers = PayerCheck::new(&source)?;
     let can_pay = |row: &Row, debt: &Debt| payers.can_pay(row, debt);
+    // First, because the queries below may be slow without the index.
+    let missing_indexes = source.missing_indexes().await?;
+    for index in &missing_indexes {
+        context.say(&index.to_string());
+    }
     let unread = Unread::find(&source, &std::env::temp_dir()).await?;
     let mut survey = Survey::begin(&source, &std::env::temp_dir()).await?;
     let mut printer = context.printer();
@@ -51,7 +58,7 @@ pub async fn run(
             context,
             &lines,
             source.name(),
-            summary_json(summary, &unread),
+            summary_json(summary, &unread, &missing_indexes),
         )?;
     }
     for note in notes(&source).await? {
@@ -151,7 +158,7 @@ async fn check_writes(context: &mut Context<'_, '_>, source: &Source) -> Result<
     Ok(is_fine)
 }
 
-fn summary_json(summary: &Summary, unread: &Unread) -> Json {
+fn summary_json(summary: &Summary, unread: &Unread, missing_indexes: &[MissingIndex]) -> Json {
     let totals = summary.totals.iter().map(total_json);
     let customers = summary
         .without_payment_method
@@ -176,6 +183,15 @@ fn summary_json(summary: &Summary, unread: &Unread) -> Json {
         finished_rows: summary.finished.count,
         due_later: unread.due_later.iter().map(total_json).collect::<Vec<_>>(),
         candidates: unread.candidates.clone(),
+        missing_indexes: missing_indexes.iter().map(index_json).collect::<Vec<_>>(),
+    }
+}
+
+fn index_json(index: &MissingIndex) -> Json {
+    object! {
+        table: index.table.as_str(),
+        statements: index.statements.clone(),
+        create: index.create.clone(),
     }
 }
 
