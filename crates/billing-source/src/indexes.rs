@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::database::{Access, Comparison, Database, Dialect, MANY_ROWS, Operand, Sql, TableRead};
 use crate::error::Error;
-use crate::schema::TableSchema;
+use crate::schema::{Column, TableSchema};
 
 /// Each query returns the first column of each index of a table. The parameters are the table's
 /// schema, if it has one, and its name.
@@ -33,6 +33,8 @@ pub struct MissingIndex {
     pub table: String,
     /// The `CREATE INDEX`. `None`: the plan shows no column on which a new index would help.
     pub create: Option<String>,
+    /// The columns of that index.
+    columns: Vec<String>,
 }
 
 impl fmt::Display for MissingIndex {
@@ -67,18 +69,22 @@ pub(crate) async fn missing_indexes(
             if !lacks_index(&read, &indexed) || !is_large(database, &read).await? {
                 continue;
             }
-            let create = create_index(database, &read, &indexed).await?;
-            let known = missing
-                .iter_mut()
-                .find(|known| known.table == read.table && known.create == create);
-            match known {
+            let mut found = advise(database, &read, &indexed).await?;
+            // An index that an earlier statement lacks may serve this one too.
+            let serves = |known: &&mut MissingIndex| {
+                let is_compared =
+                    |column: &String| by_invoice(&read).any(|own| own.column == *column);
+                known.table == found.table
+                    && (known.create == found.create
+                        || known.columns.first().is_some_and(is_compared))
+            };
+            match missing.iter_mut().find(serves) {
                 Some(known) if known.statements.contains(name) => {}
                 Some(known) => known.statements.push(name.clone()),
-                None => missing.push(MissingIndex {
-                    statements: vec![name.clone()],
-                    table: read.table,
-                    create,
-                }),
+                None => {
+                    found.statements.push(name.clone());
+                    missing.push(found);
+                }
             }
         }
     }
@@ -142,52 +148,71 @@ async fn is_large(database: &Database, read: &TableRead) -> Result<bool, Error> 
     Ok(!unless_refused(database.values(&last, &[]).await)?.is_empty())
 }
 
-/// Returns the statement that indexes the columns by which the read finds an invoice's rows.
-/// Returns `None` if there is none, if one has an index already, or if the read converts one.
-async fn create_index(
+/// Returns the advice for a read that lacks an index, without the statements' keys.
+async fn advise(
     database: &Database,
     read: &TableRead,
     indexed: &[String],
-) -> Result<Option<String>, Error> {
-    let dialect = database.dialect();
+) -> Result<MissingIndex, Error> {
     let tables = TableSchema::list(database, &read.table).await?;
     let table = tables.iter().find(|table| table.schema == read.schema);
-    let best = by_invoice(read).map(|comparison| comparison.with).max();
-    let (Some(table), Some(best)) = (table, best) else {
-        return Ok(None);
-    };
-    let mut names = Vec::new();
-    let mut keys = Vec::new();
+    let columns = table
+        .and_then(|table| key_columns(table, read, indexed))
+        .unwrap_or_default();
+    Ok(MissingIndex {
+        statements: Vec::new(),
+        table: read.table.clone(),
+        create: table
+            .filter(|_| !columns.is_empty())
+            .map(|table| create_index(table, &columns, read.is_partitioned)),
+        columns: columns.iter().map(|column| column.name.clone()).collect(),
+    })
+}
+
+/// Returns the columns by which the read finds an invoice's rows. Returns `None` if an index on
+/// them would not help: one has an index already, or the read converts one.
+fn key_columns<'a>(
+    table: &'a TableSchema,
+    read: &TableRead,
+    indexed: &[String],
+) -> Option<Vec<&'a Column>> {
+    let best = by_invoice(read).map(|comparison| comparison.with).max()?;
+    let mut columns: Vec<&Column> = Vec::new();
     for comparison in by_invoice(read).filter(|comparison| comparison.with == best) {
-        let Ok(column) = table.column(&comparison.column) else {
-            return Ok(None);
-        };
+        let column = table.column(&comparison.column).ok()?;
         // PostgreSQL shows each varchar with a cast to text, which its index does not mind.
         if indexed.contains(&column.name) || (comparison.is_cast && !column.is_text()) {
-            return Ok(None);
+            return None;
         }
-        if names.contains(&column.name) {
-            continue;
+        if columns.iter().all(|known| known.name != column.name) {
+            columns.push(column);
         }
-        names.push(column.name.clone());
-        let key = dialect.quoted(&column.name);
-        let is_long = column.sql_type.ends_with("text") || column.sql_type.ends_with("blob");
-        keys.push(if dialect == Dialect::MySql && is_long {
-            format!("{key}({MYSQL_PREFIX_LENGTH})")
-        } else {
-            key
-        });
     }
+    Some(columns)
+}
+
+fn create_index(table: &TableSchema, columns: &[&Column], is_partitioned: bool) -> String {
+    let dialect = table.dialect;
     let head = match dialect {
-        Dialect::Postgres if read.is_partitioned => "CREATE INDEX".to_owned(),
+        Dialect::Postgres if is_partitioned => "CREATE INDEX".to_owned(),
         // Without CONCURRENTLY, the application's writes wait until the index is built.
         Dialect::Postgres => "CREATE INDEX CONCURRENTLY".to_owned(),
         Dialect::MySql | Dialect::Sqlite => {
+            let names: Vec<_> = columns.iter().map(|column| column.name.as_str()).collect();
             // MySQL allows 64 characters.
             let name = format!("{:.30}_{:.29}_idx", table.name, names.join("_"));
             format!("CREATE INDEX {}", dialect.quoted(&name))
         }
     };
-    let keys = keys.join(", ");
-    Ok(Some(format!("{head} ON {} ({keys});", table.quoted())))
+    let key = |column: &&Column| {
+        let name = dialect.quoted(&column.name);
+        let is_long = column.sql_type.ends_with("text") || column.sql_type.ends_with("blob");
+        if dialect == Dialect::MySql && is_long {
+            format!("{name}({MYSQL_PREFIX_LENGTH})")
+        } else {
+            name
+        }
+    };
+    let keys: Vec<_> = columns.iter().map(key).collect();
+    format!("{head} ON {} ({});", table.quoted(), keys.join(", "))
 }

@@ -48,6 +48,30 @@ impl Sql {
         }
     }
 
+    /// Like [`Sql::bind`], for an array in PostgreSQL. `None` among the values is NULL.
+    pub fn bind_array<'a>(&mut self, values: impl IntoIterator<Item = Option<&'a str>>) -> String {
+        let mut array = String::from("{");
+        for (nth, value) in values.into_iter().enumerate() {
+            if nth > 0 {
+                array.push(',');
+            }
+            let Some(value) = value else {
+                array.push_str("NULL");
+                continue;
+            };
+            array.push('"');
+            for character in value.chars() {
+                if matches!(character, '"' | '\\') {
+                    array.push('\\');
+                }
+                array.push(character);
+            }
+            array.push('"');
+        }
+        array.push('}');
+        self.bind(Dialect::Postgres, Some(&array))
+    }
+
     /// Adds the ids that `id_type` accepts, and returns their placeholders as a list for `IN`.
     /// Returns `None` if it accepts none. For SQLite, it lists a numeric id both as text and as a
     /// number.

@@ -66,12 +66,11 @@ async fn run(
 /// server reads an id as it reads the parameter, and chooses the same operators.
 fn join(query: &Template, types: &[String], ids: &[Option<&str>]) -> Sql {
     let alias = query.unused_prefix();
-    let array = array(ids);
     let mut sql = Sql::default();
     let mut arrays = Vec::new();
     let mut columns = Vec::new();
     for (nth, sql_type) in types.iter().enumerate() {
-        let placeholder = sql.bind(Dialect::Postgres, Some(&array));
+        let placeholder = sql.bind_array(ids.iter().copied());
         arrays.push(format!("{placeholder}::{sql_type}[]"));
         columns.push(format!("{alias}id{nth}"));
     }
@@ -85,18 +84,6 @@ fn join(query: &Template, types: &[String], ids: &[Option<&str>]) -> Sql {
         columns.join(", ")
     );
     sql
-}
-
-/// Returns the ids as the text of an array.
-fn array(ids: &[Option<&str>]) -> String {
-    let elements: Vec<_> = ids
-        .iter()
-        .map(|id| match id {
-            Some(id) => format!("\"{}\"", id.replace('\\', "\\\\").replace('"', "\\\"")),
-            None => "NULL".to_owned(),
-        })
-        .collect();
-    format!("{{{}}}", elements.join(","))
 }
 
 /// Sorts rows into `count` lists by their first cell, which is a position from 1, and removes it.

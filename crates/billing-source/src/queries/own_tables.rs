@@ -201,7 +201,13 @@ impl OwnTables {
         ids: &[&str],
     ) -> Result<BTreeMap<String, StoredResult>, Error> {
         let mut sql = Sql::default();
-        let Some(list) = sql.bind_ids(self.dialect, IdType::Text, ids.iter().copied()) else {
+        let ids = ids.iter().copied();
+        // PostgreSQL parses the statement each time, and one array faster than 500 parameters.
+        let has_id = if self.dialect == Dialect::Postgres && ids.len() > 1 {
+            format!("= ANY ({})", sql.bind_array(ids.map(Some)))
+        } else if let Some(list) = sql.bind_ids(self.dialect, IdType::Text, ids) {
+            format!("IN {list}")
+        } else {
             return Ok(BTreeMap::new());
         };
         let source = self
@@ -213,7 +219,7 @@ impl OwnTables {
             ["fence", "booked", "closed", source].map(|n| self.dialect.text(n));
         sql.text = format!(
             "SELECT invoice_id, {fence}, status, reference, reason, {booked}, {closed}, {source}
-            FROM {} WHERE invoice_id IN {list}",
+            FROM {} WHERE invoice_id {has_id}",
             self.results
         );
         Ok(session

@@ -41,11 +41,26 @@ enum Register<'a> {
     Value(Operand),
 }
 
+const UNKNOWN: Register<'static> = Register::Value(Operand::Computed);
+
+impl Register<'_> {
+    fn operand(self) -> Operand {
+        match self {
+            Register::Value(operand) => operand,
+            Register::Column { .. } => Operand::Computed,
+        }
+    }
+}
+
 /// What a program has done up to an instruction.
 #[derive(Default)]
 struct Trace<'a> {
     cursors: BTreeMap<usize, &'a Tree>,
     registers: BTreeMap<usize, Register<'a>>,
+    /// The fields of the record that was made last.
+    record: Vec<Register<'a>>,
+    /// The fields of each cursor's records, for an index that SQLite builds for this statement.
+    inserted: BTreeMap<usize, Vec<Register<'a>>>,
     accesses: BTreeMap<&'a str, Access>,
     comparisons: BTreeMap<&'a str, Vec<Comparison>>,
 }
@@ -113,6 +128,16 @@ impl<'a> Trace<'a> {
                 if (p3..p3 + p4).all(|key| self.operand(key) == Operand::Constant) {
                     self.access(tree, Access::Search);
                 }
+                if tree.is_none() {
+                    let fields = self.inserted.get(&p1).cloned().unwrap_or_default();
+                    for (field, key) in fields.into_iter().zip(p3..p3 + p4) {
+                        self.compare(field, self.register(key));
+                    }
+                }
+            }
+            "MakeRecord" => self.record = (p1..p1 + p2).map(|at| self.register(at)).collect(),
+            "IdxInsert" => {
+                self.inserted.insert(p1, self.record.clone());
             }
             "Column" => {
                 let column = tree.and_then(|tree| {
@@ -121,8 +146,7 @@ impl<'a> Trace<'a> {
                         column: tree.columns.get(p2)?.as_deref()?,
                     })
                 });
-                let unknown = Register::Value(Operand::Computed);
-                self.registers.insert(p3, column.unwrap_or(unknown));
+                self.registers.insert(p3, column.unwrap_or(UNKNOWN));
             }
             "String8" | "Integer" | "Int64" | "Real" | "Blob" => self.load(p2, Operand::Constant),
             "Variable" => self.load(p2, Operand::Parameter),
@@ -133,8 +157,8 @@ impl<'a> Trace<'a> {
                 self.load(p3, Operand::Computed);
             }
             "Eq" | "Ne" => {
-                self.compare(p1, p3);
-                self.compare(p3, p1);
+                self.compare(self.register(p1), self.register(p3));
+                self.compare(self.register(p3), self.register(p1));
             }
             _ => {}
         }
@@ -152,27 +176,26 @@ impl<'a> Trace<'a> {
         self.registers.insert(register, Register::Value(operand));
     }
 
-    fn operand(&self, register: usize) -> Operand {
-        match self.registers.get(&register) {
-            Some(Register::Value(operand)) => *operand,
-            Some(Register::Column { .. }) | None => Operand::Computed,
-        }
+    fn register(&self, number: usize) -> Register<'a> {
+        self.registers.get(&number).copied().unwrap_or(UNKNOWN)
     }
 
-    /// Notes a comparison if the register `own` has a column, and `other` none of the same table.
-    fn compare(&mut self, own: usize, other: usize) {
-        let Some(&Register::Column { table, column }) = self.registers.get(&own) else {
+    fn operand(&self, register: usize) -> Operand {
+        self.register(register).operand()
+    }
+
+    /// Notes a comparison if `own` is a column, and `other` is no column of the same table.
+    fn compare(&mut self, own: Register<'a>, other: Register<'a>) {
+        let Register::Column { table, column } = own else {
             return;
         };
-        if let Some(&Register::Column { table: second, .. }) = self.registers.get(&other)
-            && second == table
-        {
+        if matches!(other, Register::Column { table: second, .. } if second == table) {
             return;
         }
         let comparison = Comparison {
             column: column.to_owned(),
             is_cast: false,
-            with: self.operand(other),
+            with: other.operand(),
         };
         self.comparisons.entry(table).or_default().push(comparison);
     }
