@@ -64,7 +64,7 @@ fn operand(expression: &str, parameters: &Cells) -> Operand {
     }
 }
 
-/// Returns the parts of a condition that AND joins, without those that have alternatives.
+/// Returns the parts of a condition that AND joins. Omits each part with an OR.
 fn terms(condition: &str) -> Vec<&str> {
     let condition = without_parentheses(condition);
     if split(condition, " or ").len() > 1 {

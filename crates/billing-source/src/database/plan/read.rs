@@ -50,7 +50,7 @@ pub async fn json_plan(
         .map_err(|error| Error::Refused(format!("its plan is not JSON: {error}")))
 }
 
-/// Returns all objects in a plan, each before those that it contains.
+/// Returns all objects in a plan, at any depth.
 pub fn nodes(plan: &Value) -> Vec<&Value> {
     match plan {
         Value::Array(items) => items.iter().flat_map(nodes).collect(),
