@@ -25,7 +25,7 @@ use crate::{
 const WARM_UP: Duration = Duration::from_secs(5);
 const FIRST_SCAN_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const SCANNED: &str = " scanned ";
-const CHARGED: &str = " charged ";
+const CHARGED: &str = " charged invoice=";
 /// The sandbox creates customers whose ids have Stripe's form.
 const TABLES: &str = "
     CREATE TABLE invoices AS SELECT id, 'cus_' || lpad(id::text, 14, '0') AS customer,
@@ -37,11 +37,13 @@ const TABLES: &str = "
 /// In the seconds of [`charged`].
 const BOOKED_AT: &str =
     "SELECT invoice_id, extract(day FROM at) * 86400 + extract(epoch FROM at::time) FROM payments";
-/// `payments` is as `source init` drafts it.
+/// `state` and `payments` are as `source init` drafts them.
 const CONFIG: &str = r#"version = 2
 amounts = "decimal"
 owed = """SELECT id, customer, total - paid AS amount, 'EUR' AS currency, due_date + {days} AS due
     FROM invoices WHERE total > paid"""
+state = """SELECT CASE WHEN total > paid THEN 'open' ELSE 'paid' END AS state
+    FROM invoices WHERE id = :id"""
 payments = """SELECT coalesce(reference, 'unnamed') AS reference FROM payments
     WHERE invoice_id = (SELECT id FROM invoices WHERE id = :id)"""
 on_paid = ["UPDATE invoices SET paid = paid + :amount WHERE id = :id",
