@@ -91,9 +91,15 @@ impl Source {
         }
     }
 
+    /// Returns the facts that tell apart two databases at one [`Source::place`], such as
+    /// PostgreSQL's system identifier.
+    pub fn instance(&self) -> &str {
+        &self.instance
+    }
+
     /// Returns a text that says which rows the file selects: the query `owed`, or the table and its
-    /// open statuses. It ends with facts that tell apart two databases at one [`Source::place`].
-    /// The worker hashes both texts into the source's fingerprint.
+    /// open statuses. It ends with [`Source::instance`]. The worker hashes it and [`Source::place`]
+    /// into the source's fingerprint.
     pub fn selection(&self) -> String {
         let asked = match &self.config {
             Config::Columns(config) => json(&(&config.schema, &config.table, &config.status.open)),

@@ -509,6 +509,34 @@ async fn a_moved_database_needs_its_fingerprint_and_its_lost_rows_are_noticed() 
     Ok(())
 }
 
+/// The role's search path stands for all facts that tell apart two databases at one address.
+#[tokio::test]
+async fn a_worker_with_its_state_file_takes_no_copy_for_an_edit() -> Result<()> {
+    let Some(shop) = Shop::postgres(None).await? else {
+        return Ok(());
+    };
+    open_shop(&shop, QUERIES, "(1, 'ana')").await?;
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["charged=1 "]).await?;
+    add(&shop, "(2, 'ben')").await?;
+    shop.admin(
+        "CREATE SCHEMA staging;
+        CREATE TABLE staging.invoices AS TABLE invoices;
+        UPDATE invoices SET status = 'void' WHERE id = 2;
+        ALTER ROLE CURRENT_USER SET search_path = staging",
+    )
+    .await?;
+    billing.charge_all(1, &["Add fingerprints"]).await?;
+
+    // The original still has the name, also after an edit.
+    shop.admin("ALTER ROLE CURRENT_USER RESET search_path")
+        .await?;
+    shop.edit_mapping("status = 'open'", "status = 'open' AND id > 0")?;
+    billing.charge_all(0, &[]).await?;
+    assert_eq!(billing.charges().await?, "1:1000");
+    Ok(())
+}
+
 #[tokio::test]
 async fn a_commit_that_sqlite_refuses_stops_no_other_row() -> Result<()> {
     let shop = Shop::sqlite()?;

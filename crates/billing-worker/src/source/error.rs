@@ -30,7 +30,7 @@ pub enum SourceError {
     "the ledger knows the source {name:?} with another database or query. \
     Is this database a copy, as for staging? Change nothing in billing.toml, and give its worker a cluster of its own and a test key. \
     Are these other invoices, as of a second seller? Set `name` in billing.toml to a new one, and if this file has charged before, add former_name = {name:?}. \
-    Are they the same invoices, after a move, an edit, pg_upgrade or a new MySQL container? Add fingerprints = [{fingerprint:?}] once no worker uses the old database, and remove the old one's fingerprint. \
+    Are they the same invoices, after a move, a restore, an edit, pg_upgrade or a new MySQL container? Add fingerprints = [{fingerprint:?}] once no worker uses the old database, and remove the old one's fingerprint. \
     After pg_upgrade, that lasts until the next one. \
     Each new MySQL container has a new host name, and so a new fingerprint: first give it a fixed one that no copy has (`hostname:` in Compose), and then add the fingerprint that the worker prints"
 )]

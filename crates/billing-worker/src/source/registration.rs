@@ -24,6 +24,10 @@ pub struct Registration {
     identity: String,
     /// Database, table and state file. A copy of the folder for a second seller has another place.
     place: String,
+    /// Tells the database from a copy at the same place, as on a cloned machine. `None`: version
+    /// 0.4 has written the state file.
+    #[serde(default)]
+    instance: Option<String>,
 }
 
 /// Fails if the ledger has registered the source's name for another fingerprint, unless
@@ -46,7 +50,8 @@ pub fn check_name(source: &Source, known: &[v1::RegisteredSource]) -> Result<(),
 /// `former_name` of billing.toml. Does nothing in a cluster before release 4.
 ///
 /// The worker that has made the present registration may replace it after an edit of its query,
-/// unless the new query hides an unfinished invoice.
+/// unless the new query hides an unfinished invoice. Another database at the same address is no
+/// edit: it may be a copy, whose open rows the original has since closed.
 pub async fn register(
     client: &Client,
     source: &Source,
@@ -66,9 +71,12 @@ pub async fn register(
     let now = Registration {
         identity: fingerprint(source),
         place: format!("{} {} {state_file:?}", source.place(), source.name()),
+        instance: Some(source.instance().to_owned()),
     };
     let is_edited = |remembered: &Registration| {
-        remembered.identity == wanted.identity && remembered.place == now.place
+        remembered.identity == wanted.identity
+            && remembered.place == now.place
+            && (remembered.instance.is_none() || remembered.instance == now.instance)
     };
     if !before.iter().any(is_edited)
         || (now.identity != wanted.identity && hides_invoices(client, source).await?)
@@ -77,8 +85,11 @@ pub async fn register(
     }
     let mut request = v1::RegisterSourceRequest::default();
     request.replaces_identity.clone_from(&wanted.identity);
+    let is_unchanged = |remembered: &Registration| {
+        remembered.identity == now.identity && remembered.place == now.place
+    };
     // Only once, or two workers with two addresses of one database would take turns at each scan.
-    if known.is_none() || before.as_ref() != Some(&now) {
+    if known.is_none() || !before.iter().any(is_unchanged) {
         wanted.name = name.to_owned();
         wanted.identity = now.identity.clone();
     }
