@@ -10,6 +10,7 @@ use crate::config::{Config, Location};
 use crate::database::Sql;
 use crate::doubts::DoubtFinder;
 use crate::error::Error;
+use crate::indexes::MissingIndex;
 use crate::layout::{Layout, Preflight, Written, json, source_name};
 use crate::queries::Queries;
 use crate::result::InvoiceResult;
@@ -92,9 +93,15 @@ impl Source {
         }
     }
 
+    /// Returns the facts that tell apart two databases at one [`Source::place`], such as
+    /// PostgreSQL's system identifier.
+    pub fn instance(&self) -> &str {
+        &self.instance
+    }
+
     /// Returns a text that says which rows the file selects: the query `owed`, or the table and its
-    /// open statuses. It ends with facts that tell apart two databases at one [`Source::place`].
-    /// The worker hashes both texts into the source's fingerprint.
+    /// open statuses. It ends with [`Source::instance`]. The worker hashes it and [`Source::place`]
+    /// into the source's fingerprint.
     pub fn selection(&self) -> String {
         let asked = match &self.config {
             Config::Columns(config) => json(&(&config.schema, &config.table, &config.status.open)),
@@ -149,6 +156,12 @@ impl Source {
             warnings.push(NO_STATE.to_owned());
         }
         Ok(warnings)
+    }
+
+    /// Returns the large tables that a statement of the file searches row by row for each invoice.
+    /// Empty for a version 1 file, whose id must have an index.
+    pub async fn missing_indexes(&self) -> Result<Vec<MissingIndex>, Error> {
+        self.layout.missing_indexes().await
     }
 
     /// Creates billingd's tables of results and events if they are missing. If they exist, tries to

@@ -493,7 +493,8 @@ async fn a_moved_database_needs_its_fingerprint_and_its_lost_rows_are_noticed() 
     billing.charge_all(0, &["charged=2 "]).await?;
     let moved = format!("sqlite = '{restored}'\nname = 'invoices'");
     shop.edit_mapping("url_env = \"DATABASE_URL\"", &moved)?;
-    billing.charge_all(1, &["Add fingerprints"]).await?;
+    let words = ["Add fingerprints", "a copy", "pg_upgrade", "`hostname:`"];
+    billing.charge_all(1, &words).await?;
 
     let log = shop.read("worker.log")?;
     let (_, advice) = log.split_once("? Add ").context("advice")?;
@@ -505,6 +506,34 @@ async fn a_moved_database_needs_its_fingerprint_and_its_lost_rows_are_noticed() 
     shop.edit_mapping("status = 'open'", "status = 'open' AND id > 3")?;
     billing.charge_all(1, &["Set `name`"]).await?;
     assert_eq!(billing.provider.charged().await?, 2);
+    Ok(())
+}
+
+/// The role's search path stands for all facts that tell apart two databases at one address.
+#[tokio::test]
+async fn a_worker_with_its_state_file_takes_no_copy_for_an_edit() -> Result<()> {
+    let Some(shop) = Shop::postgres(None).await? else {
+        return Ok(());
+    };
+    open_shop(&shop, QUERIES, "(1, 'ana')").await?;
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["charged=1 "]).await?;
+    add(&shop, "(2, 'ben')").await?;
+    shop.admin(
+        "CREATE SCHEMA staging;
+        CREATE TABLE staging.invoices AS TABLE invoices;
+        UPDATE invoices SET status = 'void' WHERE id = 2;
+        ALTER ROLE CURRENT_USER SET search_path = staging",
+    )
+    .await?;
+    billing.charge_all(1, &["Add fingerprints"]).await?;
+
+    // The original still has the name, also after an edit.
+    shop.admin("ALTER ROLE CURRENT_USER RESET search_path")
+        .await?;
+    shop.edit_mapping("status = 'open'", "status = 'open' AND id > 0")?;
+    billing.charge_all(0, &[]).await?;
+    assert_eq!(billing.charges().await?, "1:1000");
     Ok(())
 }
 

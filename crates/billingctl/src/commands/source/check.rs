@@ -4,8 +4,8 @@ use std::path::Path;
 
 use billing_core::{CustomerId, Money};
 use billing_source::{
-    Charge, Config, Debt, Error, Named, PayerCheck, Row, Sample, SampleRow, Source, Summary,
-    Survey, Unread,
+    Charge, Config, Debt, Error, MissingIndex, Named, PayerCheck, Row, Sample, SampleRow, Source,
+    Summary, Survey, Unread,
 };
 
 use super::print;
@@ -33,6 +33,11 @@ pub async fn run(
     let config = source.config();
     let payers = PayerCheck::new(&source)?;
     let can_pay = |row: &Row, debt: &Debt| payers.can_pay(row, debt);
+    // First, because the queries below may be slow without the index.
+    let missing_indexes = source.missing_indexes().await?;
+    for index in &missing_indexes {
+        context.say(&index.to_string());
+    }
     let unread = Unread::find(&source, &std::env::temp_dir()).await?;
     let mut survey = Survey::begin(&source, &std::env::temp_dir()).await?;
     survey.try_rows(context.env.clock.clone());
@@ -59,7 +64,7 @@ pub async fn run(
             context,
             &lines,
             source.name(),
-            summary_json(summary, &unread).merge(sample_json(sample)),
+            summary_json(summary, &unread, &missing_indexes).merge(sample_json(sample)),
         )?;
     }
     for note in notes(&source).await? {
@@ -145,7 +150,7 @@ async fn notes(source: &Source) -> Result<Vec<String>, Error> {
     Ok(notes)
 }
 
-fn summary_json(summary: &Summary, unread: &Unread) -> Json {
+fn summary_json(summary: &Summary, unread: &Unread, missing_indexes: &[MissingIndex]) -> Json {
     let totals = summary.totals.iter().map(total_json);
     let customers = summary
         .without_payment_method
@@ -172,6 +177,15 @@ fn summary_json(summary: &Summary, unread: &Unread) -> Json {
         finished_rows: summary.finished.count,
         due_later: unread.due_later.iter().map(total_json).collect::<Vec<_>>(),
         candidates: unread.candidates.clone(),
+        missing_indexes: missing_indexes.iter().map(index_json).collect::<Vec<_>>(),
+    }
+}
+
+fn index_json(index: &MissingIndex) -> Json {
+    object! {
+        table: index.table.as_str(),
+        statements: index.statements.clone(),
+        create: index.create.clone(),
     }
     .merge(anomalies_json(&summary.anomalies))
 }
