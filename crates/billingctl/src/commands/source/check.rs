@@ -179,6 +179,7 @@ fn summary_json(summary: &Summary, unread: &Unread, missing_indexes: &[MissingIn
         candidates: unread.candidates.clone(),
         missing_indexes: missing_indexes.iter().map(index_json).collect::<Vec<_>>(),
     }
+    .merge(anomalies_json(&summary.anomalies))
 }
 
 fn index_json(index: &MissingIndex) -> Json {
@@ -187,7 +188,6 @@ fn index_json(index: &MissingIndex) -> Json {
         statements: index.statements.clone(),
         create: index.create.clone(),
     }
-    .merge(anomalies_json(&summary.anomalies))
 }
 
 fn sample_json(sample: Sample) -> Json {
