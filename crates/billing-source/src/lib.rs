@@ -8,6 +8,7 @@ mod database;
 mod doubts;
 mod draft;
 mod error;
+mod indexes;
 mod layout;
 mod payers;
 mod probe;
@@ -29,6 +30,7 @@ pub use draft::{
     Setting, Unread,
 };
 pub use error::Error;
+pub use indexes::MissingIndex;
 pub use layout::{Preflight, Written};
 pub use payers::PayerCheck;
 pub use result::{Dispute, InvoiceResult, MadeBy, Payment, Stage};

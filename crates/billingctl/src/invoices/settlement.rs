@@ -2,17 +2,21 @@
 //! amounts, and marks such as a date of payment. Columns that disagree raise a *question*: the row
 //! is not charged until the operator corrects it or ignores the column.
 
-use billing_sheets::{Header, date, folded, is_one_of, quoted, split_time};
+use billing_sheets::{Header, Mapping, date, folded, is_one_of, quoted, split_offset, split_time};
 
 use super::{
-    columns::AMOUNT,
-    headings::{Kind, Meaning, meaning, names_company_currency},
+    columns::{AMOUNT, STATUS, STATUS_CELL},
+    headings::{
+        Kind, Meaning, contains_any, currency_in, may_be_running_balance, meaning,
+        names_company_currency, names_open_amount,
+    },
     notation::names_minor_units,
     statuses::{
-        AFTER_PAID, CREDITS, NO, NOTHING, OTHER_DOCUMENTS, OWED, PARTLY_PAID, SETTLED, UNPAID, YES,
-        is_zero,
+        AFTER_PAID, CREDITS, MAYBE_PAID, NO, NOTHING, ORDER_STATUS_HEADINGS, OTHER_DOCUMENTS, OWED,
+        PARTLY_PAID, SAP_CREDITS, SETTLED, UNPAID, YES, is_owed, is_zero,
     },
 };
+use crate::args::{InvoiceSheet, ItemAmounts};
 
 /// Why a row is not charged.
 pub enum NotOwed {
@@ -47,6 +51,11 @@ impl Column {
     fn is_certainly(&self, kind: Kind) -> bool {
         self.meaning.kind == kind && self.meaning.is_certain
     }
+
+    fn is_payment_status(&self) -> bool {
+        self.is_certainly(Kind::Status)
+            && contains_any("pay paid financial zahl", &folded(&self.heading))
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -60,9 +69,27 @@ impl Cell<'_> {
         format!("{} is {}", quoted(&self.column.heading), quoted(self.text))
     }
 
+    /// Asks about the cell. Ignoring a column with payments would charge the paid rows. So that
+    /// advice needs an ambiguous heading, and a cell without an amount, a date or a word for paid.
     fn question(self, doubt: &str) -> NotOwed {
+        let may_show_payment = self.text.contains(char::is_numeric)
+            || self.is_yes()
+            || self.notes_payment()
+            || is_one_of(PARTLY_PAID, self.text);
+        if !(self.column.meaning.is_certain || may_show_payment) {
+            return self.question_about_column(doubt);
+        }
         NotOwed::Unclear(format!(
-            "{}, {doubt}: correct the row, or pass --ignore-column {}",
+            "{}, {doubt}: correct the row, delete it if it is not owed, or name a column in \
+             --columns that has all payments deducted, under a heading such as \"Open Amount\"",
+            self.shown()
+        ))
+    }
+
+    fn question_about_column(self, doubt: &str) -> NotOwed {
+        NotOwed::Unclear(format!(
+            "{}, {doubt}: correct the row, or delete it if it is not owed; only if the column \
+             says nothing about what is owed, pass --ignore-column {}",
             self.shown(),
             crate::text::quoted(&self.column.heading)
         ))
@@ -101,20 +128,8 @@ impl Cell<'_> {
             })
     }
 
-    /// Under a heading such as `Payment Status`, any word that does not say that the invoice is
-    /// owed.
-    fn is_unknown_payment_status(self) -> bool {
-        let heading = folded(&self.column.heading);
-        let words = self.text.replace(|c: char| c.is_ascii_digit(), "");
-        self.column.meaning.is_certain
-            && ["pay", "paid", "financial", "zahl"]
-                .iter()
-                .any(|part| heading.contains(part))
-            && !(self.is_unset() || is_one_of(OWED, &words))
-    }
-
     fn is_date(self) -> bool {
-        let day = split_time(self.text).0;
+        let day = split_time(split_offset(self.text).0).0;
         self.text.parse::<jiff::civil::Date>().is_ok()
             || (day.parse::<u64>().is_err() && date(day, None).is_some())
     }
@@ -128,6 +143,8 @@ struct Evidence<'a> {
     foreign: Vec<(Cell<'a>, i64)>,
     /// All totals, in whatever unit or currency.
     totals: Vec<(Cell<'a>, i64)>,
+    /// The value of a plain `Amount`, which may be the total.
+    plain_amount: Option<i64>,
     /// Payments and credits.
     deductions: Vec<(Cell<'a>, i64)>,
     /// A cell that shows a payment, but not its amount.
@@ -142,6 +159,22 @@ pub struct Settlement {
     /// The amount is that of one item.
     pub per_item: bool,
     in_company_currency: bool,
+    /// The heading of the amount says that it is in the invoice's currency.
+    is_foreign: bool,
+    /// The open amounts may be a running balance, which has only earlier payments deducted.
+    may_be_statement: bool,
+    /// The value of `--columns`, for advice.
+    mapping: Mapping,
+    /// The place of a column such as `Order Status`, if no other column tells paid rows apart.
+    order_status: Option<usize>,
+}
+
+/// Whether a column of this kind has a sum for the whole invoice.
+fn is_sum(kind: Kind) -> bool {
+    matches!(
+        kind,
+        Kind::Total | Kind::Open | Kind::Due | Kind::PaidAmount | Kind::Credit
+    )
 }
 
 /// The unused headings that neither `--columns` nor `--ignore-column` has switched off.
@@ -155,9 +188,9 @@ pub fn not_ignored<'a>(
 }
 
 impl Settlement {
-    /// Finds the columns that can change what a line owes. `ignored` are the values of
-    /// `--ignore-column`.
-    pub fn of(header: &Header, ignored: &[String], sums_items: bool) -> Result<Settlement, String> {
+    /// Finds the columns that can change what a line owes.
+    pub fn of(header: &Header, sheet: &InvoiceSheet) -> Result<Settlement, String> {
+        let ignored = &sheet.ignore_column;
         let is_unused = |name: &str| {
             header
                 .unused()
@@ -171,6 +204,12 @@ impl Settlement {
         }
         let amount_heading = header.heading(AMOUNT).unwrap_or_default();
         let in_company_currency = names_company_currency(amount_heading);
+        // Beside `Total (EUR)`, `Paid (EUR)` is in the same currency.
+        let code = currency_in(amount_heading).unwrap_or_default();
+        let meaning = |heading: &str| meaning(&heading.replace(code, ""));
+        let amount_meaning = meaning(amount_heading);
+        let is_foreign = amount_meaning.is_some_and(|meaning| meaning.kind == Kind::Foreign);
+        let is_open = names_open_amount(amount_heading);
         // The CSV of `invoice list`. Its `owed_minor` is the amount before payments.
         let is_own_list = amount_heading == "amount_minor"
             && ["owed_minor", "due_minor"].into_iter().all(is_unused);
@@ -180,6 +219,19 @@ impl Settlement {
                 "due_minor" if is_own_list => meaning("open_minor")?,
                 heading => meaning(heading)?,
             };
+            // Beside NetSuite's `Amount Remaining (Foreign Currency)`, a plain `Amount Remaining`
+            // is in the company's currency.
+            if is_foreign && is_open && is_sum(meaning.kind) {
+                return None;
+            }
+            // Beside the invoice's own open amount, `Remaining Amt. (LCY)` can only show a credit.
+            if is_open
+                && !in_company_currency
+                && names_company_currency(heading)
+                && names_open_amount(heading)
+            {
+                meaning.kind = Kind::Total;
+            }
             // A program that writes billingd's own format has worked out what is owed.
             if amount_heading == "amount_minor"
                 && matches!(
@@ -189,10 +241,7 @@ impl Settlement {
             {
                 meaning.kind = Kind::Status;
             }
-            if matches!(
-                meaning.kind,
-                Kind::Total | Kind::Open | Kind::Due | Kind::PaidAmount | Kind::Credit
-            ) {
+            if is_sum(meaning.kind) {
                 meaning.is_certain &= names_minor_units(heading)
                     == names_minor_units(amount_heading)
                     && names_company_currency(heading) == in_company_currency;
@@ -207,17 +256,83 @@ impl Settlement {
                 meaning,
             })
         });
-        let amount_kind = meaning(amount_heading)
-            .filter(|meaning| {
-                meaning.is_certain || matches!(meaning.kind, Kind::Item | Kind::Foreign)
-            })
-            .map(|meaning| meaning.kind);
-        Ok(Settlement {
+        let amount_kind = amount_meaning.and_then(|Meaning { kind, is_certain }| {
+            if is_open && !is_certain {
+                if !contains_any("due pay zahlen", &folded(amount_heading)) {
+                    return Some(Kind::Open);
+                }
+                // `Due` may still include the payments. Without a status, an equal payment is the
+                // only sign of a paid row.
+                header.heading(STATUS_CELL).map(|_| Kind::Due)
+            } else {
+                (is_certain || matches!(kind, Kind::Item | Kind::Foreign)).then_some(kind)
+            }
+        });
+        let has_plain_balance = if is_open {
+            may_be_running_balance(amount_heading)
+        } else {
+            not_ignored(header, ignored).any(|(_, heading)| may_be_running_balance(heading))
+        };
+        let mut settlement = Settlement {
+            may_be_statement: has_plain_balance && header.heading(STATUS_CELL).is_none(),
             columns: columns.collect(),
             amount_kind,
             in_company_currency,
-            per_item: sums_items || amount_kind == Some(Kind::Item),
+            is_foreign,
+            per_item: sheet.items == Some(ItemAmounts::Sum) || amount_kind == Some(Kind::Item),
+            mapping: header.mapping.clone(),
+            order_status: None,
+        };
+        let shows_payments = header.heading(STATUS_CELL).is_some()
+            || settlement.deducts_payments()
+            || settlement.has(Kind::PaidDate)
+            || settlement.has(Kind::Paid)
+            || settlement.columns.iter().any(Column::is_payment_status);
+        if !shows_payments {
+            settlement.order_status = not_ignored(header, ignored)
+                .find(|(_, heading)| is_one_of(ORDER_STATUS_HEADINGS, heading))
+                .map(|(place, _)| place);
+        }
+        Ok(settlement)
+    }
+
+    /// Whether `row` says nothing new about the money of the invoice that begins with `first`. A
+    /// line with a payment of 30 in a column of credits does.
+    pub fn adds_nothing(&self, first: &[String], row: &[String]) -> bool {
+        self.columns.iter().all(|column| {
+            let text = row.get(column.place).map_or("", String::as_str);
+            let is_harmless = match column.meaning.kind {
+                Kind::Amount | Kind::Item => true,
+                Kind::Status => {
+                    !column.meaning.is_certain
+                        && [SETTLED, PARTLY_PAID, CREDITS]
+                            .iter()
+                            .all(|words| !is_one_of(words, text))
+                }
+                _ => false,
+            };
+            is_harmless
+                || text.is_empty()
+                || first.get(column.place).is_some_and(|cell| cell == text)
         })
+    }
+
+    /// Asks about a word in a further column of statuses that may mean "paid". Under a heading such
+    /// as `Payment Status`, that is every word that does not say that the invoice is owed.
+    fn check_status(&self, cell: Cell) -> Result<(), NotOwed> {
+        let may_be_paid = if cell.column.is_payment_status() {
+            !(cell.is_unset() || is_owed(cell.text) || is_one_of(PARTLY_PAID, cell.text))
+        } else {
+            self.order_status == Some(cell.column.place) && is_one_of(MAYBE_PAID, cell.text)
+        };
+        if !may_be_paid {
+            return Ok(());
+        }
+        Err(NotOwed::Unclear(format!(
+            "{}, which is an unknown status: pass --columns {}, and name the statuses of open invoices with --open",
+            cell.shown(),
+            self.mapping.clone().with(&STATUS, &cell.column.heading)
+        )))
     }
 
     /// Whether the heading at this place says that its column can change what is owed.
@@ -261,6 +376,29 @@ impl Settlement {
         self.amount_is_open() || kinds.into_iter().any(|kind| self.has(kind))
     }
 
+    /// Whether the row is a payment or a credit that the amounts of its customer's invoices may
+    /// still include. `is_credit`: the cells of `--columns` say that the row is one.
+    pub fn is_loose_credit(&self, is_credit: bool, row: &[String]) -> bool {
+        if self.deducts_payments() && !self.may_be_statement {
+            return false;
+        }
+        let mut cells = self.columns.iter().map(|column| Cell {
+            column,
+            text: row.get(column.place).map_or("", String::as_str),
+        });
+        // SAP clears a payment together with its invoice.
+        let is_cleared = cells.clone().any(|cell| {
+            cell.column.is_certainly(Kind::PaidDate)
+                && contains_any("clearing ausgleich", &folded(&cell.column.heading))
+                && !cell.is_unset()
+        });
+        let has_credit_type = cells.any(|cell| {
+            cell.column.is_certainly(Kind::Status)
+                && (is_one_of(CREDITS, cell.text) || is_one_of(SAP_CREDITS, cell.text))
+        });
+        (is_credit || has_credit_type) && !is_cleared
+    }
+
     /// Whether each line of an invoice repeats its whole amount. That is so if the items have a
     /// column of their own, and the file also has the invoice's open amount.
     pub fn repeats_invoice_amount(&self) -> bool {
@@ -283,7 +421,9 @@ impl Settlement {
         let mut question = Ok(());
         for column in &self.columns {
             let text = row.get(column.place).map_or("", String::as_str);
-            match evidence.add(Cell { column, text }, status, &parse) {
+            let cell = Cell { column, text };
+            let added = evidence.add(cell, status, &parse);
+            match added.and_then(|()| self.check_status(cell)) {
                 Err(settled @ NotOwed::Settled(_)) => return Err(settled),
                 added => question = question.and(added),
             }
@@ -355,9 +495,7 @@ impl Settlement {
                 value == amount || totals.iter().any(|(_, other)| *other == value)
             }
         };
-        if self.amount_kind == Some(Kind::Foreign)
-            || foreign.iter().any(|(_, minor)| agrees(*minor))
-        {
+        if self.is_foreign || foreign.iter().any(|(_, minor)| agrees(*minor)) {
             return Ok(false);
         }
         Err(NotOwed::Unclear(format!(
@@ -393,7 +531,15 @@ impl Settlement {
             if *value == 0 && open == 0 {
                 return Err(cell.settles());
             } else if !fits || !(*value == open || is_before_payments) {
-                return Err(cell.question("which differs from the amount"));
+                // More than the amount may be the customer's running balance.
+                let doubt = "which differs from the amount";
+                return Err(
+                    if *value > amount && may_be_running_balance(&cell.column.heading) {
+                        cell.question_about_column(doubt)
+                    } else {
+                        cell.question(doubt)
+                    },
+                );
             }
         }
         Ok(stated)
@@ -441,13 +587,13 @@ impl<'a> Evidence<'a> {
             Kind::Status if is(SETTLED) || (is_certain && (is(CREDITS) || is(OTHER_DOCUMENTS))) => {
                 return Err(cell.settles());
             }
+            Kind::Status if is_certain && is(SAP_CREDITS) => {
+                return Err(cell.question("so the row may be a payment or a credit"));
+            }
             Kind::Status | Kind::PaidIfAmount | Kind::OpenIfAmount
                 if is(PARTLY_PAID) || cell.notes_payment() =>
             {
                 self.payment = Some(cell);
-            }
-            Kind::Status if cell.is_unknown_payment_status() => {
-                return Err(cell.question("which is an unknown status"));
             }
             Kind::OpenIfAmount if is(SETTLED) => return Err(cell.settles()),
             Kind::OpenIfAmount => self.open.extend(parse(text).map(|open| (cell, open))),
@@ -463,6 +609,7 @@ impl<'a> Evidence<'a> {
                 let paid = parse(text).filter(|paid| *paid != 0);
                 self.deductions.extend(paid.map(|paid| (cell, paid.abs())));
             }
+            Kind::Amount if is_certain => self.plain_amount = parse(text),
             Kind::Amount | Kind::Item | Kind::Status => {}
             Kind::Open | Kind::Due => match parse(text) {
                 // A flag must not become a charge of 1.00.
@@ -485,7 +632,13 @@ impl<'a> Evidence<'a> {
                     },
                 );
             }
-            Kind::PaidDate => self.payment = Some(cell),
+            Kind::PaidDate => {
+                // "Partially paid" says more than a date, and a date more than a document's number.
+                let says_more = |other: &Cell| {
+                    is_one_of(PARTLY_PAID, other.text) || (other.is_date() && !cell.is_date())
+                };
+                self.payment = self.payment.filter(says_more).or(Some(cell));
+            }
             Kind::PaidAmount | Kind::Credit | Kind::Paid => match parse(text) {
                 // Some programs write payments as negative amounts.
                 Some(paid) => self.deductions.push((cell, paid.abs())),
@@ -506,7 +659,7 @@ impl<'a> Evidence<'a> {
             .fold(0_i64, |sum, (_, amount)| sum.saturating_add(*amount));
         let deducted = self.total.map(|total| total.saturating_sub(open));
         let adds_up = if kind == Kind::Due {
-            deducted == Some(sum)
+            self.total.or(self.plain_amount) == Some(open.saturating_add(sum))
         } else {
             deducted.is_none_or(|deducted| deducted >= *largest)
         };
