@@ -2,7 +2,6 @@
 //! has the right total, so only a name reveals it.
 
 use std::fmt;
-use std::path::Path;
 
 use billing_core::Money;
 use billing_sheets::{customer_name, quoted};
@@ -14,7 +13,7 @@ use crate::payers::PayerCheck;
 use crate::queries::PayerNames;
 use crate::row::Debt;
 use crate::source::Source;
-use crate::summary::{Summary, Survey};
+use crate::summary::Summary;
 
 /// A due row with its payer.
 #[derive(Clone, Debug)]
@@ -37,20 +36,6 @@ pub struct Sample {
 }
 
 impl Sample {
-    /// Reads due rows until it has three customers, and looks up their payers. `folder` is for a
-    /// temporary file. A payers file that cannot be read becomes a note.
-    pub async fn read(source: &Source, folder: &Path) -> Result<Sample, Error> {
-        let mut survey = Survey::begin(source, folder).await?;
-        while !survey.summary.examples.is_complete() && survey.next(|_, _| true).await?.is_some() {}
-        let (payers, note) = match PayerCheck::new(source) {
-            Ok(payers) => (payers, None),
-            Err(error) => (PayerCheck::OnlyInRows, Some(error.to_string())),
-        };
-        let mut sample = Sample::of(source, &survey.summary, &payers).await;
-        sample.notes.extend(note);
-        Ok(sample)
-    }
-
     /// Looks up the payers of the rows that a survey has picked. A failure of the query
     /// `payer_name` becomes a note, because no worker needs that query.
     pub async fn of(source: &Source, summary: &Summary, payers: &PayerCheck) -> Sample {

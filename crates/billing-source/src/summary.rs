@@ -67,11 +67,6 @@ impl Examples {
         self.0.iter()
     }
 
-    /// Whether no later row can improve the choice.
-    pub fn is_complete(&self) -> bool {
-        self.0.len() == EXAMPLES_MAX && self.last_repeat().is_none()
-    }
-
     fn offer(&mut self, row: &Row, debt: &Debt, due: Option<Date>) {
         if self.0.len() == EXAMPLES_MAX {
             match self.last_repeat() {
