@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 
 use super::constraints::mentions;
-use super::hints::{ends_with_id, names_code};
+use super::hints::{Hint, ends_with_id, names_code};
 use super::inspector::{ROWS_MAX, TableInspector, position};
 use super::profile::{
-    AmountComparison, CODE_MAX, ColumnProfile, InvoiceCategory, InvoiceGroup, SampledInvoice,
-    number,
+    AmountComparison, CODE_MAX, ColumnProfile, InvoiceCategory, InvoiceGroup, NOISE,
+    SampledInvoice, number,
 };
 use super::question::Question;
 use super::references::{Reference, Relations};
@@ -42,6 +42,8 @@ pub struct Evidence<'s, 'a> {
     pub paid_word: &'static str,
     pub is_gross: bool,
     ignore: &'s [String],
+    /// The positions of a tax and another amount that add up to the total of each open or paid row.
+    tax_sums: Vec<[usize; 2]>,
     /// The open invoices and the newest paid ones.
     invoices: Vec<SampledInvoice>,
     /// Their positions, by the position of a key column and its value.
@@ -79,6 +81,7 @@ impl<'s, 'a> Evidence<'s, 'a> {
             paid_word: reading.paid_word,
             is_gross: reading.is_gross,
             ignore: reading.ignore,
+            tax_sums: tax_pairs(inspector),
             invoices: Vec::new(),
             positions: keys.collect(),
             today: inspector.database.values(&today, &[]).await?.concat(),
@@ -92,6 +95,12 @@ impl<'s, 'a> Evidence<'s, 'a> {
                     profile.add(&invoice, cell, &evidence.today);
                 }
                 let is_paid = invoice.category == InvoiceCategory::Paid;
+                if is_paid || invoice.is_open() {
+                    let value = |at: usize| cells[at].as_deref().and_then(number).unwrap_or(0.0);
+                    evidence.tax_sums.retain(|&[tax, net]| {
+                        (value(tax) + value(net) - invoice.total).abs() < NOISE
+                    });
+                }
                 paid_rows += usize::from(is_paid);
                 let is_closed = is_paid || invoice.category == InvoiceCategory::Other;
                 if !is_closed || is_paid && paid_rows <= PAID_ROWS_MAX {
@@ -111,6 +120,13 @@ impl<'s, 'a> Evidence<'s, 'a> {
     /// Whether the operator has said that this column or table does not change what is owed.
     pub fn is_ignored(&self, name: &str) -> bool {
         is_listed(self.ignore, name)
+    }
+
+    /// Whether the rows prove that the total includes this tax, as a net amount of 100 and a tax of
+    /// 19 do for a total of 119.
+    pub fn includes_tax(&self, column: &Column) -> bool {
+        let at = position(self.inspector.table, column);
+        self.tax_sums.iter().any(|&[tax, _]| tax == at)
     }
 
     /// Whether `question` is about a column of a related table, and `sql` uses that column.
@@ -223,6 +239,21 @@ impl TableInspector<'_> {
 pub fn is_listed(list: &[String], name: &str) -> bool {
     let mut parts = name.split(',');
     parts.all(|part| list.iter().any(|entry| entry == part))
+}
+
+/// Returns the position of each tax of the invoice, paired with that of each other amount.
+fn tax_pairs(inspector: &TableInspector<'_>) -> Vec<[usize; 2]> {
+    let table = inspector.table;
+    let (taxes, others): (Vec<_>, Vec<_>) = inspector
+        .amount_columns(table)
+        .partition(|column| Hint::of(column) == Some(Hint::Tax));
+    let mut pairs = Vec::new();
+    for tax in taxes {
+        for other in &others {
+            pairs.push([position(table, tax), position(table, other)]);
+        }
+    }
+    pairs
 }
 
 fn profiles(table: &TableSchema) -> Vec<(&Column, ColumnProfile)> {

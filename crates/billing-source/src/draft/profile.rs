@@ -14,6 +14,8 @@ use super::question::{Offer, escaped, shown};
 const LIST_VALUES_MAX: usize = 30;
 /// A whole number up to this is a code or a count, such as a dunning level.
 pub const CODE_MAX: f64 = 12.0;
+/// Two amounts that differ by less are equal.
+pub const NOISE: f64 = 0.0005;
 
 /// Whether the file takes a row for open, paid or neither.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -136,7 +138,6 @@ pub struct AmountComparison {
 impl AmountComparison {
     /// Adds the invoice to each group that describes its `number`.
     pub fn add(&mut self, invoice: &SampledInvoice, number: f64) {
-        const NOISE: f64 = 0.0005;
         let size = number.abs();
         let total = invoice.total.abs();
         if number != 1.0 {

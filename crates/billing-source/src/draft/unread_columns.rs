@@ -100,13 +100,13 @@ impl<'a> Evidence<'_, 'a> {
             (is_known.is_some() || may_lack_it).then_some(QuestionRank::Differs)?
         } else {
             match hint {
-                Some(Hint::Net) => return None,
+                Some(Hint::Net) if is_part => return None,
                 // Another total, a copy of the total, or a rate of 1.
                 None if is_total && profile.unset.open == 0 => return None,
                 None if amounts.equals_total.open == amounts.all.open => return None,
                 None if amounts.not_one.open == 0 => return None,
-                Some(Hint::Tax) if self.is_gross && is_part => return None,
-                Some(Hint::Percentage) if self.is_gross => return None,
+                Some(Hint::Tax) if is_part && self.includes_tax(column) => return None,
+                Some(Hint::Percentage) if self.is_gross => QuestionRank::Minor,
                 Some(Hint::Ordinary | Hint::Stamp) if profile.unset.open == 0 => return None,
                 Some(Hint::Ordinary | Hint::Stamp) => QuestionRank::Minor,
                 Some(Hint::PaidAmount | Hint::OpenAmount | Hint::Deduction) => {
