@@ -98,7 +98,7 @@ impl<'a> Drafter<'a> {
     /// Whether the operator has dealt with the referring table, by `--ignore` or in a condition.
     pub(super) fn is_answered(&self, reference: &Reference<'a>) -> bool {
         let mut conditions = self.findings.table_conditions.iter();
-        self.is_ignored(&reference.table.name)
+        self.is_ignored(&self.inspector.subject(reference.table))
             || conditions.any(|sql| {
                 self.inspector
                     .reads_rows(sql, reference.table, reference.column)

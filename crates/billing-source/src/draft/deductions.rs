@@ -304,6 +304,9 @@ impl<'a> Drafter<'a> {
     ) -> Vec<Question> {
         let table = &sum.reference.table.name;
         let mut questions = Vec::new();
+        if self.is_ignored(&self.inspector.subject(sum.reference.table)) {
+            return questions;
+        }
         // If all rows add up to each paid invoice's total, then each of their values counts.
         let adds_up = rows.sums.iter().any(|(amount, sums)| {
             amount.name == sum.amount.name && sums.equals_total.paid == sums.all.paid
@@ -311,7 +314,7 @@ impl<'a> Drafter<'a> {
         for entry in evidence.state_columns(sum.reference, rows) {
             let (column, profile) = entry;
             let subject = format!("{table}.{}", column.name);
-            if sum.selects_by(column) || self.is_ignored(table) || self.is_ignored(&subject) {
+            if sum.selects_by(column) || self.is_ignored(&subject) {
                 continue;
             }
             let is_proven = adds_up && profile.values.values().all(|group| group.paid > 0);

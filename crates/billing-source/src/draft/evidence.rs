@@ -132,7 +132,9 @@ impl<'s, 'a> Evidence<'s, 'a> {
     /// Whether `question` is about a column of a related table, and `sql` uses that column.
     pub fn is_about_read_column(&self, question: &Question, sql: &str) -> bool {
         let parts = (question.subject.as_ref()).and_then(|subject| subject.rsplit_once('.'));
-        parts.is_some_and(|(table, column)| mentions(sql, table) && mentions(sql, column))
+        parts.is_some_and(|(table, column)| {
+            column != "*" && mentions(sql, table) && mentions(sql, column)
+        })
     }
 
     /// Scans the rows that refer to invoices by `reference` and satisfy `condition`. Returns which

@@ -439,6 +439,16 @@ impl<'a> TableInspector<'a> {
         self.keys.iter().find(|key| key.starts_at(table, column))
     }
 
+    /// Returns `table` as `--ignore` takes it. That is `TABLE.*` if a column of the invoice has the
+    /// same name, so that no answer dismisses both.
+    pub fn subject(&self, table: &TableSchema) -> String {
+        if self.table.column(&table.name).is_ok() {
+            format!("{}.*", table.name)
+        } else {
+            table.name.clone()
+        }
+    }
+
     /// Returns the application's tables, without the table of invoices.
     pub fn other_tables(&self) -> Vec<&'a TableSchema> {
         let is_other = |table: &&TableSchema| {

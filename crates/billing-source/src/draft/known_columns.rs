@@ -325,7 +325,7 @@ impl<'a> Drafter<'a> {
         };
         for column in customers.columns.iter().filter(is_balance) {
             let subject = format!("{}.{}", customers.name, column.name);
-            if self.is_ignored(&customers.name) || self.is_ignored(&subject) {
+            if self.is_ignored(&self.inspector.subject(customers)) || self.is_ignored(&subject) {
                 continue;
             }
             let yes = match self.version {

@@ -415,7 +415,8 @@ impl<'a> Drafter<'a> {
         for name in &self.choices.ignore {
             let is_about = |table: &TableSchema| {
                 let column = selection::column_in(table, name);
-                table.name == *name || column.is_some_and(|column| has_column(table, column))
+                self.inspector.subject(table) == *name
+                    || column.is_some_and(|column| has_column(table, column))
             };
             if !has_column(invoices, name) && !tables.iter().any(is_about) {
                 return Err(setup_error!(

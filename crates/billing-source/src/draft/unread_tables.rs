@@ -35,7 +35,7 @@ impl<'a> Evidence<'_, 'a> {
         };
         let mut unread = self.relations.children.iter().filter(|reference| {
             is_unread(reference)
-                && !self.is_ignored(&reference.table.name)
+                && !self.is_ignored(&self.inspector.subject(reference.table))
                 && (!reference.is_weak || has_amounts(reference))
         });
         let mut questions = Vec::new();
@@ -75,7 +75,7 @@ impl<'a> Evidence<'_, 'a> {
             let from = &parent.key.name;
             let is_bystander =
                 is_staff(from) || PayerName::of(from).is_some() && !is_read(parent.key);
-            if is_bystander || self.is_ignored(&parent.table.name) {
+            if is_bystander || self.is_ignored(&self.inspector.subject(parent.table)) {
                 continue;
             }
             let rows = self.follow(*parent, "1 = 1").await?;
@@ -270,7 +270,7 @@ impl<'a> Evidence<'_, 'a> {
             _ => QuestionRank::Differs,
         };
         let mut question = Question::new(rank, "Does it change what is owed?", finding)
-            .or_ignore("no", &table.name);
+            .or_ignore("no", &self.inspector.subject(table));
         question.weight = with.weight();
         let offers = self.sum_offers(reference, rows);
         let sum = |label, flag| Answer::new(label, flag, "").one_of("SUM", offers.clone());
