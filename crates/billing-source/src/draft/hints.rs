@@ -32,7 +32,8 @@ const CUSTOMER: &str = "customer client debtor payer partner contact kunde kunde
 const PERSON: &str = "patient member student pupil parent guardian subscriber recipient buyer \
     purchaser guest donor sponsor renter resident attendee participant person people billto \
     billedto billable party thirdparty cust mitglied zahler empfaenger mieter schueler kontakt soc \
-    tiers adherent socio paciente alumno anagrafica debiteur kontrahent kund";
+    tiers adherent socio paciente alumno anagrafica debiteur kontrahent kund \
+    payor guarantor insurer employer reseller invoiceto kostentraeger rechnungsempfaenger";
 const STAFF: &str = "by creator author editor salesman salesperson employee staff clerk agent \
     cashier assigned bearbeiter* verkaeufer* ersteller* mitarbeiter*";
 const KIND: &str = "type kind typ art belegart tipo soort";

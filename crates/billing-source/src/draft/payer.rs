@@ -7,10 +7,11 @@ use billing_core::Currency;
 use billing_sheets::customer_id;
 
 use super::fields::usual_columns;
-use super::hints::{Hint, PayerName, stem};
+use super::hints::{Hint, PayerName, has_word, stem};
 use super::inspector::{DistinctValues, Link, cell, has_fraction, singular};
 use super::profile::{is_set, value_offer};
 use super::question::{Answer, Question};
+use super::selection::column_in;
 use super::{Drafter, FileVersion};
 use crate::database::Dialect;
 use crate::error::{Error, setup_error};
@@ -44,10 +45,10 @@ impl<'a> Drafter<'a> {
             (None, false, _) => None,
         };
         let columns: Vec<_> = candidates.iter().map(|(_, column)| *column).collect();
-        // A column such as `user_id` may still be the seller, which is another question.
+        // `user_id` may still be the seller, and `paypal_payer_id` another way of paying.
         for rival in &columns {
             let has_lost = column.is_some_and(|column| column.name != rival.name);
-            if has_lost && !matches!(Hint::of(rival), Some(Hint::Party | Hint::Seller)) {
+            if has_lost && !Hint::of(rival).is_some_and(Hint::excludes) {
                 self.findings.examined.insert(&rival.name);
                 self.findings.rivals.push(&rival.name);
             }
@@ -111,9 +112,11 @@ impl<'a> Drafter<'a> {
     fn payer_name(&self, column: &'a Column) -> Option<PayerName> {
         PayerName::of(&column.name).or_else(|| {
             let table = self.inspector.link(column)?.table;
-            let has_people = PayerName::of(&singular(&words(&table.name).pop()?)).is_some();
-            let is_staff = Hint::of(column) == Some(Hint::Ordinary);
-            let may_pay = has_people || provider_ids(table, "provider_customer").is_some();
+            let people = PayerName::of(&singular(&words(&table.name).pop()?));
+            // `payable_by` names no clerk if it refers to the customers.
+            let is_staff = Hint::of(column) == Some(Hint::Ordinary)
+                && !(people == Some(PayerName::Clear) && has_word(&column.name, "pay* paid bill*"));
+            let may_pay = people.is_some() || provider_ids(table, "provider_customer").is_some();
             (may_pay && !is_staff).then_some(PayerName::Doubtful)
         })
     }
@@ -369,7 +372,24 @@ impl<'a> Drafter<'a> {
         let finding = format!("the draft takes the customer from {name:?}");
         let question = Question::missing_part("Is that who pays?", finding)
             .answer(Answer::column("yes", "customer", name));
-        Some(self.with_other_payers(question, &[column]))
+        let mut question = self.with_other_payers(question, &[column]);
+        // Another payer must not keep what earlier answers took from this payer's row.
+        let payers = self.findings.payer.map(|link| link.table);
+        let mut lookups = self.choices.settings();
+        lookups.retain(|setting| {
+            let (_, source) = setting.value.split_once('=').unwrap_or_default();
+            setting.flag == "columns"
+                && payers.is_some_and(|table| column_in(table, source).is_some())
+        });
+        for answer in question
+            .answers
+            .iter_mut()
+            .skip(1)
+            .filter(|answer| !answer.is_edit())
+        {
+            answer.withdrawn.clone_from(&lookups);
+        }
+        Some(question)
     }
 
     /// Returns up to three rows that the finished draft would charge now, of different payers where

@@ -42,7 +42,12 @@ impl<'a> Evidence<'_, 'a> {
             return self.amount_question(column, profile, hint);
         }
         let is_flag = profile.is_flag() && (column.is_boolean() || column.is_integer());
+        // All open rows may be those of another seller, or be paid in another way.
+        let has_alternatives = matches!(hint, Some(Hint::Seller | Hint::OtherPayment))
+            && profile.set.open > 0
+            && profile.values.len() > 1;
         let is_always_asked = ColumnSign::of(column).is_some()
+            || has_alternatives
             || is_among(&column.name, COLLECTED_ELSEWHERE)
             || matches!(hint, Some(Hint::OtherPayment | Hint::Removal))
                 && is_flag
