@@ -389,6 +389,10 @@ impl<'a> Drafter<'a> {
         self.find_unit(sum.reference.table, amount).await?;
         let value = self.rounded(amount, &format!("sum({})", self.inspector.number(amount)));
         let mut rest = (sum.reference).subquery(&self.inspector, &value, sum.condition.as_deref());
+        if !self.choices.add.is_empty() {
+            // The sum of no rows is NULL, and an invoice without lines still owes its freight.
+            rest = format!("coalesce({rest}, 0)");
+        }
         self.findings.added_sums.push(sum);
         let paid = self.candidates("amount_paid")?;
         if let Some(paid) = self.take("amount_paid", &paid) {

@@ -11,6 +11,11 @@ use super::references::{Reference, split};
 use super::{Drafter, parenthesized};
 use crate::error::{Error, setup_error};
 use crate::schema::{Column, TableSchema};
+use crate::signs::is_among;
+
+/// The values of a flag that is stored as text.
+const YES: &str = "1 t true y yes j ja s si o oui on";
+const NO: &str = "f false n no nein non off";
 
 /// The parts of one option's value.
 struct Selection<'t> {
@@ -245,8 +250,11 @@ impl<'a> Drafter<'a> {
             return format!("coalesce({}, 0) = 0", inspector.number(column));
         }
         let mut spellings: Vec<_> = values.texts().map(String::as_str).collect();
+        let is_flag = spellings
+            .iter()
+            .all(|text| !is_set(text) || is_among(text, YES) || is_among(text, NO));
         spellings.extend(column.is_text().then_some(""));
-        spellings.retain(|text| !is_set(text));
+        spellings.retain(|text| !is_set(text) || is_flag && is_among(text, NO));
         spellings.sort_unstable();
         spellings.dedup();
         if spellings.is_empty() {
