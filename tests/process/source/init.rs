@@ -646,3 +646,29 @@ async fn a_typing_error_or_another_payers_card_is_refused() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn the_drafted_state_tells_a_deleted_row_from_a_paid_one() -> Result<()> {
+    let columns = "total_cents int, storniert int, paid_on int";
+    let rows =
+        "(1, 'open', 1, 0, NULL), (2, 'paid', 1, 0, 1700000000), (3, 'paid', 1, 1, 1700000000)";
+    for (flags, states) in [
+        (&[][..], ["open", "paid", "other"]),
+        (
+            &["--columns=status=", "--skip=paid_on"],
+            ["open", "paid", "other"],
+        ),
+        (&["--columns=status="], ["open", "open", "other"]),
+    ] {
+        let shop = plain_shop(columns, rows).await?;
+        let answers = ["--skip=storniert", "--ignore=paid_on,storniert"];
+        shop.source(&[&["init"], &answers[..], flags].concat())?;
+        let config: Value = toml::from_str(&file(&shop)?)?;
+        let query = config.get("state").and_then(Value::as_str);
+        let query = query.context("no state")?;
+        for (id, state) in ["1", "2", "3"].into_iter().zip(states) {
+            assert_eq!(shop.sql(&query.replace(":id", id)).await?, state);
+        }
+    }
+    Ok(())
+}

@@ -311,6 +311,15 @@ pub fn ends_with_id(name: &str) -> bool {
     folded(name).ends_with("id") && !has_word(name, "paid* void* valid* bid")
 }
 
+/// Whether a [`Hint::Removal`] of this name voids a paid invoice too. An archived one stays paid,
+/// and so does one with a credit note or a write-off for a part.
+pub fn voids(name: &str) -> bool {
+    has_word(
+        name,
+        "delet* cancel* void voided trash* discard* removed storn* loesch* lösch* annul* anulad*",
+    )
+}
+
 /// Whether the name is that of a clerk, such as `created_by`.
 pub fn is_staff(name: &str) -> bool {
     has_word(name, STAFF)

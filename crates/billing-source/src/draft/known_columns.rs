@@ -46,6 +46,9 @@ impl<'a> Drafter<'a> {
                 FileVersion::Queries => self.examine(column, sign).await?,
             }
         }
+        if self.findings.is_paid.is_none() {
+            self.findings.is_paid = self.findings.has_paid_mark.take();
+        }
         let has_status = self.findings.status.is_some() || !self.candidates("status")?.is_empty();
         let needs_none = self.version == FileVersion::Queries
             && (self.findings.is_paid.is_some() || self.is_chosen("status"));
@@ -149,6 +152,9 @@ impl<'a> Drafter<'a> {
                         > 0
                 {
                     self.leave_unread(column);
+                }
+                if sign == ColumnSign::Removed {
+                    self.findings.is_kept.push(condition.clone());
                 }
                 self.findings.is_invoice.push(condition);
             }

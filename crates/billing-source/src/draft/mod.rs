@@ -207,6 +207,8 @@ struct Findings<'a> {
     booking: Option<PaymentStatements<'a>>,
     /// SQL: the row is an invoice to collect, whether it is paid or not.
     is_invoice: Vec<String>,
+    /// SQL: the row is neither deleted nor void. These are among `is_invoice` too.
+    is_kept: Vec<String>,
     /// SQL: billingd is to collect the invoice. A paid row that fails one of these stays paid.
     is_collected: Vec<String>,
     /// SQL: the operator's conditions on the invoice's columns, and those on related rows. Each
@@ -217,6 +219,8 @@ struct Findings<'a> {
     is_unpaid: Vec<String>,
     /// SQL: the row is paid. For a table without a status.
     is_paid: Option<String>,
+    /// SQL: the row has a mark of payment that `--skip` names.
+    has_paid_mark: Option<String>,
     /// SQL: a part of the row stays paid when the payment of `:amount` is returned.
     stays_partly_paid: Option<String>,
     /// The amount is what remains after earlier payments.

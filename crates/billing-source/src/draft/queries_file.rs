@@ -243,26 +243,43 @@ impl<'a> Drafter<'a> {
         )
     }
 
+    /// Drafts the query `state`. Returns `None` if the draft cannot tell a paid row from a void one.
     fn state(&self) -> Option<String> {
         const AND: &str = "\n          AND ";
         let mut cases = Vec::new();
-        match &self.findings.status {
-            Some(status) => {
-                cases.push((self.has_paid_status()?, "paid"));
+        let findings = &self.findings;
+        let is_open = self.safe_conditions().join(AND);
+        match (&findings.status, &findings.is_paid) {
+            // A deleted row keeps its status.
+            (Some(status), _) => {
+                let mut conditions = vec![self.has_paid_status()?];
+                conditions.extend_from_slice(&findings.is_kept);
+                cases.push((conditions.join(AND), "paid"));
                 let failed = status
                     .failed
                     .clone()
                     .map(|value| self.inspector.is_one_of(status.column, &[value]));
                 cases.extend(failed.map(|sql| (sql, "failed")));
+                cases.push((is_open, "open"));
             }
             // A void invoice may have a balance of 0, too.
-            None => {
-                let mut conditions = vec![self.findings.is_paid.clone()?];
-                conditions.extend_from_slice(&self.findings.is_invoice);
+            (None, Some(is_paid)) => {
+                let mut conditions = vec![is_paid.clone()];
+                conditions.extend_from_slice(&findings.is_invoice);
                 cases.push((conditions.join(AND), "paid"));
+                cases.push((is_open, "open"));
+            }
+            // Any other condition may be the application's mark of payment, and must not void a row.
+            (None, None)
+                if findings.is_kept.is_empty() || findings.is_kept != findings.is_invoice =>
+            {
+                return None;
+            }
+            (None, None) => {
+                cases.push((is_open, "open"));
+                cases.push((findings.is_kept.join(AND), "archived"));
             }
         }
-        cases.push((self.safe_conditions().join(AND), "open"));
         let cases = cases
             .iter()
             .map(|(sql, state)| format!("\n         WHEN {sql} THEN '{state}'"));

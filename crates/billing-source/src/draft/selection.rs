@@ -4,7 +4,7 @@
 //! `NAME` is a column of the invoice, `TABLE.COLUMN` in a related row, or a `TABLE`. Without values
 //! it selects the rows in which the column is set, or the invoices that have a row in the table.
 
-use super::hints::Hint;
+use super::hints::{Hint, voids};
 use super::inspector::DistinctValues;
 use super::profile::is_set;
 use super::references::{Reference, split};
@@ -92,6 +92,16 @@ impl<'a> Drafter<'a> {
             let may_change = hint.is_some_and(|hint| {
                 hint.is_money() || matches!(hint, Hint::Settled | Hint::OtherPayment | Hint::Hold)
             });
+            if hint == Some(Hint::Settled)
+                && !keeps
+                && selection.values.is_none()
+                && !self.is_confirmed(&column.name)
+            {
+                self.findings.has_paid_mark = Some(format!("NOT ({sql})"));
+            }
+            if hint == Some(Hint::Removal) && !is_paid_mark && voids(&column.name) {
+                self.findings.is_kept.push(sql.clone());
+            }
             self.findings.own_conditions.push(sql.clone());
             self.add_selection(sql, !(may_change || is_paid_mark));
         }
@@ -117,6 +127,9 @@ impl<'a> Drafter<'a> {
             let is_deletion = hint == Some(Hint::Removal)
                 && self.is_used_as("id", reference.key)
                 && (column.is_none() || reference.column.unique);
+            if is_deletion && voids(column.map_or(&table.name, |column| &column.name)) {
+                self.findings.is_kept.push(sql.clone());
+            }
             self.findings.reads.push((table, "SELECT".to_owned()));
             self.findings.table_conditions.push(sql.clone());
             self.add_selection(sql, is_deletion);
