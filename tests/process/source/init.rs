@@ -658,7 +658,10 @@ async fn the_drafted_state_tells_a_deleted_row_from_a_paid_one() -> Result<()> {
             &["--columns=status=", "--skip=paid_on"],
             ["open", "paid", "other"],
         ),
-        (&["--columns=status="], ["open", "open", "other"]),
+        (
+            &["--columns=status=", "--skip=paid_on=1700000000"],
+            ["open", "archived", "other"],
+        ),
     ] {
         let shop = plain_shop(columns, rows).await?;
         let answers = ["--skip=storniert", "--ignore=paid_on,storniert"];

@@ -43,7 +43,8 @@ impl<'a> Evidence<'_, 'a> {
         }
         let is_flag = profile.is_flag() && (column.is_boolean() || column.is_integer());
         // All open rows may be those of another seller, or be paid in another way.
-        let has_alternatives = matches!(hint, Some(Hint::Seller | Hint::OtherPayment))
+        let has_alternatives = (hint == Some(Hint::Seller)
+            || hint == Some(Hint::OtherPayment) && profile.has_repeats())
             && profile.set.open > 0
             && profile.values.len() > 1;
         let is_always_asked = ColumnSign::of(column).is_some()
