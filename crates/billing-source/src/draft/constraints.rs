@@ -150,12 +150,7 @@ pub async fn has_triggers(database: &Database, table: &TableSchema) -> Result<bo
 /// Splits `sql` into the text outside its subqueries and the text inside them. Both are in lower
 /// case, and without string literals.
 pub fn split_subqueries(sql: &str) -> [String; 2] {
-    let code = sql
-        .split('\'')
-        .step_by(2)
-        .collect::<Vec<_>>()
-        .join(" ")
-        .to_lowercase();
+    let code = without_literals(sql);
     let mut parts = [String::new(), String::new()];
     let mut depth = 0;
     for (at, c) in code.char_indices() {
@@ -206,14 +201,15 @@ fn literals(sql: &str) -> Vec<String> {
     values
 }
 
+/// Returns `sql` in lower case, with a space in place of each string literal.
+fn without_literals(sql: &str) -> String {
+    let code: Vec<_> = sql.split('\'').step_by(2).collect();
+    code.join(" ").to_lowercase()
+}
+
 /// Whether `sql` has `name` as a whole word outside its string literals.
 pub fn mentions(sql: &str, name: &str) -> bool {
-    let code = sql
-        .split('\'')
-        .step_by(2)
-        .collect::<Vec<_>>()
-        .join(" ")
-        .to_lowercase();
+    let code = without_literals(sql);
     let name = name.to_lowercase();
     let is_word = |c: char| c.is_alphanumeric() || c == '_';
     code.match_indices(&name).any(|(start, _)| {
