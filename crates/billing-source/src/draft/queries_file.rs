@@ -243,7 +243,7 @@ impl<'a> Drafter<'a> {
         )
     }
 
-    /// Drafts the query `state`. Returns `None` if the draft cannot tell a paid row from a void one.
+    /// Drafts the query `state`, unless the draft cannot tell paid rows from void ones.
     fn state(&self) -> Option<String> {
         const AND: &str = "\n          AND ";
         let mut cases = Vec::new();
@@ -269,7 +269,7 @@ impl<'a> Drafter<'a> {
                 cases.push((conditions.join(AND), "paid"));
                 cases.push((is_open, "open"));
             }
-            // Any other condition may be the application's mark of payment, and must not void a row.
+            // Any other condition may be a mark of payment, and must not void a row.
             (None, None)
                 if findings.is_kept.is_empty() || findings.is_kept != findings.is_invoice =>
             {
