@@ -32,7 +32,8 @@ const CUSTOMER: &str = "customer client debtor payer partner contact kunde kunde
 const PERSON: &str = "patient member student pupil parent guardian subscriber recipient buyer \
     purchaser guest donor sponsor renter resident attendee participant person people billto \
     billedto billable party thirdparty cust mitglied zahler empfaenger mieter schueler kontakt soc \
-    tiers adherent socio paciente alumno anagrafica debiteur kontrahent kund";
+    tiers adherent socio paciente alumno anagrafica debiteur kontrahent kund \
+    payor guarantor insurer employer reseller invoiceto kostentraeger rechnungsempfaenger";
 const STAFF: &str = "by creator author editor salesman salesperson employee staff clerk agent \
     cashier assigned bearbeiter* verkaeufer* ersteller* mitarbeiter*";
 const KIND: &str = "type kind typ art belegart tipo soort";
@@ -308,6 +309,15 @@ pub fn names_code(name: &str) -> bool {
 /// Whether the name is that of a key without a separator, such as `productid`.
 pub fn ends_with_id(name: &str) -> bool {
     folded(name).ends_with("id") && !has_word(name, "paid* void* valid* bid")
+}
+
+/// Whether a [`Hint::Removal`] of this name voids a paid invoice too. An archived one stays paid,
+/// and so does one with a credit note or a write-off for a part.
+pub fn voids(name: &str) -> bool {
+    has_word(
+        name,
+        "delet* cancel* void voided trash* discard* removed storn* loesch* lösch* annul* anulad*",
+    )
 }
 
 /// Whether the name is that of a clerk, such as `created_by`.

@@ -4,13 +4,18 @@
 //! `NAME` is a column of the invoice, `TABLE.COLUMN` in a related row, or a `TABLE`. Without values
 //! it selects the rows in which the column is set, or the invoices that have a row in the table.
 
-use super::hints::Hint;
+use super::hints::{Hint, voids};
 use super::inspector::DistinctValues;
 use super::profile::is_set;
 use super::references::{Reference, split};
 use super::{Drafter, parenthesized};
 use crate::error::{Error, setup_error};
 use crate::schema::{Column, TableSchema};
+use crate::signs::is_among;
+
+/// The values of a flag that is stored as text.
+const YES: &str = "1 t true y yes j ja s si o oui on";
+const NO: &str = "f false n no nein non off";
 
 /// The parts of one option's value.
 struct Selection<'t> {
@@ -87,6 +92,16 @@ impl<'a> Drafter<'a> {
             let may_change = hint.is_some_and(|hint| {
                 hint.is_money() || matches!(hint, Hint::Settled | Hint::OtherPayment | Hint::Hold)
             });
+            if hint == Some(Hint::Settled)
+                && !keeps
+                && selection.values.is_none()
+                && !self.is_confirmed(&column.name)
+            {
+                self.findings.has_paid_mark = Some(format!("NOT ({sql})"));
+            }
+            if hint == Some(Hint::Removal) && !is_paid_mark && voids(&column.name) {
+                self.findings.is_kept.push(sql.clone());
+            }
             self.findings.own_conditions.push(sql.clone());
             self.add_selection(sql, !(may_change || is_paid_mark));
         }
@@ -112,6 +127,9 @@ impl<'a> Drafter<'a> {
             let is_deletion = hint == Some(Hint::Removal)
                 && self.is_used_as("id", reference.key)
                 && (column.is_none() || reference.column.unique);
+            if is_deletion && voids(column.map_or(&table.name, |column| &column.name)) {
+                self.findings.is_kept.push(sql.clone());
+            }
             self.findings.reads.push((table, "SELECT".to_owned()));
             self.findings.table_conditions.push(sql.clone());
             self.add_selection(sql, is_deletion);
@@ -245,8 +263,11 @@ impl<'a> Drafter<'a> {
             return format!("coalesce({}, 0) = 0", inspector.number(column));
         }
         let mut spellings: Vec<_> = values.texts().map(String::as_str).collect();
+        let is_flag = spellings
+            .iter()
+            .all(|text| !is_set(text) || is_among(text, YES) || is_among(text, NO));
         spellings.extend(column.is_text().then_some(""));
-        spellings.retain(|text| !is_set(text));
+        spellings.retain(|text| !is_set(text) || is_flag && is_among(text, NO));
         spellings.sort_unstable();
         spellings.dedup();
         if spellings.is_empty() {

@@ -42,7 +42,13 @@ impl<'a> Evidence<'_, 'a> {
             return self.amount_question(column, profile, hint);
         }
         let is_flag = profile.is_flag() && (column.is_boolean() || column.is_integer());
+        // All open rows may be those of another seller, or be paid in another way.
+        let has_alternatives = (hint == Some(Hint::Seller)
+            || hint == Some(Hint::OtherPayment) && profile.has_repeats())
+            && profile.set.open > 0
+            && profile.values.len() > 1;
         let is_always_asked = ColumnSign::of(column).is_some()
+            || has_alternatives
             || is_among(&column.name, COLLECTED_ELSEWHERE)
             || matches!(hint, Some(Hint::OtherPayment | Hint::Removal))
                 && is_flag
@@ -100,13 +106,13 @@ impl<'a> Evidence<'_, 'a> {
             (is_known.is_some() || may_lack_it).then_some(QuestionRank::Differs)?
         } else {
             match hint {
-                Some(Hint::Net) => return None,
+                Some(Hint::Net) if is_part => return None,
                 // Another total, a copy of the total, or a rate of 1.
                 None if is_total && profile.unset.open == 0 => return None,
                 None if amounts.equals_total.open == amounts.all.open => return None,
                 None if amounts.not_one.open == 0 => return None,
-                Some(Hint::Tax) if self.is_gross && is_part => return None,
-                Some(Hint::Percentage) if self.is_gross => return None,
+                Some(Hint::Tax) if is_part && self.includes_tax(column) => return None,
+                Some(Hint::Percentage) if self.is_gross => QuestionRank::Minor,
                 Some(Hint::Ordinary | Hint::Stamp) if profile.unset.open == 0 => return None,
                 Some(Hint::Ordinary | Hint::Stamp) => QuestionRank::Minor,
                 Some(Hint::PaidAmount | Hint::OpenAmount | Hint::Deduction) => {
