@@ -10,6 +10,7 @@ use crate::common::command;
 on_all_databases!(
     check_shows_three_payers_the_oldest_row_and_duplicates,
     a_number_that_other_documents_share_is_charged_if_each_statement_says_which,
+    a_document_that_gets_the_number_after_the_charge_stays_as_it_is,
     check_finds_what_would_stop_a_worker_or_its_booking,
 );
 
@@ -160,6 +161,36 @@ async fn a_number_that_other_documents_share_is_charged_if_each_statement_says_w
     billing.charge_all(0, &["charged=2 "]).await?;
     let booked = "SELECT concat(alloc) FROM trans ORDER BY kind, num";
     assert_eq!(shop.sql(booked).await?, "8000 12000 0");
+    Ok(())
+}
+
+async fn a_document_that_gets_the_number_after_the_charge_stays_as_it_is(shop: Shop) -> Result<()> {
+    const READS: &str = r#"amounts = "minor"
+        owed = "SELECT num AS id, 7 AS customer, cents - alloc AS amount, 'EUR' AS currency FROM trans WHERE kind = 10 AND cents > alloc"
+        state = "SELECT CASE alloc WHEN 0 THEN 'open' ELSE 'paid' END AS state FROM trans WHERE kind = 10 AND num = :id""#;
+    const UPDATES: &str = r#"on_paid = "UPDATE trans SET alloc = alloc + :amount WHERE num = :id"
+        on_returned = "UPDATE trans SET alloc = alloc - :amount WHERE num = :id""#;
+    const SHARED: &str = "its table has several rows with this id";
+    shop.admin(
+        "CREATE TABLE trans (kind integer, num integer, cents integer, alloc integer);
+        CREATE TABLE receipts (num integer, cents integer);
+        INSERT INTO trans VALUES (10, 1, 8000, 0), (13, 1, 500, 500)",
+    )
+    .await?;
+    let insert = "on_paid = 'INSERT INTO receipts SELECT num, :amount FROM trans WHERE num = :id'";
+    shop.write_queries(&format!("{READS}\n{insert}"))?;
+    shop.check(1, &[SHARED])?;
+
+    shop.admin("UPDATE trans SET num = 2 WHERE kind = 13")
+        .await?;
+    shop.write_queries(&format!("{READS}\n{UPDATES}"))?;
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["charged=1 "]).await?;
+    shop.admin("UPDATE trans SET num = 1").await?;
+    billing.strike("1").await?;
+    billing.charge_all(1, &[SHARED]).await?;
+    let booked = "SELECT concat(alloc) FROM trans ORDER BY kind";
+    assert_eq!(shop.sql(booked).await?, "8000 500");
     Ok(())
 }
 

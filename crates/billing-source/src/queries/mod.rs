@@ -409,25 +409,7 @@ impl Layout for Queries {
                 "`owed` returns it, but a search for :id does not find it, so the statements would miss it",
             ));
         }
-        let Some(changed) = statements.find_changed_rows(id) else {
-            return Ok(None);
-        };
-        if session.count(&changed).await? <= 1 {
-            return Ok(None);
-        }
-        if found > 1 || !statements.agree_on_row() {
-            return Ok(Some(
-                "its table has several rows with this id, so the statements could change another one: let `owed` return a unique column as id, or let `lock` select only the invoice by columns that stay as they are, and repeat its conditions in `owed` and in each statement on that table",
-            ));
-        }
-        if let Some(state) = &statements.state
-            && session.count(&state.bind_id(Some(id))).await? > 1
-        {
-            return Ok(Some(
-                "its table has several rows with this id, and `state` returns more than one: repeat the conditions of `lock` there",
-            ));
-        }
-        Ok(None)
+        self.reader().id_conflict(&mut session, id).await
     }
 
     async fn policies_refuse(&self, id: &str) -> Result<bool, Error> {

@@ -62,6 +62,36 @@ impl Reader<'_> {
         Ok(ids.iter().map(row).collect())
     }
 
+    /// Says why the statements could take another row with this id for the invoice, if they could.
+    pub async fn id_conflict(
+        &self,
+        session: &mut Session<'_>,
+        id: &str,
+    ) -> Result<Option<&'static str>, Error> {
+        let statements = self.statements;
+        let (Some(namesakes), Some(find_row)) =
+            (statements.find_namesakes(id), &statements.find_row)
+        else {
+            return Ok(None);
+        };
+        if session.count(&namesakes).await? <= 1 {
+            return Ok(None);
+        }
+        if !statements.agree_on_row() || session.count(&find_row.bind_id(Some(id))).await? > 1 {
+            return Ok(Some(
+                "its table has several rows with this id, so the statements could change another one: let `owed` return a unique column as id, or let `lock` select only the invoice by columns that stay as they are, and repeat its conditions in `owed` and in each statement on that table",
+            ));
+        }
+        if let Some(state) = &statements.state
+            && session.count(&state.bind_id(Some(id))).await? > 1
+        {
+            return Ok(Some(
+                "its table has several rows with this id, and `state` returns more than one: repeat the conditions of `lock` there",
+            ));
+        }
+        Ok(None)
+    }
+
     /// Returns the references that the query `payments` lists for one invoice. Empty if the file
     /// has no such query.
     pub async fn payments(

@@ -155,21 +155,31 @@ impl Statements {
         origin.any(|origin| statement.targets.contains(&origin.table.to_lowercase()))
     }
 
-    /// Returns the query for the rows that the statements may change by this id. `None`: they
-    /// change none in the table from which `owed` takes its ids, that table is unknown, or
+    /// Whether the statement may read or change rows of `origin` by `:id`, also in a subquery.
+    fn selects_by_id(&self, statement: &Template) -> bool {
+        let has = |word: &str| statement.words.contains(word);
+        let mut origin = self.origin.iter();
+        origin.any(|origin| has(&origin.table.to_lowercase()))
+            && ["select", "update", "delete", "merge"].into_iter().any(has)
+            && statement.parameters().any(|name| name == "id")
+    }
+
+    /// Whether the statement could take another row of `origin` with the same id for the invoice.
+    /// If `owed` joins the rows of an id, as in a journal, a statement may read them all.
+    pub fn needs_unique_id(&self, statement: &Template) -> bool {
+        let words = &self.owed.words;
+        let joins_rows = words.contains("group") || words.contains("distinct");
+        self.changes_origin(statement) || !joins_rows && self.selects_by_id(statement)
+    }
+
+    /// Returns the query for the rows that the statements may take for this invoice. `None`: no
+    /// statement needs a unique id, the table from which `owed` takes its ids is unknown, or
     /// `find_in` could build no query for it.
-    pub fn find_changed_rows(&self, id: &str) -> Option<Sql> {
-        let is_changed = self
-            .on_event
-            .iter()
-            .flatten()
-            .any(|statement| self.changes_origin(statement));
-        Some(
-            self.find_in_origin
-                .as_ref()
-                .filter(|_| is_changed)?
-                .bind_id(Some(id)),
-        )
+    pub fn find_namesakes(&self, id: &str) -> Option<Sql> {
+        let mut statements = self.on_event.iter().flatten();
+        let is_needed = statements.any(|statement| self.needs_unique_id(statement));
+        let query = self.find_in_origin.as_ref()?;
+        (is_needed && self.id_type.accepts(id)).then(|| query.bind_id(Some(id)))
     }
 
     /// Whether an id means the same row to `owed`, `lock` and the statements, although other rows
@@ -178,13 +188,11 @@ impl Statements {
     /// no statement may move a row out of it.
     pub fn agree_on_row(&self) -> bool {
         let lock = self.find_row.as_ref().and_then(Clauses::of);
-        let (Some(lock), Some(owed), Some(origin)) = (lock, Clauses::of(&self.owed), &self.origin)
-        else {
+        let (Some(lock), Some(owed)) = (lock, Clauses::of(&self.owed)) else {
             return false;
         };
         let scope = lock.scope();
         let columns: Vec<_> = scope.iter().copied().flat_map(Phrase::names).collect();
-        let table = origin.table.to_lowercase();
         let keeps_scope = |statement: &Template| {
             if self.changes_origin(statement) {
                 return Clauses::of(statement).is_some_and(|own| {
@@ -192,11 +200,8 @@ impl Statements {
                     own.is_within(&lock) && !assignments.any(|set| columns.contains(&set.column))
                 });
             }
-            let has = |word: &str| statement.words.contains(word);
-            let selects_by_id = has(&table)
-                && (has("select") || has("update") || has("delete"))
-                && statement.parameters().any(|name| name == "id");
-            !selects_by_id || scope.iter().all(|condition| condition.occurs_in(statement))
+            !self.selects_by_id(statement)
+                || scope.iter().all(|condition| condition.occurs_in(statement))
         };
         !scope.is_empty()
             && scope.iter().all(|condition| owed.repeats(condition))

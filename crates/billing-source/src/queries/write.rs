@@ -122,9 +122,11 @@ impl ResultTransaction<'_, '_> {
     }
 
     /// Runs the user's statements for the event. Returns false if they are known to have missed the
-    /// invoice.
+    /// invoice. Fails if one may have reached another document that has got the invoice's id since
+    /// the charge.
     async fn run_statements(&mut self, event: &Event, before: &Row) -> Result<bool, Error> {
         let statements = self.reader.statements.on(event.kind);
+        let conflict = self.reader.id_conflict(self.session, self.id).await?;
         let payment = self
             .result
             .payments
@@ -146,7 +148,14 @@ impl ResultTransaction<'_, '_> {
                 .execute(&statement.bind(&values))
                 .await
                 .map_err(|error| error.of(&format!("on_{}", event.kind.name())))?;
-            changed |= rows > 0 || VERBS_WITHOUT_COUNT.contains(&statement.verb.as_str());
+            let is_uncounted = VERBS_WITHOUT_COUNT.contains(&statement.verb.as_str());
+            if let Some(why) = conflict
+                && (rows > 1 || is_uncounted)
+                && self.reader.statements.needs_unique_id(statement)
+            {
+                return Err(Error::Refused(why.to_owned()));
+            }
+            changed |= rows > 0 || is_uncounted;
             missed |= rows == 0 && statement.verb == "update";
         }
         // An INSERT that has succeeded must not hide an UPDATE that has found no row.
