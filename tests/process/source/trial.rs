@@ -241,6 +241,23 @@ async fn a_trial_stays_out_of_mysql_tables_that_it_cannot_roll_back_or_must_not_
 }
 
 #[tokio::test]
+async fn a_trial_refuses_a_copy_with_a_foreign_table() -> Result<()> {
+    let Some(shop) = Shop::postgres(None).await? else {
+        return Ok(());
+    };
+    let copy = ShopCopy::with(&shop, SCHEMA).await?;
+    write_on_paid(&shop, &[UPDATE, INSERT])?;
+    copy.sql(
+        "CREATE FOREIGN DATA WRAPPER stub;
+        CREATE SERVER books FOREIGN DATA WRAPPER stub;
+        CREATE FOREIGN TABLE postings (id integer) SERVER books",
+    )
+    .await?;
+    try_on(&shop, &copy.url, &[])?.expect(2, &["another database through [\"postings\"]"])?;
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_trial_compares_with_no_row_that_billingd_has_booked() -> Result<()> {
     let shop = Shop::sqlite()?;
     shop.sql(SCHEMA).await?;

@@ -46,8 +46,8 @@ impl Trial {
     /// the application has paid, and rolls back. `now_s` is the time of the payment in unix
     /// seconds, and `folder` is for temporary files.
     ///
-    /// Fails before any write for a version 1 file, if `copy` is the file's own database or has no
-    /// due row, and if a statement names a MySQL table without transactions.
+    /// Fails before any write for a version 1 file, if `copy` is the file's own database, can reach
+    /// another one or has no due row, and if a statement names a MySQL table without transactions.
     pub async fn run(
         config: &Config,
         copy: Location,

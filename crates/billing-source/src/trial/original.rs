@@ -7,7 +7,7 @@
 use std::os::unix::fs::MetadataExt;
 
 use crate::config::QueryConfig;
-use crate::database::{Database, Dialect, Session, Sql};
+use crate::database::{Cells, Database, Dialect, Session, Sql};
 use crate::error::{Error, setup_error};
 
 /// The first key of the advisory lock: "bill" in ASCII. The second is the id of its process.
@@ -19,6 +19,13 @@ const MYSQL_DEFINITIONS: &str = "
     WHERE event_object_schema = database()
     UNION ALL SELECT routine_definition FROM information_schema.routines
     WHERE routine_schema = database()";
+/// The parts of a database that lead to another one. A copy inherits them with their addresses.
+const POSTGRES_LINKS: &str = "
+    SELECT ftrelid::regclass::text FROM pg_foreign_table
+    UNION ALL SELECT extname::text FROM pg_extension WHERE extname IN ('dblink', 'plproxy')";
+const MYSQL_LINKS: &str = "
+    SELECT table_name FROM information_schema.tables
+    WHERE table_schema = database() AND upper(engine) IN ('FEDERATED', 'SPIDER', 'CONNECT')";
 
 /// Fails unless the statements of `config`, run in `copy`, stay out of `original`.
 pub async fn refuse_original(
@@ -51,7 +58,24 @@ pub async fn refuse_original(
             "this is the file's own database, not a copy of it; nothing was tried. Restore a backup under another name, and pass that address"
         ));
     }
-    Ok(())
+    refuse_links(copy).await
+}
+
+/// Fails if `copy` can reach another database. A foreign table would lock real rows, and dblink
+/// commits on its own.
+async fn refuse_links(copy: &Database) -> Result<(), Error> {
+    let links = match copy.dialect() {
+        Dialect::Postgres => copy.values(POSTGRES_LINKS, &[]).await?,
+        Dialect::MySql => copy.values(MYSQL_LINKS, &[]).await?,
+        // Only ATTACH opens a second file, and no statement or trigger may contain it.
+        Dialect::Sqlite => Vec::new(),
+    };
+    if links.is_empty() {
+        return Ok(());
+    }
+    Err(setup_error!(
+        "the copy can reach another database through {links:?}; nothing was tried. In the copy, drop these, or replace them with local tables"
+    ))
 }
 
 /// The device and the inode of an SQLite file, which all its paths share.
@@ -103,12 +127,25 @@ async fn take_and_look(holder: &mut Session<'_>, copy: &Database) -> Result<bool
     let key = key.ok_or_else(|| {
         setup_error!("cannot take the lock that tells the file's database from a copy")
     })?;
-    let free = copy.values(&look, &[&key]).await;
+    let look = Sql {
+        text: look,
+        parameters: vec![Some(key)],
+    };
+    let free = ask_primary(copy, &look).await;
     if !is_postgres {
         let release = "DO RELEASE_LOCK(concat('billingd_', connection_id()))";
         holder.script(release).await?;
     }
-    Ok(free?.is_empty())
+    Ok(free?.iter().flatten().all(Option::is_none))
+}
+
+/// Runs a query in a transaction. Outside one, a proxy may send it to a replica, and the trial's
+/// writes to the primary.
+async fn ask_primary(database: &Database, sql: &Sql) -> Result<Vec<Cells>, Error> {
+    let mut session = database.session().await?;
+    session.begin().await?;
+    let rows = session.rows(sql).await;
+    session.end(rows).await
 }
 
 /// Fails if the file, or a view, trigger or routine of `copy`, names a table of the database `name`
