@@ -9,6 +9,7 @@ on_all_databases!(
     a_payment_gets_a_header_and_an_entry,
     init_asks_for_the_columns_that_it_cannot_fill,
     a_payment_in_a_journal_gets_its_counter_entry,
+    a_payment_in_another_unit_needs_its_conversion,
     only_a_trigger_that_may_book_again_keeps_the_insert_a_comment,
 );
 
@@ -89,6 +90,8 @@ async fn a_payment_gets_a_header_and_an_entry(mut shop: Shop) -> Result<()> {
     let flags = ["--payments=entries.part"];
     init(&shop, &flags, &[])?;
     assert_eq!(copy.differences(&shop)?, "");
+    let file = shop.read("billing.toml")?;
+    assert!(file.contains("AND payer = (SELECT customer_id"), "{file}");
     let rows = "SELECT concat(payer, ':', invoice_id) FROM receipts r
         LEFT JOIN entries ON receipt_id = r.id AND part = amount AND part = applied
         WHERE reference_no LIKE 'pi%'";
@@ -176,6 +179,21 @@ async fn a_payment_in_a_journal_gets_its_counter_entry(mut shop: Shop) -> Result
     let rows = "SELECT concat_ws(':', account_id, side, CAST(amount * 100 AS integer))
         FROM journal WHERE source LIKE 'pi%' ORDER BY id";
     book_and_return(&mut shop, &flags, rows, "1210:bank:-8050 1400:debtors:8050").await
+}
+
+async fn a_payment_in_another_unit_needs_its_conversion(mut shop: Shop) -> Result<()> {
+    open_shop(
+        &shop,
+        "CREATE TABLE payments (id SERIAL, invoice_id integer, cents integer, reference text);
+        INSERT INTO payments (invoice_id, cents) VALUES (1, 10000), (2, 20000), (3, 30000)",
+    )
+    .await?;
+    let mut flags = vec!["--payments=payments.cents"];
+    let said = init(&shop, &flags, &[])?;
+    assert!(said.contains("may have another unit"), "{said}");
+    flags.push("--payment-value=cents=round(:amount * 100)");
+    let rows = "SELECT concat(CAST(cents AS integer)) FROM payments WHERE invoice_id = 4";
+    book_and_return(&mut shop, &flags, rows, "8050").await
 }
 
 async fn only_a_trigger_that_may_book_again_keeps_the_insert_a_comment(shop: Shop) -> Result<()> {

@@ -1,5 +1,6 @@
 //! Drafts the statements that list, add and remove a payment in the application's tables. They stay
-//! comments while a value is unknown, and if a trigger may book the payment again.
+//! comments while a value or the amount's unit is unknown, and if a trigger may book the payment
+//! again.
 
 use super::Drafter;
 use super::constraints::mentions;
@@ -11,10 +12,11 @@ use super::payment_questions::REFERENCE_CHARS;
 use super::payment_values::{ColumnValue, NewColumn, can_hold, signed};
 use super::question::QuestionRank;
 use super::references::TableSum;
+use crate::config::Unit;
 use crate::database::Dialect;
 use crate::error::{Error, setup_error};
 use crate::schema::{Column, TableSchema};
-use crate::signs::is_among;
+use crate::signs::{folded, is_among};
 
 /// Further names of the column for a payment's reference.
 const REFERENCE_NAMES: &str = "reference_no reference_number ref transaction_identifier \
@@ -92,6 +94,12 @@ impl<'a> Drafter<'a> {
             |new: &NewColumn<'_, 'a>| self.chosen_payment_value(new.row, new.column) == Some("");
         let obstacle = if has_trigger {
             Some("a trigger may book the payment again".to_owned())
+        } else if let Some(row) = draft.row_in_other_unit() {
+            let name = row.option_name(row.amount);
+            Some(format!(
+                "{name:?} may have another unit than the invoice: give its SQL, such as --payment-value \"{name}=round({} * 100)\"",
+                signed(row.is_negative)
+            ))
         } else if unknown.iter().any(is_by_hand) {
             let names: Vec<_> = unknown.iter().map(|new| &new.column.name).collect();
             Some(format!("the draft has no value for {names:?}"))
@@ -170,6 +178,21 @@ impl<'d, 'a> PaymentDraft<'d, 'a> {
         self.drafter.inspector.table_name(row.table)
     }
 
+    /// Returns a row that may count cents where the invoice counts euros, or the reverse. The unit
+    /// of a sum that `owed` deducts has its own question.
+    fn row_in_other_unit(&self) -> Option<&'d PaymentRow<'a>> {
+        let findings = &self.drafter.findings;
+        let mut fields = ["amount", "amount_open"].into_iter();
+        let own = fields.find_map(|field| findings.columns.get(field))?;
+        self.rows.all().into_iter().find(|row| {
+            let counts_cents = folded(&row.amount.name).ends_with("cents");
+            let differs = row.amount.is_integer() != own.is_integer()
+                || counts_cents && findings.unit == Some(Unit::Decimal);
+            let is_chosen = self.drafter.chosen_payment_value(row, row.amount).is_some();
+            differs && !is_chosen && !self.sum.is_deducted
+        })
+    }
+
     /// Decides the value of one column. The operator's choice comes first.
     fn value(&self, new: &NewColumn<'_, 'a>) -> ColumnValue {
         let is = |other: &Column| std::ptr::eq(new.column, other);
@@ -221,11 +244,24 @@ impl<'d, 'a> PaymentDraft<'d, 'a> {
     fn header_by_reference(&self, header: &Header<'a>) -> Option<String> {
         let reference = self.reference?;
         Some(format!(
-            "(SELECT header.{} FROM {} AS header WHERE header.{} = :reference)",
+            "(SELECT header.{} FROM {} AS header WHERE header.{} = :reference{})",
             self.name(header.key),
             self.table_name(&header.row),
-            self.name(reference)
+            self.name(reference),
+            and(self.has_payer(header).as_deref())
         ))
+    }
+
+    /// SQL: the header has the invoice's customer. Two customers may both pay with "cheque 12".
+    /// `None`: no column of the header repeats the customer.
+    fn has_payer(&self, header: &Header<'a>) -> Option<String> {
+        let customer = self.name(self.drafter.findings.columns.get("customer")?);
+        let payer = header.row.table.columns.iter().find(|column| {
+            let value = self.value(&NewColumn::new(&header.row, column));
+            matches!(value, ColumnValue::Sql(sql) if sql == customer)
+        })?;
+        let payer = self.name(payer);
+        Some(format!("{payer} = (SELECT {customer} {})", self.invoice()))
     }
 
     fn unknown_columns(&self) -> Vec<NewColumn<'d, 'a>> {
@@ -323,9 +359,10 @@ impl<'d, 'a> PaymentDraft<'d, 'a> {
         )];
         if let Some(header) = &self.rows.header {
             deletes.push(format!(
-                "DELETE FROM {}\nWHERE {} = :reference\n  AND NOT EXISTS (SELECT 1 FROM {} AS entry WHERE entry.{} = {}.{})",
+                "DELETE FROM {}\nWHERE {} = :reference{}\n  AND NOT EXISTS (SELECT 1 FROM {} AS entry WHERE entry.{} = {}.{})",
                 self.table_name(&header.row),
                 self.name(reference),
+                and(self.has_payer(header).as_deref()),
                 self.table_name(&self.rows.entry),
                 self.name(header.link),
                 self.drafter.inspector.name(&header.row.table.name),

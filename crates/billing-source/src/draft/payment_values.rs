@@ -317,10 +317,11 @@ impl<'a> Drafter<'a> {
         let is_trusted = new.values.len() >= EXAMPLES_TO_TRUST
             || column.is_boolean()
             || ColumnSign::of(column) == Some(ColumnSign::DocumentType);
+        let is_amount = self.inspector.may_be_amount(new.row.table, column);
         let is_usual = is_state
             || !is_set(value)
             // The counter entry lowers the receivables, however the money came.
-            || new.row.kind == RowKind::CounterEntry
+            || new.row.kind == RowKind::CounterEntry && is_trusted && !is_amount
             || is_code && is_trusted && !is_key && !new.has_word(CHANNEL_WORDS);
         is_usual.then(|| self.inspector.literal(column, value))
     }
