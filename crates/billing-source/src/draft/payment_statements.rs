@@ -96,9 +96,13 @@ impl<'a> Drafter<'a> {
             Some("a trigger may book the payment again".to_owned())
         } else if let Some(row) = draft.row_in_other_unit() {
             let name = row.option_name(row.amount);
+            let amount = signed(row.is_negative);
+            let converted = match self.findings.unit {
+                Some(Unit::Decimal) => format!("round({amount} * 100)"),
+                Some(Unit::Minor) | None => format!("{amount} / 100.0"),
+            };
             Some(format!(
-                "{name:?} may have another unit than the invoice: give its SQL, such as --payment-value \"{name}=round({} * 100)\"",
-                signed(row.is_negative)
+                "{name:?} may have another unit than the invoice: pass --payment-value \"{name}={amount}\" if it has the same, or else a conversion such as \"{name}={converted}\""
             ))
         } else if unknown.iter().any(is_by_hand) {
             let names: Vec<_> = unknown.iter().map(|new| &new.column.name).collect();
