@@ -8,7 +8,6 @@ use super::trial::ShopCopy;
 on_all_databases!(
     a_payment_gets_a_header_and_an_entry,
     init_asks_for_the_columns_that_it_cannot_fill,
-    a_script_gets_the_insert_without_an_optional_column,
     a_payment_in_a_journal_gets_its_counter_entry,
     a_payment_in_another_unit_needs_its_conversion,
     only_a_trigger_that_may_book_again_keeps_the_insert_a_comment,
@@ -49,16 +48,7 @@ fn init(shop: &Shop, flags: &[&str], columns: &[&str]) -> Result<String> {
         asked.len() == columns.len() && columns.iter().all(is_asked),
         "expected {columns:?}, got:\n{said}"
     );
-    // A command of release 0.4 gets the questions as warnings.
-    let is_newer = flags.iter().any(|flag| flag.starts_with("--payment-value"));
-    run.expect(
-        if is_newer && !columns.is_empty() {
-            2
-        } else {
-            0
-        },
-        &[],
-    )?;
+    run.expect(if columns.is_empty() { 0 } else { 2 }, &[])?;
     Ok(said)
 }
 
@@ -132,7 +122,7 @@ async fn init_asks_for_the_columns_that_it_cannot_fill(mut shop: Shop) -> Result
     for words in [r#""12" for "Stripe""#, "--payment-value slip=NULL", next] {
         assert!(said.contains(words), "{words} in {said}");
     }
-    assert!(said.contains("on_paid adds no row"), "{said}");
+    shop.check(1, &["open question"])?;
 
     for (flag, words) in [
         ("--payment-value=method=12", "has no column \"method\""),
@@ -150,28 +140,12 @@ async fn init_asks_for_the_columns_that_it_cannot_fill(mut shop: Shop) -> Result
     let next = format!("--payment-value={next}");
     flags.extend([&next, "--payment-value=method_id=12"]);
     init(&shop, &flags, &["slip"])?;
-    shop.check(1, &["open question"])?;
     flags.push("--payment-value=slip=NULL");
     init(&shop, &flags, &[])?;
     assert_eq!(copy.differences(&shop)?, "");
     let rows = "SELECT concat_ws(':', length(id), serial_no, method_id, currency, state)
         FROM payments WHERE invoice_id = 4 AND created_at > 1704153800 AND remark IS NULL";
     book_and_return(&mut shop, &flags, rows, "36:504:12:EUR:done").await
-}
-
-async fn a_script_gets_the_insert_without_an_optional_column(mut shop: Shop) -> Result<()> {
-    open_shop(
-        &shop,
-        "CREATE TABLE payments (id SERIAL, invoice_id integer, amount decimal(12,2), memo text,
-            reference text);
-        INSERT INTO payments (invoice_id, amount, memo) VALUES
-            (1, 100, 'in May'), (2, 200, 'in June'), (3, 300, 'in July')",
-    )
-    .await?;
-    let flags = ["--payments=payments.amount"];
-    init(&shop, &flags, &["memo"])?;
-    let rows = "SELECT coalesce(memo, 'none') FROM payments WHERE invoice_id = 4";
-    book_and_return(&mut shop, &flags, rows, "none").await
 }
 
 async fn a_payment_in_a_journal_gets_its_counter_entry(mut shop: Shop) -> Result<()> {

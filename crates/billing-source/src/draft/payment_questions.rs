@@ -11,7 +11,6 @@ use super::question::{Answer, Offer, Question, QuestionRank};
 use crate::error::{Error, setup_error};
 use crate::row::take;
 use crate::schema::Column;
-use crate::signs::ColumnSign;
 
 /// The length of a PaymentIntent's id.
 pub const REFERENCE_CHARS: u32 = 27;
@@ -73,7 +72,7 @@ impl<'a> Drafter<'a> {
     }
 
     /// Returns the question for one column. `may_be_reference`: it may become the column from which
-    /// the query `payments` reads. The last answer is safe to take for an absent operator.
+    /// the query `payments` reads.
     pub(super) async fn payment_question(
         &self,
         new: &NewColumn<'_, 'a>,
@@ -144,35 +143,21 @@ impl<'a> Drafter<'a> {
             Some(_) => Some(value("its default", "DEFAULT")),
             None => (!column.required).then(|| value("nothing", "NULL")),
         };
-        let by_hand = value("leave the INSERT as a comment, to be completed by hand", "");
-        let mut last = [nothing, Some(by_hand)];
-        if self.is_optional(new) {
-            last.reverse();
-        }
         let topic = match row.kind {
             RowKind::CounterEntry => "What does the counter entry of a new payment get?",
             RowKind::Header | RowKind::Entry => "What does a new payment get?",
         };
-        let question = Question::new(QuestionRank::Booking, topic, finding)
+        Ok(Question::new(QuestionRank::Booking, topic, finding)
             .answer(value("one of these values", "").one_of("VALUE", offers))
             .answer(takes_reference.then_some(reference))
             .answer(is_counter.then(|| value(next_label, &next_number)))
             .answer(uuid.map(|sql| value("a new uuid", sql)))
-            .answer(value("other SQL, which may read the invoice's row", "").typed("SQL"));
-        Ok(last.into_iter().fold(question, Question::answer))
-    }
-
-    /// Whether a payment counts without this column. The application may select by a status, and
-    /// join by a key or a document's number.
-    fn is_optional(&self, new: &NewColumn<'_, 'a>) -> bool {
-        let column = new.column;
-        let is_number = |text: &str| text.contains(char::is_numeric) && !text.contains(' ');
-        let is_relied_on = column.required
-            || self.inspector.is_key(new.row.table, column)
-            || column.is_text() && new.texts().all(is_number)
-            || ColumnSign::of(column) == Some(ColumnSign::Status)
-            || self.findings.sums.iter().any(|sum| sum.selects_by(column));
-        !is_relied_on
+            .answer(nothing)
+            .answer(value("other SQL, which may read the invoice's row", "").typed("SQL"))
+            .answer(value(
+                "leave the INSERT as a comment, to be completed by hand",
+                "",
+            )))
     }
 
     /// Returns the values that an enum or a CHECK allows, or else the first rows of the table to

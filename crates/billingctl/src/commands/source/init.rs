@@ -24,8 +24,6 @@ use crate::{
 const GUESS_MARK: char = '?';
 /// The options that take a list with commas.
 const LIST_FLAGS: [&str; 4] = ["columns", "open", "confirm", "ignore"];
-/// The options that release 0.4 lacks.
-const NEWER_FLAGS: [&str; 5] = ["add", "count", "only", "skip", "payment-value"];
 /// The last line of a draft with questions. A checksum of the lines before it follows.
 const SEAL: &str = "# Until you edit this draft, `billingctl source init` may replace it: ";
 
@@ -82,8 +80,6 @@ pub async fn run(context: &mut Context<'_, '_>, args: &SourceInit) -> Result<Exi
     if is_dialogue {
         progress = init.keep_answers(context, progress, &stored).await?;
         progress = init.converse(context, progress).await?;
-    } else {
-        progress = init.skip_payment_questions(context, progress).await?;
     }
     let Progress {
         settings,
@@ -184,34 +180,6 @@ impl Init<'_> {
                 self.command(settings, self.args.force),
             )),
         }
-    }
-
-    /// Lets a command of release 0.4 finish if only the columns of a new payment are open, as it
-    /// did then. Prints each question, and takes its last answer. No charge depends on it.
-    async fn skip_payment_questions(
-        &self,
-        context: &mut Context<'_, '_>,
-        progress: Progress,
-    ) -> Result<Progress, Error> {
-        let questions = &progress.draft.questions;
-        let skipped: Vec<_> = questions
-            .iter()
-            .filter_map(|question| question.answers.last()?.settings.first())
-            .filter(|setting| setting.flag == "payment-value")
-            .cloned()
-            .collect();
-        let mut given = progress.settings.iter();
-        let is_newer = given.any(|setting| NEWER_FLAGS.contains(&&*setting.flag));
-        if is_newer || skipped.is_empty() || skipped.len() < questions.len() {
-            return Ok(progress);
-        }
-        for (question, setting) in questions.iter().zip(&skipped) {
-            let text = question.text();
-            context.say(&format!(
-                "warning: not answered, so init takes {setting}: {text}"
-            ));
-        }
-        self.draft(&[progress.settings, skipped].concat()).await
     }
 
     /// Offers to begin with the answers of the file that will be replaced. The command's own
