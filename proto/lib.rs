@@ -10,6 +10,8 @@ pub mod debt;
 pub mod ending;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
+#[cfg(feature = "gzip")]
+pub mod gzip;
 pub mod journal;
 pub mod note;
 mod order;

@@ -4,7 +4,8 @@
 It also follows the checklist and the first run of go-live.md, and the restore of backup.md. A
 sandbox stands in for live Stripe. During the first run it cuts the power of the first machine,
 replaces that machine, upgrades another, and watches the web UI in Chromium. At the end it compares
-the ledger with the provider's books. Needs root.
+the ledger with the provider's books. Then it loses all voters during a second run, restores from
+the standby, and compares with the books and with a clerk's transfers. Needs root.
 """
 
 import argparse
@@ -18,6 +19,7 @@ import sys
 import tempfile
 import textwrap
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -26,9 +28,16 @@ from machines import TIMEOUT_S, Failed, Machine, add_switch, make_base, run, wai
 HERE = Path(__file__).resolve().parent
 REPOSITORY = HERE.parent.parent
 HOSTS = {
-    "node1": 1, "node2": 2, "node3": 3, "node4": 4, "worker5": 5,
+    "node1": 1, "node2": 2, "node3": 3, "node4": 4, "worker5": 5, "standby": 9,
     "single": 50, "plain": 51, "desk": 100,
 }
+# From the loss of a cluster until its worker runs again, with the revocation of the key.
+RESTORE_STEPS_MAX = 8
+# The invoices of the run during which all voters are lost, and those of the clerk. Each is 50.00 EUR,
+# and the clerk records a transfer of 20.00 EUR.
+LOST_RUN_INVOICES, CLERK_INVOICES = 600, 200
+# A standby copies the log without holding up a commit, so it may lack the last moments.
+STANDBY_LAG_MAX_S = 5
 # Both packages have the same programs. `make test-upgrade` tests a change of the release.
 OLD, NEW = "0.0.1", "0.0.2"
 # Stands in for Stripe, in live mode, on the desk.
@@ -95,7 +104,11 @@ class Test:
         self.report = stack.enter_context((args.out / "report.txt").open("w"))
         self.machines = {}
         # The site that the test works on: the operator's computer, and the machines of its cluster.
-        self.desk, self.each = None, []
+        self.desk, self.each, self.standbys = None, [], []
+        # The key that an operator types when a script asks for one.
+        self.key = LIVE_KEY
+        # The commands of the manual so far. One on three machines counts three times.
+        self.typed = 0
         # The status of each invoice that was charged over HTTP during the run.
         self.called = {}
 
@@ -103,41 +116,44 @@ class Test:
         for to in sys.stdout, self.report:
             print(f"{time.monotonic() - self.began:4.0f} s  {line}", file=to, flush=True)
 
-    def follow(self, heading, before=None):
+    def follow(self, heading, before=None, replace=None):
         """Runs the commands under a heading. Returns what each printed on its last machine.
 
         `before` maps a part of a command to a function, which is called before that command.
+        `replace` maps parts of the prompts and commands to what this site has in their place.
         """
         self.followed.add(heading)
         first, *others = self.each
         groups = {
-            "desk": [self.desk], "each": self.each, "any": self.each[-1:],
-            "first": [first], "others": others,
+            "desk": [self.desk], "each": self.each + self.standbys, "any": self.each[-1:],
+            "voters": self.each, "first": [first], "others": others + self.standbys,
+            "other_voters": others,
         }
         outputs = []
         for prompt, command in self.sections[heading]:
+            for old, new in (replace or {}).items():
+                prompt, command = prompt.replace(old, new), command.replace(old, new)
             for words, function in (before or {}).items():
                 if words in command:
                     function()
-            if "RESTORE_ID" in command:
-                command = command.replace("RESTORE_ID", re.search(r"restore id: (\S+)", outputs[-1])[1])
             printed = ""
             for machine in groups[prompt] if prompt in groups else [self.machines[prompt]]:
-                typed = f"{LIVE_KEY}\n" if "billingd-go-live" in command else ""
+                asks_for_key = "billingd-go-live" in command or " restore" in command
                 # An operator sees the warnings of the package's scripts too.
                 merge = "exec 2>&1\n" if "sudo billingd-" in command else ""
-                printed = machine.run(merge + command, typed=typed)
+                printed = machine.run(merge + command, typed=f"{self.key}\n" if asks_for_key else "")
+                self.typed += 1
                 print(f"{machine.name}$ {command}{printed}\n", file=self.transcript, flush=True)
                 if "billingd-go-live" in command and "Warning" in printed:
                     raise Failed(f"{command}warned:\n{printed}")
-                if command.startswith(". "):
+                if command.startswith((". ", "export ")):
                     machine.exports.append(command)
             outputs.append(printed)
         return outputs
 
     def give_each(self, name):
         """Copies a file from the desk to the machines of the cluster."""
-        for machine in self.each:
+        for machine in self.each + self.standbys:
             if machine is not self.desk:
                 self.desk.run(f"scp {name} {machine.address}:")
 
@@ -157,7 +173,7 @@ class Test:
         """)
         self.provider("/_config/books", "--retry 6 --retry-connrefused")
         self.give_each("provider.crt")
-        for machine in self.each:
+        for machine in self.each + self.standbys:
             # The low concurrency makes the run outlast the changes to the cluster.
             machine.run(f"""
                 sudo install -m 644 provider.crt /etc/billing-worker
@@ -174,17 +190,16 @@ class Test:
         self.follow("Make a backup")
         self.give_each("ledger.backup")
         restore = "sudo -u billingd billingd restore --config /etc/billingd/billingd.toml"
-
-        def restore_without_folder():
-            self.each[0].run("sudo install -m 644 ledger.backup /tmp/readable.backup")
-            refusal = self.each[0].run(f"{restore} /tmp/readable.backup", code=6)
-            expect_words(refusal, "The data folder must exist")
-            expect_words(self.each[0].run(f"{restore} ledger.backup", code=2), "Only its owner")
-
-        self.follow("Restore", before={"install -d": restore_without_folder})
+        expect_words(self.each[0].run(f"{restore} ledger.backup", code=2), "Only its owner")
+        expect_words(self.follow("From a backup")[-1], "The cluster is ready")
         paid = "billingctl invoice list --status PAID -o name | grep -x inv-1"
         wait_for("the restored ledger", lambda: self.desk.run(paid))
+        each, standbys = self.each, self.standbys
+        self.each, self.standbys = each[:1], []
         self.follow("Before you allow charges")
+        self.each, self.standbys = each, standbys
+        if len(each) > 1:
+            self.follow("With the old machines")
         self.follow("Strike the rehearsal's transfers")
         self.say("checklist: installed the payers, and restored a backup of the rehearsal")
 
@@ -192,7 +207,9 @@ class Test:
         """Follows the checklist and the section. `rehearsed` is the API's answer in the rehearsal."""
         self.checklist()
         self.stand_in_for_stripe()
-        switched, charged = self.follow(heading)
+        # A restored cluster grants no lease for this time.
+        short_ttl = {"billingd-go-live": "billingd-go-live --ttl-max 30s"}
+        switched, charged = self.follow(heading, replace=short_ttl)
         expect_words(switched, "The cluster is ready")
         for answer in map(json.loads, (rehearsed, charged)):
             expect("the API's answer", (answer["status"], answer["replayed"]), ("paid", False))
@@ -255,16 +272,19 @@ class Test:
         journal = run("journalctl", "--directory", machine.root / "var/log/journal")
         (self.args.out / f"{machine.name}.log").write_text(journal)
 
+    def add_machine(self, name, host):
+        machine = Machine(self.stack, self.args.base, self.folder, self.switch, name, f"10.0.0.{host}")
+        self.stack.callback(self.save_journal, machine)
+        self.machines[name] = machine
+        return machine
+
     def prepare(self, names):
         if not self.args.base.exists():
             self.say(f"installing Debian into {self.args.base}, once")
             make_base(self.args.base)
-        switch = add_switch(self.stack)
+        self.switch = add_switch(self.stack)
         for name in names:
-            address = f"10.0.0.{HOSTS[name]}"
-            machine = Machine(self.stack, self.args.base, self.folder, switch, name, address)
-            self.stack.callback(self.save_journal, machine)
-            self.machines[name] = machine
+            self.add_machine(name, HOSTS[name])
         script = REPOSITORY / "crates/billing-server/packaging/deb/build"
         build = ["env", "DPKG_DEB_COMPRESSOR_TYPE=none", script, self.args.programs]
         package = run(*build, OLD, self.folder)
@@ -278,6 +298,7 @@ class Test:
     def install(self):
         self.desk = self.machines["desk"]
         self.each = [self.machines[name] for name in ("node1", "node2", "node3")]
+        self.standbys = [self.machines["standby"]]
         self.follow("1. Write the bundles")
         expect_words(self.follow("2. Start the machines")[-1], "The cluster is ready")
         for machine in self.each:
@@ -454,9 +475,12 @@ class Test:
         self.run_task(machine, "backup")
         backups = machine.run("sudo ls /var/backups/billingd").split()
         expect("backups", (len(backups), backups[0]), (7, "acme-live-20200102T020000Z.backup"))
+        machine.run(f"sudo gzip --test /var/backups/billingd/{backups[-1]}")
         verified = machine.run(f"sudo billingctl cluster verify /var/backups/billingd/{backups[-1]}")
         expect_words(verified, f"{self.paid} PAID")
         self.run_task(machine, "reconcile")
+        self.run_task(self.standbys[0], "backup")
+        self.run_task(self.standbys[0], "reconcile")
         self.provider("/v1/charges", f"""--user {LIVE_KEY}: \\
             -d amount=5 -d currency=eur -d source=tok_visa -d 'metadata[invoice_id]=stray'""")
         self.run_task(machine, "reconcile", failed=1)
@@ -498,6 +522,129 @@ class Test:
         expect("worker and sandbox after a reboot", units, ["active", "inactive"])
         self.run_task(machine, "backup")
         self.say("one machine: the run needs the right total; a reboot keeps the live ledger")
+
+    def check_members(self, voters, standbys):
+        """The standbys must also be current, and their workers must wait."""
+        members = self.ask("cluster members")["members"]
+        found = [[member["node_id"] for member in members if member["voter"] == votes] for votes in (True, False)]
+        expect("voters and standbys", found, [voters, standbys])
+        wait_for("the standby's lag", lambda: self.desk.run("(billingctl doctor || true) | grep '^ok *standby'"))
+        for machine in self.standbys:
+            expect("a standby's worker", machine.unit("ActiveState", "billing-worker"), "inactive")
+
+    def add_standby(self, host, cluster):
+        """Adds node 8 on a new machine, with the settings of the machine at the address `cluster`."""
+        self.standbys = [self.add_machine(f"node{host}", host)]
+        site = {"10.0.0.2": cluster, "10.0.0.8": f"10.0.0.{host}", "node8": f"node{host}"}
+        self.follow("Add a standby", replace=site)
+
+    def standby_for_one_machine(self):
+        self.follow("From 127.0.0.1", replace={"10.0.0.2": self.desk.address})
+        self.add_standby(58, self.desk.address)
+        self.check_members([1], [8])
+        self.standbys.pop().power_off()
+        self.desk.run("billingctl cluster pause-charges --reason 'a commit without the standby'")
+        self.say("one machine has left 127.0.0.1 and got a standby, without which it goes on")
+
+    def submit(self, prefix, count, due):
+        self.desk.run(f"""(echo invoice_id,customer_id,amount_minor,currency,due_at
+            seq -f '{prefix}-%g,cus-1,5000,EUR,{due}T00:00:00Z' {count}) | billingctl invoice submit -""")
+
+    def record_transfers(self, acknowledged):
+        """Is a clerk until a transfer fails. Notes when each one was acknowledged."""
+        for number in range(1, CLERK_INVOICES + 1):
+            try:
+                self.desk.run(f"billingctl invoice paid clerk-{number} --amount 20.00 --reference t-{number}")
+            except Failed:
+                return
+            acknowledged[f"clerk-{number}"] = time.monotonic()
+        raise Failed("the clerk has finished before the voters were lost")
+
+    def lose_all_voters(self):
+        """Returns for each of the clerk's transfers how many seconds before the loss it was acknowledged."""
+        self.check_members([2, 3, 4], [9])
+        refusal = self.standbys[0].run("sudo billingd-first-start restore --keep-key", code=7)
+        expect_words(refusal, "is in a running cluster")
+        self.check_members([2, 3, 4], [9])
+        self.submit("clerk", CLERK_INVOICES, "2099-01-01")
+        self.provider("/_config/faults", "-d 'lose_reply_every=40&delay_ms=2000..3000'")
+        self.submit("lost", LOST_RUN_INVOICES, "2020-01-01")
+        acknowledged = {}
+        with ThreadPoolExecutor() as pool:
+            clerk = pool.submit(self.record_transfers, acknowledged)
+            try:
+                wait_for("40 transfers", lambda: len(acknowledged) >= 40 or clerk.done(), TIMEOUT_S)
+                self.wait_for_more_charges()
+            finally:
+                lost_at = time.monotonic()
+                for machine in *self.each, self.machines["worker5"]:
+                    machine.cut_power()
+            clerk.result()
+        charged = sum(invoice.startswith("lost-") for invoice in self.charges())
+        expect("the run was under way", 0 < charged < LOST_RUN_INVOICES, True)
+        self.provider("/_config/faults", "-d delay_ms=0")
+        self.say(f"cut the power of all voters after {charged} charges and {len(acknowledged)} transfers")
+        return {invoice: lost_at - at for invoice, at in acknowledged.items()}
+
+    def restore(self, heading, machine, replace=None):
+        """Restores a lost cluster on `machine`, and counts the steps. Returns the restore's output."""
+        self.each, self.standbys = [machine], []
+        self.key += "_new"
+        # The first step is the revocation of the old key.
+        self.typed = 1
+        printed = "\n".join(self.follow(heading))
+        self.follow("Before you allow charges", replace=replace)
+        expect(f"{self.typed} steps are few enough", self.typed <= RESTORE_STEPS_MAX, True)
+        expect("the worker's key", machine.run("sudo cat /etc/billing-worker/provider.key"), self.key)
+        self.say(f"{heading}: {self.typed} steps until the worker runs")
+        return printed
+
+    def restore_standby(self, transfers):
+        """`transfers` says how many seconds before the loss the clerk's entries were acknowledged."""
+        standby = self.standbys[0]
+        doctor = self.desk.run(f"! billingctl doctor --endpoints {standby.address}:7101")
+        expect_words(doctor, "if those machines are gone for good")
+        expect_words(self.restore("From the standby, or the last voter", standby), "could not ask node 3")
+        standby.run("sudo sh -c 'ls /var/lib/billingd-old-*/data/identity'")
+        self.submit("clerk", CLERK_INVOICES, "2020-01-01")
+        count = self.paid + 1 + LOST_RUN_INVOICES + CLERK_INVOICES
+        paid = "billingctl invoice list --status PAID --limit 0 -o name"
+        wait_for("the rest of the run", lambda: len(self.desk.run(paid).split()) == count, TIMEOUT_S)
+        charges = self.charges()
+        wrong = [n for n in range(1, LOST_RUN_INVOICES + 1) if charges.get(f"lost-{n}") != [5000]]
+        expect("invoices of the run that were not charged once", wrong, [])
+        kept = {invoice for invoice in transfers if charges[invoice] == [3000]}
+        lost = [invoice for invoice in transfers.keys() - kept if transfers[invoice] > STANDBY_LAG_MAX_S]
+        expect("transfers that the standby has lost", lost, [])
+        for number in range(1, CLERK_INVOICES + 1):
+            # The transfer after the last acknowledged one has an unknown outcome.
+            allowed = [[3000], [5000]] if number <= len(transfers) + 1 else [[5000]]
+            expect(f"clerk-{number} was charged its rest", charges[f"clerk-{number}"] in allowed, True)
+        self.say(f"the standby had {len(kept)} of {len(transfers)} transfers; "
+                 f"{LOST_RUN_INVOICES + CLERK_INVOICES} invoices were charged once each")
+
+    def grow_back(self):
+        self.each += [self.add_machine(f"node{host}", host) for host in (6, 7)]
+        self.follow("With new machines")
+        self.add_standby(8, "10.0.0.6")
+        self.check_members([6, 7, 9], [8])
+        self.charge_at(self.machines["node7"], "api-node7")
+        self.say("three voters and a standby again")
+
+    def restore_on_new_machine(self):
+        self.desk.run("rm ledger.backup; ssh 10.0.0.6 sudo billingd-run export-settings >worker-settings.tar")
+        self.follow("Make a backup")
+        self.charge_at(self.machines["node7"], "api-after-backup")
+        for machine in self.each + self.standbys:
+            machine.cut_power()
+        new = self.add_machine("node10", 10)
+        endpoints = {"billingctl ": f"billingctl --endpoints {new.address}:7101 "}
+        self.restore("From a backup, on a new machine", new, replace=endpoints)
+        leases = f"(billingctl doctor --endpoints {new.address}:7101 || true) | grep '^ok *leases'"
+        wait_for("the first lease", lambda: self.desk.run(leases))
+        for invoice in "api-after-backup", "api-node10":
+            self.charge_at(new, invoice)
+        self.say("the new machine charges, and does not repeat a charge that the backup lacks")
 
     def without_bundle(self):
         machine = self.machines["plain"]
@@ -569,6 +716,7 @@ class Test:
     def run(self):
         self.prepare(["single"] if self.args.one_machine else list(HOSTS))
         self.one_machine()
+        self.standby_for_one_machine()
         if not self.args.one_machine:
             self.cluster()
         self.say(f"passed; screenshots, transcript and logs are in {self.args.out}")
@@ -585,6 +733,9 @@ class Test:
         self.daily_tasks()
         self.add_worker()
         self.lose_disk()
+        self.restore_standby(self.lose_all_voters())
+        self.grow_back()
+        self.restore_on_new_machine()
         self.without_bundle()
         self.mishaps()
         self.worker_alone()

@@ -48,6 +48,7 @@ mod results;
 mod roles;
 mod sample;
 mod source;
+mod standby;
 mod tls;
 mod traces;
 mod undo;

@@ -2,16 +2,16 @@
 //! and the cluster is restored from a backup that is older than the last charges. The provider's
 //! books show the charges.
 
-use std::{fs, time::Duration};
+use std::{fs, process::Command, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use billing_client::{AcquireOptions, Client, Failure, Rejection};
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Finished, Provider, TIMEOUT, invoices, wait_for,
+    Cluster, ClusterOptions, Finished, Provider, TIMEOUT, binary, invoices, run, wait_for,
 };
 use tempfile::TempDir;
 
-use crate::common::{back_up, billingctl, restore, run_in};
+use crate::common::{back_up, billingctl, restore, run_in, start_cluster as start_nodes};
 
 const INVOICES: usize = 60;
 /// The ledger's longest TTL, which is also the workers' TTL. A restored cluster grants no lease for
@@ -197,6 +197,7 @@ async fn a_cluster_that_lost_every_disk_twice_charges_each_invoice_once() -> Res
 async fn an_unusable_backup_is_refused_and_no_file_is_changed() -> Result<()> {
     let (folder, mut cluster) = start_cluster(20).await?;
     back_up(&cluster).await?;
+    billingctl(&cluster, "cluster backup --compress --out gzip", 0, &[]).await?;
     let snapshots = billingctl(&cluster, "cluster snapshot -o json", 0, &[]).await?;
     ensure!(snapshots.matches("\"index\"").count() == 3, "{snapshots}");
     cluster.stop().await?;
@@ -218,10 +219,18 @@ async fn an_unusable_backup_is_refused_and_no_file_is_changed() -> Result<()> {
         .position(|pair| pair == [8, 1])
         .context("the format")?;
     newer[format + 1] = 9;
+    let gzip = fs::read(folder.path().join("gzip"))?;
+    let mut gzip_flipped = gzip.clone();
+    gzip_flipped[gzip.len() / 2] ^= 1;
+    let gzip_and_more = [&gzip[..], b"and some more bytes"].concat();
     let node = format!("--peers {} --node 1=node-1", cluster.peers());
     for (name, contents, message) in [
         ("flipped", &flipped[..], "damaged"),
         ("cut", &bytes[..bytes.len() - 3], "cut short"),
+        ("gzip-flipped", &gzip_flipped[..], "damaged"),
+        ("gzip-cut", &gzip[..gzip.len() / 2], "cut short"),
+        ("gzip-without-crc", &gzip[..gzip.len() - 8], "cut short"),
+        ("gzip-and-more", &gzip_and_more[..], "damaged"),
         ("newer", &newer[..], "use a newer version"),
         ("foreign", b"#!/bin/sh\nexit 0\n", "not a backup"),
         ("empty", b"", "not a backup"),
@@ -310,4 +319,55 @@ async fn restoring_the_first_node_prints_the_restore_id_for_the_others() -> Resu
     cluster.wait_for_leader().await?;
     next_token(&cluster.client).await?;
     cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_compressed_backup_is_known_by_its_content() -> Result<()> {
+    let (folder, mut cluster) = start_nodes(1, &[]).await?;
+    cluster.submit(invoices(500)).await?;
+    let script = r#"
+        "$0" cluster backup --out plain
+        "$0" cluster backup --out - | gzip >piped
+        "$0" cluster backup --out - --compress >flag
+        gzip -d <flag >unpacked.gz
+        test $((2 * $(wc -c <flag))) -lt $(wc -c <plain)
+        mkdir daily
+        touch daily/local-20200101T020000Z.backup.gz daily/local-20200102T020000Z.backup
+        BILLINGCTL_BACKUP_COMPRESS=true "$0" cluster backup --dir daily --keep 2
+        test "$(ls daily | head -n 1)" = local-20200102T020000Z.backup
+        gzip --test daily/*.gz"#;
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", script]).arg(binary("billingctl")?);
+    shell.env("BILLINGCTL_ENDPOINTS", cluster.endpoint(1));
+    run(shell.current_dir(&folder))?.expect(0, &[])?;
+    let peers = cluster.peers();
+    for name in ["piped", "flag", "unpacked.gz"] {
+        let verify = format!("cluster verify {name}");
+        billingctl(&cluster, &verify, 0, &["500 PENDING"]).await?;
+        let restore = format!("cluster restore {name} --peers {peers} --node 1=from-{name}");
+        billingctl(&cluster, &restore, 0, &[]).await?;
+    }
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_node_that_has_joined_restores_itself_alone_only_on_request() -> Result<()> {
+    let (folder, mut lost) = start_nodes(1, &[]).await?;
+    back_up(&lost).await?;
+    lost.stop().await?;
+    let restore = |flags: &str| run_in(&folder, &format!("billingd restore backup {flags}"));
+    let joined = "--node-id 4 --data-dir new --listen 127.0.0.1:7104 --raft-listen 127.0.0.1:7204";
+    for flags in [
+        format!("{joined} --restore-id {RESTORE_ID}"),
+        format!("{joined} --peers {}", lost.peers()),
+        joined.to_owned(),
+        "--node-id 4 --data-dir new".to_owned(),
+        format!("--node-id 1 --data-dir new --restore-id {RESTORE_ID}"),
+    ] {
+        restore(&flags)?.expect(2, &["a cluster of its own", "--alone"])?;
+        ensure!(!folder.path().join("new").exists(), "{flags}");
+    }
+    restore(&format!("{joined} --alone"))?.expect(0, &["node 4 of 1", "none was asked"])?;
+    restore("--node-id 1 --data-dir single")?.expect(0, &["node 1 of 1"])?;
+    Ok(())
 }

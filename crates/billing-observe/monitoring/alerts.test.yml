@@ -212,6 +212,19 @@ tests:
           - { labels: '{alertname="BillingdNoVoterToSpare", ledger="ill"}', value: 1 }
           - { labels: '{alertname="BillingdNodeNotReady", ledger="ill"}', value: 1 }
 
+  - name: a standby that stays behind is reported, and one that restarts is not
+    interval: 1m
+    input_series:
+      - series: billingd_standby_lag_seconds{ledger="ill", instance="1", member="9"}
+        values: 0.3 30+60x90
+      - series: billingd_standby_lag_seconds{ledger="ok", instance="1", member="9"}
+        values: 0.3+0x5 30+60x3 0.3+0x80
+    promql_expr_test:
+      - expr: count by (alertname, ledger, member) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples:
+          - { labels: '{alertname="BillingdStandbyLags", ledger="ill", member="9"}', value: 1 }
+
   - name: a slow node
     interval: 1m
     input_series:

@@ -113,7 +113,8 @@ groups:
           summary: Prometheus sees no ready node. Without one, no invoice can be charged.
           description: >-
             Start the missing nodes with their data folders, and check the network between them.
-            /readyz of each node gives its reason. Do not bootstrap a new cluster.
+            /readyz of each node gives its reason. Do not bootstrap a new cluster. Restore from
+            a standby only if those machines are gone for good.
 
       - alert: BillingdNoVoterToSpare
         expr: |
@@ -154,6 +155,16 @@ groups:
         annotations:
           summary: Node {{ $labels.member }} lacks {{ $value }} log entries.
           description: Check its disk and its network with `billingctl doctor`.
+
+      - alert: BillingdStandbyLags
+        expr: max by (ledger, member) (billingd_standby_lag_seconds) > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The standby, node {{ $labels.member }}, is {{ $value | humanizeDuration }} behind.
+          description: >-
+            A restore from it would lose that time. Check that it runs, its disk and its network.
+            It catches up by itself, and charges do not wait for it.
 
       - alert: BillingdFrequentElections
         expr: max by (ledger) (increase(billingd_leader_changes_total[15m])) > 4

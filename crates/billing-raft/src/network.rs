@@ -1,5 +1,6 @@
 //! Sends openraft's messages to one other node. Every call has a time-out.
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -20,6 +21,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::sleep;
 use tonic::{Code, Response, Status};
@@ -63,7 +65,32 @@ pub struct Network {
     pub acknowledged: Acknowledgements,
     pub peer_free_space: PeerFreeSpace,
     pub silence: Silence,
+    pub stragglers: Stragglers,
     pub fail_stop: FailStop,
+}
+
+/// The nodes whose append stream is to fail at its next answer. Clones share them.
+///
+/// openraft purges no entry that an open append stream has yet to send. So a node that keeps
+/// answering, but more slowly than the log grows, would fill the leader's disk and memory. After
+/// the failure, openraft purges the log and sends that node a snapshot.
+#[derive(Clone, Default)]
+pub struct Stragglers(Arc<Mutex<BTreeSet<u64>>>);
+
+impl Stragglers {
+    /// Replaces the nodes.
+    pub fn set(&self, nodes: BTreeSet<u64>) {
+        *self.0.lock() = nodes;
+    }
+
+    /// Fails once for each time that `node` was set.
+    fn check(&self, node: u64) -> Rpc<()> {
+        if self.0.lock().remove(&node) {
+            let why = "it lags too far to catch up from the log";
+            return Err(failure(Status::aborted(why)));
+        }
+        Ok(())
+    }
 }
 
 /// While this is set, the node sends no appends and no heartbeats. Messages already on a stream
@@ -324,11 +351,13 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
             let timeout = self.timeout(RPCTypes::AppendEntries, patience);
             let target = self.target;
             let acknowledged = self.network.acknowledged.clone();
+            let stragglers = self.network.stragglers.clone();
             let stream = futures::stream::unfold(Some((answers, 0)), move |state| {
                 let asked = asked.clone();
                 let timeout = timeout.clone();
                 let vote = vote.clone();
                 let acknowledged = acknowledged.clone();
+                let stragglers = stragglers.clone();
                 async move {
                     let (mut answers, answered) = state?;
                     loop {
@@ -339,7 +368,7 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
                             Err(_) if !waiting => continue,
                             Err(_) => return Some((Err(timeout), None)),
                         };
-                        let result = append_answer(next);
+                        let result = stragglers.check(target).and_then(|()| append_answer(next));
                         if let (Ok(Ok(Some(matching))), Some(&vote)) = (&result, vote.get()) {
                             let index = matching.index;
                             acknowledged.record(target, Acknowledgement { vote, index });

@@ -33,6 +33,7 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
         | "ListCollection"
         | "PeekWork"
         | "GetDamage"
+        | "GetReplication"
         | "ReadAuditLog"
         | "ServerReflectionInfo" => &[Reader],
         // `billingd join` calls these.

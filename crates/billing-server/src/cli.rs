@@ -1,13 +1,11 @@
 //! The command line of `billingd`: its subcommands and the help that teaches them. `settings.rs`
 //! declares the settings.
 
-use std::path::PathBuf;
-
-use billing_proto::restore::RestoreId;
 use clap::{Parser, Subcommand};
 
 use crate::config::NodeArgs;
 use crate::join::JoinArgs;
+use crate::restore::RestoreArgs;
 
 const AFTER_HELP: &str = "\
 Three nodes on one machine. Only the id and the folder differ; each node finds its own addresses
@@ -43,7 +41,7 @@ Exit codes:
   5  the node cannot listen on one of its addresses, for example because the port is in use
   6  the disk failed or is full; everything that was acknowledged is kept
   7  another node contradicts this one: two nodes have the same id, the disk was replaced, the
-     states differ, or this node was removed from the cluster
+     states differ, this node was removed from the cluster, or a restore would lose newer data
   8  the node exited at once after a second signal
   9  the cluster cannot be joined: no node answers, or the cluster refuses; nothing is lost
   70 a bug in billingd";
@@ -64,6 +62,12 @@ From three nodes to five:
     --listen 127.0.0.1:7105 --raft-listen 127.0.0.1:7205 --voter";
 
 const RESTORE_HELP: &str = "\
+The voters are gone for good, and their workers are stopped or their key is revoked. The stopped
+standby, or the last voter, becomes the cluster with all that it has:
+
+  billingd restore --alone --old-data-dir data/9 --node-id 9 --data-dir new/9 \\
+    --listen 127.0.0.1:7109 --raft-listen 127.0.0.1:7209
+
 Three machines, a new folder on each; the first command prints a restore id:
 
   billingd restore FILE --node-id 1 --data-dir new/1 --peers $P
@@ -97,7 +101,8 @@ pub enum CliCommand {
     Run(Box<NodeArgs>),
     /// Create this node's data folder from a backup, offline. Run it once for every node of the new
     /// cluster, with the same file, the same --peers and the same restore id; then start all nodes,
-    /// without --bootstrap
+    /// without --bootstrap. With --alone, one node is the whole new cluster, and its own old folder
+    /// can take the place of the backup
     ///
     /// The whole file is verified first, and a folder that holds a node is refused. The ledger
     /// keeps its id; the number of nodes and their addresses may differ from the old cluster's.
@@ -108,12 +113,8 @@ pub enum CliCommand {
     /// every node, with new folders and a new id
     #[command(after_help = RESTORE_HELP)]
     Restore {
-        /// The file that `billingctl cluster backup` wrote
-        file: PathBuf,
-        /// The id that the restore of the first node printed; give it to all other nodes. Nodes
-        /// with different ids belong to different clusters [default: drawn and printed]
-        #[arg(long, value_name = "ID")]
-        restore_id: Option<RestoreId>,
+        #[command(flatten)]
+        restore: RestoreArgs,
         #[command(flatten)]
         node: Box<NodeArgs>,
     },

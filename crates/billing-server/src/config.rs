@@ -129,9 +129,12 @@ impl Config {
     /// members know it: see [`Config::listen_as_member`].
     #[must_use]
     pub fn lacks_address(&self) -> bool {
-        self.bootstrap.is_none()
-            && self.source("peers") == Some(&Source::Default)
-            && !self.has_own_addresses()
+        self.bootstrap.is_none() && !self.has_peers() && !self.has_own_addresses()
+    }
+
+    /// Whether the operator has given `peers`.
+    pub(crate) fn has_peers(&self) -> bool {
+        self.source("peers") != Some(&Source::Default)
     }
 
     /// Makes the node listen at `known`, its address in the membership. An address that was given
@@ -162,8 +165,7 @@ impl Config {
     /// host than the one on which it listens.
     pub fn advertised(&self) -> Option<Peer> {
         let own = self.own();
-        let listed =
-            self.source("peers") != Some(&Source::Default) && self.settings.peers.contains(&own);
+        let listed = self.has_peers() && self.settings.peers.contains(&own);
         let recorded = ["listen", "raft_listen"]
             .iter()
             .all(|key| self.source(key) == Some(&FROM_MEMBERSHIP));
@@ -214,6 +216,11 @@ impl Config {
             "election_timeout_max",
             settings.election_timeout_max > settings.election_timeout_min,
             "must be longer than election_timeout_min, or two candidates tie again and again",
+        )?;
+        ensure(
+            "standby",
+            !settings.standby || self.bootstrap.is_none(),
+            "a standby bootstraps no cluster: start the voters first, then add it with `join --cluster HOST:PORT`",
         )?;
         ensure(
             "ledger_id",
@@ -283,7 +290,7 @@ impl Config {
 
     /// Whether both addresses of this node were given. It then needs no entry in `peers`: the list
     /// may be older than a change of the membership.
-    fn has_own_addresses(&self) -> bool {
+    pub(crate) fn has_own_addresses(&self) -> bool {
         ["listen", "raft_listen"].iter().all(|key| {
             self.source(key)
                 .is_some_and(|source| *source != Source::Default)

@@ -283,6 +283,7 @@ mod tests {
                 index: 10_000,
                 hash: [7; 32],
             }],
+            is_standby: false,
         };
         let invoice = InvoiceId::new("inv-7").expect("an id");
         let answers: Vec<Answer> = vec![

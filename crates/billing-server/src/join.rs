@@ -72,11 +72,17 @@ pub struct JoinArgs {
 }
 
 impl JoinArgs {
-    /// Refuses `--bootstrap`, and a `--replaces` that is 0 or this node's own id.
+    /// Refuses `--bootstrap`, a vote for a standby, and a `--replaces` that is 0 or this node's own
+    /// id.
     pub fn check(&self, config: &Config) -> Result<(), Fatal> {
         if config.bootstrap.is_some() {
             return Err(Fatal::Settings(
                 "--bootstrap creates a new cluster: leave it out to join another one".to_owned(),
+            ));
+        }
+        if config.settings.standby && self.wants_vote() {
+            return Err(Fatal::Settings(
+                "a standby gets no vote: leave out --voter and --replaces".to_owned(),
             ));
         }
         if let Some(old) = self.replaces
@@ -151,20 +157,11 @@ impl<'a> Members<'a> {
     }
 
     fn client(&self, address: &str) -> Result<ClusterServiceClient<Channel>, Status> {
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let origin = self
             .origin(address)
             .parse()
             .map_err(|_| Status::invalid_argument("no valid address"))?;
-        let env = self.env.clone();
-        let credentials = self.credentials.clone();
-        let address = address.to_owned();
-        let connector = Connector::new(tower::service_fn(move |_| {
-            let connecting = credentials.connect(&env, &address, STATUS_TIMEOUT);
-            async move { Ok(TokioIo::new(connecting.await?)) }
-        }));
-        let channel = billing_rpc::channel(&endpoint.connect_timeout(STATUS_TIMEOUT), connector);
+        let channel = channel(self.env, &self.credentials, address)?;
         Ok(ClusterServiceClient::with_origin(channel, origin))
     }
 
@@ -240,7 +237,27 @@ impl<'a> Members<'a> {
     }
 }
 
-fn is_denied(status: &Status) -> bool {
+/// A connection to a node's address for clients, which opens at the first call.
+pub(crate) fn channel(
+    env: &Env,
+    credentials: &Credentials,
+    address: &str,
+) -> Result<Channel, Status> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))
+        .map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let env = env.clone();
+    let credentials = credentials.clone();
+    let address = address.to_owned();
+    let connector = Connector::new(tower::service_fn(move |_| {
+        let connecting = credentials.connect(&env, &address, STATUS_TIMEOUT);
+        async move { Ok(TokioIo::new(connecting.await?)) }
+    }));
+    let endpoint = endpoint.connect_timeout(STATUS_TIMEOUT);
+    Ok(billing_rpc::channel(&endpoint, connector))
+}
+
+/// Whether a call has failed because of a certificate or a token.
+pub(crate) fn is_denied(status: &Status) -> bool {
     matches!(
         status.code(),
         Code::Unauthenticated | Code::PermissionDenied
@@ -300,6 +317,16 @@ pub async fn enter(
         }
         // This node is a member already, and starts as with `run`.
         return Ok(billing_store::open(path, node, None)?);
+    }
+    // The next start would refuse the folder.
+    if let Some(named) = &config.settings.ledger_id
+        && !status.ledger_id.is_empty()
+        && named.as_str() != status.ledger_id
+    {
+        return Err(Fatal::NotJoined(format!(
+            "the cluster has ledger {}, and this node's `ledger_id` is {named}: correct that setting, or --cluster",
+            status.ledger_id
+        )));
     }
     if let Some(known) = member(&status, node).filter(|known| known.voter) {
         return Err(Fatal::NotJoined(format!(
@@ -413,6 +440,10 @@ pub async fn finish(join: &JoinArgs, node: &Node, env: &Env) -> Result<(), Fatal
             let applied = here.applied.unwrap_or(0);
             let behind = status.last_log_index.saturating_sub(applied);
             let caught_up = known.is_some() && applied > 0 && behind <= PROMOTE_LAG_MAX;
+            if caught_up && node.is_standby() {
+                tracing::info!(behind, "joined: this node is a standby that has caught up");
+                return Ok(());
+            }
             if caught_up && !join.wants_vote() {
                 tracing::info!(
                     behind,

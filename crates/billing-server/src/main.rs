@@ -29,12 +29,8 @@ fn main() -> ExitCode {
             access::read_tokens(&config.settings)?;
             config.settings.tls.load(config.advertised()).map(drop)
         }),
-        CliCommand::Restore {
-            file,
-            restore_id,
-            node,
-        } => load(*node)
-            .and_then(|config| restore::run(&file, restore_id, &config, &Env::real()))
+        CliCommand::Restore { restore, node } => load(*node)
+            .and_then(|config| restore::run(&restore, &config, &Env::real()))
             .map(|restored| {
                 println!("{}", restored.summary);
                 if let Some(next) = restored.next {

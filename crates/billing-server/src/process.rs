@@ -142,6 +142,7 @@ async fn live(mut config: Config, join: Option<JoinArgs>, env: Env) -> Result<()
     let fail_stop = fail_stop(&disk);
     let node = NodeConfig {
         bootstrap: bootstrap_config,
+        standby: settings.standby,
         tls,
         heartbeat: settings.heartbeat,
         election_timeout_min: settings.election_timeout_min,

@@ -19,7 +19,7 @@ const INSTALL: &str = r#"
     cp -r "../setup/$HOST" bundle
     sed -i -E "s,/(etc|var/lib|run)/,$ROOT&,g; s,/usr/bin/,,; s/ -g .\\\$1.//" bin/* units/* \
         $(find bundle -name '*.env' -o -name '*.toml')
-    for name in systemctl systemd-run journalctl id cp mv rm touch; do
+    for name in systemctl systemd-run journalctl id chown runuser cp mv rm touch; do
         ln -s "$REPOSITORY/tests/process/go_live/systemd.sh" bin/$name
     done
     # All workers use the site's provider.
@@ -37,6 +37,16 @@ pub struct Site {
 impl Site {
     /// Copies the package and the bundles to machines 1 to `machines`. Starts nothing on them.
     pub async fn new(machines: usize, nodes: &[usize], workers: &[usize]) -> Result<Site> {
+        Site::with_standbys(machines, nodes, &[], workers).await
+    }
+
+    /// Like [`Site::new`], with a standby on each of the machines `standbys`.
+    pub async fn with_standbys(
+        machines: usize,
+        nodes: &[usize],
+        standbys: &[usize],
+        workers: &[usize],
+    ) -> Result<Site> {
         let folder = tempfile::tempdir()?;
         let file = |name: &str, text: &str| {
             let path = folder.path().join(name);
@@ -65,7 +75,10 @@ impl Site {
         };
         let nodes = nodes.iter().map(|n| format!(" --node {n}=$NETWORK.{n}"));
         let workers = workers.iter().map(|n| format!(" --worker $NETWORK.{n}"));
-        let hosts: String = nodes.chain(workers).collect();
+        let standbys = standbys
+            .iter()
+            .map(|n| format!(" --standby {n}=$NETWORK.{n}"));
+        let hosts: String = nodes.chain(standbys).chain(workers).collect();
         let setup = "billingctl cluster setup --dir setup --ledger-id acme --operator ana";
         site.run(0, &format!("{setup}{hosts}"))?.expect(0, &[])?;
         for machine in 1..=machines {

@@ -2,6 +2,7 @@
 //! nor systemd; `make test-install` tests with both.
 
 mod machines;
+mod standby;
 
 use std::{fs, process::Command};
 

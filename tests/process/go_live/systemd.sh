@@ -28,6 +28,8 @@ is_active() {
 
 start() {
     ! is_active || return 0
+    blocker=$(unit_line ConditionPathExists | tr -d '!')
+    [ ! -e "$blocker" ] || return 0
     rm -f "$ROOT/run/$unit.code"
     : >"$ROOT/$unit.log"
     (
@@ -39,7 +41,11 @@ start() {
             $(unit_line ExecStopPost | tr -d +)
             echo \$code >$ROOT/run/$unit.code"
     ) >"$ROOT/$unit.log" 2>&1 </dev/null 9>&- &
-    until grep -qE ' started |serving the API' "$ROOT/$unit.log"; do
+    ready=' started |serving the API'
+    if [ "$unit" = billingd ] && grep -qs '=join ' "$ROOT/run/billingd-first-start"; then
+        ready=' joined: '
+    fi
+    until grep -qE "$ready" "$ROOT/$unit.log"; do
         [ ! -e "$ROOT/run/$unit.code" ] || return 1
         sleep 0.1
     done
@@ -69,6 +75,8 @@ show() {
 
 case $program in
     id) echo 0 ;;
+    chown) ;;
+    runuser) shift 3 && exec "$@" ;;
     journalctl) cat "$ROOT/billingd.log" ;;
     systemd-run)
         until [ "${1##*/}" = billing-worker ] && [ "$2" = "\$FLAGS" ]; do

@@ -303,6 +303,13 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
     ] {
         prometheus.expect(query).await?;
     }
+    // No node runs at these addresses.
+    let ports = free_ports(2)?;
+    let [client, raft] = [ports[0], ports[1]].map(|port| format!("127.0.0.1:{port}"));
+    cluster.client.add_learner(9, &client, &raft).await?;
+    prometheus
+        .expect("billingd_standby_lag_seconds{member='9'} > 1")
+        .await?;
     check_queries(&mut prometheus).await?;
     // A scrape that has timed out hides all series of its target until the next scrape.
     let mut last = Ok(());

@@ -38,7 +38,7 @@ spec:
           containers:
             - name: backup
               image: billingd
-              command: [billingctl, cluster, backup, --dir=/backups, --keep=7, --timeout=2m]
+              command: [billingctl, cluster, backup, --dir=/backups, --keep=7, --compress, --timeout=2m]
               env:
                 - name: NAMESPACE
                   valueFrom: { fieldRef: { fieldPath: metadata.namespace } }

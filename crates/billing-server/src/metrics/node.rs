@@ -31,6 +31,13 @@ pub(super) fn add(scrape: &mut Scrape, node: &Node) {
         scrape.certificates(tls.certificate_expires_unix(), tls.authority_expires_unix());
     }
     add_raft(scrape, &status);
+    let lags = node.standby_lags().into_iter();
+    scrape.gauges(
+        "billingd_standby_lag_seconds",
+        "Time since a member without a vote last had all committed entries",
+        "member",
+        lags.map(|(member, lag)| (member, lag.as_secs_f64())),
+    );
     add_counters(scrape, node);
     add_disk(scrape, node);
     add_damage(scrape, node);

@@ -18,6 +18,8 @@ pub struct NodeConfig {
     pub members: BTreeMap<u64, Peer>,
     /// Set at the first start of every initial member.
     pub bootstrap: Option<BootstrapConfig>,
+    /// Tells the leader that this node must get no vote.
+    pub standby: bool,
     /// For all ports, and for calls to other nodes. `None`: plain text.
     pub tls: Option<Tls>,
     pub heartbeat: Duration,
@@ -52,6 +54,7 @@ impl NodeConfig {
             node,
             members,
             bootstrap: None,
+            standby: false,
             tls: None,
             heartbeat: Duration::from_millis(225),
             election_timeout_min: Duration::from_millis(1_000),

@@ -26,6 +26,7 @@ mod status;
 mod upgrade;
 pub(crate) mod write;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -50,6 +51,7 @@ pub use write::proposals::Answer;
 
 use crate::raft::archivist::Archivist;
 use crate::raft::pieces::Pieces;
+use crate::raft::types::LogId;
 use disk::peer_archives::PeerArchives;
 use election::cut_off;
 use read::{backup, linearizable};
@@ -237,6 +239,24 @@ impl Node {
         status::status_of(&self.running.node, receiving)
     }
 
+    /// Whether this node's settings forbid it a vote.
+    pub(crate) fn is_standby(&self) -> bool {
+        self.running.node.config.standby
+    }
+
+    /// How long ago each member without a vote last had all committed entries. Empty unless this
+    /// node leads.
+    pub(crate) fn standby_lags(&self) -> BTreeMap<u64, Duration> {
+        self.running.node.standby_lags.lock().clone()
+    }
+
+    /// The newest entry in this node's log or snapshot.
+    pub(crate) async fn last_log_id(&self) -> Result<Option<LogId>, CallError> {
+        status::last_log_id(&self.running.node, &*self.running.log)
+            .await
+            .map_err(|error| CallError::not_applied(error.to_string()))
+    }
+
     /// The leader, as far as this node knows.
     pub fn leader_hint(&self) -> Option<LeaderHint> {
         self.running.node.leader_hint()
@@ -320,7 +340,6 @@ fn id_list<'a>(ids: impl IntoIterator<Item = &'a u64>) -> String {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use std::collections::BTreeMap;
     use std::path::Path;
 
     use billing_env::{Net, RealNet};

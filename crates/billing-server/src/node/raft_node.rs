@@ -43,6 +43,8 @@ pub(crate) struct RaftNode {
     pub releases: Mutex<BTreeMap<u64, u32>>,
     /// The last cluster time that a leader has named, and this node's clock from before it asked.
     pub leader_time: Mutex<Option<(ClusterTime, BootTime)>>,
+    /// On the leader: how long ago each member without a vote last had all committed entries.
+    pub standby_lags: Mutex<BTreeMap<u64, Duration>>,
     pub counters: NodeCounters,
     /// True once callers are told to ask another node: their waiting acquires stay in the ledger's
     /// queue then.

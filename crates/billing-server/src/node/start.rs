@@ -1,5 +1,6 @@
 //! Starts a node from its data folder, runs its tasks, and stops it in order.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -24,8 +25,8 @@ use super::disk::scrub::Scrub;
 use super::disk::{full_disk, repair};
 use super::election::{cut_off, silence, succession};
 use super::membership::changes::MembershipChanges;
-use super::membership::hand_over;
 use super::membership::removal::RemovalWatch;
+use super::membership::{hand_over, standby_lag};
 use super::peers::Peers;
 use super::peers::service::PeerService;
 use super::peers::{divergence, hello_rounds};
@@ -49,7 +50,7 @@ use crate::raft::folders::{FolderId, Folders, FoldersError};
 use crate::raft::free_space::PeerFreeSpace;
 use crate::raft::links::{Links, OwnIntroduction, PEER_MESSAGE_BYTES_MAX};
 use crate::raft::log::{APPEND_BYTES_MAX, LogStore};
-use crate::raft::network::{Network, Silence};
+use crate::raft::network::{Network, Silence, Stragglers};
 use crate::raft::replica::Replica;
 use crate::raft::runtime::spawn;
 use crate::raft::snapshot_schedule::SnapshotSchedule;
@@ -124,6 +125,7 @@ pub(super) async fn start(
     let succession = Succession::default();
     let transfers = Transfers::default();
     let silence = Silence::default();
+    let stragglers = Stragglers::default();
     let peer_free_space = PeerFreeSpace::default();
     let snapshot_schedule = SnapshotSchedule::new(disk.snapshots.clone());
     let network = Network {
@@ -135,6 +137,7 @@ pub(super) async fn start(
         acknowledged: Acknowledgements::default(),
         peer_free_space: peer_free_space.clone(),
         silence: silence.clone(),
+        stragglers: stragglers.clone(),
         fail_stop: fail_stop.clone(),
     };
     let log = LogStore::new(disk.log.clone(), folders.clone(), fail_stop.clone());
@@ -178,6 +181,7 @@ pub(super) async fn start(
         restore_meeting,
         releases: Mutex::default(),
         leader_time: Mutex::default(),
+        standby_lags: Mutex::default(),
         counters: Default::default(),
         leaving: AtomicBool::new(false),
         closing: watch::Sender::new(false),
@@ -230,6 +234,7 @@ pub(super) async fn start(
         log: disk.log.clone(),
         snapshots: disk.snapshots.clone(),
         snapshot_schedule: snapshot_schedule.clone(),
+        stragglers,
     };
     let archive = PeerArchives {
         peers: peers.clone(),
@@ -279,6 +284,7 @@ pub(super) async fn start(
         spawn(restored_cluster::run(commands.clone())),
         spawn(upgrade::run(peers.clone(), commands.clone())),
         spawn(repair::run(archive.clone())),
+        spawn(standby_lag::run(node.clone())),
     ];
     if let Some(every) = node.config.scrub_every {
         let scrub = Scrub {
@@ -351,15 +357,26 @@ fn take_tasks(tasks: &Mutex<Vec<JoinHandle<()>>>) -> Vec<JoinHandle<()>> {
 }
 
 /// Makes this node introduce itself by the address that the membership has for it, not by the one
-/// that it is configured with.
+/// that it is configured with. The exception is a single node that has left its loopback address:
+/// the membership gets the new one when a second node is added.
 async fn introduce_as_member(node: &RaftNode) -> Result<(), StartError> {
     // Answered once openraft has read the membership from disk.
     let read = node.raft.is_initialized().await;
     read.map_err(|fatal| StartError::Consensus(fatal.to_string()))?;
     if let Some(member) = node.membership().membership().get_node(&node.config.node) {
-        node.me.known_at(&member.raft);
+        let is_single = node.other_members().is_empty();
+        if !(is_single && can_move(&member.raft, node.me.raft())) {
+            node.me.known_at(&member.raft);
+        }
     }
     Ok(())
+}
+
+/// Whether `from` is a loopback address, and `to` names a host.
+fn can_move(from: &str, to: &str) -> bool {
+    let to = to.parse::<SocketAddr>();
+    billing_env::loopback_or_insecure(from, false).is_ok()
+        && !to.is_ok_and(|socket| socket.ip().is_unspecified())
 }
 
 fn settings(config: &NodeConfig, me: &OwnIntroduction) -> Result<Config, StartError> {

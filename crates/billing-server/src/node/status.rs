@@ -2,12 +2,14 @@
 //! outdated.
 
 use billing_core::{ClusterTime, LedgerId};
+use billing_store::LogDisk;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use serde::{Deserialize, Serialize};
 
 use super::raft_node::{LeaderHint, RaftNode};
-use crate::raft::StateHash;
+use crate::raft::types::{Entry, LogId};
+use crate::raft::{StateHash, codec};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
@@ -114,4 +116,19 @@ pub(crate) fn status_of(node: &RaftNode, receiving: Option<Receiving>) -> NodeSt
         cluster_time: state.ledger.now(),
         wall_correction_ms: node.replica.clock.wall_correction_ms(),
     }
+}
+
+/// The newest entry in the node's log or snapshot. openraft's metrics have only its index.
+pub(crate) async fn last_log_id(
+    node: &RaftNode,
+    log: &dyn LogDisk,
+) -> std::io::Result<Option<LogId>> {
+    let last = log.state()?.last.unwrap_or(0);
+    let stored = log.read(last..last + 1).await?;
+    let entry = stored
+        .first()
+        .map(|stored| codec::decode::<Entry>("log entry", &stored.bytes))
+        .transpose()?;
+    let applied = node.replica.state().applied;
+    Ok(entry.map(|entry| entry.log_id).max(applied))
 }

@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status};
 use super::archived::{self, disk_failed};
 use super::backend::Backend;
 use super::balance::page_of_balances;
-use super::failures::out_of_bounds;
+use super::failures::{call_failed, out_of_bounds};
 use super::page::PageRequest;
 use super::searches::Searches;
 use super::time_left::{count_from_now, leases_of};
@@ -149,6 +149,27 @@ impl ReportService for Reports {
         } else {
             (damage.obstacle.map(|obstacle| obstacle.to_string())).unwrap_or_default()
         };
+        Ok(Response::new(response))
+    }
+
+    async fn get_replication(
+        &self,
+        _request: Request<v1::GetReplicationRequest>,
+    ) -> Result<Response<v1::GetReplicationResponse>, Status> {
+        let node = &self.0.node;
+        let mut response = v1::GetReplicationResponse::default();
+        response.cluster = node.status().cluster;
+        if let Some(last) = node.last_log_id().await.map_err(call_failed)? {
+            response.last_log_term = last.leader_id.term;
+            response.last_log_leader_id = last.leader_id.node_id;
+            response.last_log_index = last.index;
+        }
+        for (node_id, lag) in node.standby_lags() {
+            let mut standby = v1::StandbyLag::default();
+            standby.node_id = node_id;
+            standby.lag_ms = u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);
+            response.standbys.push(standby);
+        }
         Ok(Response::new(response))
     }
 }

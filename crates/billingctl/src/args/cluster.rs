@@ -35,7 +35,7 @@ const BACKUP_EXAMPLES: &str = "\
 Examples:
   billingctl cluster backup --out ledger.backup
   billingctl cluster backup --out - | zstd > ledger.backup.zst
-  billingctl cluster backup --dir /var/backups/billingd --keep 7
+  billingctl cluster backup --dir /var/backups/billingd --keep 7 --compress
   billingctl cluster verify ledger.backup -o json | jq .applied_index";
 
 const RESTORE_EXAMPLES: &str = "\
@@ -106,7 +106,7 @@ pub enum Cluster {
     Backup(Backup),
     /// Verify a backup and the ledger in it, and show its contents. Needs no cluster.
     Verify {
-        /// A file that `cluster backup` has written.
+        /// A file that `cluster backup` has written, plain or compressed with gzip.
         file: PathBuf,
     },
     /// Create the data folders of a new cluster from a backup. Changes no running cluster.
@@ -205,6 +205,9 @@ pub struct Backup {
     /// After a successful backup, delete all but the newest COUNT backups of this ledger in --dir.
     #[arg(long, value_name = "COUNT", conflicts_with = "out")]
     pub keep: Option<NonZeroUsize>,
+    /// Compress the backup with gzip. In --dir, its name then ends in .gz.
+    #[arg(long, env = "BILLINGCTL_BACKUP_COMPRESS", hide_env_values = true)]
+    pub compress: bool,
 }
 
 #[derive(Debug, Args)]
@@ -220,7 +223,7 @@ pub struct PauseProvider {
 
 #[derive(Debug, Args)]
 pub struct Restore {
-    /// A file that `cluster backup` has written.
+    /// A file that `cluster backup` has written, plain or compressed with gzip.
     pub file: PathBuf,
     /// All nodes of the new cluster: their ids, addresses for clients, and addresses for other
     /// nodes.

@@ -15,8 +15,10 @@ use billing_env::{Clock, within};
 use billing_proto::backup::{
     BackupError, Checker, Whole, check_clock, verify_with, write as write_part,
 };
+use billing_proto::gzip::Uncompressed;
 use billing_proto::restore::RestoreId;
 use billing_proto::{Failure, v1};
+use flate2::{Compression, write::GzEncoder};
 use tokio::process::Command;
 use tonic::Code;
 
@@ -85,13 +87,15 @@ pub async fn snapshot(
 /// verifies the ledger, and deletes abandoned files and the backups beyond `--keep`.
 pub async fn backup(mut context: Context<'_, '_>, backup: Backup) -> Result<Exit, Problem> {
     if let Some(dir) = &backup.dir {
-        return into_folder(context, dir, backup.keep).await;
+        return into_folder(context, dir, backup.keep, backup.compress).await;
     }
     let out = backup.out.unwrap_or_default();
     if out == Path::new("-") {
-        return into_stdout(context).await;
+        return into_stdout(context, backup.compress).await;
     }
-    let (whole, ()) = into_file(&mut context, &out, backup.force, |_, _| Ok(())).await?;
+    let unchecked = |_: &mut Context<'_, '_>, _: &Path| Ok(());
+    let (whole, ()) =
+        into_file(&mut context, &out, backup.force, backup.compress, unchecked).await?;
     context.print(backup::backup(out.display().to_string(), &whole, None))
 }
 
@@ -99,6 +103,7 @@ async fn into_folder(
     mut context: Context<'_, '_>,
     dir: &Path,
     keep: Option<NonZeroUsize>,
+    compress: bool,
 ) -> Result<Exit, Problem> {
     // This read needs a quorum, and leads the client to the leader. A node that is cut off would
     // send the same old ledger every day, and these copies would replace the newer ones.
@@ -114,8 +119,8 @@ async fn into_folder(
             Err(error) => format!("! cannot delete {}: {error}", old.display()),
         });
     }
-    let out = folder.new_file();
-    let (whole, (_, contents)) = into_file(&mut context, &out, false, verified).await?;
+    let out = folder.new_file(compress);
+    let (whole, (_, contents)) = into_file(&mut context, &out, false, compress, verified).await?;
     if let Some(keep) = keep {
         let failed = |error| {
             let what = format!("wrote {}, but cannot delete: {error}", out.display());
@@ -130,15 +135,15 @@ async fn into_folder(
     context.print(backup::backup(name, &whole, Some(&contents)))
 }
 
-async fn into_stdout(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
+async fn into_stdout(mut context: Context<'_, '_>, compress: bool) -> Result<Exit, Problem> {
     if context.streams.stdout_columns.is_some() {
         let next = "pipe it into a program, or name a file with --out";
         return Err(Problem::failed("stdout is a terminal", next));
     }
     // Unlike other commands, this one has failed if its reader closes the pipe.
     let unwritten = |error| cannot_write(Path::new("stdout"), &error);
-    let whole = receive(&mut context, |stdout, part| {
-        let written = write_part(&mut &mut *stdout, part).and_then(|()| stdout.flush());
+    let whole = receive(&mut context, compress, |stdout, bytes| {
+        let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
         written.map_err(unwritten)
     })
     .await?;
@@ -152,6 +157,7 @@ async fn into_file<T>(
     context: &mut Context<'_, '_>,
     out: &Path,
     force: bool,
+    compress: bool,
     check: impl FnOnce(&mut Context<'_, '_>, &Path) -> Result<T, Problem>,
 ) -> Result<(Whole, T), Problem> {
     if let Ok(existing) = out.metadata() {
@@ -179,8 +185,8 @@ async fn into_file<T>(
     let published = async {
         let unwritten = |error| cannot_write(&unfinished, &error);
         let mut to = BufWriter::new(file);
-        let whole = receive(context, |_, part| {
-            write_part(&mut to, part).map_err(unwritten)
+        let whole = receive(context, compress, |_, bytes| {
+            to.write_all(bytes).map_err(unwritten)
         })
         .await?;
         let synced = to.flush().and_then(|()| to.get_ref().sync_all());
@@ -197,10 +203,12 @@ async fn into_file<T>(
     published
 }
 
-/// Receives a backup, and verifies each part before `write` gets it. `write` also gets stdout.
+/// Receives a backup, and verifies each part before `write` gets its bytes. `write` also gets
+/// stdout.
 async fn receive(
     context: &mut Context<'_, '_>,
-    mut write: impl FnMut(&mut dyn Write, &v1::BackupResponse) -> Result<(), Problem>,
+    compress: bool,
+    mut write: impl FnMut(&mut dyn Write, &[u8]) -> Result<(), Problem>,
 ) -> Result<Whole, Problem> {
     let client = context.cluster.client().await?;
     let mut parts = client.backup().await?;
@@ -211,11 +219,28 @@ async fn receive(
     let mut checker = Checker::new();
     while let Some(part) = next_part(&mut parts, clock, patience).await? {
         checker.take(&part).map_err(|error| broken_off(&error))?;
-        write(streams.stdout, &part)?;
+        let encoded = encode(&part, compress)
+            .map_err(|error| Problem::failed(format!("cannot compress: {error}"), ""))?;
+        write(streams.stdout, &encoded)?;
         progress.update(checker.bytes(), &bytes(checker.bytes()));
     }
     progress.finish();
     checker.finish().map_err(|error| broken_off(&error))
+}
+
+/// Returns the bytes of one part in the file. A compressed part is a gzip member of its own, and a
+/// gzip file may have any number of those. That costs little: a part has up to 1 MiB, and gzip looks
+/// back only 32 KiB.
+fn encode(part: &v1::BackupResponse, compress: bool) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if compress {
+        let mut encoder = GzEncoder::new(&mut bytes, Compression::default());
+        write_part(&mut encoder, part)?;
+        encoder.finish()?;
+    } else {
+        write_part(&mut bytes, part)?;
+    }
+    Ok(bytes)
 }
 
 /// Waits beyond the client's time-out, which is short so that a call can move to another node. No
@@ -297,9 +322,11 @@ fn verified(context: &mut Context<'_, '_>, path: &Path) -> Result<(Whole, Conten
         Problem::failed(format!("{name}: {error}"), next.to_owned())
     };
     let another = "use another backup; this one was not changed";
-    let mut file = billing_env::open_regular_file(path).map_err(|error| wrong(&error, ""))?;
+    let file = billing_env::open_regular_file(path).map_err(|error| wrong(&error, ""))?;
     let length = file.metadata().map_err(|error| wrong(&error, ""))?.len();
-    let mut progress = context.progress(Some(length.saturating_mul(2)));
+    let mut file = Uncompressed::new(&file).map_err(|error| wrong(&error, ""))?;
+    let total = (!file.is_gzip()).then_some(length.saturating_mul(2));
+    let mut progress = context.progress(total);
     let mut archived_audit_records = 0;
     let mut count = |archived| {
         if let Archived::Audit(_) = archived {

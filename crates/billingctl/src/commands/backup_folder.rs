@@ -11,7 +11,8 @@ use jiff::{SignedDuration, Timestamp, civil::DateTime};
 
 /// The end of the name of an unfinished backup.
 pub const UNFINISHED: &str = ".partial";
-const FINISHED: &str = ".backup";
+const PLAIN: &str = ".backup";
+const GZIP: &str = ".gz";
 /// In UTC. Names sort by their time.
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 /// The time-out of the daily task, in the package and in the manifests.
@@ -21,6 +22,7 @@ pub struct BackupFolder<'a> {
     dir: &'a Path,
     /// The start of each name, before the time.
     prefix: String,
+    /// The name of the next backup, without [`GZIP`].
     new_name: String,
     now: Timestamp,
 }
@@ -30,7 +32,7 @@ impl<'a> BackupFolder<'a> {
         BackupFolder {
             dir,
             prefix: format!("{ledger}-"),
-            new_name: format!("{ledger}-{}{FINISHED}", now.strftime(TIME_FORMAT)),
+            new_name: format!("{ledger}-{}{PLAIN}", now.strftime(TIME_FORMAT)),
             now,
         }
     }
@@ -46,18 +48,20 @@ impl<'a> BackupFolder<'a> {
             .try_for_each(|parent| fs::File::open(parent)?.sync_all())
     }
 
-    /// Returns the path of the next backup, `LEDGER-TIME.backup`. Creates nothing.
-    pub fn new_file(&self) -> PathBuf {
-        self.dir.join(&self.new_name)
+    /// Returns the path of the next backup, `LEDGER-TIME.backup` or `LEDGER-TIME.backup.gz`.
+    /// Creates nothing.
+    pub fn new_file(&self, compress: bool) -> PathBuf {
+        let end = if compress { GZIP } else { "" };
+        self.dir.join(format!("{}{end}", self.new_name))
     }
 
     /// Lists the files, finished or not, that are older than the newest `keep` finished backups. A
     /// name from the future does not count, so a wrong clock cannot make the new backup outdated.
     pub fn outdated(&self, keep: NonZeroUsize) -> io::Result<Vec<PathBuf>> {
-        let names = self.names_up_to(&self.new_name)?;
+        let names = self.names_up_to(&format!("{}{GZIP}", self.new_name))?;
         let oldest_kept = names
             .iter()
-            .filter(|name| name.ends_with(FINISHED))
+            .filter(|name| !name.ends_with(UNFINISHED))
             .rev()
             .take(keep.get())
             .min();
@@ -92,10 +96,10 @@ impl<'a> BackupFolder<'a> {
 
     fn is_backup(&self, name: &str) -> bool {
         let rest = name.strip_prefix(&self.prefix);
-        let parts = rest.and_then(|rest| rest.split_once(FINISHED));
+        let parts = rest.and_then(|rest| rest.split_once(PLAIN));
         parts.is_some_and(|(time, end)| {
             DateTime::strptime(TIME_FORMAT, time).is_ok()
-                && (end.is_empty() || end.ends_with(UNFINISHED))
+                && (end.is_empty() || end == GZIP || end.ends_with(UNFINISHED))
         })
     }
 }
@@ -110,11 +114,12 @@ mod tests {
         let now = "2026-03-05T02:00:00Z".parse()?;
         let folder = BackupFolder::new(dir.path(), &LedgerId::new("acme")?, now);
         let outdated = [
+            "acme-20260228T020000Z.backup.gz",
             "acme-20260301T020000Z.backup",
             "acme-20260302T020000Z.backup.0a1b2c3d.partial",
         ];
         let kept = [
-            "acme-20260303T020000Z.backup",
+            "acme-20260303T020000Z.backup.gz",
             "acme-20260304T020000Z.backup.0a1b2c3d.partial",
             "acme-20260305T020000Z.backup",
             "acme-20990101T020000Z.backup",
@@ -125,7 +130,7 @@ mod tests {
         for name in outdated.iter().chain(&kept) {
             fs::write(dir.path().join(name), "")?;
         }
-        assert_eq!(folder.new_file(), dir.path().join(kept[2]));
+        assert_eq!(folder.new_file(false), dir.path().join(kept[2]));
         let outdated = outdated.map(|name| dir.path().join(name));
         assert_eq!(folder.outdated(2.try_into()?)?, outdated);
         assert!(folder.outdated(4.try_into()?)?.is_empty());

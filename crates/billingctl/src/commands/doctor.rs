@@ -18,7 +18,7 @@ use crate::{
     cluster::{self, Cluster},
     doctor::{
         Certificate, Check, Expiries, Level, NAMED_MAX, Needs, NeedsRead, ObjectsToClose, Reviews,
-        TestPayments, damage_check, examine, go_live, summary, table, unmatched_money,
+        TestPayments, damage_check, examine, go_live, replication, summary, table, unmatched_money,
     },
     failure::{Exit, Problem, io_message, one_line},
     output::{InvoiceFacts, node::invoices_in},
@@ -55,6 +55,8 @@ pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Pr
     }
     let expiries = expiries(&context, &survey).await;
     checks.extend(expiries.map(|expiries| expiries.check(context.env.clock.wall_ms())));
+    let replications = replications(cluster, &survey).await;
+    checks.extend(replication::checks(&survey, &replications));
     checks.extend(damage_check(&damage(cluster, &survey).await));
     if args.go_live {
         let more = go_live_checks(cluster, &survey, &args.totals).await;
@@ -154,6 +156,17 @@ async fn damage(cluster: &Cluster, survey: &Survey) -> Vec<(u64, v1::GetDamageRe
             let damage = cluster.configured_client().ok()?.damage_of(address).await;
             Some((node, damage.ok()?))
         });
+    join_all(answers).await.into_iter().flatten().collect()
+}
+
+/// Asks each address for its node's cluster, and the leader for the lag of the standbys. Leaves out
+/// a node whose call fails.
+async fn replications(cluster: &Cluster, survey: &Survey) -> replication::Answers {
+    let answers = survey.answers().map(async |(asked, _)| {
+        let client = cluster.configured_client().ok()?;
+        let answer = client.replication_of(&asked.address).await.ok()?;
+        Some((asked.address.clone(), answer))
+    });
     join_all(answers).await.into_iter().flatten().collect()
 }
 

@@ -47,17 +47,16 @@ pub async fn run(context: Context<'_, '_>, expected: &LedgerId) -> Result<Exit, 
 /// Whether so many voters have emptied their folders that no leader can answer. The last of them
 /// has made this check with a quorum, so this node's own state is then enough.
 fn quorum_has_left(survey: &Survey) -> Result<bool, Problem> {
-    let mut voters = 0;
+    let voters = survey.voters();
     let mut remaining = 0;
-    for asked in survey.members_asked() {
+    for asked in &voters {
         let answer = asked.answer.map_err(|why| {
             let what = format!("node {} does not answer: {why}", asked.member.node_id);
             Problem::failed(what, "start it, or finish its go-live")
         })?;
-        voters += u64::from(asked.member.voter);
-        remaining += u64::from(asked.member.voter && !answer.status.members.is_empty());
+        remaining += u64::from(!answer.status.members.is_empty());
     }
-    Ok(remaining < majority(voters))
+    Ok(remaining < majority(voters.len() as u64))
 }
 
 /// `ledger.live` misses transfers, other programs' payments, manual attempts, and all attempts of

@@ -37,6 +37,11 @@ const MODE: u32 = 0o600;
 const OPERATOR_SETTINGS: &str = "billingctl.env";
 const COPY_BUNDLES: &str =
     "next: copy each bundle to its machine as `bundle`, install the package there, and run:";
+/// The units of the package read this file. An earlier package ignores it.
+const STANDBY_SETTINGS: &str = "\
+# While this file exists, the node gets no vote and the worker on this machine does not start.
+BILLINGD_STANDBY=true
+";
 /// The name of the token for scrapes.
 const PROMETHEUS: &str = "prometheus";
 
@@ -56,6 +61,7 @@ pub fn run(mut context: Context<'_, '_>, setup: &Setup) -> Result<Exit, Problem>
     let dir = &setup.options.dir;
     let now = now(&context)?;
     let bundles = bundles(setup)?;
+    check_standbys(setup)?;
     let bootstrap = setup.ledger_id.as_ref().zip(setup.operator.as_ref());
     let (authority, ca_pem, own) = match bootstrap {
         Some(_) => {
@@ -80,12 +86,20 @@ pub fn run(mut context: Context<'_, '_>, setup: &Setup) -> Result<Exit, Problem>
         Some((_, name)) => plan.add_operator(dir, name, &endpoints, &*context.env.random)?,
         None => read(dir, "tokens")?,
     };
-    for (node, subject) in setup.nodes.iter().zip(node_subjects(&setup.nodes)?) {
+    let nodes = [&setup.nodes[..], &setup.standbys].concat();
+    for (node, subject) in nodes.iter().zip(node_subjects(&nodes)?) {
         let cluster = match bootstrap {
+            Some((ledger, _)) if is_standby(setup, &node.hosts[0]) => {
+                format!("ledger_id = \"{ledger}\"\n{}", joiner_settings(node))
+            }
             Some((ledger, _)) => bootstrap_settings(ledger, &setup.nodes),
             None => joiner_settings(node),
         };
         plan.add_node(node, subject, &cluster, &tokens)?;
+    }
+    for standby in &setup.standbys {
+        let path = Path::new(&standby.hosts[0]).join("billingd/standby.env");
+        plan.add(path, STANDBY_SETTINGS);
     }
     if setup.join {
         for (number, host) in (last_worker_number(dir) + 1..).zip(&setup.workers) {
@@ -94,21 +108,25 @@ pub fn run(mut context: Context<'_, '_>, setup: &Setup) -> Result<Exit, Problem>
     } else if let Some((ledger, _)) = bootstrap
         && !setup.workers.is_empty()
     {
-        for (number, host) in (1..).zip(&setup.workers) {
+        // The first worker's machine has the sandbox, so it must not be a standby.
+        let mut workers = setup.workers.clone();
+        workers.sort_by_key(|host| is_standby(setup, host));
+        for (number, host) in (1..).zip(&workers) {
             plan.add_worker(host, number, &endpoints, ledger)?;
         }
-        plan.add_shared_sandbox(&setup.workers, &*context.env.random);
+        plan.add_shared_sandbox(&workers, &*context.env.random);
         for mode in API_MODES {
-            plan.add_api_token(dir, mode, &setup.workers, &*context.env.random)?;
+            plan.add_api_token(dir, mode, &workers, &*context.env.random)?;
         }
     }
     plan.write(dir)?;
     context.printer().rows("bundles", bundles, false, "")?;
-    let next = if setup.join {
+    let mut next = if setup.join {
         join_steps(setup)
     } else {
         bootstrap_steps(setup)
     };
+    next.extend(standby_steps(setup));
     for line in next {
         context.say(&line);
     }
@@ -117,7 +135,8 @@ pub fn run(mut context: Context<'_, '_>, setup: &Setup) -> Result<Exit, Problem>
 
 /// One for each machine. Refuses two nodes or two workers on one.
 fn bundles(setup: &Setup) -> Result<Vec<Bundle>, Problem> {
-    let nodes = setup.nodes.iter().map(|node| &node.hosts[0]);
+    let all_nodes = || setup.nodes.iter().chain(&setup.standbys);
+    let nodes = all_nodes().map(|node| &node.hosts[0]);
     for (kind, hosts) in [
         ("node", nodes.clone().collect()),
         ("worker", setup.workers.iter().collect::<Vec<_>>()),
@@ -132,10 +151,42 @@ fn bundles(setup: &Setup) -> Result<Vec<Bundle>, Problem> {
     let bundle = |host: &String| Bundle {
         host: host.clone(),
         dir: setup.options.dir.join(host).display().to_string(),
-        node_id: (setup.nodes.iter()).find_map(|node| (node.hosts[0] == *host).then_some(node.id)),
+        node_id: all_nodes().find_map(|node| (node.hosts[0] == *host).then_some(node.id)),
+        standby: is_standby(setup, host),
         worker: setup.workers.contains(host),
     };
     Ok(hosts.into_iter().map(bundle).collect())
+}
+
+fn is_standby(setup: &Setup, host: &str) -> bool {
+    setup.standbys.iter().any(|node| node.hosts[0] == host)
+}
+
+fn is_loopback(address: &str) -> bool {
+    billing_env::loopback_or_insecure(address, false).is_ok()
+}
+
+/// Whether a standby is on another machine than the nodes at these addresses, which only their own
+/// machine can reach.
+fn is_out_of_reach(setup: &Setup, mut voters: impl Iterator<Item = String>) -> bool {
+    let mut standbys = setup.standbys.iter().map(client_address);
+    standbys.any(|address| !is_loopback(&address)) && voters.any(|address| is_loopback(&address))
+}
+
+/// Refuses a new cluster that its standby cannot reach, or whose only workers are on standbys.
+fn check_standbys(setup: &Setup) -> Result<(), Problem> {
+    if is_out_of_reach(setup, setup.nodes.iter().map(client_address)) {
+        let next = "give --node the address at which the standby reaches that machine";
+        return Err(Problem::failed("a node has a loopback address", next));
+    }
+    if !setup.join
+        && !setup.workers.is_empty()
+        && setup.workers.iter().all(|host| is_standby(setup, host))
+    {
+        let what = "a standby's worker charges only after a restore, and there is no other";
+        return Err(Problem::failed(what, "add --worker for another machine"));
+    }
+    Ok(())
 }
 
 impl Plan {
@@ -215,7 +266,8 @@ impl Plan {
         let name = format!("backup-{id}");
         let etc = Path::new("/etc/billingd");
         let settings = client_settings("BILLINGCTL", &client_address(node), etc, &name);
-        self.add(folder.join("backup.env"), settings.concat());
+        let settings = settings.concat() + "BILLINGCTL_BACKUP_COMPRESS=true\n";
+        self.add(folder.join("backup.env"), settings);
         self.issue(&folder, Subject::client(&name, &[Role::Backup]))
     }
 
@@ -431,7 +483,9 @@ fn bootstrap_steps(setup: &Setup) -> Vec<String> {
         format!("  . {settings} && billingctl doctor"),
         "The workers rehearse with a sandbox until you run `sudo billingd-go-live` on each machine.".to_owned(),
     ];
-    if let [only] = setup.workers.as_slice()
+    let workers = setup.workers.iter();
+    let charging: Vec<_> = workers.filter(|host| !is_standby(setup, host)).collect();
+    if let [only] = charging.as_slice()
         && setup.nodes.len() > 1
     {
         lines.push(format!(
@@ -445,6 +499,8 @@ fn join_steps(setup: &Setup) -> Vec<String> {
     let mut start = "  sudo billingd-first-start --bundle bundle".to_owned();
     if !setup.nodes.is_empty() {
         start += " join --cluster HOST:PORT --replaces ID";
+    } else if !setup.standbys.is_empty() {
+        start += " join --cluster HOST:PORT";
     }
     let mut lines = vec![COPY_BUNDLES.to_owned(), start];
     if !setup.workers.is_empty() {
@@ -452,6 +508,41 @@ fn join_steps(setup: &Setup) -> Vec<String> {
             "A new worker needs the key, the API tokens and the settings of a running one. Pipe this into the command:".to_owned(),
             "  ssh RUNNING_WORKER sudo billingd-run export-settings".to_owned(),
         ]);
+    }
+    lines
+}
+
+fn standby_steps(setup: &Setup) -> Vec<String> {
+    let mut lines = Vec::new();
+    if !setup.standbys.is_empty() && !setup.nodes.is_empty() {
+        let cluster: Vec<_> = setup.nodes.iter().map(client_address).collect();
+        lines.extend([
+            "Start a standby last, when the cluster is ready, with other arguments:".to_owned(),
+            format!(
+                "  sudo billingd-first-start --bundle bundle join --cluster {}",
+                cluster.join(",")
+            ),
+        ]);
+    }
+    for host in setup.standbys.iter().map(|standby| &standby.hosts[0]) {
+        if !setup.workers.contains(host) {
+            lines.push(format!(
+                "{host} can charge after a restore only if it has a worker. You can pass --worker {host}."
+            ));
+        }
+    }
+    let settings = read(&setup.options.dir, OPERATOR_SETTINGS).unwrap_or_default();
+    let endpoints = settings
+        .lines()
+        .filter_map(|line| line.strip_prefix("export BILLINGCTL_ENDPOINTS="))
+        .flat_map(|list| list.split(','))
+        .map(str::to_owned);
+    if is_out_of_reach(setup, endpoints) {
+        lines.push(
+            "The standby cannot reach a node on a loopback address. First give that node a certificate and settings with its machine's \
+             address: see \"From 127.0.0.1\" in /usr/share/doc/billingd/docs/operate/install.md."
+                .to_owned(),
+        );
     }
     lines
 }

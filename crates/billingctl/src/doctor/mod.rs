@@ -8,6 +8,7 @@ pub mod go_live;
 mod ledger;
 mod needs;
 mod nodes;
+pub mod replication;
 mod reviews;
 
 use crate::survey::Survey;

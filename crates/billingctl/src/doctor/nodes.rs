@@ -29,6 +29,10 @@ const DISK_FREE_WARN_PERCENT: u64 = 10;
 /// The shortest election timeout. A leader whose disk stalls for longer loses its leadership.
 const FSYNC_P99_FAIL_US: u64 = 1_000_000;
 
+/// The voters may be cut off from the operator, and still charge. So a restore comes last.
+const NO_MAJORITY: &str = "start the missing nodes, and check the network: from here a partition looks the same as their loss. \
+    Only if those machines are gone for good, revoke their workers' key and restore on a surviving node: billingd restore --help";
+
 /// Checks which nodes answer, the quorum, the leader, the versions, the clocks, the speed of the
 /// disks, and their free space.
 pub fn checks(survey: &Survey) -> Vec<Check> {
@@ -47,24 +51,26 @@ fn reach(survey: &Survey) -> Check {
     let mut found = Findings::default();
     let members = survey.members_asked();
     let voters = survey.voters();
+    let answering = voters.iter().filter(|asked| asked.answer.is_ok()).count() as u64;
+    let count = voters.len() as u64;
+    let has_majority = answering >= majority(count);
     for asked in &members {
         let id = asked.member.node_id;
         let Err(error) = asked.answer else { continue };
         let said = format!("node {id} at {}: {error}", asked.member.client_address);
         if asked.member.voter {
             let next = "start it again; one that is lost for good is replaced by a new one: billingd join --help";
-            found.fail(said, next);
+            // No node can join without a majority.
+            found.fail(said, if has_majority { next } else { "" });
         } else {
             let next = "start it again, or take the learner out: billingctl cluster remove ID";
             found.warn(said, next);
         }
     }
-    let answering = voters.iter().filter(|asked| asked.answer.is_ok()).count() as u64;
-    let count = voters.len() as u64;
-    if answering < majority(count) {
+    if !has_majority {
         found.fail(
             format!("{answering} of {count} voters answer: no majority, nothing can be changed"),
-            "",
+            NO_MAJORITY,
         );
     }
     let addresses: BTreeSet<_> = members

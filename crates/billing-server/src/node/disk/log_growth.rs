@@ -2,6 +2,7 @@
 //! and its settings say how often it takes a snapshot and how many entries it keeps. This counts
 //! bytes and work: a few thousand entries can fill a disk, or delay a start by a minute.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use crate::node::raft_node::RaftNode;
 use crate::raft::bounds::{
     LOG_GROWTH_MIN, LOG_GROWTH_MIN_TIGHT, LOG_KEPT_BYTES_MAX, LOG_KEPT_BYTES_MIN,
 };
+use crate::raft::network::Stragglers;
 use crate::raft::snapshot_schedule::SnapshotSchedule;
 
 /// A start must also replay the entries that come between two checks.
@@ -25,6 +27,7 @@ pub(crate) struct LogGrowth {
     pub log: Arc<dyn LogDisk>,
     pub snapshots: Arc<dyn SnapshotStore>,
     pub snapshot_schedule: SnapshotSchedule,
+    pub stragglers: Stragglers,
 }
 
 /// Purges the log and asks for snapshots whenever the log has grown too large, or would take too
@@ -45,6 +48,7 @@ impl LogGrowth {
             self.snapshot_schedule.expected_bytes(&state.ledger)
         };
         let is_tight = is_tight(space, next_bytes);
+        self.stragglers.set(self.learners_far_behind(index));
         let trigger = self.node.raft.trigger();
         // Each fails only when the consensus has ended.
         if let Some(upto) = self.purgeable(is_tight, index) {
@@ -80,6 +84,25 @@ impl LogGrowth {
             .map(|(_, matched)| matched.map_or(0, |matched| matched.index))
             .min();
         slowest.map_or(0, |matched| self.log.bytes_after(matched))
+    }
+
+    /// The learners that lack more of the entries up to `snapshot` than a leader keeps for them.
+    fn learners_far_behind(&self, snapshot: u64) -> BTreeSet<u64> {
+        let receiver = self.node.raft.metrics();
+        let metrics = receiver.borrow_watched();
+        let learners = metrics.membership_config.membership().non_write_voter_ids();
+        learners
+            .filter(|learner| {
+                let matched = metrics
+                    .replication
+                    .as_ref()
+                    .and_then(|all| *all.get(learner)?);
+                matched.is_some_and(|matched| {
+                    self.log.bytes_after(matched.index)
+                        > self.log.bytes_after(snapshot) + LOG_KEPT_BYTES_MAX
+                })
+            })
+            .collect()
     }
 
     fn snapshot_fits(&self) -> bool {

@@ -204,14 +204,17 @@ impl MembershipChanges {
 
 /// Updates `heard` with the members that answer now. One that was heard from within an election
 /// timeout may have died since, and a change that counts on it would stay half made; a new leader
-/// may not have heard from any follower yet.
+/// may not have heard from any follower yet. Also notes which members are standbys.
 async fn ask_members(peers: &Peers, view: &mut ClusterView) {
     let mut others = view.nodes.clone();
     others.remove(&view.me);
     for (id, answer) in peers.send_hello_to_each(&others).await {
         match answer {
-            Ok(_) => {
+            Ok((hello, _)) => {
                 view.heard.entry(id).or_insert(Duration::ZERO);
+                if hello.is_standby {
+                    view.standbys.insert(id);
+                }
             }
             Err(status) => {
                 tracing::warn!(node = id, reason = status.message(), "it does not answer");

@@ -5,3 +5,4 @@ pub(super) mod changes;
 pub(super) mod hand_over;
 pub(super) mod removal;
 pub(crate) mod rules;
+pub(super) mod standby_lag;

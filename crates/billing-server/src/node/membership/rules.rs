@@ -86,6 +86,10 @@ pub(super) struct ClusterView {
     /// The last log entry that each follower is known to have.
     pub matched: BTreeMap<u64, u64>,
     pub last_log: u64,
+    /// The members that have said that they must get no vote.
+    pub standbys: BTreeSet<u64>,
+    /// This node's configured addresses, if it is the only member and has left those in `nodes`.
+    pub moved_to: Option<Peer>,
 }
 
 /// What an allowed change needs from the consensus.
@@ -131,6 +135,9 @@ impl ClusterView {
         heard.insert(me, Duration::ZERO);
         let mut used = node.replica.state().ids_used.clone();
         used.extend(membership.nodes().map(|(&id, _)| id));
+        let has_moved = membership
+            .nodes()
+            .all(|(&id, known)| id == me && known.raft != node.me.raft());
         ClusterView {
             me,
             membership: *metrics.membership_config.log_id(),
@@ -149,6 +156,8 @@ impl ClusterView {
                 .filter_map(|(&id, matched)| Some((id, matched.as_ref()?.index)))
                 .collect(),
             last_log: metrics.last_log_index.unwrap_or(0),
+            standbys: BTreeSet::new(),
+            moved_to: node.config.members.get(&me).filter(|_| has_moved).cloned(),
         }
     }
 
@@ -212,9 +221,13 @@ impl ClusterView {
                 format!("the cluster has {MEMBERS_MAX} members, its bound: remove one first"),
             ));
         }
-        Ok(Decision::Change(ChangeMembers::AddNodes(BTreeMap::from([
-            (node, peer.clone()),
-        ]))))
+        let mut nodes = BTreeMap::from([(node, peer.clone())]);
+        let Some(own) = &self.moved_to else {
+            return Ok(Decision::Change(ChangeMembers::AddNodes(nodes)));
+        };
+        // A new address is safe here, because no other node knows the old one.
+        nodes.insert(self.me, own.clone());
+        Ok(Decision::Change(ChangeMembers::SetNodes(nodes)))
     }
 
     fn promote(
@@ -232,6 +245,15 @@ impl ClusterView {
             }
             let detail = "it has its vote already".to_owned();
             return Err(Refusal(node, MembershipReason::WrongRole, detail));
+        }
+        if self.standbys.contains(&node) {
+            let detail = "it is a standby, and commits would wait for its site: join a new node instead, or restart it \
+                          without the setting `standby`";
+            return Err(Refusal(
+                node,
+                MembershipReason::WrongRole,
+                detail.to_owned(),
+            ));
         }
         if let Some(old) = replaces {
             self.check_member(old)?;
@@ -466,6 +488,8 @@ mod tests {
             heard: all.into_iter().map(|id| (id, Duration::ZERO)).collect(),
             matched: BTreeMap::new(),
             last_log: 0,
+            standbys: BTreeSet::new(),
+            moved_to: None,
         }
     }
 

@@ -74,9 +74,16 @@ pub(crate) async fn run(peers: Arc<Peers>, removal: Arc<RemovalWatch>) {
 /// corrects this node's stamps if its clock is off. If a member says that this node was removed,
 /// records that in `removal`. Ends this node if a majority, or all other members, refuse its id or
 /// data folder.
+///
+/// A voter asks only voters. Otherwise a standby that is down, or has a wrong clock or folder,
+/// would be half of the members beside a single voter.
 pub(in crate::node) async fn hello_round(peers: &Peers, removal: &RemovalWatch) {
     let node = &*peers.node;
     let mut others = node.members();
+    let voters: BTreeSet<u64> = node.membership().voter_ids().collect();
+    if voters.contains(&node.config.node) {
+        others.retain(|id, _| voters.contains(id));
+    }
     let majority = others.len() / 2 + 1;
     others.remove(&node.config.node);
     let hello = HelloRequest::default();

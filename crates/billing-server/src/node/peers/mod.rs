@@ -33,6 +33,9 @@ use crate::raft::{Peer, StateHash};
 /// A hello is small. A node that does not answer within this is asked again later.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The gRPC metadata with which a standby answers a hello.
+const STANDBY: &str = "billing-standby";
+
 /// Advice while a restored ledger is not usable yet: there may be no leader that could add a new
 /// node.
 const RESTORE_ANEW: &str = "do not start this folder again: where the others find a leader without it, let a new node take its place \
@@ -52,6 +55,9 @@ pub(crate) struct HelloResponse {
     pub folder: FolderId,
     pub wall_ms: u64,
     pub hashes: Vec<StateHash>,
+    /// Sent as the metadata [`STANDBY`], because earlier releases refuse a longer message.
+    #[serde(skip)]
+    pub is_standby: bool,
 }
 
 /// How this node reaches the other members, and which data folders it accepts under their ids.
@@ -94,7 +100,8 @@ impl Peers {
         let response = within(&**clock, HELLO_TIMEOUT, link.client.hello(request))
             .await
             .ok_or_else(|| Status::deadline_exceeded("no answer in time"))??;
-        let answer: HelloResponse = body("greeting", response.get_ref())?;
+        let mut answer: HelloResponse = body("greeting", response.get_ref())?;
+        answer.is_standby = response.metadata().contains_key(STANDBY);
         // The other node read its clock about half a round trip ago.
         let round_trip = clock.monotonic().since(sent);
         let here = wall.saturating_add(u64::try_from(round_trip.as_millis() / 2).unwrap_or(0));

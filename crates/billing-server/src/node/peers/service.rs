@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tonic::codegen::BoxStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::{HelloRequest, HelloResponse, Peers};
+use super::{HelloRequest, HelloResponse, Peers, STANDBY};
 use crate::node::disk::full_disk;
 use crate::node::disk::lost_snapshot;
 use crate::node::disk::peer_archives;
@@ -130,9 +130,13 @@ impl RaftService for PeerService {
             folder: self.peers.folders.own(),
             wall_ms: node.env.clock.wall_ms(),
             hashes: node.replica.state().known_hashes(),
+            is_standby: node.config.standby,
         };
         let mut response = Response::new(payload("greeting", &answer)?);
         add_release(response.metadata_mut());
+        if answer.is_standby {
+            response.metadata_mut().insert(STANDBY, 1_u16.into());
+        }
         Ok(response)
     }
 

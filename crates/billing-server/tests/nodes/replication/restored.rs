@@ -58,8 +58,7 @@ impl Site {
             format!("billingd restore {file} --node-id={node} --data-dir={data} --peers={peers}");
         let words = line.split(' ').chain(more.iter().copied());
         let Some(CliCommand::Restore {
-            file,
-            restore_id,
+            restore: args,
             node: settings,
         }) = Cli::try_parse_from(words)?.command
         else {
@@ -67,8 +66,7 @@ impl Site {
         };
         let config = Config::load(*settings)?;
         // `restore::run` starts a runtime, so it needs a thread without one.
-        let made =
-            std::thread::spawn(move || restore::run(&file, restore_id, &config, &Env::real()));
+        let made = std::thread::spawn(move || restore::run(&args, &config, &Env::real()));
         Ok(made.join().map_err(|_| anyhow!("it panicked"))??)
     }
 

@@ -1,0 +1,123 @@
+//! A standby's way through the package's scripts: its first start, going live, and the restore.
+
+use std::fs;
+
+use anyhow::Result;
+
+use super::machines::Site;
+use super::{BOOTSTRAP, FIRST_START, GO_LIVE, are, charge, submit};
+
+const RESTORE: &str = "billingd-first-start restore";
+const WORKER_STATE: &str = "systemctl show --value --property ActiveState billing-worker";
+const AT_STANDBY: &str = "export BILLINGCTL_ENDPOINTS=$NETWORK.2:7101";
+
+/// A live ledger with a voter on machine 1 and a standby on machine 2. The standby has the paid
+/// invoice inv-1, and inv-2 with a transfer. `None`: the test is skipped.
+async fn live_site() -> Result<Option<Site>> {
+    if !billing_testkit::require_command("curl", &["--json", "{}", "--version"]) {
+        return Ok(None);
+    }
+    let site = Site::with_standbys(2, &[1], &[2], &[2, 1]).await?;
+    let live = charge("live", 1, "inv-1");
+    let second = submit("inv-2");
+    site.check(&format!(
+        r#"1$ {FIRST_START} {BOOTSTRAP} => 0
+           2$ {FIRST_START} {BOOTSTRAP} => 2 => bootstraps no cluster
+           2$ {FIRST_START} join --cluster $NETWORK.1:7101 --voter => 2 => gets no vote
+           2$ {FIRST_START} join --cluster $NETWORK.1:7101 => 0 => only after a restore
+           2$ {GO_LIVE} => 2 => A standby comes last
+           2$ systemctl stop billingd => 0
+           1$ {GO_LIVE} --ttl-max 15s => 0 => switch the standby at
+           desk$ {live} => 0 => "paid"
+           2$ systemctl start billingd; {GO_LIVE} => 0 => acme-live
+           2$ systemctl restart billing-worker; {WORKER_STATE} => 0 => inactive
+           desk$ {second}; billingctl invoice paid inv-2 --reference t-1 => 0
+           desk$ billingctl cluster members => 0 => learner"#
+    ))?;
+    let has_both = format!("{AT_STANDBY}; {}", are("PAID", "inv-1 inv-2"));
+    site.eventually(0, &has_both).await?;
+    Ok(Some(site))
+}
+
+#[tokio::test]
+async fn an_interrupted_restore_of_a_standby_is_repeated_and_loses_nothing() -> Result<()> {
+    let Some(site) = live_site().await? else {
+        return Ok(());
+    };
+    site.check(&format!(
+        "2$ {RESTORE} </dev/null => 2 => revoke the old workers' key
+         2$ echo sk_live_invented | {RESTORE} => 2 => that is the old key
+         2$ echo sk_test_new | {RESTORE} => 2 => in the mode of the old one
+         2$ echo sk_live_new | {RESTORE} => 7 => in a running cluster
+         2$ grep -c invented $ROOT/etc/billing-worker/provider.key => 0
+         desk$ billingctl cluster members => 0 => learner
+         1$ systemctl stop billing-worker billingd => 0"
+    ))?;
+    let interrupt = site.path().join("2/interrupt");
+    let mut tried = String::new();
+    loop {
+        fs::write(&interrupt, &tried)?;
+        let finished = site.run(2, &format!("echo sk_live_new | {RESTORE}"))?;
+        tried = fs::read_to_string(&interrupt)?;
+        fs::remove_file(&interrupt)?;
+        if finished.code.is_some() {
+            finished.expect(0, &["The old data is in"])?;
+            break;
+        }
+        // The name of the last step's folder has the time.
+        if tried.contains("--no-target-directory") {
+            site.check(&format!("2$ {RESTORE} => 0 => Finishing the restore"))?;
+            break;
+        }
+    }
+    assert!(tried.lines().count() >= 20, "{tried}");
+    let both = are("PAID", "inv-1 inv-2");
+    site.eventually(0, &format!("{AT_STANDBY}; {both}")).await?;
+    site.check(&format!(
+        "2$ {RESTORE} --keep-key => 7 => 1 of 1 voters are left
+         2$ cd $ROOT; cat etc/billing-worker/provider.key => 0 => sk_live_new
+         2$ cd $ROOT; ls var/lib/billingd-old-*/data/identity => 0
+         2$ {WORKER_STATE} => 0 => inactive
+         2$ billingd-run recover => 0
+         desk$ {AT_STANDBY}; billingctl cluster allow-charges --evidence recovered => 0
+         2$ systemctl start billing-worker => 0"
+    ))?;
+    let paid = format!(r#"{} | grep '"paid"'"#, charge("live", 2, "inv-3"));
+    site.eventually(0, &paid).await
+}
+
+#[tokio::test]
+async fn a_backup_replaces_newer_data_only_on_request_and_the_standby_joins_again() -> Result<()> {
+    let Some(site) = live_site().await? else {
+        return Ok(());
+    };
+    let third = submit("inv-3");
+    let none_pending = are("PENDING", "");
+    site.check(&format!(
+        "desk$ billingctl cluster backup --compress --out backup; {third} => 0
+         1$ {RESTORE} backup --keep-key => 7 => newer data than the backup
+         1$ head -c 100 backup >cut; {RESTORE} cut --keep-key --even-if-older => 2 => cut short
+         2$ systemctl stop billingd => 0
+         1$ {RESTORE} backup --keep-key --even-if-older => 0 => is given up => could not ask node 2
+         desk$ {none_pending} => 0
+         2$ mv $ROOT/var/lib/billingd $ROOT/var/lib/billingd-old => 0
+         2$ billingd-first-start join --cluster $NETWORK.1:7101 => 0
+         desk$ billingctl doctor => 0 => standby  node 2 is"
+    ))
+}
+
+#[tokio::test]
+async fn setup_says_what_a_standby_lacks() -> Result<()> {
+    let site = Site::new(0, &[1], &[1]).await?;
+    let new = "billingctl cluster setup --dir other --ledger-id acme --operator ana";
+    let join = "billingctl cluster setup --dir setup --join";
+    site.check(&format!(
+        "desk$ {new} --node 1=127.0.0.1 --standby 9=10.0.0.9 => 2 => has a loopback address
+         desk$ {new} --node 1=10.0.0.1 --standby 9=10.0.0.9 --worker 10.0.0.9 => 2 => no other
+         desk$ {new} --node 1=10.0.0.1 --standby 1=10.0.0.9 => 2 => node 1 is named twice
+         desk$ {new} --node 1=10.0.0.1 --standby 9=10.0.0.1 => 2 => 10.0.0.1 is named twice
+         desk$ {new} --standby 9=10.0.0.9 => 2 => --node
+         desk$ {join} => 2 => --standby
+         desk$ {join} --standby 9=10.0.0.9 => 0 => From 127.0.0.1 => only if it has a worker"
+    ))
+}
