@@ -23,7 +23,7 @@ use v1::lease_service_client::LeaseServiceClient;
 
 use crate::common::{self, billingctl, code_block, command, run_in, start_cluster};
 
-const ROLES: [&str; 5] = ["reader", "worker", "gate", "operator", "node"];
+const ROLES: [&str; 6] = ["reader", "worker", "gate", "operator", "node", "clerk"];
 
 /// A cluster with a token for each role, named like the role. `ben` is worker and gate.
 struct TestBed {
@@ -226,6 +226,73 @@ async fn a_worker_records_a_transfer_and_only_an_operator_takes_it_back() -> Res
     }
     let operator = bed.client("operator", false)?;
     assert_eq!(operator.act(undo).await?, v1::InvoiceStatus::Pending);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_clerk_decides_about_money_at_any_node_and_reports_no_payment() -> Result<()> {
+    use v1::act_request::Action;
+
+    let mut bed = TestBed::start(3).await?;
+    let follower = bed.cluster.wait_for_leader().await? % 3 + 1;
+    let at_follower = format!(
+        "--token-file clerk --endpoints {}",
+        bed.cluster.endpoint(follower)
+    );
+    for (line, code, words) in [
+        ("invoice paid inv-1 --reference t1 --amount 0.01", 0, ""),
+        ("invoice credit inv-1 --reference c1 --amount 0.01", 0, ""),
+        ("charge strike inv-1 --reference t1 --evidence typo", 0, ""),
+        ("invoice cancel inv-2 --reason duplicate", 0, ""),
+        ("invoice requeue inv-2 --reason mistake", 0, ""),
+        ("invoice history inv-2", 0, "clerk (127.0.0.1)"),
+        ("invoice generate 1 --submit", 2, "needs the role gate"),
+        ("cluster allow-charges --evidence none", 2, "role operator"),
+        (PAUSE, 2, "role operator"),
+    ] {
+        bed.billingctl(&format!("{line} {at_follower}"))?
+            .expect(code, &[words])?;
+    }
+
+    let clerk = bed.client("clerk", false)?;
+    let journal = clerk.get_balance("inv-1", false).await?.journal;
+    let undoable = journal.context("a journal")?.undoable;
+    let strike = undoable.last().context("no action")?;
+    let mut undo = v1::ActRequest::new(Action::Undo(v1::UndoAction::new("inv-1", strike, "")));
+    undo.confirmed = true;
+    clerk.act(undo).await?;
+
+    let mut payment = v1::RecordEntryRequest::new("inv-3", "pi_1", v1::EntryKind::Payment);
+    payment.amount_minor = 1;
+    let mut of_customer = payment.clone();
+    of_customer
+        .paid_by
+        .get_or_insert_default()
+        .provider_customer_id = "cus_1".to_owned();
+    let typed = v1::ActRequest::new(Action::Record(v1::RecordAction::new(payment.clone())));
+    let mut confirmed = typed.clone();
+    confirmed.confirmed = true;
+    for failure in [
+        clerk.record_entry(payment).await.err(),
+        clerk.record_entry(of_customer).await.err(),
+        clerk.act(typed).await.err(),
+        clerk.act(confirmed).await.err(),
+    ] {
+        assert!(failure.as_ref().is_some_and(is_denied), "{failure:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn only_an_operator_or_a_node_reads_the_hashes_of_the_tokens() -> Result<()> {
+    let bed = TestBed::start(1).await?;
+    let file = fs::read_to_string(bed.folder.path().join("hashes"))?;
+    for role in ROLES {
+        let client = bed.client(role, false)?;
+        let answer = client.access_of(&bed.cluster.endpoint(1)).await?;
+        let expected = ["operator", "node"].contains(&role).then_some(&file);
+        assert_eq!(answer.token_file.as_ref(), expected, "{role}");
+    }
     Ok(())
 }
 

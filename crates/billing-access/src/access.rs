@@ -28,6 +28,8 @@ pub struct UnknownToken;
 /// The callers that one node knows.
 pub struct Access {
     tokens: RwLock<BTreeMap<Hash, Arc<Principal>>>,
+    /// The file from which `tokens` were read.
+    file: RwLock<TokenFile>,
     operator_token: Option<Hash>,
     /// True: only the operator has an identity, and other callers need none.
     operator_only: bool,
@@ -40,6 +42,7 @@ impl Access {
     pub fn new(tokens: TokenFile, operator_token: Option<&OperatorToken>) -> Access {
         let access = Access {
             tokens: RwLock::default(),
+            file: RwLock::default(),
             operator_token: operator_token.map(|token| token.hash),
             operator_only: false,
         };
@@ -100,9 +103,16 @@ impl Access {
         Principal::proved(identity.clone(), owner)
     }
 
+    /// Returns the tokens that are accepted now, without the operator token.
+    #[must_use]
+    pub fn token_file(&self) -> TokenFile {
+        self.file.read().clone()
+    }
+
     /// Accepts the tokens of `file` from now on. Revokes tokens that are missing or changed in it.
     pub fn set_tokens(&self, file: TokenFile) {
         let mut tokens = self.tokens.write();
+        self.file.write().clone_from(&file);
         let mut old = std::mem::take(&mut *tokens);
         for TokenEntry { hash, identity } in file.entries {
             let unchanged = old.get(&hash).and_then(|old| old.identity()) == Some(&identity);

@@ -30,10 +30,12 @@ pub enum Role {
     Accounting,
     /// Makes backups.
     Backup,
+    /// Records money on invoices, and decides about them. States no debt, and changes nothing else.
+    Clerk,
 }
 
 impl Role {
-    const ALL: [Role; 8] = [
+    const ALL: [Role; 9] = [
         Role::Reader,
         Role::Worker,
         Role::Gate,
@@ -42,6 +44,7 @@ impl Role {
         Role::Application,
         Role::Accounting,
         Role::Backup,
+        Role::Clerk,
     ];
 
     /// The name in certificates, token files and messages.
@@ -56,6 +59,7 @@ impl Role {
             Role::Application => "application",
             Role::Accounting => "accounting",
             Role::Backup => "backup",
+            Role::Clerk => "clerk",
         }
     }
 
@@ -66,7 +70,8 @@ impl Role {
         names.join(",")
     }
 
-    /// The roles whose calls this role may make.
+    /// The roles that a caller with this role has. An operator may also make all calls of `backup`
+    /// and `clerk`, because each of those methods accepts both roles.
     #[must_use]
     pub fn includes(self) -> &'static [Role] {
         match self {
@@ -78,6 +83,7 @@ impl Role {
             Role::Application => &[Role::Application],
             Role::Accounting => &[Role::Accounting],
             Role::Backup => &[Role::Reader, Role::Backup],
+            Role::Clerk => &[Role::Reader, Role::Clerk],
         }
     }
 }
@@ -103,7 +109,8 @@ impl FromStr for Role {
 pub enum IdentityError {
     /// The text names no role.
     #[error(
-        "a role is one of reader, backup, worker, gate, operator, node, application and accounting"
+        "a role is one of reader, clerk, backup, worker, gate, operator, node, application and \
+         accounting"
     )]
     Role,
     /// The name is empty, too long, or not plain text.
@@ -112,7 +119,7 @@ pub enum IdentityError {
 }
 
 /// A person or a program, as a certificate or a token proves it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Identity {
     name: String,
     roles: BTreeSet<Role>,

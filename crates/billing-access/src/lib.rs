@@ -1,6 +1,7 @@
 //! Roles, identities and bearer tokens. docs/operate/roles.md describes them for operators.
 
 mod access;
+mod digest;
 mod files;
 mod identity;
 mod local_socket;
@@ -10,6 +11,7 @@ mod principal;
 mod token_file;
 
 pub use access::{Access, UnknownToken};
+pub use digest::{fingerprint, set_digest};
 pub use identity::{Identity, IdentityError, NAME_BYTES_MAX, Origin, Role};
 pub use node_socket::SameUserNet;
 pub use operator_token::{OperatorListener, OperatorNet, OperatorToken};

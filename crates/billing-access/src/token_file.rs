@@ -69,7 +69,7 @@ pub enum TokenFileError {
 }
 
 /// One token of a file.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TokenEntry {
     pub(crate) hash: Hash,
     /// The identity that the token proves.
@@ -94,6 +94,15 @@ impl TokenEntry {
             .and_then(|roles| Identity::new(name.trim(), roles))
             .map_err(|error| error.to_string())?;
         Ok(TokenEntry { hash, identity })
+    }
+}
+
+/// Names the token for people, such as `token 3f9a01c27b5e of ana (operator)`.
+impl fmt::Display for TokenEntry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = self.identity.name();
+        let roles = Role::list(self.identity.roles());
+        write!(f, "token {} of {name} ({roles})", self.id())
     }
 }
 

@@ -12,6 +12,7 @@ crate::unary::unary! {
         ListCustomers(ListCustomersRequest) -> ListCustomersResponse,
         GetDamage(GetDamageRequest) -> GetDamageResponse,
         GetReplication(GetReplicationRequest) -> GetReplicationResponse,
+        GetAccess(GetAccessRequest) -> GetAccessResponse,
     }
 }
 
@@ -32,6 +33,13 @@ impl Client {
         let request = v1::GetReplicationRequest::default();
         let replication = self.call_node(address, self.inner.attempt, request);
         replication.await.map_err(Failure::of_read)
+    }
+
+    /// Returns the tokens and the CAs that the node at `address` (`host:port`) accepts. Only the
+    /// roles `operator` and `node` get more of the tokens than a digest.
+    pub async fn access_of(&self, address: &str) -> Result<v1::GetAccessResponse, Failure> {
+        let access = self.call_node(address, self.inner.attempt, v1::GetAccessRequest::default());
+        access.await.map_err(Failure::of_read)
     }
 
     /// The sums of each currency, with up to `declined_max` (at most 20) of its largest declined

@@ -297,6 +297,25 @@ tests:
           - { labels: '{alertname="BillingdClockOff", ledger="ill"}', value: 1 }
           - { labels: '{alertname="BillingdCertificateExpires", ledger="ill"}', value: 1 }
 
+  - name: tokens that stay different are reported, and a change that reaches all nodes is not
+    interval: 1m
+    input_series:
+      - series: billingd_access_info{ledger="ill", instance="1", authorities="a", tokens="new"}
+        values: 1+0x90
+      - series: billingd_access_info{ledger="ill", instance="2", authorities="a", tokens="old"}
+        values: 1+0x90
+      - series: billingd_access_info{ledger="ok", instance="1", authorities="a", tokens="new"}
+        values: 1+0x90
+      - series: billingd_access_info{ledger="ok", instance="2", authorities="a", tokens="old"}
+        values: 1+0x4 stale
+      - series: billingd_access_info{ledger="ok", instance="2", authorities="a", tokens="new"}
+        values: _x5 1+0x85
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - { labels: '{alertname="BillingdAccessDiffers", ledger="ill"}', value: 1 }
+
   - name: damage alerts at once, and again if it is not repaired
     interval: 1m
     input_series:

@@ -269,6 +269,15 @@ groups:
             Issue a new certificate, and replace the files. The process reloads them without a
             restart.
 
+      - alert: BillingdAccessDiffers
+        expr: count by (ledger) (count by (ledger, authorities, tokens) (billingd_access_info)) > 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The nodes accept different tokens or CAs, so a revoked one may still work.
+          description: >-
+            `billingctl doctor` names them. Copy the right token file and ca.crt to every node.
+
       - alert: BillingdClustersMixed
         expr: count by (ledger) (count by (ledger, cluster_id) (billingd_node_info)) > 1
         for: 10m

@@ -6,7 +6,7 @@ use billing_explain::decline::{self, Remedy};
 use billing_explain::facts::{ActionFacts, EntryFacts, InvoiceFacts};
 use billing_proto::v1::{ActionKind, EntryKind, InvoiceStatus, NextStepKind};
 
-use crate::visit::version_of;
+use crate::visit::{Visit, version_of};
 
 /// What an operator can do in the web UI. `views::buttons::wording` has the effect of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,6 +134,17 @@ impl Action {
     /// Whether the action is about one invoice, and not about the cluster.
     pub fn has_invoice(self) -> bool {
         !matches!(self, Action::Pause | Action::Resume | Action::Allow)
+    }
+
+    /// Whether the viewer's roles allow its call. `Counted` and `StateDebt` send an amount that is
+    /// owed, which a clerk may not do.
+    pub fn is_allowed(self, visit: &Visit<'_>) -> bool {
+        use Action::{Counted, ForceRelease, StateDebt};
+        if self.has_invoice() && !matches!(self, Counted | ForceRelease | StateDebt) {
+            visit.is_clerk()
+        } else {
+            visit.is_operator()
+        }
     }
 
     /// Whether its call has a reason or evidence for the audit log.

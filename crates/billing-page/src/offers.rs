@@ -26,13 +26,15 @@ pub struct Offers {
     pub if_refunded: Vec<Action>,
     /// The actions that need an operator's knowledge of leases.
     pub technical: Vec<Action>,
+    /// The answers to the next step that a clerk must leave to an operator.
+    pub for_operator: Vec<Action>,
 }
 
 impl Offers {
-    /// Asks the node for a preview of each action that fits. Only an operator gets any.
+    /// Asks the node for a preview of each action that fits. A reader gets none.
     pub async fn read(visit: &Visit<'_>, state: &InvoiceFacts) -> Offers {
         let mut offers = Offers::default();
-        if !visit.is_operator() {
+        if !visit.is_clerk() {
             return offers;
         }
         let answers = next_actions(state);
@@ -51,6 +53,10 @@ impl Offers {
                 continue;
             }
             let place = match action {
+                _ if !action.is_allowed(visit) && answers.contains(&action) => {
+                    &mut offers.for_operator
+                }
+                _ if !action.is_allowed(visit) => continue,
                 Action::ForceRelease => &mut offers.technical,
                 Action::Refund if !state.open_disputes().is_empty() => &mut offers.if_refunded,
                 _ if action.is_retry() && needs_new_method => &mut offers.with_new_method,

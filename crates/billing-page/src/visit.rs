@@ -30,10 +30,16 @@ pub struct Visit<'a> {
 
 impl Visit<'_> {
     pub fn is_operator(&self) -> bool {
-        self.identity
-            .roles
-            .iter()
-            .any(|role| role == Role::Operator.as_str())
+        self.has_role(Role::Operator)
+    }
+
+    /// Whether the viewer may do a clerk's work, as an operator may too.
+    pub fn is_clerk(&self) -> bool {
+        self.is_operator() || self.has_role(Role::Clerk)
+    }
+
+    fn has_role(&self, role: Role) -> bool {
+        self.identity.roles.iter().any(|name| name == role.as_str())
     }
 
     /// Whether this node reaches another member. `None`: not known yet.

@@ -2,9 +2,36 @@
 //! that send a command, and this file for the others. A method that neither names is refused.
 
 use billing_access::Principal;
-use billing_access::Role::{self, Backup, Gate, Node, Operator, Reader, Worker};
+use billing_access::Role::{self, Backup, Clerk, Gate, Node, Operator, Reader, Worker};
 use billing_core::{Action, Command, EntryKind, Resolution, Sender};
 use tonic::Status;
+
+/// The methods that a clerk may call, besides the role that their command needs. They record money
+/// on an invoice, or decide about it. None of them states a debt, reports for a worker, or concerns
+/// a lease or the cluster.
+const CLERK_METHODS: [&str; 17] = [
+    "Act",
+    "Act other than a new entry",
+    "RecordEntry",
+    "RecordEntry by hand",
+    "RecordEntry of a dispute",
+    "MarkInvoicePaid",
+    "SplitPayment",
+    "StrikePayment",
+    "ResolveCharge",
+    "ResolveCharge with not_charged",
+    "CancelInvoice",
+    "CancelDebt",
+    "WithdrawInvoice",
+    "RequeueInvoice",
+    "RetryInvoice",
+    "RetryInvoice without only_waiting",
+    "RetryWithDefaultMethod",
+];
+/// A clerk records no payment at a provider as an entry. Such an entry can carry the key and the
+/// fencing token of a worker's attempt.
+const NEW_PAYMENT: &str = "RecordEntry of a payment";
+const REPLACED_PAYMENT: &str = "Act that replaces a payment";
 
 /// The roles that may call a method: any one of them is enough. Empty: every caller may. Method
 /// names are unique among the services of the client port.
@@ -34,15 +61,20 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
         | "PeekWork"
         | "GetDamage"
         | "GetReplication"
+        | "GetAccess"
         | "ReadAuditLog"
         | "ServerReflectionInfo" => &[Reader],
         // `billingd join` calls these.
         "AddLearner" | "PromoteMember" => &[Operator, Node],
-        "RemoveMember" | "TransferLeader" | "TakeSnapshot" | "PreviewChange" => &[Operator],
+        "RemoveMember" | "TransferLeader" | "TakeSnapshot" | REPLACED_PAYMENT => &[Operator],
+        "PreviewChange" => &[Operator, Clerk],
+        NEW_PAYMENT => &[Gate],
         "Backup" => &[Operator, Backup],
         _ => match Command::sender_of(method)? {
             Sender::Worker => &[Worker],
+            Sender::Gate | Sender::NamedGate if CLERK_METHODS.contains(&method) => &[Gate, Clerk],
             Sender::Gate | Sender::NamedGate => &[Gate],
+            Sender::Operator if CLERK_METHODS.contains(&method) => &[Operator, Clerk],
             Sender::Operator => &[Operator],
         },
     })
@@ -62,10 +94,14 @@ pub fn stricter_name(command: &Command) -> Option<&'static str> {
         }
         Command::RecordEntry(entry) => stricter_entry_name(&entry.kind),
         Command::RecordMoney(money) => stricter_entry_name(&money.record.kind),
+        Command::RecordCustomerPayment(_) => Some(NEW_PAYMENT),
         // A worker records the transfers and credit notes of its HTTP API, and undoes nothing.
         Command::Act(act) => match &act.action {
             Action::Record { money, .. } if !act.confirmed => {
                 stricter_entry_name(&money.record.kind)
+            }
+            Action::Record { money, .. } if money.record.kind == EntryKind::Payment => {
+                Some(REPLACED_PAYMENT)
             }
             _ => Some("Act other than a new entry"),
         },
@@ -78,11 +114,18 @@ pub fn stricter_name(command: &Command) -> Option<&'static str> {
 
 fn stricter_entry_name(kind: &EntryKind) -> Option<&'static str> {
     match kind {
-        // A plain charge run records these when it searches for earlier payments.
-        EntryKind::Payment | EntryKind::Refund { .. } => None,
+        // A plain charge run records these two without a token, in its search for earlier payments.
+        EntryKind::Payment => Some(NEW_PAYMENT),
+        EntryKind::Refund { .. } => None,
         EntryKind::Transfer | EntryKind::CreditNote => Some("RecordEntry by hand"),
         EntryKind::Dispute { .. } => Some("RecordEntry of a dispute"),
     }
+}
+
+/// Whether the caller may read the hashes of the bearer tokens. Both roles control the cluster.
+#[must_use]
+pub fn may_read_token_hashes(caller: &Principal) -> bool {
+    caller.roles().contains(&Operator) || caller.roles().contains(&Node)
 }
 
 /// Refuses a caller that lacks the role for `method`, such as `AcquireLease`. For some methods that

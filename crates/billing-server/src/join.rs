@@ -1,7 +1,8 @@
 //! `billingd join`: adds a new node to a running cluster. The node asks the cluster before it
 //! creates anything on disk, becomes a learner, and gets its vote once it has caught up. The
 //! command may be repeated at any point. The cluster decides whether the node may join. A node that
-//! has lost its disk cannot rejoin under its old id.
+//! has lost its disk cannot rejoin under its old id. A node does not join with a token or a CA that
+//! a member refuses.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,16 +11,20 @@ use billing_core::{MembershipReason, Rejection};
 use billing_env::{Env, within};
 use billing_proto::status::{CLUSTER_OF, FOLDER_ID};
 use billing_proto::v1::cluster_service_client::ClusterServiceClient;
+use billing_proto::v1::report_service_client::ReportServiceClient;
 use billing_proto::{Failure, v1};
 use billing_rpc::Connector;
 use billing_store::{Disk, Identity, StoreError};
 use billing_tls::{Credentials, HandshakeError, Tls, Token};
 use bytes::Bytes;
 use clap::Args;
+use futures::future::join_all;
 use hyper_util::rt::TokioIo;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Response, Status};
 
+use crate::accepted::Accepted;
+use crate::access::read_tokens;
 use crate::address::host_and_port;
 use crate::cluster_name::ledger_of;
 use crate::config::Config;
@@ -156,13 +161,55 @@ impl<'a> Members<'a> {
         }
     }
 
-    fn client(&self, address: &str) -> Result<ClusterServiceClient<Channel>, Status> {
+    fn connect(&self, address: &str) -> Result<(Channel, http::Uri), Status> {
         let origin = self
             .origin(address)
             .parse()
             .map_err(|_| Status::invalid_argument("no valid address"))?;
-        let channel = channel(self.env, &self.credentials, address)?;
+        Ok((channel(self.env, &self.credentials, address)?, origin))
+    }
+
+    fn client(&self, address: &str) -> Result<ClusterServiceClient<Channel>, Status> {
+        let (channel, origin) = self.connect(address)?;
         Ok(ClusterServiceClient::with_origin(channel, origin))
+    }
+
+    /// Asks one member for its tokens and CAs. `None`: it does not tell, as before version 0.5.
+    async fn accepted_at(&self, address: &str) -> Result<Option<Accepted>, Status> {
+        let (channel, origin) = self.connect(address)?;
+        let mut client = ReportServiceClient::with_origin(channel, origin);
+        let asked = client.get_access(self.request(v1::GetAccessRequest::default()));
+        match within(&*self.env.clock, STATUS_TIMEOUT, asked).await {
+            Some(Ok(answer)) => Accepted::from_answer(answer.into_inner())
+                .map_err(|error| Status::internal(error.to_string())),
+            Some(Err(status)) if status.code() == Code::Unimplemented => Ok(None),
+            Some(Err(status)) => Err(status),
+            None => Err(Status::deadline_exceeded("no answer in time")),
+        }
+    }
+
+    /// Asks all members at once for their tokens and CAs, until at least one answers. Returns the
+    /// answers by address.
+    async fn accepted(&self) -> Result<Vec<(&str, Option<Accepted>)>, Fatal> {
+        let begun = self.env.clock.monotonic();
+        loop {
+            let calls = self
+                .addresses
+                .iter()
+                .map(|address| self.accepted_at(address));
+            let mut answers = Vec::new();
+            let mut errors = Vec::new();
+            for (address, answer) in self.addresses.iter().zip(join_all(calls).await) {
+                match answer {
+                    Ok(accepted) => answers.push((address.as_str(), accepted)),
+                    Err(status) => errors.push(format!("{address}: {}", status.message())),
+                }
+            }
+            if !answers.is_empty() {
+                return Ok(answers);
+            }
+            wait(self.env, begun, errors.join("; ")).await?;
+        }
     }
 
     /// Calls one member after another until one answers. The call must be safe to repeat.
@@ -275,7 +322,7 @@ fn refused(rejection: &Rejection) -> Fatal {
 /// Adds this node to the cluster as a learner, then creates its folder. Retries for
 /// `CLUSTER_TIMEOUT` while the cluster does not answer or is making another change. If a former
 /// `join` has created the folder, only opens it, also when no member answers. Refuses a folder of
-/// another ledger, and an empty folder under a voter's id.
+/// another ledger, an empty folder under a voter's id, and outdated tokens or CAs.
 pub async fn enter(
     join: &JoinArgs,
     config: &Config,
@@ -336,6 +383,13 @@ pub async fn enter(
             billing_store::REJOIN
         )));
     }
+    if tls.is_some() || config.settings.access.token_hashes.is_some() {
+        let own = Accepted {
+            tokens: read_tokens(&config.settings)?,
+            authorities: tls.map(Tls::authorities).unwrap_or_default(),
+        };
+        check_accepted(&own, &members.accepted().await?)?;
+    }
     let add = v1::AddLearnerRequest {
         node_id: node,
         client_address: own.client.clone(),
@@ -369,6 +423,38 @@ pub async fn enter(
         created_unix_ms: env.clock.wall_ms(),
     };
     Ok(billing_store::create(path, &identity)?)
+}
+
+/// Refuses to join with a token or a CA that any member does not accept, because an operator may
+/// have revoked it there. Only warns if this node lacks one, or if a member does not tell.
+fn check_accepted(own: &Accepted, members: &[(&str, Option<Accepted>)]) -> Result<(), Fatal> {
+    for (member, accepted) in members {
+        let Some(accepted) = accepted else {
+            tracing::warn!(
+                member,
+                "a member does not tell its tokens and CAs: compare its files with this node's"
+            );
+            continue;
+        };
+        let outdated = own.beyond(accepted);
+        if !outdated.is_empty() {
+            return Err(Fatal::NotJoined(format!(
+                "this node would accept {}, and the member at {member} does not. Get the present \
+                 files with `billingctl cluster fetch-access`, or copy them from a member, and \
+                 repeat the command",
+                outdated.join(", ")
+            )));
+        }
+        let lacking = accepted.beyond(own).join(", ");
+        if !lacking.is_empty() {
+            tracing::warn!(
+                member,
+                lacking,
+                "a member accepts tokens or CAs that this node lacks: copy its files"
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Waits before the next call, or fails after `CLUSTER_TIMEOUT`.

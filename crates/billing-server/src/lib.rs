@@ -8,6 +8,7 @@
 // Without the process, some of its helpers have no caller. The default build finds real dead code.
 #![cfg_attr(not(feature = "program"), allow(dead_code))]
 
+mod accepted;
 pub mod access;
 pub mod address;
 pub mod cli;

@@ -66,6 +66,7 @@ pub struct Serving {
     node: Node,
     env: Env,
     api: ClientApi,
+    access: Option<Arc<Access>>,
     health: Health,
     readiness: watch::Sender<Readiness>,
     checking: JoinHandle<()>,
@@ -104,7 +105,9 @@ impl Serving {
         let backend = Backend::new(node.clone(), env.random.clone(), waiting.clone(), watchers);
         let searches = Searches::new(env.clock.clone(), limits.search_time_max);
         let readiness = watch::Sender::new(Err(STARTING));
-        let mut routes = services::routes(&backend, searches, readiness.subscribe());
+        let access = roles.access;
+        let mut routes =
+            services::routes(&backend, searches, readiness.subscribe(), access.clone());
         let health = Health::add_to(&mut routes)
             .await
             .map_err(io::Error::other)?;
@@ -116,7 +119,7 @@ impl Serving {
             node.folder_id().parse().map_err(io::Error::other)?,
             Arc::new(move |id| asked.is_cluster_folder(id)),
         )
-        .with_access(roles.access);
+        .with_access(access.clone());
         let routes = routes.routes();
         let api = admission.api(routes.clone());
         let checking = spawn(check_health(
@@ -144,6 +147,7 @@ impl Serving {
             node,
             env,
             api,
+            access,
             health,
             readiness,
             checking,
@@ -160,6 +164,11 @@ impl Serving {
     /// The gRPC services, for callers in this process.
     pub fn api(&self) -> ClientApi {
         self.api.clone()
+    }
+
+    /// The callers that this node knows. `None`: it checks no roles.
+    pub fn access(&self) -> Option<Arc<Access>> {
+        self.access.clone()
     }
 
     /// Returns a channel with this node's readiness, as the health service reports it.

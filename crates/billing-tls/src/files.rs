@@ -53,6 +53,8 @@ pub(crate) struct Loaded {
     pub servers: Vec<(Port, Arc<ServerConfig>)>,
     pub certificate_expires_unix: Option<i64>,
     pub authority_expires_unix: i64,
+    /// The trusted CAs, in DER.
+    pub authorities: Vec<Vec<u8>>,
     client_verifier: Arc<dyn ClientCertVerifier>,
     server_verifier: Arc<WebPkiServerVerifier>,
 }
@@ -152,6 +154,7 @@ impl Loaded {
             certificate_expires_unix: certificate::expires_unix(chain),
             authority_expires_unix: certificate::authority_expires_unix(authorities, chain)
                 .ok_or("holds no certificate")?,
+            authorities: authorities.iter().map(|der| der.to_vec()).collect(),
             client_verifier: required,
             server_verifier,
         })

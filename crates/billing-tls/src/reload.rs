@@ -96,6 +96,12 @@ impl Tls {
         self.loaded().authority_expires_unix
     }
 
+    /// Returns the certificate of each CA that is trusted now, in DER.
+    #[must_use]
+    pub fn authorities(&self) -> Vec<Vec<u8>> {
+        self.loaded().authorities.clone()
+    }
+
     /// Returns the version of the certificate files that is in use.
     pub(crate) fn loaded(&self) -> Arc<Loaded> {
         self.0.loaded.lock().clone()

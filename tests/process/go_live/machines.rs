@@ -87,6 +87,15 @@ impl Site {
         Ok(site)
     }
 
+    /// Adds the next machine, with a bundle from `cluster setup --join` and these arguments.
+    pub fn add_machine(&mut self, arguments: &str) -> Result<()> {
+        let setup = format!("billingctl cluster setup --dir setup --join {arguments}");
+        self.run(0, &setup)?.expect(0, &[])?;
+        self.machines += 1;
+        self.run(self.machines, INSTALL)?.expect(0, &[])?;
+        Ok(())
+    }
+
     /// Runs a shell's line in the desk's folder, with the programs and the `$ROOT` of this machine.
     /// Machine 0 is the desk.
     pub fn run(&self, machine: usize, line: &str) -> Result<Finished> {

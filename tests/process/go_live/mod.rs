@@ -1,6 +1,7 @@
 //! From a bundle to real money, with the package's scripts and real processes. Needs neither root
 //! nor systemd; `make test-install` tests with both.
 
+mod access;
 mod machines;
 mod standby;
 

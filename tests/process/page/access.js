@@ -3,7 +3,7 @@
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const { test } = require("node:test");
-const { open, billingctl, sees, checkAccessible } = require("./browser.js");
+const { open, billingctl, sees, follow, fill, confirm, checkAccessible } = require("./browser.js");
 
 const origin = `https://${process.env.PAGE_ADDRESS}`;
 // The browser does not know the test's authority.
@@ -11,6 +11,7 @@ const tls = { baseURL: origin, ignoreHTTPSErrors: true };
 const token = (name, role) =>
   billingctl(`token create --hashes tokens --name ${name} --roles ${role}`).trim();
 const [ana, ben] = [token("ana", "operator"), token("ben", "reader")];
+const dee = token("dee", "clerk");
 billingctl("cluster issue-cert --dir tls --name cy --roles operator");
 Object.assign(process.env, {
   BILLINGCTL_CACERT: "tls/ca.crt",
@@ -63,6 +64,53 @@ test("an operator acts by keyboard alone, and the audit log names her", async (t
   assert.equal((await page.reload()).status(), 401);
 });
 
+test("a clerk records and undoes a transfer, and has none of an operator's buttons", async (t) => {
+  const bills = "invoice_id,customer_id,amount_minor,currency\ninv-2,cus-1,900,EUR\n";
+  fs.writeFileSync("two.csv", bills);
+  billingctl("invoice submit two.csv");
+  billingctl("invoice paid early --even-if-unknown --reference deposit --amount", "30.00 EUR");
+  const [page, operator] = [await open(t, "/", tls), await open(t, "/", tls)];
+  await enter(page, page.getByLabel("Token"), dee);
+  await sees(page, "dee clerk");
+  await enter(operator, operator.getByLabel("Token"), ana);
+  await sees(operator, "ana operator");
+
+  await page.goto("/invoice?id=inv-2");
+  await follow(page, "Mark as paid");
+  await fill(page, { reference: "transfer 4712" });
+  await confirm(page);
+  await page.getByRole("link", { name: /^Undo / }).click();
+  await fill(page, { reason: "wrong invoice" });
+  for (const box of await page.getByRole("checkbox").all()) await box.check();
+  await confirm(page);
+  const history = billingctl("invoice history inv-2");
+  assert.match(history, /dee \(127\.0\.0\.1\).*transfer 4712[^]*dee \(127\.0\.0\.1\).*wrong invoice/);
+
+  const actions = async (viewer, path) => {
+    await viewer.goto(path);
+    const links = viewer.locator("a[href^='/action']");
+    return links.evaluateAll((all) => all.map((link) => new URL(link.href).searchParams.get("do")));
+  };
+  const checkHidden = async (path, hidden) => {
+    const all = await actions(operator, path);
+    assert(all.includes(hidden), `${path} has ${all}`);
+    assert.deepEqual(await actions(page, path), all.filter((name) => name !== hidden));
+    const url = `/action?do=${hidden}&${path.split("?")[1] ?? ""}`;
+    const posted = await page.request.post(url, { headers: { origin }, form: { reason: "x" } });
+    assert.equal(posted.status(), 403);
+  };
+  await checkHidden("/", "pause");
+  billingctl("cluster pause-charges --reason incident");
+  await checkHidden("/", "resume");
+  billingctl("cluster resume-charges --reason over");
+  billingctl("lease acquire inv-2 --ttl 2m");
+  await checkHidden("/invoice?id=inv-2", "force-release");
+  await checkHidden("/invoice?id=early", "state-debt");
+  await sees(page, 'Only an operator can choose "Enter the invoice amount"');
+  assert.equal(await page.locator("#next-actions .primary").count(), 0);
+  await checkAccessible(page);
+});
+
 test("a reader cannot act, and a revoked token ends the sign-in", async (t) => {
   const page = await open(t, "/", tls);
   const post = (path, form) =>
@@ -76,7 +124,7 @@ test("a reader cannot act, and a revoked token ends the sign-in", async (t) => {
   }
   assert.equal((await post("/action?do=pause", { reason: "x" })).status(), 403);
   // The node samples the counts by itself, although roles are on and the cluster is idle.
-  await sees(page, "1 of 1 invoices processed");
+  await sees(page, /1 of \d invoices processed/);
   fs.writeFileSync("tokens", "");
   await sees(page, "your sign-in has ended");
 });

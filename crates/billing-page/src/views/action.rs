@@ -36,17 +36,19 @@ const SHOW_PREVIEW: &str = "Show the new balance";
 const NEW_RECORDS_MAX: u32 = 50;
 
 /// Shows the form. If the operator has `posted` it and not only asked for the preview, performs the
-/// action. After a success it redirects. Only an operator may use it.
+/// action. After a success it redirects. Refuses a viewer without the role for the action.
 pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Response, Status> {
     let is_named = |action: &Action| action.name() == visit.query.get("do");
     let named = Action::ALL
         .into_iter()
         .find(is_named)
         .ok_or_else(|| Status::not_found("there is no such action"))?;
-    if !visit.is_operator() {
-        return Err(Status::permission_denied(
-            "this action needs the role operator",
-        ));
+    if !named.is_allowed(visit) {
+        return Err(Status::permission_denied(if visit.is_clerk() {
+            "this action needs the role operator"
+        } else {
+            "a change needs the role operator or clerk"
+        }));
     }
     if !named.has_invoice() {
         return show_for_cluster(visit, named, fields, posted).await;

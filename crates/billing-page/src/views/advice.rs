@@ -9,7 +9,7 @@ use billing_explain::text::{clean, span};
 use billing_proto::v1::{ActionKind, NextStepKind};
 use maud::{Markup, html};
 
-use super::buttons::{button, form_url, primary_button, undo_url};
+use super::buttons::{button, form_url, primary_button, undo_url, wording};
 use crate::actions::{Action, is_debit_running, next_actions};
 use crate::offers::Offers;
 use crate::visit::{Visit, invoice_url};
@@ -27,8 +27,13 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Marku
     let step = state.step().unwrap_or_default();
     let other_invoice = step.other_invoice_id();
     let id = state.invoice_id();
-    let newest = state.undoable().last().filter(|_| visit.is_operator());
+    let newest = state.undoable().last().filter(|_| visit.is_clerk());
     let void = newest.filter(|action| action.kind == ActionKind::Strike);
+    // The right answer may be the operator's, so the page then recommends none of the others.
+    let recommended = offers
+        .next
+        .first()
+        .filter(|_| offers.for_operator.is_empty());
     html! {
         p.outlook {
             (clean(text.trim_start()))
@@ -36,10 +41,13 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Marku
                 " " a href=(invoice_url(other_invoice)) { "Show " (other_invoice) }
             }
         }
+        @for action in &offers.for_operator {
+            p.note { "Only an operator can choose \"" (wording(*action).0) "\"." }
+        }
         div #next-actions .buttons {
-            @if let Some((first, rest)) = offers.next.split_first() {
-                (primary_button(*first, id))
-                @for action in rest { (button(visit, *action, id)) }
+            @for action in &offers.next {
+                @if Some(action) == recommended { (primary_button(*action, id)) }
+                @else { (button(visit, *action, id)) }
             }
             @if let Some(void) = void { a.button href=(undo_url(id, void)) { "Undo the void" } }
         }

@@ -162,10 +162,12 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
     }
 }
 
-/// A link to the form, for operators only. `id` names an invoice or a provider, or is empty.
+/// A link to the form, if the viewer may use it. `id` names an invoice or a provider, or is empty.
 pub fn button(visit: &Visit<'_>, action: Action, id: &str) -> Markup {
     html! {
-        @if visit.is_operator() { a.button href=(form_url(action, id)) { (wording(action).0) } }
+        @if action.is_allowed(visit) {
+            a.button href=(form_url(action, id)) { (wording(action).0) }
+        }
     }
 }
 

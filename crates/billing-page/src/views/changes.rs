@@ -1,4 +1,4 @@
-//! The card of an invoice's page with the actions that an operator can undo or correct.
+//! The card of an invoice's page with the actions that a clerk can undo or correct.
 
 use billing_explain::balance::entry_amount;
 use billing_explain::facts::{ActionFacts, InvoiceFacts};
@@ -13,7 +13,7 @@ use crate::visit::Visit;
 use crate::words::capitalized;
 
 /// Renders the actions, the newest first, and then the parts of other invoices' payments. Renders
-/// nothing without these, for any viewer but an operator, or for a cluster without journals.
+/// nothing without these, for a reader, or for a cluster without journals.
 pub fn changes(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
     let id = state.invoice_id();
     let parts: Vec<_> = state
@@ -21,7 +21,7 @@ pub fn changes(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
         .filter_map(|entry| Some((entry, entry.split_from.as_ref()?)))
         .collect();
     let is_empty = state.undoable().is_empty() && parts.is_empty();
-    if is_empty || state.journal.is_none() || !visit.is_operator() {
+    if is_empty || state.journal.is_none() || !visit.is_clerk() {
         return html! {};
     }
     html! {

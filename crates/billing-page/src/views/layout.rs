@@ -118,6 +118,7 @@ fn menu(visit: &Visit<'_>) -> Markup {
                 small {
                     @if !visit.identity.roles_checked { "no sign-in needed" }
                     @else if visit.is_operator() { "operator" }
+                    @else if visit.is_clerk() { "clerk" }
                     @else { "read only" }
                 }
             }

@@ -13,7 +13,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
-use billing_access::{Origin, Role};
+use billing_access::{Access, Origin, Role};
 use billing_observe::Scrape;
 use billing_proto::v1::GetIdentityRequest;
 use billing_proto::v1::cluster_service_client::ClusterServiceClient;
@@ -23,6 +23,7 @@ use http::{HeaderMap, StatusCode};
 use tokio::sync::{Mutex, watch};
 use tonic::{Code, Status};
 
+use crate::accepted::Accepted;
 use crate::node::{CallError, Consistency, Node};
 use crate::server::{Readiness, Serving};
 use ages::OldestInvoices;
@@ -35,6 +36,7 @@ const REUSE_PER_PAGE: Duration = Duration::from_millis(100);
 struct NodeMetrics {
     node: Node,
     api: ClientApi,
+    access: Option<Arc<Access>>,
     readiness: watch::Receiver<Readiness>,
     oldest: Mutex<OldestInvoices>,
     collection: Mutex<CollectionCounts>,
@@ -46,6 +48,7 @@ pub(crate) fn router(serving: &Serving) -> Router {
     let metrics = NodeMetrics {
         node: serving.node().clone(),
         api: serving.api(),
+        access: serving.access(),
         readiness: serving.readiness(),
         oldest: Mutex::default(),
         collection: Mutex::default(),
@@ -74,6 +77,15 @@ impl NodeMetrics {
         let ready = self.readiness.borrow().is_ok();
         scrape.gauge("billingd_ready", "1 while the node is healthy", ready);
         node::add(&mut scrape, &self.node);
+        let accepted = Accepted::now(self.access.as_deref(), self.node.tls());
+        scrape.info(
+            "billingd_access_info",
+            "Digests of the CAs and the bearer tokens that the node accepts",
+            vec![
+                ("authorities", accepted.authorities_digest()),
+                ("tokens", accepted.tokens.digest()),
+            ],
+        );
         let read = self.node.read(Consistency::Stale, |state| {
             ledger::add(&mut scrape, state);
             state.counts()

@@ -37,6 +37,7 @@ mod watchers;
 
 use std::sync::Arc;
 
+use billing_access::Access;
 use tokio::sync::watch::Receiver;
 use tonic::service::RoutesBuilder;
 
@@ -53,6 +54,7 @@ pub fn routes(
     backend: &Backend,
     searches: Searches,
     readiness: Receiver<Readiness>,
+    access: Option<Arc<Access>>,
 ) -> RoutesBuilder {
     let searches = Arc::new(searches);
     billing_rpc::client_routes(billing_rpc::ClientServices {
@@ -63,7 +65,7 @@ pub fn routes(
         debts: Arc::new(debt::Debts(backend.clone())),
         journals: Arc::new(journal::Journals(backend.clone(), searches.clone())),
         collections: Arc::new(collection::Collections(backend.clone(), Default::default())),
-        reports: Arc::new(report::Reports(backend.clone(), searches)),
+        reports: Arc::new(report::Reports(backend.clone(), searches, access)),
         cluster: Arc::new(cluster::Cluster(backend.clone(), readiness)),
     })
 }

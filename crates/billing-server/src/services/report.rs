@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use billing_access::Access;
 use billing_core::{Currency, CustomerId, Day, Group, InvoiceFilter, Ledger, OutOfBounds, Sums};
 use billing_proto::v1::report_service_server::ReportService;
 use billing_proto::{balance, request, status, v1};
@@ -10,10 +11,12 @@ use tonic::{Request, Response, Status};
 use super::archived::{self, disk_failed};
 use super::backend::Backend;
 use super::balance::page_of_balances;
+use super::caller::Caller;
 use super::failures::{call_failed, out_of_bounds};
 use super::page::PageRequest;
 use super::searches::Searches;
 use super::time_left::{count_from_now, leases_of};
+use crate::accepted::Accepted;
 
 /// Declined invoices of each currency in a report.
 const DECLINED_MAX: u32 = 20;
@@ -24,7 +27,8 @@ const AGES: [Option<u32>; 5] = [None, Some(0), Some(31), Some(61), Some(91)];
 const REPLACE_NODE: &str = "do not restart it, it may not start again. Make a backup, then \
     replace the node while it runs: billingd join --help";
 
-pub struct Reports(pub Backend, pub Arc<Searches>);
+/// Has no `Access` on a node that checks no roles.
+pub struct Reports(pub Backend, pub Arc<Searches>, pub Option<Arc<Access>>);
 
 #[tonic::async_trait]
 impl ReportService for Reports {
@@ -170,6 +174,22 @@ impl ReportService for Reports {
             standby.lag_ms = u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);
             response.standbys.push(standby);
         }
+        Ok(Response::new(response))
+    }
+
+    async fn get_access(
+        &self,
+        request: Request<v1::GetAccessRequest>,
+    ) -> Result<Response<v1::GetAccessResponse>, Status> {
+        let accepted = Accepted::now(self.2.as_deref(), self.0.node.tls());
+        let lists_tokens = Caller::new(request.extensions())
+            .principal()
+            .is_some_and(billing_rpc::may_read_token_hashes);
+        let mut response = v1::GetAccessResponse::default();
+        response.roles_checked = self.2.is_some();
+        response.tokens_digest = accepted.tokens.digest();
+        response.token_file = lists_tokens.then(|| accepted.tokens.to_string());
+        response.authorities = accepted.authorities;
         Ok(Response::new(response))
     }
 }

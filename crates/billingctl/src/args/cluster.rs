@@ -12,6 +12,10 @@ use super::certificates::{INIT_TLS_EXAMPLES, ISSUE_CERT_EXAMPLES, InitTls, Issue
 use super::setup::{SETUP_EXAMPLES, Setup};
 use super::shared::{Reason, host_port, timeout};
 
+const FETCH_ACCESS_EXAMPLES: &str = "\
+Examples:
+  billingctl cluster fetch-access --dir setup";
+
 const ADD_EXAMPLES: &str = "\
 Examples:
   billingd join --help    # the usual way: the new node adds itself
@@ -148,6 +152,16 @@ pub enum Cluster {
     /// Signs with the CA that init-tls created. Needs no cluster.
     #[command(after_help = ISSUE_CERT_EXAMPLES)]
     IssueCert(IssueCert),
+    /// Update the files `tokens` and `ca.crt` in a folder to the tokens and CAs of the cluster.
+    ///
+    /// Keeps only the tokens and CAs that every answering node accepts, and prints the changes.
+    /// Skips a file that the folder lacks. `tokens` needs the role operator or node.
+    #[command(after_help = FETCH_ACCESS_EXAMPLES)]
+    FetchAccess {
+        /// The folder of `cluster setup`, or that of a new node or worker.
+        #[arg(long, value_name = "DIR")]
+        dir: PathBuf,
+    },
     /// Allow charges after a restore, or after a bootstrap without --no-prior-charges. Audited.
     ///
     /// After a restore, run `billing-worker recover` first, once for each provider account, until

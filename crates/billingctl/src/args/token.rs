@@ -21,8 +21,8 @@ pub enum Token {
         /// The person or program, for the audit log. Tokens of one name share their sessions.
         #[arg(long)]
         name: String,
-        /// reader, backup, worker, gate, operator or node, separated by commas. billing-worker
-        /// needs worker,gate.
+        /// reader, clerk, backup, worker, gate, operator or node, separated by commas.
+        /// billing-worker needs worker,gate. Use clerk only once all nodes have version 0.5.
         #[arg(long, value_name = "LIST", value_delimiter = ',', required = true)]
         roles: Vec<Role>,
     },

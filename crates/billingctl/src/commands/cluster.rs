@@ -8,7 +8,7 @@ use billing_proto::v1::InvoiceStatus;
 use futures::{StreamExt, future::join_all};
 
 use super::{
-    backup, certificates,
+    access, backup, certificates,
     context::{Context, list_request},
     members, rehearsal_check, setup,
 };
@@ -40,6 +40,7 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
         Verb::CheckRehearsal { ledger_id } => rehearsal_check::run(context, &ledger_id).await,
         Verb::InitTls(init) => certificates::init_tls(context, &init),
         Verb::IssueCert(issue) => certificates::issue_cert(context, &issue),
+        Verb::FetchAccess { dir } => access::fetch(context, &dir).await,
         Verb::AllowCharges { evidence } => {
             context
                 .cluster

@@ -12,13 +12,15 @@ use futures::{
     stream::{self, BoxStream},
 };
 
+use super::access::ask_members;
 use super::context::{Context, PAGE_ROWS, list_request};
 use crate::{
     args::{Doctor, Format},
     cluster::{self, Cluster},
     doctor::{
         Certificate, Check, Expiries, Level, NAMED_MAX, Needs, NeedsRead, ObjectsToClose, Reviews,
-        TestPayments, damage_check, examine, go_live, replication, summary, table, unmatched_money,
+        TestPayments, access, damage_check, examine, go_live, replication, summary, table,
+        unmatched_money,
     },
     failure::{Exit, Problem, io_message, one_line},
     output::{InvoiceFacts, node::invoices_in},
@@ -55,6 +57,7 @@ pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Pr
     }
     let expiries = expiries(&context, &survey).await;
     checks.extend(expiries.map(|expiries| expiries.check(context.env.clock.wall_ms())));
+    checks.extend(access::check(&ask_members(cluster, &survey).await));
     let replications = replications(cluster, &survey).await;
     checks.extend(replication::checks(&survey, &replications));
     checks.extend(damage_check(&damage(cluster, &survey).await));

@@ -1,6 +1,7 @@
 //! Carries out each command: one file per noun, and one for each verb that needs more than a call.
 //! The cluster decides whether a change is allowed.
 
+mod access;
 mod act;
 mod audit;
 mod backup;

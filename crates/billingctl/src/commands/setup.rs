@@ -84,7 +84,9 @@ pub fn run(mut context: Context<'_, '_>, setup: &Setup) -> Result<Exit, Problem>
     let endpoints = endpoints.join(",");
     let tokens = match bootstrap {
         Some((_, name)) => plan.add_operator(dir, name, &endpoints, &*context.env.random)?,
-        None => read(dir, "tokens")?,
+        None if dir.join("tokens").exists() => read(dir, "tokens")?,
+        // The folder of a new CA has none. A joining machine fetches the present tokens anyway.
+        None => TokenFile::default().to_string(),
     };
     let nodes = [&setup.nodes[..], &setup.standbys].concat();
     for (node, subject) in nodes.iter().zip(node_subjects(&nodes)?) {
@@ -502,7 +504,12 @@ fn join_steps(setup: &Setup) -> Vec<String> {
     } else if !setup.standbys.is_empty() {
         start += " join --cluster HOST:PORT";
     }
-    let mut lines = vec![COPY_BUNDLES.to_owned(), start];
+    let mut lines = vec![
+        COPY_BUNDLES.to_owned(),
+        start,
+        "The command replaces the bundle's copies of `tokens` and `ca.crt` by those of the cluster."
+            .to_owned(),
+    ];
     if !setup.workers.is_empty() {
         lines.extend([
             "A new worker needs the key, the API tokens and the settings of a running one. Pipe this into the command:".to_owned(),

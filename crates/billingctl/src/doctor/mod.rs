@@ -1,5 +1,6 @@
 //! The checks of `billingctl doctor`. Each one is a pure function of the nodes' answers.
 
+pub mod access;
 mod balances;
 mod certificates;
 mod check;

@@ -1,6 +1,7 @@
 //! How answers look: each kind of answer has its JSON for programs and its lines or cells for
 //! people in one place, and [`Printer`] writes the one that was asked for. Calls no node.
 
+pub mod access;
 pub mod audit;
 pub mod backup;
 pub mod bundle;
