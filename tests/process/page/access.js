@@ -64,6 +64,24 @@ test("an operator acts by keyboard alone, and the audit log names her", async (t
   assert.equal((await page.reload()).status(), 401);
 });
 
+test("a reader cannot act, and a revoked token ends the sign-in", async (t) => {
+  const page = await open(t, "/", tls);
+  const post = (path, form) =>
+    page.request.post(path, { headers: { origin }, form, maxRedirects: 0 });
+  const signedIn = await post("/sign-in", { token: ben, next: "//other.example" });
+  assert.equal(signedIn.headers().location, "/");
+  for (const path of ["/invoice?id=inv-1", "/"]) {
+    await page.goto(path);
+    await sees(page, "ben read only");
+    assert.equal(await page.locator("a[href^='/action']").count(), 0);
+  }
+  assert.equal((await post("/action?do=pause", { reason: "x" })).status(), 403);
+  // The node samples the counts by itself, although roles are on and the cluster is idle.
+  await sees(page, "1 of 1 invoices processed");
+  billingctl("token revoke --hashes tokens --name ben");
+  await sees(page, "your sign-in has ended");
+});
+
 test("a clerk records and undoes a transfer, and has none of an operator's buttons", async (t) => {
   const bills = "invoice_id,customer_id,amount_minor,currency\ninv-2,cus-1,900,EUR\n";
   fs.writeFileSync("two.csv", bills);
@@ -109,22 +127,4 @@ test("a clerk records and undoes a transfer, and has none of an operator's butto
   await sees(page, 'Only an operator can choose "Enter the invoice amount"');
   assert.equal(await page.locator("#next-actions .primary").count(), 0);
   await checkAccessible(page);
-});
-
-test("a reader cannot act, and a revoked token ends the sign-in", async (t) => {
-  const page = await open(t, "/", tls);
-  const post = (path, form) =>
-    page.request.post(path, { headers: { origin }, form, maxRedirects: 0 });
-  const signedIn = await post("/sign-in", { token: ben, next: "//other.example" });
-  assert.equal(signedIn.headers().location, "/");
-  for (const path of ["/invoice?id=inv-1", "/"]) {
-    await page.goto(path);
-    await sees(page, "ben read only");
-    assert.equal(await page.locator("a[href^='/action']").count(), 0);
-  }
-  assert.equal((await post("/action?do=pause", { reason: "x" })).status(), 403);
-  // The node samples the counts by itself, although roles are on and the cluster is idle.
-  await sees(page, /1 of \d invoices processed/);
-  fs.writeFileSync("tokens", "");
-  await sees(page, "your sign-in has ended");
 });
