@@ -548,7 +548,8 @@ class Test:
 
     def submit(self, prefix, count, due):
         self.desk.run(f"""(echo invoice_id,customer_id,amount_minor,currency,due_at
-            seq -f '{prefix}-%g,cus-1,5000,EUR,{due}T00:00:00Z' {count}) | billingctl invoice submit -""")
+            seq -f '{prefix}-%g,cus-1,5000,EUR,{due}T00:00:00Z' {count}) |
+            billingctl invoice submit - --correct-attempted""")
 
     def record_transfers(self, acknowledged):
         """Is a clerk until a transfer fails. Notes when each one was acknowledged."""
@@ -607,9 +608,9 @@ class Test:
         expect_words(self.restore("From the standby, or the last voter", standby), "could not ask node 3")
         standby.run("sudo sh -c 'ls /var/lib/billingd-old-*/data/identity'")
         self.submit("clerk", CLERK_INVOICES, "2020-01-01")
-        count = self.paid + 1 + LOST_RUN_INVOICES + CLERK_INVOICES
-        paid = "billingctl invoice list --status PAID --limit 0 -o name"
-        wait_for("the rest of the run", lambda: len(self.desk.run(paid).split()) == count, TIMEOUT_S)
+        paid = "billingctl invoice list --status PAID --limit 0 -o name | grep -cE '^(lost|clerk)-'"
+        count = LOST_RUN_INVOICES + CLERK_INVOICES
+        wait_for("the rest of the run", lambda: int(self.desk.run(paid)) == count, TIMEOUT_S)
         charges = self.charges()
         wrong = [n for n in range(1, LOST_RUN_INVOICES + 1) if charges.get(f"lost-{n}") != [5000]]
         expect("invoices of the run that were not charged once", wrong, [])

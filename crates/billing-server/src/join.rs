@@ -10,6 +10,7 @@ use billing_core::{MembershipReason, Rejection};
 use billing_env::{Env, within};
 use billing_proto::status::{CLUSTER_OF, FOLDER_ID};
 use billing_proto::v1::cluster_service_client::ClusterServiceClient;
+use billing_proto::v1::report_service_client::ReportServiceClient;
 use billing_proto::{Failure, v1};
 use billing_rpc::Connector;
 use billing_store::{Disk, Identity, StoreError};
@@ -210,6 +211,20 @@ impl<'a> Members<'a> {
         })
     }
 
+    /// The cluster's name, from the first address in `--cluster` that tells it. A node before
+    /// version 0.5 does not.
+    async fn cluster_name(&self) -> Option<String> {
+        for address in self.given {
+            let channel = channel(self.env, &self.credentials, address).ok()?;
+            let mut client = ReportServiceClient::new(channel);
+            let asked = client.get_replication(self.request(v1::GetReplicationRequest::default()));
+            if let Some(Ok(answer)) = within(&*self.env.clock, STATUS_TIMEOUT, asked).await {
+                return Some(answer.into_inner().cluster);
+            }
+        }
+        None
+    }
+
     /// The cluster's status as the leader sees it. Without a known leader, as the member that
     /// answered sees it.
     async fn status(&mut self) -> Result<v1::GetStatusResponse, CallFailed> {
@@ -275,7 +290,7 @@ fn refused(rejection: &Rejection) -> Fatal {
 /// Adds this node to the cluster as a learner, then creates its folder. Retries for
 /// `CLUSTER_TIMEOUT` while the cluster does not answer or is making another change. If a former
 /// `join` has created the folder, only opens it, also when no member answers. Refuses a folder of
-/// another ledger, and an empty folder under a voter's id.
+/// another ledger or from before a restore, and an empty folder under a voter's id.
 pub async fn enter(
     join: &JoinArgs,
     config: &Config,
@@ -314,6 +329,17 @@ pub async fn enter(
                 found: ledger_of(&here).to_owned(),
                 expected: status.ledger_id,
             }));
+        }
+        // Two such nodes would bring the lost cluster back beside the restored one.
+        if member(&status, node).is_none()
+            && let Some(name) = members.cluster_name().await
+            && name != here
+        {
+            return Err(Fatal::NotJoined(format!(
+                "folder {} is of cluster {here}, and the ledger now runs in the restored cluster {name}: move the folder aside, \
+                 and repeat the command",
+                path.display()
+            )));
         }
         // This node is a member already, and starts as with `run`.
         return Ok(billing_store::open(path, node, None)?);

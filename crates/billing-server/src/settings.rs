@@ -59,8 +59,8 @@ pub struct Settings {
     #[arg(long, value_name = "NAME", env = "BILLINGD_LEDGER_ID")]
     pub ledger_id: Option<LedgerId>,
 
-    /// This node only keeps a copy of the ledger, usually at another site. It bootstraps no cluster,
-    /// and the cluster refuses to give it a vote
+    /// This node only keeps a copy of the ledger, usually at another site. It bootstraps no
+    /// cluster, and the cluster refuses to give it a vote
     #[arg(long, env = "BILLINGD_STANDBY")]
     pub standby: bool,
 

@@ -1,4 +1,4 @@
-//! Asks the other members of a lost cluster what is left of it, and decides whether one node may
+//! Asks the other members of a lost cluster for their state, and decides whether one node may
 //! become the whole cluster. A member that does not answer proves nothing: it may be cut off, and
 //! its workers may still charge.
 
@@ -88,8 +88,8 @@ impl LostCluster {
     }
 
     /// Refuses the restore if the ledger still has a cluster, or could have one again. Without
-    /// `even_if_older`, also refuses it if a member has a newer log. Otherwise returns lines for the
-    /// operator that say which members were compared.
+    /// `even_if_older`, also refuses it if a member has a newer log. Otherwise returns lines for
+    /// the operator that say which members were compared.
     pub fn judge(
         &self,
         answers: &BTreeMap<u64, Answer>,

@@ -229,8 +229,8 @@ async fn receive(
 }
 
 /// Returns the bytes of one part in the file. A compressed part is a gzip member of its own, and a
-/// gzip file may have any number of those. That costs little: a part has up to 1 MiB, and gzip looks
-/// back only 32 KiB.
+/// gzip file may have any number of those. That costs little: a part has up to 1 MiB, and gzip
+/// looks back only 32 KiB.
 fn encode(part: &v1::BackupResponse, compress: bool) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     if compress {
