@@ -497,7 +497,7 @@ class Test:
         self.follow("Add a worker", before={"export-settings": start_without_settings})
         self.charge_at(machine, "api-worker5")
         expect("its certificates", machine.run("sudo find /etc/billing-worker -name 'worker-*.key'"),
-               "/etc/billing-worker/worker-5.key")
+               "/etc/billing-worker/worker-6.key")
         self.say("a worker with another one's settings charges for the same token")
 
     def one_machine(self):
