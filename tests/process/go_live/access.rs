@@ -44,6 +44,7 @@ async fn a_node_does_not_join_with_a_revoked_token_or_a_ca_that_the_cluster_lack
     site.check(&format!(
         "2$ cp $ROOT/bundle/billingd/* $ROOT/etc/billingd; {join} => 9 => of ana (operator) => fetch-access
          desk$ {fetch} 2/etc/billingd --token-file cy.token => 2 => need the role operator or node
+         desk$ unset BILLINGCTL_CACERT BILLINGCTL_CERT BILLINGCTL_KEY; {fetch} 2/etc/billingd => 2 => only over TLS
          desk$ cmp setup/ca.crt 2/etc/billingd/ca.crt => 0
          desk$ {fetch} 2/etc => 2 => has neither
          desk$ {fetch} 2/etc/billingd => 0 => removed => of ana => added => of cy (clerk) => CA

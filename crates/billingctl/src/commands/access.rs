@@ -66,6 +66,14 @@ pub async fn fetch(mut context: Context<'_, '_>, dir: &Path) -> Result<Exit, Pro
         let what = format!("{} has neither {TOKENS} nor {AUTHORITIES}", dir.display());
         return Err(Problem::failed(what, "create each file that you need"));
     }
+    // Without TLS, any program at the endpoint's address could name a CA of its own.
+    if has(AUTHORITIES) && context.cluster.configured_client()?.tls().is_none() {
+        let what = format!("{AUTHORITIES} is fetched only over TLS; nothing changed");
+        return Err(Problem::failed(
+            what,
+            "pass --cacert, or set BILLINGCTL_CACERT",
+        ));
+    }
     let answers = present_answers(&mut context).await?;
     // A missing role must not leave one of the two files updated.
     let tokens = has(TOKENS).then(|| common_tokens(&answers)).transpose()?;
