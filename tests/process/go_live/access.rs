@@ -70,6 +70,7 @@ async fn a_new_voter_standby_and_worker_get_the_present_tokens_and_cas() -> Resu
          2$ {FIRST_START} {JOIN} --voter --allow-even => 0 => of ana (operator)
          2$ [ ! -e {TOKENS}.unchecked ] => 0
          3$ {FIRST_START} {JOIN} => 0
+         4$ tar -cf other.tar -C new ca.crt; {FIRST_START} <other.tar => 2 => stdin must be
          4$ {FIRST_START} <saved.tar => 0 => accepts these API tokens => application
          4$ cmp 1/etc/billingd/ca.crt $ROOT/etc/billing-worker/ca.crt => 0
          4$ [ ! -e $ROOT/bundle ] => 0
