@@ -465,8 +465,9 @@ fn check_accepted(own: &Accepted, members: &[(&str, Option<Accepted>)]) -> Resul
         let outdated = own.beyond(accepted);
         if !outdated.is_empty() {
             return Err(Fatal::NotJoined(format!(
-                "this node would accept {}, and the member at {member} does not. Get the present \
-                 files with `billingctl cluster fetch-access`, or copy them from a member, and \
+                "this node would accept {}, and the member at {member} does not. If this node's \
+                 files are outdated, get the present ones with `billingctl cluster fetch-access`, \
+                 or copy them from a member. If they are newer, copy them to that member. Then \
                  repeat the command",
                 outdated.join(", ")
             )));
