@@ -1,7 +1,8 @@
 //! `billingd join`: adds a new node to a running cluster. The node asks the cluster before it
 //! creates anything on disk, becomes a learner, and gets its vote once it has caught up. The
 //! command may be repeated at any point. The cluster decides whether the node may join. A node that
-//! has lost its disk cannot rejoin under its old id.
+//! has lost its disk cannot rejoin under its old id. A node does not join with a token or a CA that
+//! a member refuses.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,16 +11,20 @@ use billing_core::{MembershipReason, Rejection};
 use billing_env::{Env, within};
 use billing_proto::status::{CLUSTER_OF, FOLDER_ID};
 use billing_proto::v1::cluster_service_client::ClusterServiceClient;
+use billing_proto::v1::report_service_client::ReportServiceClient;
 use billing_proto::{Failure, v1};
 use billing_rpc::Connector;
 use billing_store::{Disk, Identity, StoreError};
 use billing_tls::{Credentials, HandshakeError, Tls, Token};
 use bytes::Bytes;
 use clap::Args;
+use futures::future::join_all;
 use hyper_util::rt::TokioIo;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Response, Status};
 
+use crate::accepted::Accepted;
+use crate::access::read_tokens;
 use crate::address::host_and_port;
 use crate::cluster_name::ledger_of;
 use crate::config::Config;
@@ -72,11 +77,17 @@ pub struct JoinArgs {
 }
 
 impl JoinArgs {
-    /// Refuses `--bootstrap`, and a `--replaces` that is 0 or this node's own id.
+    /// Refuses `--bootstrap`, a vote for a standby, and a `--replaces` that is 0 or this node's own
+    /// id.
     pub fn check(&self, config: &Config) -> Result<(), Fatal> {
         if config.bootstrap.is_some() {
             return Err(Fatal::Settings(
                 "--bootstrap creates a new cluster: leave it out to join another one".to_owned(),
+            ));
+        }
+        if config.settings.standby && self.wants_vote() {
+            return Err(Fatal::Settings(
+                "a standby gets no vote: leave out --voter and --replaces".to_owned(),
             ));
         }
         if let Some(old) = self.replaces
@@ -150,22 +161,55 @@ impl<'a> Members<'a> {
         }
     }
 
-    fn client(&self, address: &str) -> Result<ClusterServiceClient<Channel>, Status> {
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+    fn connect(&self, address: &str) -> Result<(Channel, http::Uri), Status> {
         let origin = self
             .origin(address)
             .parse()
             .map_err(|_| Status::invalid_argument("no valid address"))?;
-        let env = self.env.clone();
-        let credentials = self.credentials.clone();
-        let address = address.to_owned();
-        let connector = Connector::new(tower::service_fn(move |_| {
-            let connecting = credentials.connect(&env, &address, STATUS_TIMEOUT);
-            async move { Ok(TokioIo::new(connecting.await?)) }
-        }));
-        let channel = billing_rpc::channel(&endpoint.connect_timeout(STATUS_TIMEOUT), connector);
+        Ok((channel(self.env, &self.credentials, address)?, origin))
+    }
+
+    fn client(&self, address: &str) -> Result<ClusterServiceClient<Channel>, Status> {
+        let (channel, origin) = self.connect(address)?;
         Ok(ClusterServiceClient::with_origin(channel, origin))
+    }
+
+    /// Asks one member for its tokens and CAs. `None`: it does not tell, as before version 0.5.
+    async fn accepted_at(&self, address: &str) -> Result<Option<Accepted>, Status> {
+        let (channel, origin) = self.connect(address)?;
+        let mut client = ReportServiceClient::with_origin(channel, origin);
+        let asked = client.get_access(self.request(v1::GetAccessRequest::default()));
+        match within(&*self.env.clock, STATUS_TIMEOUT, asked).await {
+            Some(Ok(answer)) => Accepted::from_answer(answer.into_inner())
+                .map_err(|error| Status::internal(error.to_string())),
+            Some(Err(status)) if status.code() == Code::Unimplemented => Ok(None),
+            Some(Err(status)) => Err(status),
+            None => Err(Status::deadline_exceeded("no answer in time")),
+        }
+    }
+
+    /// Asks all members at once for their tokens and CAs, until at least one answers. Returns the
+    /// answers by address.
+    async fn accepted(&self) -> Result<Vec<(&str, Option<Accepted>)>, Fatal> {
+        let begun = self.env.clock.monotonic();
+        loop {
+            let calls = self
+                .addresses
+                .iter()
+                .map(|address| self.accepted_at(address));
+            let mut answers = Vec::new();
+            let mut errors = Vec::new();
+            for (address, answer) in self.addresses.iter().zip(join_all(calls).await) {
+                match answer {
+                    Ok(accepted) => answers.push((address.as_str(), accepted)),
+                    Err(status) => errors.push(format!("{address}: {}", status.message())),
+                }
+            }
+            if !answers.is_empty() {
+                return Ok(answers);
+            }
+            wait(self.env, begun, errors.join("; ")).await?;
+        }
     }
 
     /// Calls one member after another until one answers. The call must be safe to repeat.
@@ -213,6 +257,20 @@ impl<'a> Members<'a> {
         })
     }
 
+    /// The cluster's name, from the first address in `--cluster` that tells it. A node before
+    /// version 0.5 does not.
+    async fn cluster_name(&self) -> Option<String> {
+        for address in self.given {
+            let channel = channel(self.env, &self.credentials, address).ok()?;
+            let mut client = ReportServiceClient::new(channel);
+            let asked = client.get_replication(self.request(v1::GetReplicationRequest::default()));
+            if let Some(Ok(answer)) = within(&*self.env.clock, STATUS_TIMEOUT, asked).await {
+                return Some(answer.into_inner().cluster);
+            }
+        }
+        None
+    }
+
     /// The cluster's status as the leader sees it. Without a known leader, as the member that
     /// answered sees it.
     async fn status(&mut self) -> Result<v1::GetStatusResponse, CallFailed> {
@@ -240,7 +298,27 @@ impl<'a> Members<'a> {
     }
 }
 
-fn is_denied(status: &Status) -> bool {
+/// A connection to a node's address for clients, which opens at the first call.
+pub(crate) fn channel(
+    env: &Env,
+    credentials: &Credentials,
+    address: &str,
+) -> Result<Channel, Status> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))
+        .map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let env = env.clone();
+    let credentials = credentials.clone();
+    let address = address.to_owned();
+    let connector = Connector::new(tower::service_fn(move |_| {
+        let connecting = credentials.connect(&env, &address, STATUS_TIMEOUT);
+        async move { Ok(TokioIo::new(connecting.await?)) }
+    }));
+    let endpoint = endpoint.connect_timeout(STATUS_TIMEOUT);
+    Ok(billing_rpc::channel(&endpoint, connector))
+}
+
+/// Whether a call has failed because of a certificate or a token.
+pub(crate) fn is_denied(status: &Status) -> bool {
     matches!(
         status.code(),
         Code::Unauthenticated | Code::PermissionDenied
@@ -258,7 +336,8 @@ fn refused(rejection: &Rejection) -> Fatal {
 /// Adds this node to the cluster as a learner, then creates its folder. Retries for
 /// `CLUSTER_TIMEOUT` while the cluster does not answer or is making another change. If a former
 /// `join` has created the folder, only opens it, also when no member answers. Refuses a folder of
-/// another ledger, and an empty folder under a voter's id.
+/// another ledger or from before a restore, an empty folder under a voter's id, and outdated tokens
+/// or CAs.
 pub async fn enter(
     join: &JoinArgs,
     config: &Config,
@@ -298,8 +377,29 @@ pub async fn enter(
                 expected: status.ledger_id,
             }));
         }
+        // Two such nodes would bring the lost cluster back beside the restored one.
+        if member(&status, node).is_none()
+            && let Some(name) = members.cluster_name().await
+            && name != here
+        {
+            return Err(Fatal::NotJoined(format!(
+                "folder {} is of cluster {here}, and the ledger now runs in the restored cluster {name}: move the folder aside, \
+                 and repeat the command",
+                path.display()
+            )));
+        }
         // This node is a member already, and starts as with `run`.
         return Ok(billing_store::open(path, node, None)?);
+    }
+    // The next start would refuse the folder.
+    if let Some(named) = &config.settings.ledger_id
+        && !status.ledger_id.is_empty()
+        && named.as_str() != status.ledger_id
+    {
+        return Err(Fatal::NotJoined(format!(
+            "the cluster has ledger {}, and this node's `ledger_id` is {named}: correct that setting, or --cluster",
+            status.ledger_id
+        )));
     }
     if let Some(known) = member(&status, node).filter(|known| known.voter) {
         return Err(Fatal::NotJoined(format!(
@@ -308,6 +408,13 @@ pub async fn enter(
             path.display(),
             billing_store::REJOIN
         )));
+    }
+    if tls.is_some() || config.settings.access.token_hashes.is_some() {
+        let own = Accepted {
+            tokens: read_tokens(&config.settings)?,
+            authorities: tls.map(Tls::authorities).unwrap_or_default(),
+        };
+        check_accepted(&own, &members.accepted().await?)?;
     }
     let add = v1::AddLearnerRequest {
         node_id: node,
@@ -342,6 +449,39 @@ pub async fn enter(
         created_unix_ms: env.clock.wall_ms(),
     };
     Ok(billing_store::create(path, &identity)?)
+}
+
+/// Refuses to join with a token or a CA that any member does not accept, because an operator may
+/// have revoked it there. Only warns if this node lacks one, or if a member does not tell.
+fn check_accepted(own: &Accepted, members: &[(&str, Option<Accepted>)]) -> Result<(), Fatal> {
+    for (member, accepted) in members {
+        let Some(accepted) = accepted else {
+            tracing::warn!(
+                member,
+                "a member does not tell its tokens and CAs: compare its files with this node's"
+            );
+            continue;
+        };
+        let outdated = own.beyond(accepted);
+        if !outdated.is_empty() {
+            return Err(Fatal::NotJoined(format!(
+                "this node would accept {}, and the member at {member} does not. If this node's \
+                 files are outdated, get the present ones with `billingctl cluster fetch-access`, \
+                 or copy them from a member. If they are newer, copy them to that member. Then \
+                 repeat the command",
+                outdated.join(", ")
+            )));
+        }
+        let lacking = accepted.beyond(own).join(", ");
+        if !lacking.is_empty() {
+            tracing::warn!(
+                member,
+                lacking,
+                "a member accepts tokens or CAs that this node lacks: copy its files"
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Waits before the next call, or fails after `CLUSTER_TIMEOUT`.
@@ -413,6 +553,10 @@ pub async fn finish(join: &JoinArgs, node: &Node, env: &Env) -> Result<(), Fatal
             let applied = here.applied.unwrap_or(0);
             let behind = status.last_log_index.saturating_sub(applied);
             let caught_up = known.is_some() && applied > 0 && behind <= PROMOTE_LAG_MAX;
+            if caught_up && node.is_standby() {
+                tracing::info!(behind, "joined: this node is a standby that has caught up");
+                return Ok(());
+            }
             if caught_up && !join.wants_vote() {
                 tracing::info!(
                     behind,

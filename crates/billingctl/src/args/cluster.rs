@@ -12,6 +12,10 @@ use super::certificates::{INIT_TLS_EXAMPLES, ISSUE_CERT_EXAMPLES, InitTls, Issue
 use super::setup::{SETUP_EXAMPLES, Setup};
 use super::shared::{Reason, host_port, timeout};
 
+const FETCH_ACCESS_EXAMPLES: &str = "\
+Examples:
+  billingctl cluster fetch-access --dir setup";
+
 const ADD_EXAMPLES: &str = "\
 Examples:
   billingd join --help    # the usual way: the new node adds itself
@@ -35,7 +39,7 @@ const BACKUP_EXAMPLES: &str = "\
 Examples:
   billingctl cluster backup --out ledger.backup
   billingctl cluster backup --out - | zstd > ledger.backup.zst
-  billingctl cluster backup --dir /var/backups/billingd --keep 7
+  billingctl cluster backup --dir /var/backups/billingd --keep 7 --compress
   billingctl cluster verify ledger.backup -o json | jq .applied_index";
 
 const RESTORE_EXAMPLES: &str = "\
@@ -106,7 +110,7 @@ pub enum Cluster {
     Backup(Backup),
     /// Verify a backup and the ledger in it, and show its contents. Needs no cluster.
     Verify {
-        /// A file that `cluster backup` has written.
+        /// A file that `cluster backup` has written, plain or compressed with gzip.
         file: PathBuf,
     },
     /// Create the data folders of a new cluster from a backup. Changes no running cluster.
@@ -148,6 +152,16 @@ pub enum Cluster {
     /// Signs with the CA that init-tls created. Needs no cluster.
     #[command(after_help = ISSUE_CERT_EXAMPLES)]
     IssueCert(IssueCert),
+    /// Update the files `tokens` and `ca.crt` in a folder to the tokens and CAs of the cluster.
+    ///
+    /// Keeps only the tokens and CAs that every answering node accepts, and prints the changes.
+    /// Skips a file that the folder lacks. `tokens` needs the role operator or node.
+    #[command(after_help = FETCH_ACCESS_EXAMPLES)]
+    FetchAccess {
+        /// The folder of `cluster setup`, or that of a new node or worker.
+        #[arg(long, value_name = "DIR")]
+        dir: PathBuf,
+    },
     /// Allow charges after a restore, or after a bootstrap without --no-prior-charges. Audited.
     ///
     /// After a restore, run `billing-worker recover` first, once for each provider account, until
@@ -205,6 +219,9 @@ pub struct Backup {
     /// After a successful backup, delete all but the newest COUNT backups of this ledger in --dir.
     #[arg(long, value_name = "COUNT", conflicts_with = "out")]
     pub keep: Option<NonZeroUsize>,
+    /// Compress the backup with gzip. In --dir, its name then ends in .gz.
+    #[arg(long, env = "BILLINGCTL_BACKUP_COMPRESS", hide_env_values = true)]
+    pub compress: bool,
 }
 
 #[derive(Debug, Args)]
@@ -220,7 +237,7 @@ pub struct PauseProvider {
 
 #[derive(Debug, Args)]
 pub struct Restore {
-    /// A file that `cluster backup` has written.
+    /// A file that `cluster backup` has written, plain or compressed with gzip.
     pub file: PathBuf,
     /// All nodes of the new cluster: their ids, addresses for clients, and addresses for other
     /// nodes.

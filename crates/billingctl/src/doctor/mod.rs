@@ -1,5 +1,6 @@
 //! The checks of `billingctl doctor`. Each one is a pure function of the nodes' answers.
 
+pub mod access;
 mod balances;
 mod certificates;
 mod check;
@@ -8,6 +9,7 @@ pub mod go_live;
 mod ledger;
 mod needs;
 mod nodes;
+pub mod replication;
 mod reviews;
 
 use crate::survey::Survey;
