@@ -570,12 +570,12 @@ class Test:
         self.submit("clerk", CLERK_INVOICES, "2099-01-01")
         self.provider("/_config/faults", "-d 'lose_reply_every=40&delay_ms=2000..3000'")
         self.submit("lost", LOST_RUN_INVOICES, "2020-01-01")
+        self.wait_for_more_charges()
         acknowledged = {}
         with ThreadPoolExecutor() as pool:
             clerk = pool.submit(self.record_transfers, acknowledged)
             try:
-                wait_for("40 transfers", lambda: len(acknowledged) >= 40 or clerk.done(), TIMEOUT_S)
-                self.wait_for_more_charges()
+                wait_for("40 transfers", lambda: len(acknowledged) >= 40 or clerk.done())
             finally:
                 lost_at = time.monotonic()
                 for machine in *self.each, self.machines["worker5"]:
