@@ -83,9 +83,10 @@ impl Stragglers {
         *self.0.lock() = nodes;
     }
 
-    /// Fails once for each time that `node` was set.
-    fn check(&self, node: u64) -> Rpc<()> {
-        if self.0.lock().remove(&node) {
+    /// Fails once for each time that `node` was set. A heartbeat never fails: its failure would
+    /// free no entry, and the stream of entries would go on.
+    fn check(&self, node: u64, lane: Lane) -> Rpc<()> {
+        if lane == Lane::Entries && self.0.lock().remove(&node) {
             let why = "it lags too far to catch up from the log";
             return Err(failure(Status::aborted(why)));
         }
@@ -350,6 +351,7 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
             let patience = self.network.patience;
             let timeout = self.timeout(RPCTypes::AppendEntries, patience);
             let target = self.target;
+            let lane = self.lane;
             let acknowledged = self.network.acknowledged.clone();
             let stragglers = self.network.stragglers.clone();
             let stream = futures::stream::unfold(Some((answers, 0)), move |state| {
@@ -368,7 +370,9 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
                             Err(_) if !waiting => continue,
                             Err(_) => return Some((Err(timeout), None)),
                         };
-                        let result = stragglers.check(target).and_then(|()| append_answer(next));
+                        let result = stragglers
+                            .check(target, lane)
+                            .and_then(|()| append_answer(next));
                         if let (Ok(Ok(Some(matching))), Some(&vote)) = (&result, vote.get()) {
                             let index = matching.index;
                             acknowledged.record(target, Acknowledgement { vote, index });
@@ -610,5 +614,15 @@ mod tests {
             sent(vec![append(1, 0, 7), elsewhere]).await,
             [(1, 0, Some(7)), (1, 1, Some(7))]
         );
+    }
+
+    #[test]
+    fn only_the_entries_of_a_straggler_fail_and_only_once() {
+        let stragglers = Stragglers::default();
+        stragglers.set(BTreeSet::from([9]));
+        assert!(stragglers.check(9, Lane::Heartbeats).is_ok());
+        assert!(stragglers.check(2, Lane::Entries).is_ok());
+        assert!(stragglers.check(9, Lane::Entries).is_err());
+        assert!(stragglers.check(9, Lane::Entries).is_ok());
     }
 }
