@@ -11,8 +11,9 @@ use anyhow::{Context, Result, ensure};
 use crate::table::{FACTS, Release, since};
 
 /// Changes that docs/CHANGELOG.md announces: subject, released fact, today's fact.
-const ANNOUNCED: [(&str, &str, &str); 2] = [
+const ANNOUNCED: [(&str, &str, &str); 3] = [
     ("billing-worker --concurrency", "default 16", "default 64"),
+    ("billing-worker --grace", "default 30s", "default 5s"),
     // The released annotation was that of the generator under `@contextmanager`. Callers have
     // always got a context manager.
     (

@@ -5,15 +5,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_env::Clock;
+use billing_env::{Clock, Readings};
 use parking_lot::RwLock;
 use tokio_util::sync::CancellationToken;
 
 use crate::token_file::{Hash, read_text, sha256};
 use crate::{Identity, OperatorToken, Origin, Principal, Role, TokenEntry, TokenFile};
 
-/// Time between two reads of the token file. A change counts once two reads agree, so a node does
-/// not act on a file that `cp` or an editor is still writing.
+/// Time between two reads of the token file. A change counts once two reads agree.
 const READ_EVERY: Duration = Duration::from_millis(250);
 /// The name of a caller that sends the operator token as a bearer token.
 const OPERATOR_TOKEN_NAME: &str = "operator-token";
@@ -123,8 +122,7 @@ impl Access {
     /// file is missing or invalid, all its tokens are revoked: the change may have been meant to
     /// revoke one.
     pub async fn follow(self: Arc<Self>, path: PathBuf, clock: Arc<dyn Clock>) {
-        let mut previous = None;
-        let mut in_use = None;
+        let mut readings = Readings::default();
         loop {
             clock.sleep(READ_EVERY).await;
             let file = path.clone();
@@ -133,12 +131,9 @@ impl Access {
             let Ok(text) = tokio::task::spawn_blocking(read).await else {
                 return;
             };
-            if previous.as_ref() != Some(&text) {
-                previous = Some(text);
-            } else if in_use != previous {
-                in_use.clone_from(&previous);
+            if let Some(changed) = readings.note(text).filter(|stable| stable.is_new) {
                 let parse = |text: String| text.parse::<TokenFile>().map_err(|e| e.to_string());
-                let tokens = text.and_then(parse);
+                let tokens = changed.contents.and_then(parse);
                 let file = path.display();
                 match &tokens {
                     Ok(read) => tracing::info!(%file, tokens = read.entries.len(), "tokens loaded"),

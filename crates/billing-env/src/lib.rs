@@ -11,6 +11,7 @@ mod net;
 mod pause;
 mod programs;
 mod random;
+mod reload;
 mod wait;
 
 use std::sync::Arc;
@@ -23,6 +24,7 @@ pub use net::{BoxIo, Io, Listener, Net, RealNet, loopback_or_insecure};
 pub use pause::{NoPauses, PausePoints};
 pub use programs::{MissingPrograms, find_programs};
 pub use random::{RandomSource, RealRandom};
+pub use reload::{Readings, Stable};
 pub use wait::{doubled, within};
 
 /// The version of the programs and packages. The crates' own version stays at 0.1.x, so that users'

@@ -21,6 +21,7 @@
 //! - `orders.rs` carries out an application's charge requests, and `customer.rs` lets the customer
 //!   pay in a form. `jobs.rs` serves an application that does its own retries.
 //! - `transactions.rs` lists the account's charges, refunds and disputes.
+//! - `key_change.rs` replaces the secret key.
 //!
 //! A *bill* is an invoice with the amount that is due. A *payer* is a customer's id at the
 //! provider, with a payment method. The *profile* is the TOML table with the provider's guarantees
@@ -37,6 +38,7 @@ mod exchange;
 mod instalments;
 mod invoice_matching;
 mod jobs;
+mod key_change;
 mod keys;
 mod lists;
 mod method_history;
@@ -55,6 +57,7 @@ mod unanswered;
 mod unpaid;
 mod waits;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use billing_core::{
@@ -71,6 +74,7 @@ pub use self::closing::Closed;
 pub use self::customer::{PaymentForm, is_customer_attempt};
 pub use self::earlier::PayerPayments;
 pub use self::instalments::InstalmentError;
+pub use self::key_change::{AccountEvidence, KeyChangeError};
 pub use self::orders::NoDefaultMethod;
 pub use self::payer_match::{PayerMatch, StatedPayer};
 
@@ -91,6 +95,7 @@ use crate::profile::Api;
 use crate::provider::{
     self, CallContext, ChargeParams, Provider, ProviderAnswer, Refusal, SafeCall,
 };
+use crate::secret::SecretKey;
 use crate::webhooks::WebhookSender;
 
 /// How often the gate sends a request with one idempotency key under one lease. After that the next
@@ -111,8 +116,8 @@ pub struct Gate {
     search_settings: LookSettings,
     provider: Box<dyn Provider>,
     connections: Connections,
-    /// Headers of every request, with the credential.
-    headers: HeaderMap,
+    /// The key in use. `config` has only the first one.
+    credential: RwLock<Arc<Credential>>,
     pace: RequestPace,
     metrics: GateMetrics,
     /// Kept apart from `metrics`, because a new field would break the public `GateMetrics`.
@@ -126,6 +131,12 @@ pub struct Gate {
     refusals: refusals::RecentRefusals,
     /// None: the gate's worker retries no invoice with a new payment method.
     new_methods: Option<new_methods::NewMethods>,
+}
+
+/// A secret key, and the headers of every request with it.
+struct Credential {
+    key: SecretKey,
+    headers: HeaderMap,
 }
 
 /// Why [`Gate::check_provider`] has failed.
@@ -283,7 +294,10 @@ impl Gate {
         let proxy = HttpsProxy::from_environment(&config.endpoint);
         Ok(Gate {
             connections: Connections::new(env.clone(), &config.endpoint, config.tls()?, proxy)?,
-            headers: provider.headers(&config.key)?,
+            credential: RwLock::new(Arc::new(Credential {
+                key: config.key.clone(),
+                headers: provider.headers(&config.key)?,
+            })),
             pace: RequestPace::new(env.clone(), config.rates()),
             metrics: GateMetrics::new(),
             searches_refused: Counter::default(),

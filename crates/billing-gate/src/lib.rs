@@ -58,6 +58,7 @@ pub use client::bill_of;
 pub use config::{GateConfig, GateError, LookSettings};
 pub use endpoint::{BadUrl, Endpoint};
 pub use gate::events::EventRecorder;
+pub use gate::{AccountEvidence, KeyChangeError};
 pub use gate::{
     Closed, Gate, NoDefaultMethod, PayerPayments, PaymentForm, ProviderProblem, is_customer_attempt,
 };

@@ -60,6 +60,10 @@ impl SecretKey {
         })
     }
 
+    pub(crate) fn is_same(&self, other: &SecretKey) -> bool {
+        self.0 == other.0
+    }
+
     pub(crate) fn starts_with(&self, prefix: &str) -> bool {
         self.0.starts_with(prefix)
     }

@@ -1,6 +1,8 @@
 //! Webhook events in the gate's terms, and the interface by which a provider verifies and reads its
 //! own. `gate/events.rs` records them.
 
+use std::sync::{Arc, PoisonError, RwLock};
+
 use billing_core::{IdempotencyKey, InvoiceId, ObjectId};
 use billing_proto::Failure;
 use ring::hmac;
@@ -40,7 +42,24 @@ pub struct WebhookSender {
 
 /// The signing secrets of a webhook endpoint: several during a rotation. `Debug` shows none.
 #[derive(Clone, Debug)]
-pub struct WebhookSecrets(pub(crate) Vec<hmac::Key>);
+pub struct WebhookSecrets(Arc<RwLock<Arc<[hmac::Key]>>>);
+
+impl WebhookSecrets {
+    pub(crate) fn of_keys(keys: Vec<hmac::Key>) -> WebhookSecrets {
+        WebhookSecrets(Arc::new(RwLock::new(keys.into())))
+    }
+
+    pub(crate) fn keys(&self) -> Arc<[hmac::Key]> {
+        let keys = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        keys.clone()
+    }
+
+    /// Replaces the secrets with those of `new`, here and in every clone of this value.
+    pub fn replace(&self, new: &WebhookSecrets) {
+        let keys = new.keys();
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = keys;
+    }
+}
 
 /// Why a signature was refused. Repeats no text of the request.
 #[derive(Debug, PartialEq, Eq)]

@@ -9,6 +9,9 @@ pub enum Error {
     /// A write may have been applied. Every write of this crate is safe to repeat.
     #[error("cannot reach the database: {0}")]
     Unavailable(String),
+    /// The server answers, and refuses the role, its password or the database's name.
+    #[error("cannot reach the database: {0}")]
+    Login(String),
     /// The statement changed nothing.
     #[error("the database refused: {0}")]
     Refused(String),
@@ -28,6 +31,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether the database does not answer, or is locked. That may pass without an operator.
+    pub fn is_passing(&self) -> bool {
+        matches!(self, Error::Unavailable(_) | Error::Locked(_))
+    }
+
     /// Puts the statement's name `what` before the message, if the database has refused the
     /// statement.
     pub(crate) fn of(self, what: &str) -> Error {

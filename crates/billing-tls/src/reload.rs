@@ -1,14 +1,14 @@
 //! Reloads the certificate files when they change, and closes connections whose peer is no longer
 //! trusted.
 //!
-//! A thread does both, so that a slow file system never blocks a runtime. It compares the files'
-//! bytes, which works for a rename, a write in place and a swapped symbolic link alike.
+//! A thread does both, so that a slow file system never blocks a runtime.
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{fmt, thread};
 
+use billing_env::{Readings, Stable};
 use parking_lot::Mutex;
 
 use crate::error::CredentialsError;
@@ -133,23 +133,17 @@ impl fmt::Debug for Tls {
 
 /// Runs until the last [`Tls`] is dropped.
 fn follow(shared: &Weak<SharedTls>) {
-    let mut previous = None;
-    let mut warned = false;
+    let mut readings = Readings::default();
     loop {
         thread::sleep(CHECK_EVERY);
         let Some(tls) = shared.upgrade().map(Tls) else {
             return;
         };
-        let read = tls.0.files.read();
-        // Files count once two reads agree, since an operator replaces them one after another.
         // Refused files are tried again, because a certificate may become valid later.
-        if previous.as_ref() != Some(&read) {
-            previous = Some(read);
-            warned = false;
-        } else if let Err(error) = read.and_then(|contents| tls.reload(&contents))
-            && !warned
+        if let Some(Stable { contents, is_new }) = readings.note(tls.0.files.read())
+            && let Err(error) = contents.and_then(|contents| tls.reload(&contents))
+            && is_new
         {
-            warned = true;
             tracing::warn!(%error, "the previous certificates stay in use");
         }
         tls.check_peers();

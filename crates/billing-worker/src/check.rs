@@ -13,6 +13,12 @@ pub trait ChargeCheck: Send + Sync {
     /// one.
     fn source_name(&self) -> &str;
 
+    /// Whether the worker has opened the source. Until then the source has no name, and allows no
+    /// charge.
+    fn is_open(&self) -> bool {
+        true
+    }
+
     /// Returns whom the gate should charge for the leased invoice. `None`: the run sends nothing
     /// and releases the lease. The check may wait for the database, and may postpone, correct or
     /// cancel the invoice.

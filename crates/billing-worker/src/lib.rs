@@ -30,6 +30,8 @@ pub mod reconcile;
 pub mod recover;
 mod run;
 #[cfg(feature = "full")]
+mod secrets;
+#[cfg(feature = "full")]
 pub mod source;
 #[cfg(feature = "full")]
 pub mod statement;
@@ -46,6 +48,8 @@ mod worker;
 pub use charger::Charger;
 pub use check::ChargeCheck;
 pub use run::{Ending, Run, RunOptions};
+#[cfg(feature = "full")]
+pub use secrets::SecretsHealth;
 pub use stop::{StopSignal, Stopper};
 pub use sums::{RunSums, SumKind, TriedCharge};
 pub use tally::{RunPhase, Tally, Totals};

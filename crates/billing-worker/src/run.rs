@@ -335,10 +335,22 @@ impl Run {
 
     /// Waits until the cluster answers, is upgraded and allows charges. With `until_empty` it waits
     /// only for a limited time. Returns what still bars the worker.
-    pub(crate) async fn wait_for_cluster(&self) -> Result<Option<Barred>, Failure> {
+    async fn wait_for_cluster(&self) -> Result<Option<Barred>, Failure> {
         self.tally.enter(RunPhase::WaitingForCluster);
         let patience = self.options.until_empty.then_some(self.options.patience);
         admission::wait(&self.charger.client, self.charger.gate.is_live(), patience).await
+    }
+
+    /// As [`Run::wait_for_cluster`], before the first scan of a source. A worker that has answered
+    /// calls without its database stays ready for them during that scan.
+    #[cfg(feature = "full")]
+    pub(crate) async fn wait_before_scan(&self) -> Result<Option<Barred>, Failure> {
+        let was_working = self.tally.phase() == RunPhase::Working;
+        let barred = self.wait_for_cluster().await?;
+        if was_working {
+            self.tally.enter(RunPhase::Working);
+        }
+        Ok(barred)
     }
 
     /// Waits until the worker may work in the cluster, opens a session, and checks the ledger's id.

@@ -1,5 +1,8 @@
 //! Tells a charge run to stop.
 
+use std::time::Duration;
+
+use billing_env::Clock;
 use tokio::sync::watch;
 
 /// Sends the signal to a run.
@@ -33,6 +36,25 @@ impl StopSignal {
     pub async fn received(&mut self) {
         if self.0.wait_for(|stop| *stop).await.is_err() {
             std::future::pending::<()>().await;
+        }
+    }
+
+    /// Runs `work`, and gives it up `time` after the signal, or `time` from now if the signal has
+    /// come already. `None`: the work was given up.
+    pub async fn limit<T>(
+        mut self,
+        clock: &dyn Clock,
+        time: Duration,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        let is_over = async {
+            self.received().await;
+            clock.sleep(time).await;
+        };
+        tokio::select! {
+            biased;
+            output = work => Some(output),
+            () = is_over => None,
         }
     }
 }

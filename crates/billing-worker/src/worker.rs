@@ -4,7 +4,9 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::{Client, ClientBuilder};
@@ -18,13 +20,20 @@ use tokio::task::JoinSet;
 use crate::admission::wait_for_ledger;
 use crate::api::{Api, CallQueue};
 use crate::charger::{Charger, PAYERS_ADVICE};
+use crate::check::ChargeCheck;
 use crate::payers::PayersFile;
 use crate::run::{Ending, Run, RunOptions};
-use crate::source::{Health, Source, SourceOptions};
+use crate::secrets::{KeyFollower, SecretsHealth, follow_webhook_secrets};
+use crate::source::start::{SourceOpener, SourceSlot, StartedSource};
+use crate::source::{Health, SourceOptions};
 use crate::stop::{StopSignal, Stopper};
 use crate::sums::RunSums;
 use crate::tally::Tally;
 use crate::webhooks::serve_webhooks;
+
+/// After a stop signal and `grace`, how long the worker may take for its last results, its session
+/// and the webhooks that have arrived. Each of these is safe to give up.
+const WRAP_UP: Duration = Duration::from_secs(3);
 
 /// All that a worker needs to know.
 #[non_exhaustive]
@@ -35,6 +44,8 @@ pub struct Config {
     /// How the gate finds payments that were made outside this ledger.
     pub looks: LookSettings,
     pub run: RunOptions,
+    /// The file from which `gate.key` was read. The worker reads it again when it changes.
+    pub key_file: Option<PathBuf>,
     /// The file from which `gate.payers` was read. The worker reads it again when it changes.
     pub payers_file: Option<PayersFile>,
     pub source: Option<SourceOptions>,
@@ -60,6 +71,7 @@ impl Config {
             gate,
             looks: LookSettings::default(),
             run,
+            key_file: None,
             payers_file: None,
             source: None,
             webhooks: None,
@@ -79,12 +91,17 @@ pub struct WebhookOptions {
     /// `HOST:PORT` for plain HTTP. The caller decides whether other machines may reach it.
     pub listen: String,
     pub secrets: WebhookSecrets,
+    /// The file from which `secrets` was read. The worker reads it again when it changes.
+    pub secrets_file: Option<PathBuf>,
 }
 
 impl WebhookOptions {
     pub fn new(listen: impl Into<String>, secrets: WebhookSecrets) -> WebhookOptions {
-        let listen = listen.into();
-        WebhookOptions { listen, secrets }
+        WebhookOptions {
+            listen: listen.into(),
+            secrets,
+            secrets_file: None,
+        }
     }
 }
 
@@ -112,6 +129,7 @@ pub struct Handle {
     pub gate: Arc<Gate>,
     pub tally: Arc<Tally>,
     pub sums: Arc<RunSums>,
+    pub secrets: Arc<SecretsHealth>,
     /// `None`: the worker has no source.
     pub source: Option<Arc<Health>>,
     /// `None`: the configuration does not ask for it.
@@ -126,6 +144,7 @@ pub struct Worker {
     has_payers: bool,
     /// As [`Charger::lacks_payers`].
     lacks_payers: bool,
+    key_file: Option<PathBuf>,
     payers_file: Option<PayersFile>,
     source: Option<SourceOptions>,
     webhooks: Option<WebhookOptions>,
@@ -177,11 +196,13 @@ impl Worker {
                 gate,
                 tally: Arc::default(),
                 sums: Arc::default(),
+                secrets: Arc::default(),
                 source: config.source.as_ref().map(|_| Arc::default()),
             },
             options: config.run,
             has_payers,
             lacks_payers,
+            key_file: config.key_file,
             payers_file: config.payers_file,
             source: config.source,
             webhooks: config.webhooks,
@@ -199,7 +220,8 @@ impl Worker {
 
     /// Waits for the ledger that the configuration names, opens the database, and binds the port
     /// for webhooks. If the mapping from rows to invoices is new, it reads all due rows, and asks
-    /// the operator to confirm their totals.
+    /// the operator to confirm their totals. With [`SourceOptions::confirm_later`], it leaves both
+    /// to the run if the database is away.
     ///
     /// Fails if the source, the API or the webhooks need a token that the worker lacks. Submits and
     /// charges nothing, so it is safe to cancel.
@@ -211,18 +233,25 @@ impl Worker {
         }
         let mut source = None;
         if let Some((options, health)) = self.source.take().zip(self.handle.source.clone()) {
-            let run = self.options.clone();
-            let id = self.ledger_id.clone();
-            let opened = Source::open(options, client, gate, run, id, self.has_payers, health);
-            let mut opened = opened.await?;
-            opened.only_row.clone_from(&self.only_invoice);
-            self.lacks_payers &= !opened.payers_only_in_rows;
-            source = Some(Arc::new(opened));
+            let opener = SourceOpener {
+                client: client.clone(),
+                gate: gate.clone(),
+                run: self.options.clone(),
+                ledger_id: self.ledger_id.clone(),
+                has_payers: self.has_payers,
+                health,
+                only_row: self.only_invoice.clone(),
+                has_callers: self.calls.is_some() || self.webhooks.is_some(),
+            };
+            source = Some(opener.start(options).await?);
+        }
+        if let Some(StartedSource::Open(source)) = &source {
+            self.lacks_payers &= !source.payers_only_in_rows;
         }
         if gate.is_live() {
             tracing::warn!("LIVE MODE: this run charges real money");
         }
-        if self.lacks_payers {
+        if self.lacks_payers && !is_away(source.as_ref()) {
             tracing::warn!(
                 "no payers: invoices from files and tables are held back, and only calls of the HTTP API are charged. To charge them, {PAYERS_ADVICE}"
             );
@@ -245,6 +274,11 @@ impl Worker {
     }
 }
 
+/// Whether the worker waits for its database, and so cannot tell yet whether the rows name payers.
+fn is_away(source: Option<&StartedSource>) -> bool {
+    matches!(source, Some(StartedSource::Away(_)))
+}
+
 /// Whether a charge names a payment method. A `keyed_http` provider may need only the customer.
 fn sends_payment_method(gate: &GateConfig) -> bool {
     let api = gate.profile.http.as_ref();
@@ -254,7 +288,7 @@ fn sends_payment_method(gate: &GateConfig) -> bool {
 /// A worker that is ready to charge.
 pub struct OpenWorker {
     worker: Worker,
-    source: Option<Arc<Source>>,
+    source: Option<StartedSource>,
     webhooks: Option<Webhooks>,
 }
 
@@ -266,74 +300,151 @@ impl OpenWorker {
 
     /// Whether the worker is live, and has no payers for the invoices from files and tables.
     pub fn lacks_payers(&self) -> bool {
-        self.worker.lacks_payers
+        self.worker.lacks_payers && !is_away(self.source.as_ref())
     }
 
     /// Charges until the work, the limit or `shutdown` ends the run. Meanwhile it serves webhooks
-    /// and API calls, watches the payers file, and keeps the source in step with the ledger, as far
-    /// as they are configured. At the end it answers the webhooks and calls that have arrived.
+    /// and API calls, watches the files with the secrets and the payers, and keeps the source in
+    /// step with the ledger, as far as they are configured. At the end it answers the webhooks and
+    /// calls that have arrived.
+    ///
+    /// After `shutdown` it returns within the run's `grace` and a few seconds, even if the provider,
+    /// the database or the cluster hangs.
     pub async fn run(self, shutdown: StopSignal) -> Result<Ending> {
-        let worker = self.worker;
+        let clock = self.worker.handle.client.env().clock.clone();
+        let time = self.worker.options.grace.saturating_add(WRAP_UP);
+        let work = Box::pin(self.work(shutdown.clone()));
+        let ending = shutdown.limit(&*clock, time, work).await;
+        ending.unwrap_or_else(|| {
+            tracing::warn!("not done {time:?} after the signal; the next worker does the rest");
+            Ok(Ending::Stopped)
+        })
+    }
+
+    async fn work(mut self, shutdown: StopSignal) -> Result<Ending> {
+        let slot = self.source.as_ref().map(|_| Arc::<SourceSlot>::default());
+        let handle = self.worker.handle.clone();
         let charger = Charger {
-            client: worker.handle.client,
-            gate: worker.handle.gate,
+            client: handle.client,
+            gate: handle.gate,
             without_payer: Arc::default(),
-            lacks_payers: worker.lacks_payers,
-            sums: worker.handle.sums,
-            check: self
-                .source
-                .as_ref()
-                .map(|source| source.row_check(shutdown.clone())),
+            lacks_payers: self.worker.lacks_payers,
+            sums: handle.sums,
+            check: slot.clone().map(|slot| slot as Arc<dyn ChargeCheck>),
         };
-        let tally = worker.handle.tally;
-        let options = worker.options;
-        // A panic in a task of its own interrupts no charge. A dropped set aborts its task.
-        let mut follower = JoinSet::new();
-        let mut server = JoinSet::new();
-        if let Some(file) = worker.payers_file {
-            follower.spawn(file.follow(charger.clone()));
-        }
-        let (server_stopper, server_stop) = Stopper::new();
+        // A panic in a task of its own interrupts no charge. A dropped set aborts its tasks.
+        let _followers = self.follow_files(&charger);
+        let mut webhooks = JoinSet::new();
+        let (webhook_stopper, webhook_stop) = Stopper::new();
         if let Some(Webhooks {
             listener, recorder, ..
         }) = self.webhooks
         {
-            let rows = self
-                .source
-                .clone()
-                .map(|source| source as Arc<dyn RowPayers>);
-            let stop = server_stop.clone();
-            server.spawn(serve_webhooks(listener, recorder, rows, stop));
+            let rows = slot.clone().map(|slot| slot as Arc<dyn RowPayers>);
+            webhooks.spawn(serve_webhooks(listener, recorder, rows, webhook_stop));
         }
-        if let Some(calls) = worker.calls {
-            let mut shutdown = shutdown.clone();
-            let mut run_ended = server_stop;
-            let until = async move {
-                tokio::select! {
-                  biased;
-                  () = shutdown.received() => {}
-                  () = run_ended.received() => {}
-                }
-            };
-            server.spawn(calls.serve(charger.clone(), tally.clone(), options.clone(), until));
+        let mut worker = self.worker;
+        let mut calls = JoinSet::new();
+        let (call_stopper, run_ended) = Stopper::new();
+        if let Some(queue) = worker.calls.take() {
+            let options = worker.options.clone();
+            let shutdown = shutdown.clone();
+            calls.spawn(queue.serve(charger.clone(), handle.tally, options, shutdown, run_ended));
         }
-        let claims_invoices = !worker.calls_only && worker.only_invoice.is_none();
-        let mut run = Run::new(charger, tally, options, worker.ledger_id, worker.calls_only)
-            .only(worker.only_invoice);
-        if worker.retry_new_method && claims_invoices {
-            run = run.retrying_new_methods(worker.has_payers);
-        }
-        let ending = match self.source {
-            Some(source) => source.run(run, shutdown).await,
-            None => run.run(shutdown).await.map_err(Into::into),
-        };
-        server_stopper.stop();
-        while let Some(ended) = server.join_next().await {
-            if let Err(error) = ended {
-                tracing::error!(%error, "the server for webhooks or calls panicked");
+        let ending = match self.source.zip(slot) {
+            Some((source, slot)) => worker.run_source(source, &slot, charger, shutdown).await,
+            None => {
+                let run = worker.charge_run(charger);
+                run.run(shutdown).await.map_err(Into::into)
             }
-        }
+        };
+        call_stopper.stop();
+        join_server(calls).await;
+        webhook_stopper.stop();
+        join_server(webhooks).await;
         ending
+    }
+
+    /// Spawns a task for each file that the worker reads again when it changes.
+    fn follow_files(&mut self, charger: &Charger) -> JoinSet<()> {
+        let worker = &mut self.worker;
+        let handle = &worker.handle;
+        let mut followers = JoinSet::new();
+        if let Some(file) = worker.payers_file.take() {
+            followers.spawn(file.follow(charger.clone()));
+        }
+        if let Some(path) = worker.key_file.take() {
+            let follower = KeyFollower {
+                client: handle.client.clone(),
+                gate: handle.gate.clone(),
+                tally: handle.tally.clone(),
+                health: handle.secrets.clone(),
+            };
+            followers.spawn(follower.follow(path));
+        }
+        if let Some(webhooks) = &mut self.webhooks
+            && let Some(path) = webhooks.secrets_file.take()
+        {
+            followers.spawn(follow_webhook_secrets(
+                path,
+                webhooks.recorder.secrets.clone(),
+                handle.client.env().clock.clone(),
+                handle.secrets.clone(),
+            ));
+        }
+        followers
+    }
+}
+
+impl Worker {
+    /// Returns the run that the configuration asks for.
+    fn charge_run(&self, charger: Charger) -> Run {
+        let run = self
+            .plain_run(charger, self.calls_only)
+            .only(self.only_invoice.clone());
+        let claims_invoices = !self.calls_only && self.only_invoice.is_none();
+        if self.retry_new_method && claims_invoices {
+            run.retrying_new_methods(self.has_payers)
+        } else {
+            run
+        }
+    }
+
+    fn plain_run(&self, charger: Charger, calls_only: bool) -> Run {
+        let tally = self.handle.tally.clone();
+        let options = self.options.clone();
+        Run::new(charger, tally, options, self.ledger_id.clone(), calls_only)
+    }
+
+    /// Runs the charges beside the source. While its database is away, the worker claims no
+    /// invoice, because any of them may have a row.
+    async fn run_source(
+        &self,
+        source: StartedSource,
+        slot: &SourceSlot,
+        mut charger: Charger,
+        shutdown: StopSignal,
+    ) -> Result<Ending> {
+        let source = match source {
+            StartedSource::Open(source) => source,
+            StartedSource::Away(awaited) => {
+                let calls_only = self.plain_run(charger.clone(), true);
+                tokio::select! {
+                    biased;
+                    ending = Box::pin(calls_only.run(shutdown.clone())) => return Ok(ending?),
+                    source = Box::pin(awaited.open()) => source?,
+                }
+            }
+        };
+        slot.fill(&source, shutdown.clone());
+        charger.lacks_payers &= !source.payers_only_in_rows;
+        source.run(self.charge_run(charger), shutdown).await
+    }
+}
+
+async fn join_server(mut server: JoinSet<()>) {
+    if let Some(Err(error)) = server.join_next().await {
+        tracing::error!(%error, "the server for webhooks or calls panicked");
     }
 }
 
@@ -342,11 +453,16 @@ struct Webhooks {
     listener: Box<dyn Listener>,
     address: SocketAddr,
     recorder: EventRecorder,
+    secrets_file: Option<PathBuf>,
 }
 
 impl Webhooks {
     async fn bind(options: WebhookOptions, worker: &Handle, run: &RunOptions) -> Result<Webhooks> {
-        let WebhookOptions { listen, secrets } = options;
+        let WebhookOptions {
+            listen,
+            secrets,
+            secrets_file,
+        } = options;
         crate::identity::require_for("--webhook-listen", &worker.client).await?;
         let listener = worker
             .client
@@ -368,6 +484,7 @@ impl Webhooks {
             listener,
             address,
             recorder,
+            secrets_file,
         })
     }
 }

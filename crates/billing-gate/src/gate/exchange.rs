@@ -226,8 +226,9 @@ impl Gate {
             // Nothing may wait between the check and the send. Only a simulation pauses here.
             self.env.pauses.reach("checked").await;
         }
+        let credential = self.credential();
         // A read for an application may name another API version, or an empty one for none.
-        let own = std::mem::replace(&mut request.headers, self.headers.clone());
+        let own = std::mem::replace(&mut request.headers, credential.headers.clone());
         for (name, value) in &own {
             if value.is_empty() {
                 request.headers.remove(name);
@@ -253,7 +254,7 @@ impl Gate {
         // Some servers repeat the credential in their errors. Parts of the body go into logs and
         // into the ledger.
         Ok(response.map(|response| HttpResponse {
-            body: self.config.key.hidden_in(response.body),
+            body: credential.key.hidden_in(response.body),
             ..response
         }))
     }

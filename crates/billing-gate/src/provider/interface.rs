@@ -142,7 +142,7 @@ pub enum SafeCall<'a> {
     DefaultMethod(&'a str),
     /// Reads the account's charges, refunds, disputes or unpaid objects.
     ReadTransactions(&'a TransactionsQuery),
-    /// Forwards an application's GET request.
+    /// Sends a GET request of an application, or of the check of a new key.
     Read(&'a ReadQuery),
 }
 

@@ -58,6 +58,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
           volumeMounts:
+            # The worker reloads its secrets. Kubernetes would not update a mount with a subPath.
             - { name: secret, mountPath: /etc/billing-worker, readOnly: true }
       volumes:
         - name: secret

@@ -141,7 +141,7 @@ impl Database {
             Some(connection) => connection,
             None => match within(CONNECT_TIMEOUT, self.driver.connect()).await {
                 // A refused login says nothing about a statement or its rows.
-                Err(Error::Refused(why) | Error::Denied(why)) => Err(Error::Unavailable(why)),
+                Err(Error::Refused(why) | Error::Denied(why)) => Err(Error::Login(why)),
                 connected => connected,
             }?,
         };
@@ -329,7 +329,13 @@ impl Session<'_> {
                 self.connection = Some(connection);
             }
             // After a failover, only new connections reach the new primary.
-            Err(Error::Unavailable(_) | Error::ReadOnly(_) | Error::Replica | Error::Setup(_)) => {
+            Err(
+                Error::Unavailable(_)
+                | Error::Login(_)
+                | Error::ReadOnly(_)
+                | Error::Replica
+                | Error::Setup(_),
+            ) => {
                 self.database.idle.lock().clear();
             }
         }

@@ -136,7 +136,7 @@ impl<'a> TableInspector<'a> {
         };
         match self.database.values(&sql, &[]).await {
             Ok(values) => Ok(values == [word]),
-            Err(error @ Error::Unavailable(_)) => Err(error),
+            Err(error @ (Error::Unavailable(_) | Error::Login(_))) => Err(error),
             Err(_) => Ok(false),
         }
     }

@@ -76,6 +76,11 @@ impl RunningCall {
             return Err(from_table());
         }
         let charger = &self.worker.charger;
+        let has_row = invoice.source.is_some() || invoice.owner == Some(Owner::Source);
+        if has_row && charger.check.as_ref().is_some_and(|check| !check.is_open()) {
+            let why = "the invoice comes from a table, and this worker waits for its database";
+            return Err(ApiError::new(Reason::Unavailable, why));
+        }
         if let Some(source) = &invoice.source {
             if charger.source_name() != Some(source.as_str()) {
                 return Err(from_table().advise(CallerAdvice::CallOtherWorker));

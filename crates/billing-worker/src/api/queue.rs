@@ -3,6 +3,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use billing_client::v1;
 use billing_core::InvoiceId;
@@ -21,12 +22,15 @@ use super::events::Events;
 use super::job_reads::AnswerForm;
 use crate::charger::Charger;
 use crate::run::RunOptions;
-use crate::stop::Stopper;
+use crate::stop::{StopSignal, Stopper};
 use crate::tally::Tally;
 
 /// The most calls of one kind that run or wait in a worker. One more gets [`Reason::Unavailable`]
 /// at once.
 pub const CALLS_MAX: usize = 256;
+
+/// How long the last calls that need only the ledger may take to finish.
+const LAST_ANSWERS_WITHIN: Duration = Duration::from_secs(1);
 
 /// The kinds of call: calls that need the provider, cancellations, and calls that need only the
 /// ledger. Each kind has its own limit, so that calls which wait for the provider keep no others
@@ -48,26 +52,37 @@ type CallTask = Box<dyn FnOnce(Arc<ApiWorker>) -> BoxFuture<'static, ()> + Send>
 #[derive(Clone)]
 pub struct Api {
     pub(crate) clock: Arc<dyn Clock>,
-    tasks: mpsc::Sender<CallTask>,
+    /// The queue of the calls that may reach the provider. It closes when a stop begins.
+    provider_tasks: mpsc::Sender<CallTask>,
+    /// The queue of [`CallKind::Ledger`]. It stays open until the worker ends.
+    ledger_tasks: mpsc::Sender<CallTask>,
     /// One semaphore for each [`CallKind`].
     call_permits: [Arc<Semaphore>; 3],
 }
 
 /// The calls that wait for the worker.
-pub struct CallQueue(mpsc::Receiver<CallTask>);
+pub struct CallQueue {
+    provider_tasks: mpsc::Receiver<CallTask>,
+    ledger_tasks: mpsc::Receiver<CallTask>,
+}
 
 impl Api {
     /// Returns the two ends of a worker's queue of calls.
     pub(crate) fn new(clock: Arc<dyn Clock>) -> (Api, CallQueue) {
-        let (tasks, queue) = mpsc::channel(KIND_NAMES.len() * CALLS_MAX);
+        let (provider_tasks, provider_queue) = mpsc::channel(2 * CALLS_MAX);
+        let (ledger_tasks, ledger_queue) = mpsc::channel(CALLS_MAX);
         let call_permits = KIND_NAMES.map(|_| Arc::new(Semaphore::new(CALLS_MAX)));
         (
             Api {
                 clock,
-                tasks,
+                provider_tasks,
+                ledger_tasks,
                 call_permits,
             },
-            CallQueue(queue),
+            CallQueue {
+                provider_tasks: provider_queue,
+                ledger_tasks: ledger_queue,
+            },
         )
     }
 
@@ -229,7 +244,11 @@ impl Api {
                 let _ = answer.send(result); // The caller may have hung up.
             })
         });
-        self.tasks
+        let queue = match kind {
+            CallKind::Provider | CallKind::Cancel => &self.provider_tasks,
+            CallKind::Ledger => &self.ledger_tasks,
+        };
+        queue
             .try_send(task)
             .map_err(|_| unavailable("this worker is shutting down"))?;
         // The call may extend its deadline.
@@ -243,19 +262,21 @@ impl Api {
 }
 
 impl CallQueue {
-    /// Runs each queued call as a task, until `until` ends. Then refuses new calls, tells the
-    /// running ones to stop waiting, and gives them `options.grace` to finish.
+    /// Runs each queued call as a task. After `shutdown` or `run_ended` it refuses the calls that
+    /// may reach the provider, tells the running ones to stop waiting, and gives them
+    /// `options.grace` to finish. It answers the other calls until that is over and the run has
+    /// ended.
     pub async fn serve(
-        mut self,
+        self,
         charger: Charger,
         tally: Arc<Tally>,
         options: RunOptions,
-        until: impl Future<Output = ()>,
+        mut shutdown: StopSignal,
+        mut run_ended: StopSignal,
     ) {
         let clock = charger.client.env().clock.clone();
         let grace = options.grace;
         let (stopper, stop) = Stopper::new();
-        let mut until = pin!(until);
         let worker = Arc::new(ApiWorker {
             charger,
             tally,
@@ -264,22 +285,47 @@ impl CallQueue {
             slots: Default::default(),
             invoice_locks: Default::default(),
         });
-        let mut calls = JoinSet::new();
-        loop {
-            tokio::select! {
-                biased;
-                () = &mut until => break,
-                Some(ended) = calls.join_next() => {
-                    if let Err(error) = ended {
-                        tracing::error!(%error, "a call panicked");
-                    }
+        let provider_calls = async {
+            let ending = async {
+                tokio::select! {
+                    biased;
+                    () = shutdown.received() => {}
+                    () = run_ended.received() => {}
                 }
-                Some(task) = self.0.recv() => drop(calls.spawn(task(worker.clone()))),
-            }
-        }
-        drop(self);
-        stopper.stop();
-        let finish = async { while calls.join_next().await.is_some() {} };
-        within(&*clock, grace, finish).await;
+            };
+            let running = spawn_until(ending, self.provider_tasks, &worker).await;
+            stopper.stop();
+            within(&*clock, grace, finish(running)).await;
+            run_ended.received().await;
+        };
+        let running = spawn_until(provider_calls, self.ledger_tasks, &worker).await;
+        within(&*clock, LAST_ANSWERS_WITHIN, finish(running)).await;
     }
+}
+
+/// Spawns a task for each call in the queue until `until` ends. Then closes the queue, and returns
+/// the calls that still run.
+async fn spawn_until(
+    until: impl Future<Output = ()>,
+    mut queue: mpsc::Receiver<CallTask>,
+    worker: &Arc<ApiWorker>,
+) -> JoinSet<()> {
+    let mut until = pin!(until);
+    let mut calls = JoinSet::new();
+    loop {
+        tokio::select! {
+            biased;
+            () = &mut until => return calls,
+            Some(ended) = calls.join_next() => {
+                if let Err(error) = ended {
+                    tracing::error!(%error, "a call panicked");
+                }
+            }
+            Some(task) = queue.recv() => drop(calls.spawn(task(worker.clone()))),
+        }
+    }
+}
+
+async fn finish(mut calls: JoinSet<()>) {
+    while calls.join_next().await.is_some() {}
 }

@@ -20,6 +20,7 @@ use billing_tls::{ClientFlags, ClientVariables};
 
 use super::api::ApiArgs;
 use super::http::HttpArgs;
+use super::secret_files;
 use super::source_args::SourceArgs;
 use super::webhook_args::WebhookArgs;
 use crate::payers::PayersFile;
@@ -73,8 +74,9 @@ pub struct Args {
     /// cluster or a provider that does not answer.
     #[arg(long, env = "BILLING_WORKER_PATIENCE", default_value = "10m", value_name = "TIME", value_parser = humantime::parse_duration)]
     patience: Duration,
-    /// After a signal: how long the charges that have begun may take to finish.
-    #[arg(long, env = "BILLING_WORKER_GRACE", default_value = "30s", value_name = "TIME", value_parser = humantime::parse_duration)]
+    /// After a signal: how long the charges that have begun may take to finish. The next worker
+    /// continues the slower ones.
+    #[arg(long, env = "BILLING_WORKER_GRACE", default_value = "5s", value_name = "TIME", value_parser = humantime::parse_duration)]
     grace: Duration,
     /// Log filter for stderr, in the syntax of RUST_LOG.
     #[arg(
@@ -179,7 +181,8 @@ pub struct ProviderArgs {
         conflicts_with = "invoice_metadata_key"
     )]
     invoice_metadata_keys: Option<MetadataKeys>,
-    /// File with the provider's secret key [default: the variable BILLING_PROVIDER_KEY].
+    /// File with the provider's secret key. The worker reads it again when it changes [default: the
+    /// variable BILLING_PROVIDER_KEY].
     #[arg(long, env = "BILLING_WORKER_PROVIDER_KEY_FILE", value_name = "FILE")]
     provider_key_file: Option<PathBuf>,
     /// Name of the provider account in the ledger. All workers that charge through the same account
@@ -278,11 +281,13 @@ impl Args {
         let source = self.source.options()?;
         let of_source = source.as_ref().and_then(|source| source.config.payers());
         let (payers, payers_file) = self.provider.payers(of_source)?;
+        let key_file = self.provider.provider_key_file.as_deref();
         Ok(Config {
             looks: self.provider.looks(),
             gate: self.provider.gate(payers)?,
             cluster: self.cluster()?,
             run: self.run_options(),
+            key_file: secret_files::to_follow("--provider-key-file", key_file),
             payers_file,
             source,
             webhooks: self.webhooks.options(self.provider.insecure)?,

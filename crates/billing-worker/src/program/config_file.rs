@@ -183,7 +183,7 @@ mod tests {
             r#"account: "billing-worker""#,
             r#"endpoints: ["a:1", "b:2"]"#,
             "concurrency: 7,",
-            "grace: 30s",
+            "grace: 5s",
         ];
         assert_has(&loaded, &expected);
     }

@@ -9,6 +9,7 @@ use billing_gate::{Gate, Slowed};
 use billing_observe::{HttpServer, Scrape, plain_connections, probes};
 
 use super::api::ApiMetrics;
+use crate::secrets::SecretsHealth;
 use crate::source::Health;
 use crate::tally::{RunPhase, Tally};
 use crate::worker::Handle;
@@ -44,6 +45,7 @@ impl HttpArgs {
             gate,
             tally,
             source,
+            secrets,
             api,
             ..
         } = worker;
@@ -55,6 +57,7 @@ impl HttpArgs {
             let mut scrape = Scrape::of_process(started_unix_ms);
             add_run(&mut scrape, &tally, source.as_deref());
             add_gate(&mut scrape, &gate);
+            add_secrets(&mut scrape, &secrets);
             if let Some(api) = &api {
                 calls.add_to(&mut scrape, api);
             }
@@ -145,6 +148,15 @@ fn add_source(scrape: &mut Scrape, source: &Health) {
         "billingd_worker_source_problems",
         "Problems with rows that the worker has met during its last scan",
         source.problems() as f64,
+    );
+}
+
+fn add_secrets(scrape: &mut Scrape, secrets: &SecretsHealth) {
+    scrape.gauges(
+        "billingd_worker_secret_file_refused",
+        "1 while the worker keeps a previous secret, because it cannot use the secret's file",
+        "secret",
+        secrets.refused(),
     );
 }
 

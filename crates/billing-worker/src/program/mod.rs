@@ -13,6 +13,7 @@ mod output;
 mod progress;
 mod reconcile;
 mod recover;
+mod secret_files;
 mod signals;
 mod source_args;
 mod statement;
@@ -21,6 +22,7 @@ mod webhook_args;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use billing_observe::traces::Traces;
@@ -34,6 +36,9 @@ use self::config_file::ArgsError;
 const DONE: u8 = 0;
 const REFUSED_OR_UNFINISHED: u8 = 1;
 const FAILED: u8 = 2;
+
+/// Enough for an idle thread to end, or for SQLite to finish a commit.
+const THREADS_END_WITHIN: Duration = Duration::from_millis(500);
 
 /// Parses this process's arguments and the file of `--config`, runs the command, and returns the
 /// exit code. Prints an error to stderr.
@@ -54,13 +59,22 @@ pub fn main() -> ExitCode {
 fn run(Cli { command, args, .. }: Cli) -> Result<u8> {
     let _traces = start_telemetry(&args)?;
     match command {
-        None => runtime()?.block_on(charge::run(&args)),
-        Some(Command::ChargeOne(one)) => runtime()?.block_on(one.run(&args)),
+        None => run_worker(charge::run(&args)),
+        Some(Command::ChargeOne(one)) => run_worker(one.run(&args)),
         Some(Command::CheckProvider(check)) => check.run(&args),
         Some(Command::Reconcile(reconcile)) => reconcile.run(&args),
         Some(Command::Recover(recover)) => recover.run(&args),
         Some(Command::Statement(statement)) => statement.run(),
     }
+}
+
+/// Runs a worker on a new runtime. Does not wait for the threads that it leaves behind, because one
+/// may hang in a statement of SQLite or in a name look-up.
+fn run_worker(worker: impl Future<Output = Result<u8>>) -> Result<u8> {
+    let runtime = runtime()?;
+    let code = runtime.block_on(worker);
+    runtime.shutdown_timeout(THREADS_END_WITHIN);
+    code
 }
 
 /// Builds a runtime with one thread. That is enough: the worker mostly waits for the network.

@@ -128,6 +128,9 @@ impl Progress {
             Some(Slowed::ByRate) => write!(line, "; limited by the provider's rate limit"),
             None => Ok(()),
         };
+        if let Some(Err(why)) = self.worker.source.as_ref().map(|source| source.check()) {
+            let _ = write!(line, "; {why}");
+        }
         let pace = self.invoices_per_second;
         if let Some(pending) = self.pending
             && pace > 0.0

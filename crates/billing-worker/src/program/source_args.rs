@@ -2,6 +2,7 @@
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -52,6 +53,14 @@ impl SourceArgs {
                 eprintln!("{totals}");
                 if yes { Ok(()) } else { ask() }
             }),
+            confirm_later: Some(Arc::new(move |totals| {
+                eprintln!("{totals}");
+                ensure!(
+                    yes,
+                    "nothing was submitted: this mapping is not confirmed yet; check the totals, then start the worker again with --yes"
+                );
+                Ok(())
+            })),
             poll: self.source_poll,
             trust_row_ids: self.trust_row_ids,
         }))

@@ -6,6 +6,7 @@ use anyhow::{Context, ensure};
 use billing_env::loopback_or_insecure;
 use billing_gate::WebhookSecrets;
 
+use super::secret_files;
 use crate::worker::WebhookOptions;
 
 const SECRET_VARIABLE: &str = "BILLING_WEBHOOK_SECRET";
@@ -16,8 +17,8 @@ pub struct WebhookArgs {
     /// Receive Stripe's signed events at this address, over plain HTTP behind your HTTPS proxy.
     #[arg(long, env = "BILLING_WORKER_WEBHOOK_LISTEN", value_name = "HOST:PORT")]
     webhook_listen: Option<String>,
-    /// File with the endpoint's signing secrets, one per line [default: the variable
-    /// BILLING_WEBHOOK_SECRET].
+    /// File with the endpoint's signing secrets, one per line. The worker reads it again when it
+    /// changes [default: the variable BILLING_WEBHOOK_SECRET].
     #[arg(
         long,
         env = "BILLING_WORKER_WEBHOOK_SECRET_FILE",
@@ -42,7 +43,10 @@ impl WebhookArgs {
             loopback_or_insecure(address, insecure).is_ok(),
             "--webhook-listen {address} would receive customers' data in plain text from other machines: listen on 127.0.0.1, or pass --insecure if you trust the network to your proxy"
         );
-        Ok(Some(WebhookOptions::new(address, self.secrets()?)))
+        let mut options = WebhookOptions::new(address, self.secrets()?);
+        let file = self.webhook_secret_file.as_deref();
+        options.secrets_file = secret_files::to_follow("--webhook-secret-file", file);
+        Ok(Some(options))
     }
 
     fn secrets(&self) -> anyhow::Result<WebhookSecrets> {

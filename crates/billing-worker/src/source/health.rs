@@ -17,6 +17,8 @@ const BACKLOG_MAX: usize = 2_000;
 /// The worker's recurring jobs in the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SourceJob {
+    /// The start, which the worker repeats while the database is away.
+    Open,
     Scan,
     WriteBack,
 }
@@ -25,6 +27,7 @@ impl SourceJob {
     /// Returns the words that say that this job has failed.
     pub fn failure(self) -> &'static str {
         match self {
+            SourceJob::Open => "waiting for the database",
             SourceJob::Scan => "cannot submit the due rows",
             SourceJob::WriteBack => "cannot write the results",
         }
@@ -50,7 +53,8 @@ struct HealthState {
 }
 
 impl Health {
-    /// Fails with a message if the last scan or the last write-back has failed.
+    /// Fails with a message if the database is not open yet, or if the last scan or the last
+    /// write-back has failed.
     pub fn check(&self) -> Result<(), &'static str> {
         self.0
             .lock()
@@ -77,7 +81,7 @@ impl Health {
         state.failing.remove(&job);
         if job == SourceJob::WriteBack {
             state.backlog = 0;
-        } else {
+        } else if job == SourceJob::Scan {
             state.reports_in_last_scan = std::mem::take(&mut state.reports_in_this_scan);
             let has_space = state.logged.len() < PROBLEMS_MAX;
             state
@@ -92,7 +96,9 @@ impl Health {
         match (barred, job) {
             (None, _) => drop(jobs.remove(&job)),
             (Some(_), _) if !jobs.insert(job) => {}
-            (Some(why), SourceJob::Scan) => tracing::warn!("the due rows wait: {why}"),
+            (Some(why), SourceJob::Open | SourceJob::Scan) => {
+                tracing::warn!("the due rows wait: {why}")
+            }
             (Some(why), SourceJob::WriteBack) => tracing::warn!("the results wait: {why}"),
         }
     }

@@ -3,7 +3,8 @@
 //! `plan` decides what an invoice and its row need, and `rows.rs` reads its facts and tells the
 //! ledger. It is called by `scan.rs` for all rows, by `row_check.rs` before a charge, and by
 //! `write_back.rs` before a result is written. `lost.rs` notices a restore of the database, and
-//! `void_rows.rs` a paid row that another one may replace.
+//! `void_rows.rs` a paid row that another one may replace. `start.rs` waits for a database that is
+//! away at the start.
 //!
 //! A *scan* reads the due rows and submits them. The *write-back* writes each invoice's *result*,
 //! such as its payment, to the database. The *mapping* is the database's identity and the part of
@@ -20,6 +21,7 @@ mod released;
 mod row_check;
 pub(crate) mod rows;
 mod scan;
+pub(crate) mod start;
 mod state;
 mod void_rows;
 mod write_back;
@@ -52,12 +54,19 @@ use write_back::WriteBack;
 const FAILED_PAUSE: Duration = Duration::from_secs(1);
 /// At the end of a run, the application or another worker may lock a row for a moment.
 const LAST_WRITE_TRIES: u32 = 4;
+/// How long the last write-back of a run may keep failing.
+const LAST_WRITE_PATIENCE: Duration = Duration::from_secs(30);
+/// How long it may take after a stop signal. The next worker writes the results that are left.
+const LAST_WRITE_AT_STOP: Duration = Duration::from_secs(5);
 /// With `--until-empty`, how often the run starts again because the worker has changed invoices.
 const ROUNDS_MAX: usize = 4;
 
 /// Decides whether the worker may charge under a new mapping. It gets the totals of the due rows,
 /// as lines for the operator. After an error the worker submits nothing, and fails with that error.
 pub type Confirm = Box<dyn FnOnce(&str) -> anyhow::Result<()> + Send>;
+
+/// As [`Confirm`], while the worker answers calls. It must not block.
+pub type ConfirmLater = Arc<dyn Fn(&str) -> anyhow::Result<()> + Send + Sync>;
 
 /// The database from which a worker charges.
 #[non_exhaustive]
@@ -67,6 +76,9 @@ pub struct SourceOptions {
     /// Where the worker remembers the confirmation, and how far it has written results.
     pub state_file: PathBuf,
     pub confirm: Confirm,
+    /// Lets the worker start while the database is away, and then replaces `confirm`. `None`: such
+    /// a start fails.
+    pub confirm_later: Option<ConfirmLater>,
     /// The shortest pause between two searches for due rows.
     pub poll: Duration,
     /// As `--trust-row-ids`.
@@ -80,6 +92,7 @@ impl SourceOptions {
             config,
             state_file,
             confirm,
+            confirm_later: None,
             poll: Duration::from_secs(5),
             trust_row_ids: false,
         }
@@ -199,7 +212,7 @@ impl Source {
     /// neither scans nor writes results.
     pub async fn run(self: &Arc<Self>, run: Run, mut stop: StopSignal) -> anyhow::Result<Ending> {
         let barred = tokio::select! {
-            barred = run.wait_for_cluster() => barred?,
+            barred = run.wait_before_scan() => barred?,
             () = stop.received() => return Ok(Ending::Stopped),
         };
         match barred {
@@ -207,11 +220,34 @@ impl Source {
             Some(Barred::TestOnLiveLedger) => return Ok(run.run(stop).await?),
             Some(barred) => return Ok(Ending::Refused(barred.to_string())),
         }
-        self.database.create_tables().await?;
-        self.database.check_writable().await?;
+        tokio::select! {
+            biased;
+            prepared = self.prepare_tables() => prepared?,
+            () = stop.received() => return Ok(Ending::Stopped),
+        }
         match self.charge_rows(run, stop).await {
             Err(SourceError::NameTaken(taken)) => Ok(Ending::Refused(taken.to_string())),
             ending => Ok(ending?),
+        }
+    }
+
+    /// Creates billingd's tables if they are missing, and checks that the database takes results.
+    /// Without `--until-empty`, waits for a database that has gone away since it was opened.
+    async fn prepare_tables(&self) -> Result<(), billing_source::Error> {
+        loop {
+            let prepared = async {
+                self.database.create_tables().await?;
+                self.database.check_writable().await
+            };
+            let prepared = prepared.await;
+            self.health.record(SourceJob::Open, prepared.is_ok());
+            match prepared {
+                Err(error) if error.is_passing() && !self.options.until_empty => {
+                    tracing::warn!("waiting for the database: {error}");
+                    self.client.env().clock.sleep(FAILED_PAUSE).await;
+                }
+                prepared => return prepared,
+            }
         }
     }
 
@@ -277,23 +313,49 @@ impl Source {
             }
         };
         let ending: Result<Ending, SourceError> = tokio::select! {
-            ending = run.run(stop) => Ok(ending?),
+            ending = run.run(stop.clone()) => Ok(ending?),
             failed = scans => failed,
             failed = writes => failed,
         };
         let ending = ending?;
+        let is_stopped = ending == Ending::Stopped;
+        let last_write = self.write_last_results(write_back, is_stopped);
+        let why = match stop.limit(&**clock, LAST_WRITE_AT_STOP, last_write).await {
+            Some(Ok(())) => return Ok(ending),
+            Some(Err(error)) if !is_stopped => return Err(error),
+            Some(Err(error)) => format!("{:#}", anyhow::Error::from(error)),
+            None => format!("not done within {LAST_WRITE_AT_STOP:?}"),
+        };
+        tracing::warn!(%why, "the next worker writes the last results");
+        Ok(Ending::Stopped)
+    }
+
+    /// Tries a few times to write the last results. `is_stopped`: gives up at the first failure.
+    async fn write_last_results(
+        &self,
+        write_back: &WriteBack<'_>,
+        is_stopped: bool,
+    ) -> Result<(), SourceError> {
+        let patience = if is_stopped {
+            Duration::ZERO
+        } else {
+            LAST_WRITE_PATIENCE
+        };
         for tries_left in (0..LAST_WRITE_TRIES).rev() {
             write_back.retry_unwritten();
             if write_back.is_refused() {
                 break;
             }
-            write(Some(self.options.grace)).await?;
+            self.retry(SourceJob::WriteBack, Some(patience), || {
+                write_back.catch_up()
+            })
+            .await?;
             if write_back.unwritten() == 0 || tries_left == 0 {
                 break;
             }
-            clock.sleep(write_back::PAUSE).await;
+            self.client.env().clock.sleep(write_back::PAUSE).await;
         }
-        Ok(ending)
+        Ok(())
     }
 
     /// Returns how long a job may keep failing before the worker exits. `None`: for ever.

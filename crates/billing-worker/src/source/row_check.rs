@@ -64,7 +64,12 @@ impl ChargeCheck for RowCheck {
             let row = loop {
                 has_turn = has_turn || self.source.health.try_add_charge();
                 if has_turn {
-                    match self.read_row(lease.invoice_id()).await {
+                    let read = tokio::select! {
+                        biased;
+                        read = self.read_row(lease.invoice_id()) => read,
+                        () = stop.received() => return None,
+                    };
+                    match read {
                         Ok(read) => break read,
                         Err(error) if !std::mem::replace(&mut logged, true) => {
                             tracing::warn!(invoice = %bill.invoice, %error, "the charge waits for the database")

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{ErrorKind, Read, Write};
+use std::io::{BufReader, ErrorKind, Read, Write};
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
@@ -91,6 +91,17 @@ impl SourceState {
                 }
             }
         })
+    }
+
+    /// Whether the state file at `path` has a confirmed mapping for the SQLite file at the
+    /// canonical path `database`.
+    pub fn has_confirmed(path: &Path, database: &Path) -> bool {
+        let read = || -> Result<bool> {
+            let state: SourceState =
+                serde_json::from_reader(BufReader::new(File::open(path)?.take(BYTES_MAX)))?;
+            Ok(state.confirmed && state.mapping.contains(&serde_json::to_string(database)?))
+        };
+        read().unwrap_or(false)
     }
 
     /// Replaces the file in one step, so workers may share it. `path` is absolute.

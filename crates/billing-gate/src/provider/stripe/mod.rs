@@ -5,8 +5,8 @@
 //! Other code depends on Stripe too:
 //!
 //! - In this crate, `gate/customer.rs`, `gate/orders.rs` and `gate/waits.rs` read fields of a
-//!   PaymentIntent, and `interface.rs` knows its path. The rate limits in
-//!   `pace.rs`, the sizes of pages and searches, and `assumptions/` follow Stripe.
+//!   PaymentIntent, and `interface.rs` knows its path. `gate/key_change.rs` reads the account. The
+//!   rate limits in `pace.rs`, the sizes of pages and searches, and `assumptions/` follow Stripe.
 //! - The ledger stores Stripe's decline codes as text. `../causes.rs` gives them their types.
 //!   `billing-worker` and `billing-explain` compare some of them, such as `insufficient_funds`.
 
@@ -139,12 +139,12 @@ impl Provider for Stripe {
                 get(format!("/v1/customers/{}", path_segment(customer)))
             }
             Safe(SafeCall::ReadTransactions(query)) => transactions::request(query),
-            Safe(SafeCall::Read(query)) if has_intents => Some(api::read(query)),
+            Safe(SafeCall::Read(query)) => Some(api::read(query)),
             // Only the other API has these.
             Money(
                 MoneyCall::CreateObject | MoneyCall::ConfirmObject(_) | MoneyCall::ChargeByKey,
             )
-            | Safe(SafeCall::CancelObject(_) | SafeCall::FindByKey | SafeCall::Read(_))
+            | Safe(SafeCall::CancelObject(_) | SafeCall::FindByKey)
             | Safe(SafeCall::ListDirectCharges(_) | SafeCall::FindDirectCharges(..)) => None,
         }
     }

@@ -53,7 +53,7 @@ impl WebhookSecrets {
         if keys.is_empty() {
             return Err(BadSecrets);
         }
-        Ok(WebhookSecrets(keys))
+        Ok(WebhookSecrets::of_keys(keys))
     }
 
     /// Checks that one of the secrets has signed `body` within `TOLERANCE_S` of `now_s` (Unix
@@ -72,9 +72,9 @@ impl WebhookSecrets {
             return Err(BadSignature::Malformed);
         }
         let signed = [format!("{signed_s}.").as_bytes(), body].concat();
+        let keys = self.keys();
         let matches = |signature: Vec<u8>| {
-            self.0
-                .iter()
+            keys.iter()
                 .any(|key| hmac::verify(key, &signed, &signature).is_ok())
         };
         if !values("v1=").flat_map(hex::decode).any(matches) {
