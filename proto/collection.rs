@@ -61,6 +61,7 @@ impl From<&CollectionView> for v1::Collection {
             retried_at: view.retried_at.map(timestamp),
             tried_methods: methods.map(ToString::to_string).collect(),
             declined_at: tried.map(|tried| timestamp(tried.declined_at)),
+            findings: view.findings.iter().map(ToString::to_string).collect(),
         }
     }
 }

@@ -2,6 +2,7 @@
 //! restore ids. Each function panics if its property does not hold. The tests below and external
 //! fuzzers call them.
 
+use billing_core::finding::{EndFinding, Finding};
 use billing_core::{
     Act, AllowCharges, AttachProviderObject, AttemptOutcome, BeginCharge, BeginPayment, CancelDebt,
     CancelInvoice, ClaimInvoices, ClaimWork, CloseSession, ForceRelease, ForgetObject, HoldInvoice,
@@ -58,6 +59,8 @@ pub fn requests(bytes: &[u8]) {
     converted::<v1::CloseSessionRequest, CloseSession>(bytes);
     converted::<v1::ReleaseLeaseRequest, ReleaseLease>(bytes);
     converted::<v1::RenewLeaseRequest, RenewLease>(bytes);
+    converted::<v1::ReportFindingRequest, Finding>(bytes);
+    converted::<v1::EndFindingRequest, EndFinding>(bytes);
     converted::<v1::ClaimInvoicesRequest, ClaimInvoices>(bytes);
     command(bytes, |asked: &v1::SubmitInvoicesRequest| {
         SubmitInvoice::try_from(asked.clone())

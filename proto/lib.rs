@@ -8,6 +8,7 @@ mod collection;
 pub mod convert;
 pub mod debt;
 pub mod ending;
+mod finding;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 pub mod journal;

@@ -18,6 +18,8 @@ crate::unary::unary! {
         ReportUnpaid(ReportUnpaidRequest) -> ReportUnpaidResponse,
         RetryWithNewMethod(RetryWithNewMethodRequest) -> RetryWithNewMethodResponse,
         ReportRepeat(ReportRepeatRequest) -> ReportRepeatResponse,
+        ReportFinding(ReportFindingRequest) -> ReportFindingResponse,
+        EndFinding(EndFindingRequest) -> EndFindingResponse,
     }
 }
 
@@ -79,6 +81,18 @@ impl Client {
     /// Records that a job's call gets a payment with other metadata than its own, so that the
     /// invoice needs a person. Safe to repeat. Fails until the cluster is upgraded.
     pub async fn report_repeat(&self, request: v1::ReportRepeatRequest) -> Result<(), Failure> {
+        self.change(request).await.map(drop)
+    }
+
+    /// Stores a difference that a reconciliation has found, so that a person is told. Safe to repeat.
+    /// Fails until the cluster is upgraded, and if the ledger has no room for a new finding.
+    pub async fn report_finding(&self, request: v1::ReportFindingRequest) -> Result<(), Failure> {
+        self.change(request).await.map(drop)
+    }
+
+    /// Ends a finding, unless it was reported again since the caller has read it. Safe to repeat.
+    /// Fails until the cluster is upgraded.
+    pub async fn end_finding(&self, request: v1::EndFindingRequest) -> Result<(), Failure> {
         self.change(request).await.map(drop)
     }
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::ProviderAccount;
 use crate::currency::Currency;
-use crate::ids::{InvoiceId, MethodId, SessionId, SourceId, WallTime};
+use crate::ids::{Detail, InvoiceId, MethodId, SessionId, SourceId, WallTime};
 pub use crate::unpaid_cause::UnpaidCause;
 
 /// What happens next to an invoice that is not finished. Each such invoice is in exactly one case.
@@ -69,10 +69,12 @@ pub enum PersonReason {
     ChargesPaused,
     /// It is due, and its application has not called for a week.
     ApplicationSilent,
+    /// A reconciliation has found that the provider or the database differs from the ledger.
+    ReconcileFinding,
 }
 
 impl PersonReason {
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Question,
         Self::OpenDispute,
         Self::RepeatDiffers,
@@ -88,6 +90,7 @@ impl PersonReason {
         Self::NoWorker,
         Self::ChargesPaused,
         Self::ApplicationSilent,
+        Self::ReconcileFinding,
     ];
 
     /// Returns the reason's name in the audit log, JSON, flags and metrics. It never changes.
@@ -109,6 +112,7 @@ impl PersonReason {
             Self::NoWorker => "no_worker",
             Self::ChargesPaused => "charges_paused",
             Self::ApplicationSilent => "application_silent",
+            Self::ReconcileFinding => "reconcile_finding",
         }
     }
 
@@ -162,6 +166,8 @@ pub struct CollectionView {
     pub retried_at: Option<WallTime>,
     /// Set while [`crate::RetryWithNewMethod`] can restart the invoice.
     pub tried_methods: Option<TriedMethods>,
+    /// The words of its open findings, one for each side that differs.
+    pub findings: Vec<Detail>,
 }
 
 /// An invoice that is not finished, as a scan of the ledger finds it.

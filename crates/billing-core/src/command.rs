@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use crate::currency::Currency;
 use crate::entry::EntryKind;
+use crate::finding::{EndFinding, Finding};
 use crate::ids::*;
 #[cfg(doc)]
 use crate::limits::ALL_PROVIDERS;
@@ -113,6 +114,9 @@ pub enum Command {
     RequestLowerAmount(Box<RequestCharge>),
     ReportRepeat(Box<ReportRepeat>),
     RecordCustomerPayment(Box<RecordCustomerPayment>),
+    /// Adds a finding, or replaces the finding with its key. Safe to repeat.
+    ReportFinding(Box<Finding>),
+    EndFinding(Box<EndFinding>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

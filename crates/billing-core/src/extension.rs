@@ -16,6 +16,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::collection::{PersonReason, TriedMethods, Unpaid, UnpaidCause, WorkerGroup};
 use crate::debt::{Awaited, FormerPayer, RegisteredSource, Sharing, Stated, StopReason};
 use crate::entry::Row;
+use crate::finding::OpenFinding;
 use crate::ids::{AmountMinor, ClusterTime, InvoiceId, ObjectId, RetryInMs, WallTime};
 use crate::journal::Fact;
 use crate::legacy_entry::{Decision, Entry, KeptPayment};
@@ -152,6 +153,8 @@ extension! {
         recent_declines: RecentDeclines = 29, since 5;
         /// Set once a job's call has got a payment with other metadata than its own.
         repeats: Box<Repeats> = 30, since 5;
+        /// Set while `LedgerExtension::findings` has a finding about the invoice.
+        has_finding: () = 31, since 5;
         #[cfg(test)]
         test_text: String = 1_000_001, since 2;
         #[cfg(test)]
@@ -191,6 +194,8 @@ extension! {
         sources: Vec<RegisteredSource> = 3, since 4;
         /// The workers that have claimed invoices lately.
         workers: Vec<WorkerGroup> = 4, since 5;
+        /// The differences that reconciliations have found, unless a later one has ended them.
+        findings: Vec<OpenFinding> = 5, since 5;
     }
 }
 

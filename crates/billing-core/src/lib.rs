@@ -16,6 +16,7 @@ pub mod day;
 pub mod debt;
 pub mod entry;
 pub mod extension;
+pub mod finding;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 pub mod ids;

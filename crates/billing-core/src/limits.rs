@@ -216,3 +216,11 @@ pub const TRIED_METHODS_MAX: usize = 16;
 pub const WORKER_GROUPS_MAX: usize = 256;
 /// The sessions that the ledger keeps for each of them. One open session is enough.
 pub const WORKER_SESSIONS_MAX: usize = 4;
+/// The findings of reconciliations that the ledger keeps about single invoices and payments.
+pub const FINDINGS_MAX: usize = 200;
+/// Of these, the findings that no invoice of the ledger shows.
+pub const FINDINGS_WITHOUT_INVOICE_MAX: usize = 50;
+/// The provider accounts and tables of which the ledger notes that they have further findings.
+pub const UNLISTED_FINDINGS_MAX: usize = 32;
+/// The payments that one finding names.
+pub const FINDING_PAYMENTS_MAX: usize = 20;

@@ -93,7 +93,7 @@ fn words(reason: PersonReason) -> Words {
             label: "Account refused",
             sentence: "The provider refuses your key or your account.",
             for_clerk: "Ask your operator to check the key and the account at the provider.",
-            for_operator: "restart the workers with a valid key of the same account, or lift the \
+            for_operator: "give the workers a valid key of the same account, or lift the \
                            account's restriction at the provider; then retry the invoice",
         },
         PersonReason::OtherAccount => Words {
@@ -140,6 +140,15 @@ fn words(reason: PersonReason) -> Words {
                         record that here.",
             for_operator: "let the application make its charge call; if the customer has paid \
                            another way, record that; if nothing is owed, cancel the invoice",
+        },
+        PersonReason::ReconcileFinding => Words {
+            label: "Records differ",
+            sentence: "A comparison has found that the provider or your database differs from \
+                       billingd's records.",
+            for_clerk: "Ask your operator to clear up the difference. Until then, refund nothing \
+                        and do not ask the customer to pay.",
+            for_operator: "run billing-worker reconcile --since 7d with the workers' settings, \
+                           take the steps that it prints, and run it again",
         },
         _ => Words {
             label: "Other reason",
@@ -203,12 +212,27 @@ pub fn needs(
     groups.filter(|group| group.case() == CollectionCase::NeedsPerson)
 }
 
+/// Returns a line for each open finding that no invoice of the ledger shows.
+pub fn findings_without_invoice(report: &v1::GetCollectionReportResponse) -> Vec<String> {
+    let apart = report.findings.iter().filter(|open| !open.on_invoice);
+    let line = |finding: &v1::Finding| match &finding.key {
+        Some(key) if !key.invoice_id.is_empty() => {
+            format!("{}: {}", key.invoice_id, finding.detail)
+        }
+        _ => finding.detail.clone(),
+    };
+    apart.flat_map(|open| &open.finding).map(line).collect()
+}
+
 /// Whether the reason is about money that has moved. Charges of the rest may then go on. Every
 /// other reason keeps the invoice from being charged.
 fn concerns_payment(reason: PersonReason) -> bool {
     matches!(
         reason,
-        PersonReason::Question | PersonReason::OpenDispute | PersonReason::RepeatDiffers
+        PersonReason::Question
+            | PersonReason::OpenDispute
+            | PersonReason::RepeatDiffers
+            | PersonReason::ReconcileFinding
     )
 }
 
@@ -304,7 +328,12 @@ pub fn case_sentence(
             } else {
                 ""
             };
-            format!("It needs a person. {sentence}{restart}")
+            let collection = state.message().collection.iter();
+            let findings = collection.flat_map(|collection| &collection.findings);
+            let found: Vec<_> = findings
+                .map(|detail| format!(" Found: {detail}."))
+                .collect();
+            format!("It needs a person. {sentence}{}{restart}", found.concat())
         }
         _ => return None,
     })
@@ -336,6 +365,7 @@ pub fn invoice_step(audience: Audience, state: &InvoiceFacts) -> Option<String> 
 /// None: the reason's general step says it all.
 fn clerk_step(state: &InvoiceFacts, reason: PersonReason) -> Option<&'static str> {
     Some(match reason {
+        PersonReason::ReconcileFinding => return None,
         _ if !state.is_submitted() => {
             "No invoice was submitted under this id. Ask your operator which program uses it."
         }
@@ -398,6 +428,8 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
         retry.clone()
     };
     Some(match reason {
+        // The ledger's own advice may lack the very payment that was found.
+        PersonReason::ReconcileFinding => return None,
         PersonReason::OpenDispute if state.step().is_some() => format!(
             "answer the dispute at the provider before its deadline; {}",
             advice_for(state)
@@ -455,7 +487,7 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
             payer_place(state)
         ),
         PersonReason::AccountRefused => format!(
-            "restart the workers with a valid key of the same account, or lift the account's \
+            "give the workers a valid key of the same account, or lift the account's \
              restriction at the provider, then: {retry}"
         ),
         PersonReason::OtherAccount => {

@@ -403,6 +403,28 @@ tests:
         eval_time: 30m
         exp_samples: []
 
+  - name: a refused key and a finding without an invoice alert once they last
+    interval: 1m
+    input_series:
+      - series: billingd_worker_secret_file_refused{ledger="ill", instance="w", secret="provider_key"}
+        values: 1+0x20
+      - series: billingd_worker_secret_file_refused{ledger="ok", instance="w", secret="provider_key"}
+        values: 0+0x17 1 1 1
+      - series: billingd_applied_index{ledger="ill", instance="1"}
+        values: 9+0x20
+      - series: billingd_findings_without_invoice{ledger="ill", instance="1"}
+        values: 2+0x20
+      - series: billingd_applied_index{ledger="ok", instance="1"}
+        values: 9+0x20
+      - series: billingd_findings_without_invoice{ledger="ok", instance="1"}
+        values: 0+0x20
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="BillingdSecretFileRefused", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdFindingsWithoutInvoice", ledger="ill"}', value: 1 }
+
   - name: a worker is down or refused, or its API fails
     interval: 1m
     input_series:

@@ -46,6 +46,16 @@ groups:
           summary: "Invoices that need a person, for the reason {{ $labels.reason }}: {{ $value }}."
           description: "`billingctl invoice list --needs-person` shows the next step for each."
 
+      - alert: BillingdFindingsWithoutInvoice
+        expr: |
+          max by (ledger) (billingd_findings_without_invoice
+            and on (ledger, instance) ledger_instance:billingd_applied_index:top) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Differences that belong to no invoice of the ledger: {{ $value }}."
+          description: "`billing-worker reconcile --since 7d` shows the next step for each."
+
       - alert: BillingdInvoicesInDoubt
         expr: |
           max by (ledger) (billingd_invoice_oldest_age_seconds{status="IN_DOUBT"}
@@ -284,8 +294,18 @@ groups:
         annotations:
           summary: The provider refuses the key or the account of {{ $labels.instance }}.
           description: >-
-            The worker's log has the error. It goes on by itself once the account works. A new key
-            needs a restart.
+            The worker's log has the error. It goes on by itself once the account works, or its
+            key file has a valid key.
+
+      - alert: BillingdSecretFileRefused
+        expr: billingd_worker_secret_file_refused == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} keeps its previous {{ $labels.secret }}."
+          description: >-
+            The worker's log says why it does not use the file. Correct the file before the previous
+            secret expires, and before the worker restarts: a start does not compare the accounts.
 
       - alert: BillingdApiFailing
         expr: |

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use billing_env::MonoTime;
-use billing_explain::collection::needs;
+use billing_explain::collection::{findings_without_invoice, needs};
 use billing_proto::v1::{self, CollectionGroup};
 use tokio::sync::Mutex;
 use tonic::Status;
@@ -26,12 +26,29 @@ struct Kept {
     serves_until: MonoTime,
 }
 
-/// Returns one group for each reason that any invoice has, by the node's own copy of the ledger.
-/// Fails with UNIMPLEMENTED until the cluster is upgraded.
+/// All that needs a person.
+pub struct Needs {
+    /// One for each reason that any invoice has.
+    pub groups: Vec<CollectionGroup>,
+    /// A line for each finding of a reconciliation that no invoice shows.
+    pub findings: Vec<String>,
+}
+
+impl From<&v1::GetCollectionReportResponse> for Needs {
+    fn from(report: &v1::GetCollectionReportResponse) -> Needs {
+        Needs {
+            groups: needs(report).cloned().collect(),
+            findings: findings_without_invoice(report),
+        }
+    }
+}
+
+/// Returns all that needs a person, by the node's own copy of the ledger. Fails with UNIMPLEMENTED
+/// until the cluster is upgraded.
 ///
 /// A kept report passes no check of roles, so the caller must have listed invoices in the viewer's
 /// name.
-pub async fn read(visit: &Visit<'_>) -> Result<Vec<CollectionGroup>, Status> {
+pub async fn read(visit: &Visit<'_>) -> Result<Needs, Status> {
     let clock = &visit.site.env.clock;
     let mut last = visit.site.last_report.0.lock().await;
     let began = clock.monotonic();
@@ -40,18 +57,18 @@ pub async fn read(visit: &Visit<'_>) -> Result<Vec<CollectionGroup>, Status> {
         kept.report.applied_index >= visit.node.applied_index || began < kept.serves_until
     };
     if let Some(kept) = last.as_ref().filter(serves) {
-        return Ok(needs(&kept.report).cloned().collect());
+        return Ok(Needs::from(&kept.report));
     }
     let mut request = v1::GetCollectionReportRequest::default();
     request.stale_ok = true;
     let response = visit.api.collections().get_collection_report(request).await;
     let report = response?.into_inner();
-    let groups = needs(&report).cloned().collect();
+    let needs = Needs::from(&report);
     let now = clock.monotonic();
     let serves_until = now + (now.since(began) * REUSE_FACTOR).saturating_sub(ALWAYS_FRESH);
     *last = Some(Kept {
         report,
         serves_until,
     });
-    Ok(groups)
+    Ok(needs)
 }

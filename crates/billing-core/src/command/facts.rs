@@ -6,6 +6,7 @@ use super::Command;
 use super::{
     AcquireLease, Action, ReleaseLease, RenewLease, ReportVoidRow, Requester, SplitPayment,
 };
+use crate::finding::FindingSubject;
 use crate::ids::{InvoiceId, RequestId, SessionId};
 
 /// Who may send a command to a node that checks roles. An operator may send every command.
@@ -120,6 +121,12 @@ impl From<&()> for Reads<'_> {
 impl<'a> From<&'a InvoiceId> for Reads<'a> {
     fn from(id: &'a InvoiceId) -> Self {
         Self([Some(id), None], &[], &[])
+    }
+}
+
+impl<'a> From<&'a FindingSubject> for Reads<'a> {
+    fn from(subject: &'a FindingSubject) -> Self {
+        Self([subject.invoice(), None], &[], &[])
     }
 }
 

@@ -260,6 +260,15 @@ command_table! {
         release: 5, work: Ongoing, calls: ["RetryWithNewMethod" => NamedGate],
         token: NONE, reads: retry.invoice, sessions: (),
     }
+    // These move no money, so a gate without a name may send them.
+    ReportFinding(finding) {
+        release: 5, work: New, calls: ["ReportFinding" => Gate],
+        token: NONE, reads: finding.key.subject, sessions: (),
+    }
+    EndFinding(end) {
+        release: 5, work: Ongoing, calls: ["EndFinding" => Gate],
+        token: NONE, reads: end.key.subject, sessions: (),
+    }
     // An archived invoice needs no person.
     AnnounceNeeds(_) {
         release: 5, work: New, calls: [],

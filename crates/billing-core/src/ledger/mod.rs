@@ -426,6 +426,8 @@ impl Ledger {
                 self.on_invoice(&retry.invoice, retry, Self::retry_with_new_method)
             }
             Command::AnnounceNeeds(ids) => Ok(self.announce_needs(ids)),
+            Command::ReportFinding(finding) => self.report_finding(finding),
+            Command::EndFinding(end) => Ok(self.end_finding(end)),
             Command::ForgetObject(forget) => {
                 self.on_invoice(&forget.invoice, forget, Self::forget_object)
             }

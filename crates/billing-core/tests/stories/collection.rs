@@ -334,3 +334,28 @@ fn only_the_retry_of_an_invoice_that_shows_the_block_frees_its_method() {
     assert_eq!(retried_at("other"), None);
     assert!(retried_at("inv").is_some());
 }
+
+#[test]
+fn a_finding_needs_a_person_until_its_newest_report_is_ended_on_each_side() {
+    check(
+        "
+        from release 5
+         0s  ana starts inv with token 1 for 60s                   => L.1.inv within 3600000 ms
+         0s  ana settles inv/1 with token 1 charged pi_1           => PAID
+         0s  ana releases inv with token 1                         => released
+         1s  job flags inv in shop                                 => done
+         1s  case of inv                                           => reconcile_finding
+         2s  job flags inv in shop                                 => done
+         3s  job clears inv in shop reported 1s                    => done
+         3s  case of inv                                           => reconcile_finding
+         4s  job flags inv in club                                 => done
+         5s  job clears inv in shop reported 2s                    => done
+         5s  case of inv                                           => reconcile_finding
+         6s  job clears inv in club reported 4s                    => done
+         6s  case of inv                                           => finished
+         6s  needs of inv                                          => reconcile_finding
+         7s  job flags stranger in shop                            => done
+         7s  case of stranger                                      => finished
+    ",
+    );
+}

@@ -93,7 +93,7 @@ async fn show_needs(
     reason: PersonReason,
 ) -> Result<Response, Status> {
     let rows = rows(visit, selection).await?;
-    let groups = crate::needs::read(visit).await?;
+    let groups = crate::needs::read(visit).await?.groups;
     let content = html! {
         (heading(visit, needs::TITLE))
         (needs::tabs(&groups, reason))

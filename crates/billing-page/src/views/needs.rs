@@ -11,6 +11,7 @@ use maud::{Markup, html};
 use tonic::Status;
 
 use super::parts::empty;
+use crate::needs::Needs;
 use crate::selection::ANY_REASON;
 use crate::visit::{invoice_url, url};
 use crate::words::sentence;
@@ -19,6 +20,8 @@ pub const TITLE: &str = "Needs a person";
 
 /// The invoices that the overview names for each reason.
 const INVOICES_SHOWN: usize = 3;
+/// The findings without an invoice that the overview shows. `reconcile` prints them all.
+const FINDINGS_SHOWN: usize = 5;
 /// With more reasons than this, each gets one line, and only its list has the step.
 const STEPS_SHOWN_MAX: usize = 6;
 
@@ -36,15 +39,17 @@ fn total(groups: &[CollectionGroup]) -> String {
 }
 
 /// Renders the overview's card. After an error it says so, since no card would look like an answer.
-pub fn card(groups: &Result<Vec<CollectionGroup>, Status>) -> Markup {
+pub fn card(read: &Result<Needs, Status>) -> Markup {
     html! {
-        @match groups {
+        @match read {
             Err(status) => section #needs-unknown .card {
                 (empty("It is not known which invoices need a person.",
                     &sentence(status.message())))
             },
-            Ok(groups) if groups.is_empty() => p #no-work .card { "Nothing needs a person." },
-            Ok(groups) => section #needs .card {
+            Ok(needs) if needs.groups.is_empty() => {
+                @if needs.findings.is_empty() { p #no-work .card { "Nothing needs a person." } }
+            },
+            Ok(Needs { groups, .. }) => section #needs .card {
                 div.heading {
                     h2 aria-live="polite" { (TITLE) " " span.count { (total(groups)) } }
                     a href=(list_url(PersonReason::Unspecified)) {
@@ -55,6 +60,22 @@ pub fn card(groups: &Result<Vec<CollectionGroup>, Status>) -> Markup {
                     @for group in groups { (line(group, groups.len() <= STEPS_SHOWN_MAX)) }
                 }
             },
+        }
+        @if let Ok(needs) = read { (findings_card(&needs.findings)) }
+    }
+}
+
+/// Renders the findings that no invoice shows, or nothing if there are none.
+fn findings_card(findings: &[String]) -> Markup {
+    html! {
+        @if !findings.is_empty() {
+            section #findings .card {
+                div.heading {
+                    h2 { "Differences without an invoice " span.count { (findings.len()) } }
+                }
+                @for finding in findings.iter().take(FINDINGS_SHOWN) { p { (finding) } }
+                p.note { (reason_step(Audience::Clerk, PersonReason::ReconcileFinding)) }
+            }
         }
     }
 }

@@ -25,7 +25,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let doubts = status_card(visit, InvoiceStatus::InDoubt, doubt).await?;
     let needs = match crate::needs::read(visit).await {
         Err(status) if status.code() == Code::Unimplemented => before_upgrade(visit).await?,
-        groups => needs::card(&groups),
+        read => needs::card(&read),
     };
     let paused = visit
         .node

@@ -1,5 +1,5 @@
-# The daily backup, and the daily comparison with the provider. The alert rules rely on the names of
-# the two CronJobs.
+# The daily backup, and the daily comparison with the provider and the workers' database. The alert
+# rules rely on the names of the two CronJobs.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -115,6 +115,9 @@ spec:
                 capabilities: { drop: [ALL] }
               volumeMounts:
                 - { name: secret, mountPath: /etc/billing-worker, readOnly: true }
+                - { name: tmp, mountPath: /tmp } # For the rows of the workers' database.
           volumes:
             - name: secret
               secret: { secretName: billing-worker, defaultMode: 0440 }
+            - name: tmp
+              emptyDir: {}

@@ -31,6 +31,7 @@ pub(super) struct CollectionCounts(Option<Count>);
 struct Count {
     ended: MonoTime,
     groups: Vec<CollectionGroup>,
+    findings_without_invoice: usize,
 }
 
 impl CollectionCounts {
@@ -56,6 +57,11 @@ impl CollectionCounts {
             "Invoices that need a person, by reason",
             "reason",
             PersonReason::ALL.map(|reason| (reason.as_str(), needing(reason) as f64)),
+        );
+        scrape.gauge(
+            "billingd_findings_without_invoice",
+            "Open findings of reconciliations that no invoice of the ledger shows",
+            count.findings_without_invoice as f64,
         );
         Ok(())
     }
@@ -84,7 +90,14 @@ async fn count(node: &Node) -> Result<Option<Count>, CallError> {
     };
     let groups = collection_report::groups(&ledger).await;
     let ended = node.now();
-    Ok(Some(Count { ended, groups }))
+    let findings_without_invoice = (ledger.findings().iter())
+        .filter(|open| !ledger.is_on_invoice(&open.finding))
+        .count();
+    Ok(Some(Count {
+        ended,
+        groups,
+        findings_without_invoice,
+    }))
 }
 
 #[cfg(test)]
@@ -99,6 +112,7 @@ mod tests {
             let count = Count {
                 ended: MonoTime(0),
                 groups: vec![group],
+                findings_without_invoice: 0,
             };
             count.reuse_time()
         };

@@ -25,6 +25,8 @@ impl CollectionService for Collections {
         report_unpaid(ReportUnpaidRequest);
         retry_with_new_method(RetryWithNewMethodRequest);
         report_repeat(ReportRepeatRequest);
+        report_finding(ReportFindingRequest);
+        end_finding(EndFindingRequest);
     }
 
     async fn get_collection_report(
@@ -35,6 +37,9 @@ impl CollectionService for Collections {
         let copy = self.read(request.get_ref().stale_ok, Ledger::clone).await?;
         let mut response = v1::GetCollectionReportResponse::default();
         response.groups = collection_report::groups(&copy.value).await;
+        response.findings = (copy.value.findings().iter())
+            .map(|open| v1::OpenFinding::new(open, copy.value.is_on_invoice(&open.finding)))
+            .collect();
         response.applied_index = copy.applied_index;
         Ok(Response::new(response))
     }

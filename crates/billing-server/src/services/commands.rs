@@ -3,6 +3,7 @@
 //! table. To add a command, add its entry here, its method to the `command_calls` of the service,
 //! and its message to `pipeline.rs` if the Pipeline carries it.
 
+use billing_core::finding::{EndFinding, Finding};
 use billing_core::limits::ALL_PROVIDERS;
 use billing_core::{
     Act, AllowCharges, AttachProviderObject, BeginCharge, BeginPayment, CancelDebt, CancelInvoice,
@@ -150,6 +151,14 @@ ledger_requests! {
     RetryWithNewMethodRequest => RetryWithNewMethodResponse, |_| CLIENT,
         |request, _| RetryWithNewMethod::try_from(request).map(Command::RetryWithNewMethod),
         Reply::Status { status } => status.into();
+
+    ReportFindingRequest => ReportFindingResponse, |_| CLIENT,
+        |request, _| Finding::try_from(&request).map(|finding| Command::ReportFinding(Box::new(finding))),
+        Reply::Done => v1::ReportFindingResponse::default();
+
+    EndFindingRequest => EndFindingResponse, |_| CLIENT,
+        |request, _| EndFinding::try_from(&request).map(|end| Command::EndFinding(Box::new(end))),
+        Reply::Done => v1::EndFindingResponse::default();
 
     RegisterSourceRequest => RegisterSourceResponse, |_| CLIENT,
         |request, _| RegisterSource::try_from(request).map(Command::RegisterSource),

@@ -135,6 +135,7 @@ pub struct RecordedPayment {
 }
 
 /// The payments from the start of a period until now, in order of reference and invoice.
+#[derive(Default)]
 pub struct RecordedPayments(Vec<RecordedPayment>);
 
 impl RecordedPayments {

@@ -22,6 +22,7 @@ const DISPUTE_LASTS_S: u64 = 180 * DAY_S;
 const LOOK_UPS_MAX: usize = 16;
 
 /// The provider's charges, refunds, disputes and unpaid objects, as it has listed them.
+#[derive(Default)]
 pub struct ProviderLists {
     /// Each with the invoice to which it belongs. In order of that invoice, then of time.
     charges: Vec<(Option<InvoiceId>, NamedCharge)>,

@@ -1,6 +1,8 @@
 //! Joins the provider's charges with the ledger's invoices. Both sides change meanwhile, so it
 //! reads both again before it reports a difference.
 
+pub mod recheck;
+
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::pin::pin;

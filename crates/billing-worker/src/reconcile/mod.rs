@@ -10,6 +10,7 @@ mod ledger;
 mod next_step;
 mod other_customers;
 mod period;
+mod record;
 mod repair;
 pub(crate) mod report;
 mod returns;
@@ -32,6 +33,8 @@ pub use self::compare::CompareOptions;
 use self::compare::compare;
 pub use self::next_step::OperatorStep;
 pub use self::period::Period;
+pub use self::record::RecordOptions;
+use self::record::Recorder;
 use self::report::Compared;
 pub use self::report::{Finding, FindingKind, Report, Scope, Summary};
 use self::rows::{compare_rows, fix_rows};
@@ -47,6 +50,9 @@ pub struct Options {
     /// The database, as a third side.
     pub source: Option<Config>,
     pub statement: Option<StatementOptions>,
+    /// Store the findings in the ledger, where they need a person. The report then also has the
+    /// earlier findings that still stand, and the ledger's sources that were not compared.
+    pub record: Option<RecordOptions>,
 }
 
 impl Options {
@@ -57,6 +63,7 @@ impl Options {
             compare: CompareOptions::default(),
             source: None,
             statement: None,
+            record: None,
         }
     }
 }
@@ -132,6 +139,10 @@ pub async fn reconcile(
     if let Ok(left) = Duration::try_from(now(env)?.duration_until(period.until)) {
         env.clock.sleep(left).await;
     }
+    let recorder = match &options.record {
+        Some(record) => Some(Recorder::begin((client, gate, source.as_ref()), record).await?),
+        None => None,
+    };
     let mut report = Report::new(scope.clone());
     report.summary.rows_differ = source.as_ref().map(|_| 0);
     let mut add = |compared: Compared| {
@@ -142,6 +153,7 @@ pub async fn reconcile(
         Ok(())
     };
     let mut paid = BTreeSet::new();
+    let mut of_provider = 0;
     compare(
         client,
         gate,
@@ -156,6 +168,7 @@ pub async fn reconcile(
                     .flat_map(|payment| &payment.invoice_id)
                     .map(ToString::to_string),
             );
+            of_provider += compared.findings.len();
             add(compared)
         },
     )
@@ -179,6 +192,12 @@ pub async fn reconcile(
     if let Some(statement) = statement {
         let audit = AuditAnchor::newest(client).await?;
         report.statement_hash = Some(statement.finish(&report.summary, audit, now(env)?)?);
+    }
+    if let Some(recorder) = recorder {
+        steps.begin("storing the findings", None);
+        recorder
+            .finish(&mut report, of_provider, !is_source_unsure)
+            .await;
     }
     Ok(report)
 }

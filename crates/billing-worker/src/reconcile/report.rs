@@ -419,6 +419,13 @@ pub struct Report {
     /// What `--fix` has changed, each with the kind of difference that it has removed.
     pub fixes: Vec<Finding>,
     pub statement_hash: Option<String>,
+    /// The differences of earlier runs that still stand outside this period. The summary does not
+    /// count them.
+    pub earlier_findings: Vec<Finding>,
+    /// The names of the ledger's sources whose tables this run has not compared.
+    pub sources_left_out: Vec<String>,
+    /// Why the ledger has not stored the result of this run.
+    pub not_recorded: Option<String>,
     #[serde(skip)]
     totals: BTreeMap<TotalKind, Totals>,
     #[serde(skip)]
@@ -437,6 +444,9 @@ impl Report {
             notices: Vec::new(),
             fixes: Vec::new(),
             statement_hash: None,
+            earlier_findings: Vec::new(),
+            sources_left_out: Vec::new(),
+            not_recorded: None,
             totals: BTreeMap::new(),
             sums: BTreeMap::new(),
             unrepaired: 0,
@@ -525,6 +535,23 @@ impl Display for Report {
                 writeln!(f, "  {finding}\n    next: {advice}")?;
             }
             writeln!(f)?;
+        }
+        if !self.earlier_findings.is_empty() {
+            writeln!(f, "Still open from an earlier period:")?;
+            for finding in &self.earlier_findings {
+                let advice = finding.advice.as_deref().unwrap_or_default();
+                writeln!(f, "  {finding}\n    next: {advice}")?;
+            }
+            writeln!(f)?;
+        }
+        if let Some(why) = &self.not_recorded {
+            writeln!(f, "not stored in the ledger: {why}")?;
+        }
+        for source in &self.sources_left_out {
+            writeln!(
+                f,
+                "left out: the database of source {source}; compare it with --source FILE"
+            )?;
         }
         for fixed in &self.fixes {
             writeln!(f, "fixed {fixed}")?;

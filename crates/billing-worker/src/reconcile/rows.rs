@@ -81,6 +81,17 @@ pub async fn compare_rows(
     }
 }
 
+/// Returns the difference between one invoice and its row, and changes neither.
+pub async fn recheck_row(
+    (client, gate, source): (&Client, &Gate, &Source),
+    id: &InvoiceId,
+) -> Result<Vec<Finding>> {
+    let mut rows = RowPlanner::new(client, source, gate.is_live());
+    rows.setup.may_change_ledger = false;
+    let plans = rows.plan_ids(&[id.to_string()]).await?;
+    Ok((plans.iter().filter_map(|planned| finding(planned, gate))).collect())
+}
+
 /// Brings the ledger in step with the rows of the findings `NotBooked` and `RowLost`: the rows that
 /// are gone, or lack their payment. No worker looks at the closed rows of paid invoices again, and
 /// a restore of the database may have undone the booking.

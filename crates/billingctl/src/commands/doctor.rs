@@ -177,7 +177,12 @@ async fn needs(cluster: &Cluster, stale_ok: bool) -> NeedsRead {
             .collect();
         let examples = client.get_balances(&ids, stale_ok).await?;
         let examples = examples.into_iter().flatten().map(Into::into).collect();
-        Ok::<_, Problem>(Some(Needs { groups, examples }))
+        let findings = collection::findings_without_invoice(&report);
+        Ok::<_, Problem>(Some(Needs {
+            groups,
+            examples,
+            findings,
+        }))
     };
     read.await.map_err(Problem::what)
 }

@@ -24,6 +24,8 @@ pub struct Needs {
     pub groups: Vec<CollectionGroup>,
     /// The invoices that the groups name.
     pub examples: Vec<InvoiceFacts>,
+    /// A line for each finding of a reconciliation that no invoice shows.
+    pub findings: Vec<String>,
 }
 
 /// The needs, or in one line why they could not be read. None: the cluster is before release 5.
@@ -48,6 +50,7 @@ pub fn checks(status: &GetStatusResponse, read: &NeedsRead) -> Vec<Check> {
     };
     let mut checks = vec![total];
     checks.extend(needs.groups.iter().map(|group| needs.check(group)));
+    checks.extend(needs.findings_check());
     if !(needs.groups.iter()).any(|group| group.reason() == PersonReason::Failed) {
         checks.push(match failed {
             0 => failed_by_status(0),
@@ -75,6 +78,21 @@ fn failed_by_status(count: u64) -> Check {
 }
 
 impl Needs {
+    /// Returns the check `findings`, if a reconciliation has found a difference without an invoice.
+    fn findings_check(&self) -> Option<Check> {
+        if self.findings.is_empty() {
+            return None;
+        }
+        let count = self.findings.len() as u64;
+        let said = format!(
+            "reconcile has found {} outside the ledger's invoices: {}",
+            counted(count, "difference"),
+            listed(self.findings.iter().take(NAMED_MAX).cloned(), count)
+        );
+        let next = reason_step(Audience::Operator, PersonReason::ReconcileFinding);
+        Some(Check::warn("findings", said, next))
+    }
+
     fn check(&self, group: &CollectionGroup) -> Check {
         let reason = group.reason();
         let mut parts = vec![counted(group.count, "invoice")];

@@ -136,8 +136,11 @@ impl Invoice {
     /// comes first, unless it only waits for the dispute.
     pub(crate) fn open_matter(&self) -> Option<PersonReason> {
         let repeats = self.unchecked_repeats();
+        let finding =
+            (self.extension.has_finding).filter(|()| !matches!(self.phase, Phase::Review(_)));
         self.money_matter()
             .or(repeats.map(|_| PersonReason::RepeatDiffers))
+            .or(finding.map(|()| PersonReason::ReconcileFinding))
     }
 
     fn money_matter(&self) -> Option<PersonReason> {

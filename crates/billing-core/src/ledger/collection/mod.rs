@@ -5,12 +5,14 @@
 //!   `reads.rs` gives readers its results.
 //! - `causes.rs` stores why a worker has left an invoice unpaid, and `workers.rs` which workers run.
 //! - `announce.rs` writes to the audit log that an invoice needs a person.
+//! - `findings.rs` keeps the differences that reconciliations have found.
 //! - `new_method.rs` restarts a declined invoice when its customer has another payment method.
 //! - `repeats.rs` asks an operator about a job's calls that got the payment of another call.
 
 mod announce;
 mod case;
 mod causes;
+mod findings;
 mod new_method;
 mod reads;
 mod repeats;

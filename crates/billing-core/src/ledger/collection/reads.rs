@@ -19,6 +19,7 @@ impl Ledger {
             unpaid: invoice.extension.unpaid,
             retried_at: invoice.extension.retried_at,
             tried_methods: invoice.awaits_new_method(self.wall_latest()).cloned(),
+            findings: self.finding_details(invoice),
         })
     }
 

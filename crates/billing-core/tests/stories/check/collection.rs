@@ -1,5 +1,7 @@
 //! Reads the commands of a story about collection, and puts an invoice's case into words.
 
+use billing_core::finding::{ComparedSide, EndFinding, Finding, FindingKey, FindingSubject};
+
 use super::*;
 
 const CAUSES: [(&str, UnpaidCause); 9] = [
@@ -38,6 +40,26 @@ pub(super) fn new_method(words: &[&str]) -> Command {
         invoice: invoice(after(words, "on").unwrap()),
         method: MethodId::new(words[1]).unwrap(),
     })
+}
+
+/// Reads `flags inv-7 in shop`, and `clears inv-7 in shop reported 5s`.
+pub(super) fn finding(words: &[&str]) -> Command {
+    let key = FindingKey {
+        side: ComparedSide::Source(SourceId::new(after(words, "in").unwrap()).unwrap()),
+        subject: FindingSubject::Invoice(invoice(words[1])),
+    };
+    match after(words, "reported") {
+        Some(time) => Command::EndFinding(Box::new(EndFinding {
+            key,
+            reported_at: WallTime(WALL_START_MS + ms(time)),
+        })),
+        None => Command::ReportFinding(Box::new(Finding {
+            key,
+            payments: Vec::new(),
+            detail: Detail::new("the row is open").unwrap(),
+            since: WallTime(WALL_START_MS),
+        })),
+    }
 }
 
 impl Play {

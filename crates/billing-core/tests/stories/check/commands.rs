@@ -48,6 +48,7 @@ impl Play {
             "hears" => actions::report(rest),
             "tick" => Command::Tick,
             "announces" => Command::AnnounceNeeds(vec![invoice(second)]),
+            "flags" | "clears" => collection::finding(rest),
             "tries" => collection::new_method(rest),
             "bootstraps" => {
                 let bootstrap = Bootstrap {

@@ -1,0 +1,70 @@
+//! The differences that a reconciliation has found, as the ledger keeps them until a later one finds
+//! them gone. The rule is in `ledger/collection/findings.rs`.
+
+use serde::{Deserialize, Serialize};
+
+use crate::command::ProviderAccount;
+use crate::ids::{Detail, InvoiceId, Reference, SourceId, WallTime};
+
+/// Identifies a finding. The ledger keeps one finding for each key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindingKey {
+    pub side: ComparedSide,
+    pub subject: FindingSubject,
+}
+
+/// The side that differs from the ledger. The ledger stores a variant by its position.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ComparedSide {
+    Provider(ProviderAccount),
+    Source(SourceId),
+}
+
+/// The subject of a finding. The ledger stores a variant by its position.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum FindingSubject {
+    /// The ledger may lack this invoice.
+    Invoice(InvoiceId),
+    /// A payment that names no invoice.
+    Payment(Reference),
+    /// The side's further findings, for which the ledger has had no room.
+    Unlisted,
+}
+
+impl FindingSubject {
+    #[must_use]
+    pub fn invoice(&self) -> Option<&InvoiceId> {
+        match self {
+            Self::Invoice(id) => Some(id),
+            Self::Payment(_) | Self::Unlisted => None,
+        }
+    }
+}
+
+/// All differences about one subject on one side. It has no advice, because advice about money
+/// holds only for the facts of its moment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finding {
+    pub key: FindingKey,
+    /// The provider's payments and objects that a later reconciliation must read again.
+    pub payments: Vec<Reference>,
+    pub detail: Detail,
+    /// The start of the earliest period in which it was found.
+    pub since: WallTime,
+}
+
+/// A finding in the ledger.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenFinding {
+    pub finding: Finding,
+    /// The time of its newest report.
+    pub reported_at: WallTime,
+}
+
+/// Ends a finding, unless it was reported again since the sender has read it. Safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndFinding {
+    pub key: FindingKey,
+    /// As in the [`OpenFinding`] that the sender has read.
+    pub reported_at: WallTime,
+}
