@@ -84,8 +84,8 @@ impl Client {
         self.change(request).await.map(drop)
     }
 
-    /// Stores a difference that a reconciliation has found, so that a person is told. Safe to repeat.
-    /// Fails until the cluster is upgraded, and if the ledger has no room for a new finding.
+    /// Stores a difference that a reconciliation has found, so that a person is told. Safe to
+    /// repeat. Fails until the cluster is upgraded, and if the ledger has no room for a new one.
     pub async fn report_finding(&self, request: v1::ReportFindingRequest) -> Result<(), Failure> {
         self.change(request).await.map(drop)
     }

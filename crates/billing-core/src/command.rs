@@ -4,6 +4,7 @@
 mod collection;
 mod debts;
 mod facts;
+pub mod finding;
 mod journal;
 mod older_form;
 mod orders;
@@ -13,9 +14,9 @@ mod table;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
+use self::finding::{EndFinding, Finding};
 use crate::currency::Currency;
 use crate::entry::EntryKind;
-use crate::finding::{EndFinding, Finding};
 use crate::ids::*;
 #[cfg(doc)]
 use crate::limits::ALL_PROVIDERS;

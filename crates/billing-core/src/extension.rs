@@ -14,9 +14,9 @@ use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::collection::{PersonReason, TriedMethods, Unpaid, UnpaidCause, WorkerGroup};
+use crate::command::finding::OpenFinding;
 use crate::debt::{Awaited, FormerPayer, RegisteredSource, Sharing, Stated, StopReason};
 use crate::entry::Row;
-use crate::finding::OpenFinding;
 use crate::ids::{AmountMinor, ClusterTime, InvoiceId, ObjectId, RetryInMs, WallTime};
 use crate::journal::Fact;
 use crate::legacy_entry::{Decision, Entry, KeptPayment};

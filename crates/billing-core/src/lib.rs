@@ -16,7 +16,6 @@ pub mod day;
 pub mod debt;
 pub mod entry;
 pub mod extension;
-pub mod finding;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 pub mod ids;

@@ -3,10 +3,10 @@
 
 #[cfg(doc)]
 use super::Command;
+use super::finding::FindingSubject;
 use super::{
     AcquireLease, Action, ReleaseLease, RenewLease, ReportVoidRow, Requester, SplitPayment,
 };
-use crate::finding::FindingSubject;
 use crate::ids::{InvoiceId, RequestId, SessionId};
 
 /// Who may send a command to a node that checks roles. An operator may send every command.

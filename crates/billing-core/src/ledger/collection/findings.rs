@@ -4,7 +4,7 @@
 //! The ledger keeps all findings in one bounded list. An invoice with a finding only has a flag,
 //! which keeps it out of the archive and makes it need a person.
 
-use crate::finding::{EndFinding, Finding, FindingSubject, OpenFinding};
+use crate::command::finding::{EndFinding, Finding, FindingSubject, OpenFinding};
 use crate::ids::{Detail, InvoiceId};
 use crate::ledger::Ledger;
 use crate::ledger::record::state::Invoice;

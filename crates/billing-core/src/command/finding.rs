@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::ProviderAccount;
+use super::ProviderAccount;
 use crate::ids::{Detail, InvoiceId, Reference, SourceId, WallTime};
 
 /// Identifies a finding. The ledger keeps one finding for each key.
