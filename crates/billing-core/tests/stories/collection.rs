@@ -342,7 +342,6 @@ fn a_finding_needs_a_person_until_its_newest_report_is_ended_on_each_side() {
         from release 5
          0s  ana starts inv with token 1 for 60s                   => L.1.inv within 3600000 ms
          0s  ana settles inv/1 with token 1 charged pi_1           => PAID
-         0s  ana releases inv with token 1                         => released
          1s  job flags inv in shop                                 => done
          1s  case of inv                                           => reconcile_finding
          2s  job flags inv in shop                                 => done
