@@ -69,6 +69,7 @@ use billing_proto::Failure;
 use http::header::HeaderMap;
 use parking_lot::RwLock;
 use prometheus_client::metrics::counter::Counter;
+use tokio::sync::watch;
 
 pub use self::closing::Closed;
 pub use self::customer::{PaymentForm, is_customer_attempt};
@@ -118,6 +119,8 @@ pub struct Gate {
     connections: Connections,
     /// The key in use. `config` has only the first one.
     credential: RwLock<Arc<Credential>>,
+    /// Set while the key's account is not proved. See [`Gate::hold_requests`].
+    is_held: watch::Sender<bool>,
     pace: RequestPace,
     metrics: GateMetrics,
     /// Kept apart from `metrics`, because a new field would break the public `GateMetrics`.
@@ -298,6 +301,7 @@ impl Gate {
                 key: config.key.clone(),
                 headers: provider.headers(&config.key)?,
             })),
+            is_held: watch::Sender::new(false),
             pace: RequestPace::new(env.clone(), config.rates()),
             metrics: GateMetrics::new(),
             searches_refused: Counter::default(),
@@ -376,11 +380,10 @@ impl Gate {
     /// Checks with a harmless request that the provider answers and accepts the credential. A 429
     /// counts as success. Succeeds without a request if the provider has no harmless one.
     pub async fn check_provider(&self) -> Result<(), ProviderProblem> {
-        let context = CallContext::NO_CHARGE;
         if !self.provider_has(SafeCall::Ping) {
             return Ok(()); // This provider has no harmless request.
         }
-        match self.send_without_lease(SafeCall::Ping, context).await {
+        match self.send_about_key(SafeCall::Ping).await {
             Ok(reply) => match reply.answer {
                 ProviderAnswer::Unclear(why) => Err(ProviderProblem::OtherServer {
                     address: self.config.endpoint.to_string(),

@@ -19,6 +19,8 @@ mod check;
 mod closer;
 #[cfg(feature = "full")]
 mod identity;
+#[cfg(feature = "full")]
+mod key_proof;
 mod new_methods;
 #[cfg(feature = "full")]
 pub mod payers;

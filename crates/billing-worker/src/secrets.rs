@@ -3,19 +3,17 @@
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use billing_client::{Client, Failure, v1};
-use billing_core::ObjectId;
 use billing_env::{Clock, MonoTime, Readings, Stable, doubled};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{AccountEvidence, Gate, KeyChangeError, SecretKey, WebhookSecrets};
-use futures::{StreamExt, TryStreamExt};
 
 use crate::admission::barred;
+use crate::key_proof::recorded_payments;
 use crate::tally::Tally;
 
 const READ_EVERY: Duration = Duration::from_millis(500);
@@ -28,7 +26,7 @@ const UNCHECKED_WAIT_MAX: Duration = Duration::from_secs(10);
 /// The longest wait after a refusal. An operator may give the key a missing permission, and Stripe
 /// limits the reads of an account.
 const REFUSED_WAIT_MAX: Duration = Duration::from_secs(3_600);
-/// How many invoices the worker reads to find a payment of its account, or to end their waits.
+/// How many invoices the worker reads to end their waits.
 const INVOICES_READ_MAX: usize = 10_000;
 
 /// Which files have contents that the worker does not use.
@@ -214,8 +212,10 @@ impl KeyFollower {
             return Ok(());
         }
         let recorded = async {
-            let payment = self.recorded_payment().await;
-            payment.map_err(|failure| failure.to_string())
+            recorded_payments(&self.client, &self.gate)
+                .await
+                .map(|payments| payments.into_iter().next())
+                .map_err(|error| format!("{error:#}"))
         };
         *evidence = self.gate.change_key(key, evidence, recorded).await?;
         tracing::info!("provider key reloaded");
@@ -224,26 +224,6 @@ impl KeyFollower {
             tracing::info!(%failure, "cannot retry the held invoices now; workers charge them after their usual wait");
         }
         Ok(())
-    }
-
-    /// Returns a payment or an object that a worker has made through the gate's account.
-    async fn recorded_payment(&self) -> Result<Option<ObjectId>, Failure> {
-        let ours = self.gate.provider_account();
-        let invoices = self.client.balances(v1::ListBalancesRequest::default());
-        let mut invoices = pin!(invoices.take(INVOICES_READ_MAX));
-        while let Some(invoice) = invoices.try_next().await? {
-            let invoice = InvoiceFacts::from(invoice);
-            let account = invoice.last_account.as_ref().map(v1::ProviderAccount::from);
-            let paid = invoice
-                .receipts()
-                .rfind(|entry| entry.own && !entry.is_typed)
-                .and_then(|entry| ObjectId::new(entry.id.as_str()).ok());
-            let payment = paid.or_else(|| invoice.object.clone());
-            if payment.is_some() && account.as_ref() == Some(&ours) {
-                return Ok(payment);
-            }
-        }
-        Ok(None)
     }
 
     /// Ends the wait of the invoices that were postponed because the provider refused a key.

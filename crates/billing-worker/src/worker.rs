@@ -21,6 +21,7 @@ use crate::admission::wait_for_ledger;
 use crate::api::{Api, CallQueue};
 use crate::charger::{Charger, PAYERS_ADVICE};
 use crate::check::ChargeCheck;
+use crate::key_proof::warn_of_test_key;
 use crate::payers::PayersFile;
 use crate::run::{Ending, Run, RunOptions};
 use crate::secrets::{KeyFollower, SecretsHealth, follow_webhook_secrets};
@@ -381,6 +382,9 @@ impl OpenWorker {
                 health: handle.secrets.clone(),
             };
             followers.spawn(follower.follow(path));
+            if !handle.gate.is_live() {
+                followers.spawn(warn_of_test_key(handle.client.clone(), handle.gate.clone()));
+            }
         }
         if let Some(webhooks) = &mut self.webhooks
             && let Some(path) = webhooks.secrets_file.take()

@@ -1,4 +1,5 @@
-//! A live worker without payers. The sandbox's books show that it sends no test card.
+//! A live worker without payers, or with another account's key. The sandbox's books show that it
+//! sends no test card, and charges nothing in the other account.
 
 use anyhow::Result;
 use billing_testkit::books::Books;
@@ -95,6 +96,52 @@ async fn a_live_worker_holds_an_invoice_back_until_it_has_payers() -> Result<()>
     let mut worker = site.worker("sk_live_a", &flags)?;
     worker.expect_exit(0, &["charged 80.00 EUR"]).await?;
     assert_eq!(site.charges().await?, ["inv-1 8000 succeeded"]);
+    site.test.cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_live_key_of_another_account_is_refused_at_the_start() -> Result<()> {
+    let mut site = LiveSite::start().await?;
+    let payers = site
+        .test
+        .write_payers(&["cus_mira,cus_mira,pm_1MqLiJLkdIwHu7ixUEgbFdYF"])?;
+    let live = format!("--live --grace 1s --payers {payers}");
+    let until_empty = format!("{live} --until-empty");
+    let client = site.test.cluster.client.clone();
+    let mut worker = site.worker("sk_live_a", &until_empty)?;
+    worker.expect_exit(0, &["charged 80.00 EUR"]).await?;
+
+    // The second start has a payment to look for.
+    let invoices = [invoice("inv-2", "cus_mira", 2_000)];
+    site.test.cluster.submit(invoices).await?;
+    let mut worker = site.worker("sk_live_a", &until_empty)?;
+    worker.expect_exit(0, &["charged 20.00 EUR"]).await?;
+
+    // A new sandbox is another account.
+    let folder = site.test.folder.path().to_owned();
+    let cert = format!("--tls-cert={}", folder.join("tls/node-1.crt").display());
+    let key = format!("--tls-key={}", folder.join("tls/node-1.key").display());
+    let flags = ["--live", "--create-payers=all", &cert, &key];
+    site.test.provider = Provider::start(&folder.join("other"), &flags).await?;
+    let invoices = [invoice("inv-3", "cus_mira", 3_000)];
+    site.test.cluster.submit(invoices).await?;
+    let refusal = ["the key belongs to another account", "a new name"];
+    for (command, code) in [
+        ("", 1),
+        ("charge-one", 1),
+        ("reconcile --since 1d --fix", 2),
+        ("recover", 2),
+    ] {
+        let mut worker = site.worker("sk_live_b", &format!("{live} {command}"))?;
+        worker.expect_exit(code, &refusal).await?;
+        assert_eq!(site.charges().await?, [""; 0], "{command}");
+    }
+    assert_eq!(client.get_invoice("inv-3", false).await?.attempts, 0);
+
+    // The advice for a merchant who has moved.
+    let mut worker = site.worker("sk_live_b", &format!("{until_empty} --account new"))?;
+    worker.expect_exit(0, &["charged 30.00 EUR"]).await?;
+    assert_eq!(site.charges().await?, ["inv-3 3000 succeeded"]);
     site.test.cluster.stop().await
 }
 

@@ -86,6 +86,7 @@ impl Gate {
         job: &ChargeJob<'_, impl LedgerPort>,
         call: MoneyCall<'_>,
     ) -> Result<ProviderReply, NotCarriedOut> {
+        self.wait_while_held().await?;
         self.exchange(ProviderCall::Money(call), job.context(), || {
             if !job.lease.is_valid() && rule!(LeaseCheckedBeforeSend) {
                 return Err(NotCarriedOut::LeaseLost);
@@ -106,7 +107,17 @@ impl Gate {
         call: SafeCall<'_>,
         context: CallContext<'_>,
     ) -> Result<ProviderReply, Obstacle> {
+        self.wait_while_held().await?;
         self.exchange(ProviderCall::Safe(call), context, || Ok(()))
+            .await
+    }
+
+    /// As [`Gate::send_without_lease`], for a read that checks the key. No hold delays it.
+    pub(super) async fn send_about_key(
+        &self,
+        call: SafeCall<'_>,
+    ) -> Result<ProviderReply, Obstacle> {
+        self.exchange(ProviderCall::Safe(call), CallContext::NO_CHARGE, || Ok(()))
             .await
     }
 

@@ -5,20 +5,25 @@
 //! that both keys see the same account. See docs/internals/providers.md#a-new-key.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use billing_core::ObjectId;
+use billing_env::within;
 use http::StatusCode;
 use serde_json::Value;
 
 use super::{Credential, Gate};
 use crate::config::{GateConfig, GateError};
 use crate::http::path_segment;
+use crate::obstacle::{Obstacle, ObstacleKind};
 use crate::profile::Api;
-use crate::provider::{CallContext, ProviderAnswer, ProviderRead, ReadQuery, SafeCall};
+use crate::provider::{ProviderAnswer, ProviderRead, ReadQuery, SafeCall};
 use crate::secret::SecretKey;
 
 const INTENTS: &str = "/v1/payment_intents";
 const CHARGES: &str = "/v1/charges";
+/// How long a request waits for the end of a hold.
+const HOLD_WAIT: Duration = Duration::from_secs(5);
 
 /// The facts that identify the account of a key. They stay true after that key is revoked.
 #[derive(Clone, Debug, Default)]
@@ -121,6 +126,40 @@ impl Gate {
         Ok(new)
     }
 
+    /// Begins or ends a hold, during which the gate sends only the reads that check a key. Any
+    /// other request waits a few seconds for its end, and then fails as if it had no connection.
+    pub fn hold_requests(&self, is_held: bool) {
+        self.is_held.send_replace(is_held);
+    }
+
+    /// Fails unless the gate's key can read one of these payments or objects, or there is none.
+    pub async fn check_sees_any(&self, payments: &[ObjectId]) -> Result<(), KeyChangeError> {
+        let mut first_miss = None;
+        for payment in payments {
+            match self.check_sees(payment).await {
+                Err(miss @ KeyChangeError::OtherAccount(_)) => {
+                    first_miss.get_or_insert(miss);
+                }
+                seen => return seen,
+            }
+        }
+        first_miss.map_or(Ok(()), Err)
+    }
+
+    /// Returns at once without a hold. Fails if a hold outlasts `HOLD_WAIT`.
+    pub(super) async fn wait_while_held(&self) -> Result<(), Obstacle> {
+        if !*self.is_held.borrow() {
+            return Ok(());
+        }
+        let mut hold = self.is_held.subscribe();
+        let ended = Box::pin(async move { hold.wait_for(|is_held| !is_held).await.is_ok() });
+        if within(&*self.env.clock, HOLD_WAIT, ended).await == Some(true) {
+            return Ok(());
+        }
+        let why = "the worker has not proved its key's account yet".to_owned();
+        Err(Obstacle::new(ObstacleKind::NotConnected, why, HOLD_WAIT))
+    }
+
     /// Returns the key for the next request, with its headers.
     pub(super) fn credential(&self) -> Arc<Credential> {
         self.credential.read().clone()
@@ -153,7 +192,7 @@ impl Gate {
 
     async fn read_about_account(&self, path: String) -> Result<ProviderRead, KeyChangeError> {
         let query = ReadQuery::new(path);
-        let reply = self.send_without_lease(SafeCall::Read(&query), CallContext::NO_CHARGE);
+        let reply = self.send_about_key(SafeCall::Read(&query));
         let why = match reply.await.map(|reply| reply.answer) {
             Ok(ProviderAnswer::Read(read)) if !read.status.is_server_error() => return Ok(read),
             Ok(ProviderAnswer::Unclear(why)) => why,

@@ -4,6 +4,7 @@
 //! With `calls_only`, a worker charges only for calls of the HTTP API, and claims no due invoice.
 
 use std::io::{IsTerminal, Write};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -19,7 +20,7 @@ use super::api::ApiMetrics;
 use super::args::Args;
 use super::progress::{self, Progress};
 use super::signals::Signals;
-use super::{DONE, FAILED, REFUSED_OR_UNFINISHED, systemd};
+use super::{DONE, FAILED, REFUSED_OR_UNFINISHED, live_key, systemd};
 use crate::charger::PAYERS_ADVICE;
 use crate::run::Ending;
 use crate::stop::Stopper;
@@ -53,15 +54,25 @@ pub async fn run(args: &Args) -> Result<u8> {
 /// a terminal would show them.
 pub async fn work(worker: Worker, servers: Vec<HttpServer>) -> Result<u8> {
     let handle = worker.handle();
+    let key_refusal = live_key::hold_until_proved(&handle.client, &handle.gate);
     // Signals are not handled yet, so Ctrl-C ends the question about a new source.
     let worker = worker.open().await?;
     let lacks_payers = worker.lacks_payers();
     let (stopper, shutdown) = Stopper::new();
+    let stopper = Arc::new(stopper);
     let mut background = JoinSet::new();
-    background.spawn(stop_on_signals(Signals::handle()?, stopper));
+    background.spawn(stop_on_signals(Signals::handle()?, stopper.clone()));
     background.spawn(Progress::new(handle.clone()).show());
     systemd::ready();
-    let ending = worker.run(shutdown).await;
+    let mut run = Box::pin(worker.run(shutdown));
+    let ending = tokio::select! {
+        biased;
+        why = key_refusal => {
+            stopper.stop();
+            run.await.map(|_| Ending::Refused(why))
+        }
+        ending = &mut run => ending,
+    };
     for server in servers {
         server.finish().await;
     }
@@ -145,7 +156,7 @@ fn explain(ending: Ending, totals: &Totals) -> u8 {
 }
 
 /// The first signal stops the run. At the second, the process exits.
-async fn stop_on_signals(mut signals: Signals, stopper: Stopper) {
+async fn stop_on_signals(mut signals: Signals, stopper: Arc<Stopper>) {
     signals.next().await;
     tracing::info!(
         "stopping: finishing the charges that have begun, and releasing all other leases; a second signal ends the worker at once"

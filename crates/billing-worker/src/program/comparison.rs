@@ -15,7 +15,7 @@ use serde::Serialize;
 use super::args::Args;
 use super::output::OutputFormat;
 use super::signals::Signals;
-use super::{DONE, REFUSED_OR_UNFINISHED, progress, runtime};
+use super::{DONE, REFUSED_OR_UNFINISHED, live_key, progress, runtime};
 use crate::admission::other_ledger;
 use crate::reconcile::Steps;
 
@@ -45,8 +45,8 @@ impl Comparison {
     }
 
     /// Runs `work` on a new runtime with a progress line, and prints its result. Returns the exit
-    /// code: 0 if `is_done` accepts the result, and otherwise 1. Fails at the first signal, or if
-    /// the cluster has another ledger than `--ledger-id`.
+    /// code: 0 if `is_done` accepts the result, and otherwise 1. Fails at the first signal, if
+    /// the cluster has another ledger than `--ledger-id`, or for a live key of another account.
     pub fn run<T: Display + Serialize>(
         &self,
         work: impl Future<Output = Result<T>>,
@@ -59,6 +59,7 @@ impl Comparison {
             {
                 bail!(why);
             }
+            live_key::require(&self.client, &self.gate).await?;
             work.await
         };
         let result = runtime()?.block_on(async {

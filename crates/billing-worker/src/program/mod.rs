@@ -9,6 +9,7 @@ mod commands;
 mod comparison;
 mod config_file;
 mod http;
+mod live_key;
 mod output;
 mod progress;
 mod reconcile;
