@@ -591,6 +591,10 @@ impl Gate {
             Ok(payer) => payer,
             Err(postponement) => return Chargeable::NotYet(postponement),
         };
+        // An attempt binds its invoice to the account's name, so none begins with an unproved key.
+        if let Err(obstacle) = self.wait_while_held().await {
+            return Chargeable::Blocked(obstacle);
+        }
         if payer.uses_default_method() {
             match self.default_method(bill, &payer).await {
                 Ok(method) => payer = payer.or_default_method(&method),
