@@ -4,6 +4,7 @@
 mod collection;
 mod debts;
 mod facts;
+pub mod finding;
 mod journal;
 mod older_form;
 mod orders;
@@ -13,6 +14,7 @@ mod table;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
+use self::finding::{EndFinding, Finding};
 use crate::currency::Currency;
 use crate::entry::EntryKind;
 use crate::ids::*;
@@ -113,6 +115,9 @@ pub enum Command {
     RequestLowerAmount(Box<RequestCharge>),
     ReportRepeat(Box<ReportRepeat>),
     RecordCustomerPayment(Box<RecordCustomerPayment>),
+    /// Adds a finding, or replaces the finding with its key. Safe to repeat.
+    ReportFinding(Box<Finding>),
+    EndFinding(Box<EndFinding>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

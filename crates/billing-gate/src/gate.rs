@@ -21,6 +21,7 @@
 //! - `orders.rs` carries out an application's charge requests, and `customer.rs` lets the customer
 //!   pay in a form. `jobs.rs` serves an application that does its own retries.
 //! - `transactions.rs` lists the account's charges, refunds and disputes.
+//! - `key_change.rs` replaces the secret key.
 //!
 //! A *bill* is an invoice with the amount that is due. A *payer* is a customer's id at the
 //! provider, with a payment method. The *profile* is the TOML table with the provider's guarantees
@@ -37,6 +38,7 @@ mod exchange;
 mod instalments;
 mod invoice_matching;
 mod jobs;
+mod key_change;
 mod keys;
 mod lists;
 mod method_history;
@@ -55,6 +57,7 @@ mod unanswered;
 mod unpaid;
 mod waits;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use billing_core::{
@@ -66,11 +69,13 @@ use billing_proto::Failure;
 use http::header::HeaderMap;
 use parking_lot::RwLock;
 use prometheus_client::metrics::counter::Counter;
+use tokio::sync::watch;
 
 pub use self::closing::Closed;
 pub use self::customer::{PaymentForm, is_customer_attempt};
 pub use self::earlier::PayerPayments;
 pub use self::instalments::InstalmentError;
+pub use self::key_change::{AccountEvidence, KeyChangeError};
 pub use self::orders::NoDefaultMethod;
 pub use self::payer_match::{PayerMatch, StatedPayer};
 
@@ -91,6 +96,7 @@ use crate::profile::Api;
 use crate::provider::{
     self, CallContext, ChargeParams, Provider, ProviderAnswer, Refusal, SafeCall,
 };
+use crate::secret::SecretKey;
 use crate::webhooks::WebhookSender;
 
 /// How often the gate sends a request with one idempotency key under one lease. After that the next
@@ -111,8 +117,10 @@ pub struct Gate {
     search_settings: LookSettings,
     provider: Box<dyn Provider>,
     connections: Connections,
-    /// Headers of every request, with the credential.
-    headers: HeaderMap,
+    /// The key in use. `config` has only the first one.
+    credential: RwLock<Arc<Credential>>,
+    /// Set while the key's account is not proved. See [`Gate::hold_requests`].
+    is_held: watch::Sender<bool>,
     pace: RequestPace,
     metrics: GateMetrics,
     /// Kept apart from `metrics`, because a new field would break the public `GateMetrics`.
@@ -126,6 +134,12 @@ pub struct Gate {
     refusals: refusals::RecentRefusals,
     /// None: the gate's worker retries no invoice with a new payment method.
     new_methods: Option<new_methods::NewMethods>,
+}
+
+/// A secret key, and the headers of every request with it.
+struct Credential {
+    key: SecretKey,
+    headers: HeaderMap,
 }
 
 /// Why [`Gate::check_provider`] has failed.
@@ -283,7 +297,11 @@ impl Gate {
         let proxy = HttpsProxy::from_environment(&config.endpoint);
         Ok(Gate {
             connections: Connections::new(env.clone(), &config.endpoint, config.tls()?, proxy)?,
-            headers: provider.headers(&config.key)?,
+            credential: RwLock::new(Arc::new(Credential {
+                key: config.key.clone(),
+                headers: provider.headers(&config.key)?,
+            })),
+            is_held: watch::Sender::new(false),
             pace: RequestPace::new(env.clone(), config.rates()),
             metrics: GateMetrics::new(),
             searches_refused: Counter::default(),
@@ -362,11 +380,10 @@ impl Gate {
     /// Checks with a harmless request that the provider answers and accepts the credential. A 429
     /// counts as success. Succeeds without a request if the provider has no harmless one.
     pub async fn check_provider(&self) -> Result<(), ProviderProblem> {
-        let context = CallContext::NO_CHARGE;
         if !self.provider_has(SafeCall::Ping) {
             return Ok(()); // This provider has no harmless request.
         }
-        match self.send_without_lease(SafeCall::Ping, context).await {
+        match self.send_about_key(SafeCall::Ping).await {
             Ok(reply) => match reply.answer {
                 ProviderAnswer::Unclear(why) => Err(ProviderProblem::OtherServer {
                     address: self.config.endpoint.to_string(),
@@ -574,6 +591,10 @@ impl Gate {
             Ok(payer) => payer,
             Err(postponement) => return Chargeable::NotYet(postponement),
         };
+        // An attempt binds its invoice to the account's name, so none begins with an unproved key.
+        if let Err(obstacle) = self.wait_while_held().await {
+            return Chargeable::Blocked(obstacle);
+        }
         if payer.uses_default_method() {
             match self.default_method(bill, &payer).await {
                 Ok(method) => payer = payer.or_default_method(&method),

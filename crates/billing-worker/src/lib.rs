@@ -19,6 +19,8 @@ mod check;
 mod closer;
 #[cfg(feature = "full")]
 mod identity;
+#[cfg(feature = "full")]
+mod key_proof;
 mod new_methods;
 #[cfg(feature = "full")]
 pub mod payers;
@@ -29,6 +31,8 @@ pub mod reconcile;
 #[cfg(feature = "full")]
 pub mod recover;
 mod run;
+#[cfg(feature = "full")]
+mod secrets;
 #[cfg(feature = "full")]
 pub mod source;
 #[cfg(feature = "full")]
@@ -46,6 +50,8 @@ mod worker;
 pub use charger::Charger;
 pub use check::ChargeCheck;
 pub use run::{Ending, Run, RunOptions};
+#[cfg(feature = "full")]
+pub use secrets::SecretsHealth;
 pub use stop::{StopSignal, Stopper};
 pub use sums::{RunSums, SumKind, TriedCharge};
 pub use tally::{RunPhase, Tally, Totals};

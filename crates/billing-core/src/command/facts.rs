@@ -3,6 +3,7 @@
 
 #[cfg(doc)]
 use super::Command;
+use super::finding::FindingSubject;
 use super::{
     AcquireLease, Action, ReleaseLease, RenewLease, ReportVoidRow, Requester, SplitPayment,
 };
@@ -120,6 +121,12 @@ impl From<&()> for Reads<'_> {
 impl<'a> From<&'a InvoiceId> for Reads<'a> {
     fn from(id: &'a InvoiceId) -> Self {
         Self([Some(id), None], &[], &[])
+    }
+}
+
+impl<'a> From<&'a FindingSubject> for Reads<'a> {
+    fn from(subject: &'a FindingSubject) -> Self {
+        Self([subject.invoice(), None], &[], &[])
     }
 }
 

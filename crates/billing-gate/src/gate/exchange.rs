@@ -86,6 +86,7 @@ impl Gate {
         job: &ChargeJob<'_, impl LedgerPort>,
         call: MoneyCall<'_>,
     ) -> Result<ProviderReply, NotCarriedOut> {
+        self.wait_while_held().await?;
         self.exchange(ProviderCall::Money(call), job.context(), || {
             if !job.lease.is_valid() && rule!(LeaseCheckedBeforeSend) {
                 return Err(NotCarriedOut::LeaseLost);
@@ -106,7 +107,17 @@ impl Gate {
         call: SafeCall<'_>,
         context: CallContext<'_>,
     ) -> Result<ProviderReply, Obstacle> {
+        self.wait_while_held().await?;
         self.exchange(ProviderCall::Safe(call), context, || Ok(()))
+            .await
+    }
+
+    /// As [`Gate::send_without_lease`], for a read that checks the key. No hold delays it.
+    pub(super) async fn send_about_key(
+        &self,
+        call: SafeCall<'_>,
+    ) -> Result<ProviderReply, Obstacle> {
+        self.exchange(ProviderCall::Safe(call), CallContext::NO_CHARGE, || Ok(()))
             .await
     }
 
@@ -226,8 +237,9 @@ impl Gate {
             // Nothing may wait between the check and the send. Only a simulation pauses here.
             self.env.pauses.reach("checked").await;
         }
+        let credential = self.credential();
         // A read for an application may name another API version, or an empty one for none.
-        let own = std::mem::replace(&mut request.headers, self.headers.clone());
+        let own = std::mem::replace(&mut request.headers, credential.headers.clone());
         for (name, value) in &own {
             if value.is_empty() {
                 request.headers.remove(name);
@@ -253,7 +265,7 @@ impl Gate {
         // Some servers repeat the credential in their errors. Parts of the body go into logs and
         // into the ledger.
         Ok(response.map(|response| HttpResponse {
-            body: self.config.key.hidden_in(response.body),
+            body: credential.key.hidden_in(response.body),
             ..response
         }))
     }
