@@ -409,7 +409,7 @@ status_responses! {
     RecordEntryResponse OpenCustomerAttemptResponse CancelDebtResponse HoldInvoiceResponse
     SplitPaymentResponse RetryWithDefaultMethodResponse ActResponse ReportOnPaymentResponse
     ReportUnpaidResponse RetryWithNewMethodResponse
-    ReportRepeatResponse
+    ReportRepeatResponse ReportLostChangeResponse
 }
 
 impl From<ObjectToClose> for v1::ObjectToClose {

@@ -118,12 +118,12 @@ wire_enums! {
         AcceptRise DecideVoidRow AwaitVoidRow
         ResolveAttempt Refund ConfirmOrStrike ListPayment CheckDispute RecordLostEntries StateDebt
         SplitPayment TakeShare KeepOrRefund ExplainRefund AwaitDispute AcceptNewRules
-        CheckRepeats
+        CheckRepeats CheckLostChange
     }
     VoidReason = v1::VoidReason { Struck Undone Reversed OtherCustomer }
     ActionKind = v1::ActionKind {
         Transfer MarkPaid CreditNote Refund Dispute Split Strike Keep Cancellation Correction Answer
-        Rise VoidRow
+        Rise VoidRow StillOwed
     }
     UndoWarning = v1::UndoWarning { MoneyMovedSince NotByOperator }
 }

@@ -6,8 +6,9 @@ use billing_core::{
     Act, AllowCharges, AttachProviderObject, AttemptOutcome, BeginCharge, BeginPayment, CancelDebt,
     CancelInvoice, ClaimInvoices, ClaimWork, CloseSession, ForceRelease, ForgetObject, HoldInvoice,
     KeepAlive, MarkInvoicePaid, OutOfBounds, PauseProvider, PostponeInvoice, RecordEntry,
-    RegisterSource, Rejection, ReleaseLease, RenewLease, ReportOnPayment, RequeueInvoice,
-    ResolveCharge, RetryInvoice, SettleCharge, SplitPayment, StrikePayment, SubmitInvoice, Terms,
+    RegisterSource, Rejection, ReleaseLease, RenewLease, ReportLostChange, ReportOnPayment,
+    RequeueInvoice, ResolveCharge, RetryInvoice, SettleCharge, SplitPayment, StrikePayment,
+    SubmitInvoice, Terms,
 };
 use prost::Message;
 use tonic::{Code, Status};
@@ -114,6 +115,9 @@ pub fn requests(bytes: &[u8]) {
     command(bytes, |asked: &v1::ActRequest| Act::try_from(asked.clone()));
     command(bytes, |asked: &v1::ReportOnPaymentRequest| {
         ReportOnPayment::try_from(asked.clone())
+    });
+    command(bytes, |asked: &v1::ReportLostChangeRequest| {
+        ReportLostChange::try_from(asked.clone())
     });
     command(bytes, |asked: &v1::RegisterSourceRequest| {
         RegisterSource::try_from(asked.clone())

@@ -2,10 +2,10 @@
 //! from the types of the ledger.
 
 use billing_core::{
-    Act, Action, CancelDebt, CancelInvoice, CorrectEntry, Day, EntryDate, Evidence, InvoiceId,
-    InvoiceMovements, JournalView, MovementFilter, OpenDispute, OutOfBounds, PaymentNews, Period,
-    Reference, ReportOnPayment, Rise, RuleChange, SplitPayment, UndoAction, UndoableAction,
-    VoidRowAnswer, WallTime,
+    Act, Action, CancelDebt, CancelInvoice, CorrectEntry, Currency, CustomerId, Day, EntryDate,
+    Evidence, InvoiceId, InvoiceMovements, JournalView, LostChange, LostChangeKind, MovementFilter,
+    OpenDispute, OutOfBounds, PaymentNews, Period, Reference, ReportLostChange, ReportOnPayment,
+    Rise, RuleChange, SplitPayment, UndoAction, UndoableAction, VoidRowAnswer, WallTime,
 };
 use prost_types::Timestamp;
 
@@ -145,6 +145,28 @@ impl v1::AcceptRepeatsAction {
     }
 }
 
+impl v1::ConfirmDueAction {
+    /// Creates the answer that the customer still owes `amount_minor` after a restore.
+    #[must_use]
+    pub fn new(invoice_id: &str, amount_minor: i64) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            amount_minor,
+        }
+    }
+}
+
+impl v1::ReportLostChangeRequest {
+    /// Creates the report that a restore has lost this change of the invoice.
+    #[must_use]
+    pub fn new(invoice_id: &str, change: &LostChange) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            change: Some(change.into()),
+        }
+    }
+}
+
 impl v1::ReportOnPaymentRequest {
     /// Creates a report that is dated now. Set the id and the amount that this news needs.
     #[must_use]
@@ -231,6 +253,10 @@ impl TryFrom<act_request::Action> for Action {
             Wire::AcceptNewRules(accept) => Action::AcceptNewRules {
                 invoice: InvoiceId::new(&accept.invoice_id)?,
             },
+            Wire::ConfirmDue(confirm) => Action::ConfirmDue {
+                invoice: InvoiceId::new(&confirm.invoice_id)?,
+                amount: amount_from_wire(confirm.amount_minor)?,
+            },
             Wire::AcceptRepeats(accept) => Action::AcceptRepeats {
                 invoice: InvoiceId::new(&accept.invoice_id)?,
             },
@@ -261,6 +287,63 @@ impl TryFrom<v1::ReportOnPaymentRequest> for ReportOnPayment {
             news,
             at: time_or_none(request.at, "at")?,
         })
+    }
+}
+
+impl TryFrom<v1::ReportLostChangeRequest> for ReportLostChange {
+    type Error = OutOfBounds;
+    fn try_from(request: v1::ReportLostChangeRequest) -> Result<Self, OutOfBounds> {
+        let change = request.change.ok_or(OutOfBounds::new("change", "set"))?;
+        Ok(Self {
+            invoice: InvoiceId::new(&request.invoice_id)?,
+            change: LostChange::try_from(&change)?,
+        })
+    }
+}
+
+impl TryFrom<&v1::LostChange> for LostChange {
+    type Error = OutOfBounds;
+    fn try_from(change: &v1::LostChange) -> Result<Self, OutOfBounds> {
+        let kind = match change.kind() {
+            v1::LostChangeKind::Unspecified => {
+                return Err(OutOfBounds::new("kind", "one of LostChangeKind"));
+            }
+            v1::LostChangeKind::Cancelled => LostChangeKind::Cancelled,
+            v1::LostChangeKind::Unpaid => LostChangeKind::Unpaid {
+                customer: CustomerId::new(&change.customer_id)?,
+                amount: amount_from_wire(change.amount_minor)?,
+                currency: Currency::new(&change.currency)?,
+            },
+            v1::LostChangeKind::DebitRefused => LostChangeKind::DebitRefused,
+            v1::LostChangeKind::Unsettled => LostChangeKind::Unsettled,
+        };
+        let reference = Reference::new(&change.reference)?;
+        Ok(Self { reference, kind })
+    }
+}
+
+impl From<&LostChange> for v1::LostChange {
+    fn from(change: &LostChange) -> Self {
+        let of_kind = |kind: v1::LostChangeKind| Self {
+            kind: kind.into(),
+            reference: change.reference.to_string(),
+            ..Self::default()
+        };
+        match &change.kind {
+            LostChangeKind::Cancelled => of_kind(v1::LostChangeKind::Cancelled),
+            LostChangeKind::Unpaid {
+                customer,
+                amount,
+                currency,
+            } => Self {
+                customer_id: customer.to_string(),
+                amount_minor: amount.get().cast_signed(),
+                currency: currency.to_string(),
+                ..of_kind(v1::LostChangeKind::Unpaid)
+            },
+            LostChangeKind::DebitRefused => of_kind(v1::LostChangeKind::DebitRefused),
+            LostChangeKind::Unsettled => of_kind(v1::LostChangeKind::Unsettled),
+        }
     }
 }
 
@@ -370,6 +453,7 @@ impl From<&JournalView> for v1::Journal {
             rule_change: journal.rule_change.map(Into::into),
             rise: journal.rise.as_ref().map(Into::into),
             void_row_decided: journal.is_void_row_decided,
+            lost_change: journal.lost_change.as_ref().map(Into::into),
         }
     }
 }

@@ -33,6 +33,12 @@ pub(crate) fn note(view: &InvoiceView) -> String {
             reason.to_string()
         });
     }
+    let journal = view.journal.as_ref();
+    if let Some(change) = journal.and_then(|journal| journal.lost_change.as_ref())
+        && view.status != InvoiceStatus::Cancelled
+    {
+        notes.push(change.to_string());
+    }
     if let [_, others @ ..] = view.charge_references.as_slice()
         && !others.is_empty()
         && view.status == InvoiceStatus::Review
@@ -73,6 +79,7 @@ pub fn review_reason(reason: ReviewReason) -> String {
         ReviewReason::Unanswered
         | ReviewReason::AttemptNotOpen
         | ReviewReason::RowRaised
+        | ReviewReason::LostChange
         | ReviewReason::VoidRow => reason.to_string(),
     }
 }
@@ -136,7 +143,13 @@ fn about_balance(view: &InvoiceView) -> Vec<String> {
 fn is_for_table(view: &InvoiceView, entry: &EntryView) -> bool {
     let invoiced = view.bill.as_ref().map(|bill| bill.currency);
     let is_refund = matches!(entry.kind, EntryKind::Refund { .. });
-    entry.in_question && !is_refund && view.source.is_some() && entry.currency == invoiced
+    let step = view.next_step.as_ref().map(|step| step.kind);
+    let is_gap = view.balance.gap > 0 && step == Some(NextStepKind::RecordLostEntries);
+    entry.in_question
+        && !is_refund
+        && !is_gap
+        && view.source.is_some()
+        && entry.currency == invoiced
 }
 
 fn is_payer_asked(entry: &EntryView) -> bool {

@@ -8,6 +8,7 @@ use futures::TryStreamExt;
 use serde_json::Value;
 
 use crate::common::{TestBed, back_up, restore};
+use crate::debts::{ctl, submit};
 use crate::reconcile::POOR;
 use crate::source::{balances::open_shop, shop::Shop};
 
@@ -22,9 +23,14 @@ impl TestBed {
 
     /// A day later, when the provider has forgotten the idempotency keys.
     async fn restore(&mut self) -> Result<()> {
+        self.restore_as("restored").await
+    }
+
+    /// `name` is that of the new cluster's folder.
+    async fn restore_as(&mut self, name: &str) -> Result<()> {
         self.cluster.kill(1)?;
         self.post("/_config/forget_keys", "").await?;
-        self.cluster = restore(&self.cluster, "restored").await?;
+        self.cluster = restore(&self.cluster, name).await?;
         let client = &self.cluster.client;
         wait_until("the restore is complete", TIMEOUT, async || {
             let records: Vec<_> = client.read_audit_log(0, 0).try_collect().await?;
@@ -42,6 +48,19 @@ impl TestBed {
         let mut transfer = v1::RecordEntryRequest::new(id, "bank-1", v1::EntryKind::Transfer);
         transfer.amount_minor = amount_minor;
         Ok(self.cluster.client.record_entry(transfer).await.map(drop)?)
+    }
+
+    /// Lets a worker cancel the outdated payments, and try each due invoice with a card that lacks
+    /// funds.
+    fn decline(&self) -> Result<()> {
+        let worker = self.worker(&format!("{CHARGE} --payment-method {POOR}"))?;
+        worker.expect(0, &[]).map(drop)
+    }
+
+    /// Ends the wait of each PENDING invoice, and charges it with a card that works.
+    fn retry_all(&self) -> Result<()> {
+        ctl(self, "invoice retry --status PENDING --yes", 0, &[])?;
+        self.worker(CHARGE)?.expect(0, &[]).map(drop)
     }
 
     /// Charges a new invoice, which shows that workers are at work again.
@@ -323,4 +342,143 @@ async fn a_second_payment_that_a_closed_row_lists_is_recovered() -> Result<()> {
     test.worker(&format!("recover {source} --allow-charges"))?;
     test.cluster.submit([invoice("1", "ana", 8000)]).await?;
     test.expect_balances(&["1 REVIEW to_refund=8000"]).await
+}
+
+#[tokio::test]
+async fn an_invoice_that_has_changed_since_the_backup_waits_for_a_person() -> Result<()> {
+    let mut test = TestBed::restorable().await?;
+    test.submit(&["gone", "lower", "paid", "part", "same"])
+        .await?;
+    test.decline()?;
+    back_up(&test.cluster).await?;
+    ctl(&test, "invoice cancel gone --reason goodwill", 0, &[])?;
+    for (id, amount) in [("lower", 200), ("paid", 500), ("part", 200)] {
+        test.transfer(id, amount).await?;
+    }
+    test.decline()?;
+    for id in ["lower", "same"] {
+        test.cluster.client.retry_invoice(id, "new card").await?;
+    }
+    test.decline()?;
+
+    test.restore().await?;
+    let words = [
+        "invoices that may have changed",
+        "was cancelled after the backup",
+        "asked customer ana for 3.00 EUR",
+        "billingctl invoice answer paid --still-owed 5.00",
+    ];
+    test.worker("recover")?.expect(0, &words)?;
+    let records = test.audit_records().await?;
+    let report = &test.recover("", 0)?["report"];
+    assert_eq!(report["notices"][0]["kind"], "lost_change", "{report}");
+    assert_eq!(test.audit_records().await?, records);
+    test.recover("--allow-charges", 0)?;
+    test.submit(&["gone", "lower", "paid", "part"]).await?;
+    test.retry_all()?;
+    assert_eq!(test.intents("succeeded").await?, ["same"]);
+    let listed = ctl(&test, "invoice list --status REVIEW -o name", 0, &[])?;
+    assert_eq!(listed, "gone\nlower\npaid\npart\n");
+
+    ctl(&test, "invoice cancel gone --reason goodwill", 0, &[])?;
+    for (id, amount) in [("lower", 200), ("paid", 500), ("part", 200)] {
+        test.transfer(id, amount).await?;
+    }
+    test.expect_balances(&["lower PENDING due=300", "part REVIEW due=300"])
+        .await?;
+    ctl(
+        &test,
+        "invoice answer part --still-owed 3.00",
+        0,
+        &["PENDING"],
+    )?;
+    test.retry_all()?;
+    assert_eq!(test.intents("succeeded").await?, ["lower", "part", "same"]);
+    test.expect_balances(&["gone CANCELLED", "lower PAID", "paid PAID", "part PAID"])
+        .await
+}
+
+#[tokio::test]
+async fn an_invoice_that_was_first_declined_after_the_backup_stays_listed() -> Result<()> {
+    for provider in ["stripe", "stripe-charges"] {
+        let mut test = TestBed::restorable().await?;
+        back_up(&test.cluster).await?;
+        test.submit(&["lower", "same"]).await?;
+        test.transfer("lower", 200).await?;
+        test.post("/_config/faults", "decline_share=1").await?;
+        test.worker(&format!("{CHARGE} --provider {provider}"))?
+            .expect(0, &[])?;
+
+        test.restore().await?;
+        // Without objects, a request of an old worker may still be on its way.
+        let code = i32::from(provider == "stripe-charges");
+        for _ in 0..2 {
+            test.worker(&format!("recover --provider {provider}"))?
+                .expect(code, &["a restore has lost this unpaid invoice"])?;
+        }
+        let listed = ctl(&test, "invoice list --awaiting -o name", 0, &[])?;
+        assert_eq!(listed, "lower\nsame\n");
+        test.submit(&["lower", "same"]).await?;
+        test.expect_balances(&["lower REVIEW due=500", "same PENDING due=500"])
+            .await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_payment_that_recover_cannot_record_holds_its_invoice() -> Result<()> {
+    let mut test = TestBed::restorable().await?;
+    test.submit(&["moved"]).await?;
+    back_up(&test.cluster).await?;
+    let mut to_ben = v1::DebtStatement::new(invoice("moved", "ben", 500), v1::Owner::Operator);
+    to_ben.former_customer_id = "ana".to_owned();
+    test.cluster.client.state_debt(to_ben.clone()).await?;
+    test.worker(CHARGE)?.expect(0, &["charged=1"])?;
+
+    test.restore().await?;
+    for _ in 0..2 {
+        test.worker("recover")?
+            .expect(1, &["repeat its corrections"])?;
+    }
+    test.cluster.client.allow_charges("in haste").await?;
+    test.charge_again().await?;
+    test.expect_balances(&["moved REVIEW due=500"]).await?;
+    test.cluster.client.state_debt(to_ben).await?;
+    test.recover("", 0)?;
+    assert_eq!(test.intents("succeeded").await?, ["fresh", "moved"]);
+    test.expect_balances(&["moved PAID"]).await
+}
+
+#[tokio::test]
+async fn a_debit_that_was_refused_after_the_backup_is_not_presented_again() -> Result<()> {
+    let mut test = TestBed::restorable().await?;
+    test.submit(&["refused"]).await?;
+    back_up(&test.cluster).await?;
+    test.worker(&format!("{CHARGE} {DEBIT}"))?
+        .expect(0, &["pending=1"])?;
+    let state = test.cluster.client.get_invoice("refused", false).await?;
+    let debit = state.open_attempt.context("no attempt")?.provider_object;
+    test.post(&format!("/_config/end_debit/{debit}"), "outcome=failure")
+        .await?;
+
+    test.restore().await?;
+    test.worker("recover")?
+        .expect(0, &["a bank refused the debit"])?;
+    test.expect_balances(&["refused REVIEW due=500"]).await
+}
+
+#[tokio::test]
+async fn a_second_restore_takes_no_cancellation_by_recover_for_a_change() -> Result<()> {
+    let mut test = TestBed::restorable().await?;
+    back_up(&test.cluster).await?;
+    test.submit(&["late"]).await?;
+    test.decline()?;
+    test.restore().await?;
+    test.recover("", 0)?;
+    back_up(&test.cluster).await?;
+    test.restore_as("again").await?;
+    // The first run has cancelled the payment, and the backup has its report.
+    test.recover("", 0)?;
+    ctl(&test, &submit(&test, "late,ana,500,EUR")?, 0, &[])?;
+    test.expect_balances(&["late PENDING due=500"]).await
 }

@@ -16,6 +16,7 @@ crate::unary::unary! {
     JournalService {
         Act(ActRequest) -> ActResponse,
         ReportOnPayment(ReportOnPaymentRequest) -> ReportOnPaymentResponse,
+        ReportLostChange(ReportLostChangeRequest) -> ReportLostChangeResponse,
         ListMovements(ListMovementsRequest) -> ListMovementsResponse,
     }
 }
@@ -73,6 +74,15 @@ impl Client {
         let (entry, evidence) = reversal.ok_or_else(|| needs_upgrade("ReportOnPayment"))?;
         self.strike_payment(report.invoice.as_str(), entry.as_str(), evidence.as_str())
             .await
+    }
+
+    /// Records the provider's sign that a restore has lost a change of an invoice, and returns the
+    /// invoice's new status. Safe to repeat. Fails until the cluster is upgraded.
+    pub async fn report_lost_change(
+        &self,
+        request: v1::ReportLostChangeRequest,
+    ) -> Result<v1::InvoiceStatus, Failure> {
+        Ok(self.change(request).await?.status())
     }
 
     /// One page of the movements of money, in order of invoice id. Only an empty `next_page_token`

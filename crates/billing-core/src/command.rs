@@ -24,7 +24,8 @@ pub use collection::{ReportUnpaid, RetryWithNewMethod, UnpaidStep};
 pub use debts::{CancelDebt, HoldInvoice, RecordMoney, RegisterSource, SplitPayment, StateDebt};
 pub use facts::{NamesSessions, Sender, Work};
 pub use journal::{
-    Act, Action, CorrectEntry, PaymentNews, RecordCustomerPayment, ReportOnPayment, UndoAction,
+    Act, Action, CorrectEntry, PaymentNews, RecordCustomerPayment, ReportLostChange,
+    ReportOnPayment, UndoAction,
 };
 pub use orders::{
     CUSTOMER_FINGERPRINT, ORDER_FINGERPRINT_PREFIX, OpenCustomerAttempt, PaymentDetails,
@@ -113,6 +114,7 @@ pub enum Command {
     RequestLowerAmount(Box<RequestCharge>),
     ReportRepeat(Box<ReportRepeat>),
     RecordCustomerPayment(Box<RecordCustomerPayment>),
+    ReportLostChange(Box<ReportLostChange>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

@@ -120,6 +120,7 @@ pub enum NextStepKind {
     /// Check that the row's amount includes the dispute, then requeue the invoice.
     CheckDispute,
     /// Record the transfers, credit notes or corrections of this amount that a restore has lost.
+    /// If the debt has risen instead, confirm that the amount is owed.
     RecordLostEntries,
     /// Let the owner state the debt, or repeat its newest correction.
     StateDebt,
@@ -149,4 +150,7 @@ pub enum NextStepKind {
     AcceptNewRules,
     /// Find out whether the calls that got this payment with other metadata were for other debts.
     CheckRepeats,
+    /// The provider's object or payment shows that a restore has lost a change. Repeat that change,
+    /// and confirm the amount that is then due.
+    CheckLostChange,
 }

@@ -10,6 +10,7 @@ use crate::currency::Currency;
 use crate::day::Day;
 use crate::entry::{EntryKind, PayingCustomer, Row};
 use crate::ids::{AmountMinor, AttemptNumber, InvoiceId, Reference, WallTime};
+use crate::lost_change::LostChange;
 use crate::row_question::{Rise, VoidRowAnswer};
 use crate::status::InvoiceStatus;
 
@@ -38,6 +39,7 @@ impl Fact {
                 1 + row.counted.len() + row.closed_by.iter().flatten().count()
             }
             FactKind::RiseAccepted(rise) => 1 + rise.counted.len(),
+            FactKind::LostChangeFound(_) => 2,
             _ => 1,
         }
     }
@@ -138,6 +140,12 @@ pub(crate) enum FactKind {
     },
     /// The payment is for this invoice, although another customer has made it.
     OtherCustomerAccepted { payment: Reference },
+    /// The provider shows that a restore has lost a change. It replaces an earlier fact of its kind.
+    LostChangeFound(Box<LostChange>),
+    /// An operator or the provider has confirmed that this amount is due despite that change.
+    LostChangeEnded { due: u64 },
+    /// An operator has said that this amount, which our earlier payments have not covered, is owed.
+    ShortfallOwed { amount: AmountMinor },
 }
 
 /// An entry as it was first recorded.

@@ -8,6 +8,7 @@ use crate::day::Day;
 use crate::entry::{Balance, EntryKind};
 use crate::ids::{InvoiceId, Reference, WallTime};
 use crate::journal::{EntryDate, OpenDispute};
+use crate::lost_change::LostChange;
 use crate::row_question::Rise;
 
 /// The parts of an [`crate::InvoiceView`] that need a journal.
@@ -27,6 +28,8 @@ pub struct JournalView {
     pub rise: Option<Rise>,
     /// An operator has decided about the money of the invoice's void row.
     pub is_void_row_decided: bool,
+    /// Set while a lost change is in question, or will be once the debt is stated.
+    pub lost_change: Option<LostChange>,
 }
 
 /// An operator's action that [`crate::Action::Undo`] can take back.
@@ -67,6 +70,8 @@ pub enum ActionKind {
     Rise,
     /// The operator has decided about the money of a void row.
     VoidRow,
+    /// The operator has said that an amount is still owed after a restore.
+    StillOwed,
 }
 
 impl ActionKind {
@@ -87,6 +92,7 @@ impl ActionKind {
             Self::Answer => "answer",
             Self::Rise => "acceptance of a rise",
             Self::VoidRow => "answer about a void row",
+            Self::StillOwed => "answer about a restore",
         }
     }
 }

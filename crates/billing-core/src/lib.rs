@@ -24,6 +24,7 @@ pub mod journal_view;
 pub mod ledger;
 pub mod legacy_entry;
 pub mod limits;
+pub mod lost_change;
 pub mod money;
 pub mod order;
 pub mod rejection;
@@ -58,6 +59,7 @@ pub use ledger::{
     Archived, BadSnapshot, Broken, Config, Group, InvoiceFilter, InvoiceMovements, Ledger, Listing,
     MovementFilter, PeekWork, Period, PersonNeeded, SearchKey, SumKind, Sums, Total, Workload,
 };
+pub use lost_change::{LostChange, LostChangeKind};
 pub use money::Money;
 pub use order::OrderView;
 pub use refusal::{RefusalKind, refusal_kind};

@@ -379,6 +379,8 @@ pub enum ReviewReason {
     RowRaised,
     /// It may be the copy of a void row that still has money.
     VoidRow,
+    /// The provider shows that a restore has lost a change.
+    LostChange,
 }
 
 impl fmt::Display for ReviewReason {
@@ -392,6 +394,7 @@ impl fmt::Display for ReviewReason {
             Self::NotSubmitted => "charged although never submitted",
             Self::RowRaised => "its row asks for more than before",
             Self::VoidRow => "it may replace a paid row that is void",
+            Self::LostChange => "a restore may have lost a change",
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Puts the next step of an invoice into words. It names a command for each choice that the
 //! operator has, because operators follow it to the letter.
 
-use billing_core::Owner;
+use billing_core::{LostChangeKind, Owner};
 use billing_proto::v1::{self, EntryKind, NextStepKind};
 
 use crate::facts::{EntryFacts, InvoiceFacts, StepFacts};
@@ -153,10 +153,20 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
              table, and a worker reads the new amount"
         ),
         NextStepKind::RecordLostEntries => format!(
-            "a restore has lost entries of {sum}, which billingd does not charge; record each again: \
-             billingctl invoice paid {id} --reference TEXT --amount AMOUNT, or invoice credit with \
-             the same flags; if the debt was lowered instead, repeat that correction"
+            "no entry covers {sum}, which billingd does not charge; if a restore has lost entries, \
+             record each again: billingctl invoice paid {id} --reference TEXT --amount AMOUNT, or \
+             invoice credit with the same flags; if the debt was lowered instead, repeat that \
+             correction; if it has risen since billingd's charge, as by a late fee: {}",
+            still_owed(state, step)
         ),
+        NextStepKind::CheckLostChange => lost_change(state, step),
+        NextStepKind::StateDebt if state.lost_change().is_some() && state.entries.is_empty() => {
+            format!(
+                "a restore has lost this unpaid invoice; state its debt again: repeat the \
+                 application's call, submit the invoice with its whole amount, or let a worker read \
+                 its row; if it was given up: billingctl invoice cancel {id} --reason TEXT"
+            )
+        }
         NextStepKind::StateDebt if state.is_from_outside(step.entry_id()) => format!(
             "a job has lowered the debt, and may have subtracted {entry} already; refund nothing, \
              and state the whole debt before any payment or credit, even if it is the same: by a \
@@ -252,6 +262,50 @@ fn refund(state: &InvoiceFacts, step: &StepFacts) -> String {
     format!(
         "{check}{wait}refund {} of {payment} {how}{warning}",
         state.amount_text(minor)
+    )
+}
+
+/// Returns the command which says that the step's amount is still owed.
+fn still_owed(state: &InvoiceFacts, step: &StepFacts) -> String {
+    let answer = format!(
+        "billingctl invoice answer {} --still-owed {}",
+        quoted(state.invoice_id()),
+        decimal(step.amount.cast_signed(), state.currency_code())
+    );
+    if state.owner == Some(Owner::Api) && state.order.is_none() {
+        format!("{answer}, and let the application repeat its charge call")
+    } else {
+        answer
+    }
+}
+
+fn lost_change(state: &InvoiceFacts, step: &StepFacts) -> String {
+    let id = quoted(state.invoice_id());
+    let reference = step.entry_id();
+    let sum = state.amount_text(step.amount.cast_signed());
+    let answer = still_owed(state, step);
+    let first = match state.lost_change().map(|change| &change.kind) {
+        Some(LostChangeKind::Unsettled) => {
+            return format!(
+                "look {reference} up at the provider; if it has paid the invoice or still may, \
+                 repeat the lost correction of the customer, if any, and run billing-worker \
+                 reconcile --fix; only if it never will, and {sum} is still owed: {answer}"
+            );
+        }
+        Some(LostChangeKind::DebitRefused) => {
+            "see at the provider whether the bank allows another debit, and if not, get another \
+             payment method first; "
+        }
+        Some(LostChangeKind::Cancelled | LostChangeKind::Unpaid { .. }) | None => "",
+    };
+    let row = match state.source {
+        Some(_) => "; a worker ends this question if the row is closed",
+        None => "",
+    };
+    format!(
+        "{first}repeat each change that your books show since the backup: billingctl invoice paid \
+         {id} --reference TEXT --amount AMOUNT, invoice credit, invoice cancel, or a correction; \
+         if {sum} is still owed: {answer}{row}"
     )
 }
 

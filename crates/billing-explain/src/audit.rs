@@ -109,6 +109,7 @@ fn describe(event: &AuditEvent, invoiced: Option<Currency>) -> String {
             sum(*returned, None)
         ),
         AuditEvent::RowChanged { open: open @ 1.. } => format!("{} open", sum(*open, None)),
+        AuditEvent::DueConfirmed { amount } => sum(amount.get(), None),
         AuditEvent::RiseAccepted { open, .. } => format!("{} open", sum(open.get(), None)),
         AuditEvent::Resolved {
             verdict: Resolution::Charged(charged),
@@ -182,6 +183,7 @@ fn describe(event: &AuditEvent, invoiced: Option<Currency>) -> String {
         | AuditEvent::DefaultMethodChosen
         | AuditEvent::RepeatDiffered { .. }
         | AuditEvent::RepeatsAccepted
+        | AuditEvent::LostChangeFound(_)
         | AuditEvent::DebtTakenBack => event.detail(),
     }
 }

@@ -42,6 +42,7 @@ pub fn action_name(state: &InvoiceFacts, action: &ActionFacts) -> String {
         ActionKind::Correction => format!("the correction of {named}, now {sum}"),
         ActionKind::Answer if entry.is_some() => format!("the answer about {named}"),
         ActionKind::Answer => "the acceptance of the new sums".to_owned(),
+        ActionKind::StillOwed => format!("the answer that {sum} is still owed"),
         ActionKind::Rise => format!("the acceptance of the higher amount{of_sum}"),
         ActionKind::VoidRow => match action.other_invoice_id() {
             "" => "the answer about the void row".to_owned(),

@@ -104,7 +104,9 @@ fn undone(action: ActionKind, entry: Option<&Reference>) -> String {
         (ActionKind::Cancellation, _) => "the cancellation".to_owned(),
         (ActionKind::Keep, None) => "the decision to keep what was paid".to_owned(),
         (ActionKind::Answer, None) => "the acceptance of the new sums".to_owned(),
-        (_, None) | (ActionKind::Rise | ActionKind::VoidRow, _) => format!("the {}", action.word()),
+        (_, None) | (ActionKind::Rise | ActionKind::VoidRow | ActionKind::StillOwed, _) => {
+            format!("the {}", action.word())
+        }
         (ActionKind::MarkPaid, Some(id)) => format!("the marking as paid by \"{id}\""),
         (ActionKind::Split, Some(id)) => format!("a split of \"{id}\""),
         (ActionKind::Strike, Some(id)) => format!("the voiding of \"{id}\", so it counts again"),
@@ -385,6 +387,11 @@ fn sentence(
             "A job's call got payment {payment}, although its metadata differed in {}.",
             key_list(&keys)
         ),
+        AuditEvent::LostChangeFound(change) => format!("billingd was restored, and {change}."),
+        AuditEvent::DueConfirmed { amount } => format!(
+            "An operator confirmed that {} is still owed.",
+            money(amount.get().into(), currency)
+        ),
         AuditEvent::RepeatsAccepted => "An operator checked the calls with other metadata.".into(),
         AuditEvent::CustomerAttemptOpened => {
             "The customer got a payment form, so retries waited.".into()
@@ -500,7 +507,9 @@ fn key_list(keys: &[impl std::fmt::Display]) -> String {
 
 /// Says why an invoice is WAITING. The status alone does not mean that money is on its way.
 pub fn waits_for(state: &InvoiceFacts) -> &'static str {
-    if state.awaits_debt() {
+    if state.awaits_debt() && state.entries.is_empty() && state.lost_change().is_some() {
+        "A restore has lost the invoice, and no payment of it is known."
+    } else if state.awaits_debt() {
         "Its entries wait for the invoice."
     } else if state.has_payment_form() {
         "The customer has a payment form. No payment is known yet."
@@ -548,6 +557,10 @@ pub fn question(state: &InvoiceFacts) -> String {
         NextStepKind::AcceptRise => {
             format!("its amount in your database has risen to {sum}, perhaps by a late fee.")
         }
+        NextStepKind::CheckLostChange => match state.lost_change() {
+            Some(change) => format!("a restore may have lost a change: {change}."),
+            None => "a restore may have lost a change.".to_owned(),
+        },
         NextStepKind::DecideVoidRow => format!(
             "it is void in your database but still has {sum}, and invoice {other} may replace it."
         ),

@@ -82,8 +82,8 @@ pub use provider::{
 pub use recorded::struck_id;
 pub use secret::{KeyMode, SecretError, SecretKey};
 pub use transactions::{
-    BooksError, ChargeState, NamedCharge, OpenObject, PaidBy, ProviderCharge, ProviderReturn,
-    ReturnKind, ReturnState,
+    AttemptResult, BooksError, ChargeState, NamedCharge, OpenObject, PaidBy, ProviderAttempt,
+    ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
 };
 pub use urgent::urgently;
 pub use webhooks::{BadSignature, EventError, Receipt, RowPayers, WebhookSecrets, WebhookSender};

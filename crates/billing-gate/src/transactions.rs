@@ -258,6 +258,37 @@ impl OpenObject {
     }
 }
 
+/// A payment object, or a charge without one, that has a ledger's idempotency key. Unlike
+/// [`ProviderCharge`] and [`OpenObject`], it may have failed or be cancelled.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ProviderAttempt {
+    pub id: ObjectId,
+    /// False: it is a charge without a payment object.
+    pub is_object: bool,
+    /// The key of the attempt that created it.
+    pub key: IdempotencyKey,
+    /// Unix seconds by the provider's clock.
+    pub created: u64,
+    /// The ledger's customer, from the metadata.
+    pub customer: Option<CustomerId>,
+    pub amount_minor: u64,
+    pub currency: Currency,
+    pub result: AttemptResult,
+}
+
+/// What has become of a [`ProviderAttempt`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AttemptResult {
+    /// It has succeeded, or the provider is processing it.
+    Charged,
+    /// It was declined, waits for the customer, or was never confirmed.
+    Unpaid,
+    /// `at` is in Unix seconds. None: the provider gives no time.
+    Cancelled { at: Option<u64> },
+}
+
 /// Why the gate could not read the account's transactions (its "books") from the provider.
 #[derive(Debug, thiserror::Error)]
 pub enum BooksError {
@@ -328,12 +359,15 @@ pub enum TransactionsAnswer {
     NoDisputeList(String),
 }
 
-/// The items of one page of one list. Leaves out failed charges, and objects that have ended.
+/// The items of one page of one list. `charges` leaves out failed charges, and `objects` the
+/// objects that have ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransactionsPage {
     pub charges: Vec<NamedCharge>,
     pub returns: Vec<ProviderReturn>,
     pub objects: Vec<OpenObject>,
+    /// In a list of objects or charges: the attempts of any ledger, also failed and cancelled ones.
+    pub attempts: Vec<ProviderAttempt>,
     /// In a list of charges: the invoices that its failed bank debits name.
     pub failed_debits: Vec<InvoiceId>,
     /// For `TransactionsQuery::Charge`: the charge exists, has moved no money, and never will.

@@ -48,6 +48,8 @@ pub enum Action {
     AcceptRepeats,
     /// Accepts the higher amount of the invoice's row.
     AcceptRise,
+    /// Says that the amount in question after a restore is still owed.
+    ConfirmDue,
     /// Moves the money of a void row to its copy. This and the next two fit both invoices.
     MoveToCopy,
     /// Makes the money of a void row an overpayment.
@@ -64,7 +66,7 @@ pub enum Action {
 }
 
 impl Action {
-    pub const ALL: [Action; 31] = [
+    pub const ALL: [Action; 32] = [
         Action::Pause,
         Action::Resume,
         Action::Allow,
@@ -88,6 +90,7 @@ impl Action {
         Action::AcceptNewRules,
         Action::AcceptRepeats,
         Action::AcceptRise,
+        Action::ConfirmDue,
         Action::MoveToCopy,
         Action::RefundVoidRow,
         Action::KeepVoidRow,
@@ -120,6 +123,7 @@ impl Action {
             Action::AcceptNewRules => "accept-sums",
             Action::AcceptRepeats => "accept-repeats",
             Action::AcceptRise => "accept-rise",
+            Action::ConfirmDue => "still-owed",
             Action::MoveToCopy => "move-money",
             Action::RefundVoidRow => "refund-void",
             Action::KeepVoidRow => "archived",
@@ -141,6 +145,7 @@ impl Action {
         use Action::{AcceptNewRules, AcceptRepeats, Counted, ExplainRefund, Split, StateDebt};
         !self.is_typed_entry()
             && !self.is_about_row()
+            && self != Action::ConfirmDue
             && !matches!(
                 self,
                 Counted | Split | StateDebt | ExplainRefund | AcceptNewRules | AcceptRepeats
@@ -220,7 +225,9 @@ impl Action {
         let is_open = state.is_submitted() && state.uncancelled_minor() > 0;
         let step = state.step().unwrap_or_default();
         let asks_about_row = state.rise().is_some() || state.void_row_and_copy().is_some();
-        let asks_about_money = !state.payments.is_empty() || step.entry.is_some() || asks_about_row;
+        let asks_about_debt = asks_about_row || step.kind == NextStepKind::CheckLostChange;
+        let asks_about_money =
+            !state.payments.is_empty() || step.entry.is_some() || asks_about_debt;
         // A requeue, a cancellation or "paid" would end such a review without an answer.
         let owed = is_open && !(status == Review && asks_about_money);
         let may_retry =
@@ -259,6 +266,7 @@ impl Action {
             | Action::AcceptNewRules
             | Action::AcceptRepeats
             | Action::AcceptRise
+            | Action::ConfirmDue
             | Action::MoveToCopy
             | Action::RefundVoidRow
             | Action::KeepVoidRow => is_next,
@@ -274,7 +282,7 @@ impl Action {
             Action::Correct => state.standing_entries().any(is_correctable),
             Action::Undo => !state.undoable().is_empty(),
             Action::ForceRelease => state.is_leased,
-            Action::Cancel if status == Review && asks_about_row => is_open && attempt.is_none(),
+            Action::Cancel if status == Review && asks_about_debt => is_open && attempt.is_none(),
             Action::Cancel => {
                 owed && status != Cancelled
                     && attempt.is_none_or(|open| !open.withdrawn && status != Review)
@@ -324,9 +332,9 @@ pub fn recording_of<'a>(state: &'a InvoiceFacts, entry_id: &str) -> Option<&'a A
 /// invoice. The caller must still check [`Action::fits`].
 pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
     use Action::{
-        AcceptNewRules, AcceptRepeats, Cancel, Charged, Confirm, Counted, Credit, ExplainRefund,
-        Keep, KeepPayment, NotCharged, Refund, Requeue, Retry, RetryWithDefault, Split, StateDebt,
-        Strike, Transfer,
+        AcceptNewRules, AcceptRepeats, Cancel, Charged, Confirm, ConfirmDue, Counted, Credit,
+        ExplainRefund, Keep, KeepPayment, NotCharged, Refund, Requeue, Retry, RetryWithDefault,
+        Split, StateDebt, Strike, Transfer,
     };
     let Some(step) = state.step() else {
         return match decline::remedy(state) {
@@ -352,8 +360,16 @@ pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
         NextStepKind::ListPayment if state.row_closed => &[Refund, Confirm],
         NextStepKind::ListPayment => &[Counted, Strike],
         NextStepKind::CheckDispute => &[Requeue],
-        NextStepKind::RecordLostEntries if may_correct => &[Transfer, Credit, StateDebt],
-        NextStepKind::RecordLostEntries => &[Transfer, Credit],
+        // A cluster without journals takes no answer.
+        NextStepKind::RecordLostEntries if state.journal.is_none() && may_correct => {
+            &[Transfer, Credit, StateDebt]
+        }
+        NextStepKind::RecordLostEntries if state.journal.is_none() => &[Transfer, Credit],
+        NextStepKind::RecordLostEntries if may_correct => {
+            &[Transfer, Credit, StateDebt, ConfirmDue]
+        }
+        NextStepKind::RecordLostEntries => &[Transfer, Credit, ConfirmDue],
+        NextStepKind::CheckLostChange => &[Transfer, Credit, Cancel, ConfirmDue],
         NextStepKind::StateDebt if step.entry.is_none() => match state.last_typed_entry() {
             Some(_) => &[StateDebt, Strike],
             None => &[StateDebt],

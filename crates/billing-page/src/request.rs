@@ -210,6 +210,11 @@ impl Request<'_> {
                 let accept = v1::AcceptRiseAction::new(&invoice_id, seen);
                 on_money(state, Act::AcceptRise(accept), false)
             }
+            Action::ConfirmDue => {
+                let seen = state.step().unwrap_or_default().amount.cast_signed();
+                let confirm = v1::ConfirmDueAction::new(&invoice_id, seen);
+                on_money(state, Act::ConfirmDue(confirm), false)
+            }
             Action::MoveToCopy => self.decide_void_row(v1::VoidRowAnswer::Move),
             Action::RefundVoidRow => self.decide_void_row(v1::VoidRowAnswer::Refund),
             Action::KeepVoidRow => self.decide_void_row(v1::VoidRowAnswer::Archived),

@@ -91,7 +91,7 @@ fn why(state: &InvoiceFacts) -> String {
         InvoiceStatus::InDoubt => "The charge has no clear outcome yet.".into(),
         InvoiceStatus::Waiting => waits_for(state).into(),
         InvoiceStatus::Paid if sums.gap > 0 => {
-            format!("A restore has lost entries of {}.", text(sums.gap))
+            format!("Since a restore, no entry covers {}.", text(sums.gap))
         }
         // The newest decline may be older than that payment.
         InvoiceStatus::Failed if sums.disputed > 0 => {

@@ -318,6 +318,8 @@ impl Replay {
             | AuditEvent::RefundExplained { .. }
             | AuditEvent::RepeatDiffered { .. }
             | AuditEvent::RepeatsAccepted
+            | AuditEvent::LostChangeFound(_)
+            | AuditEvent::DueConfirmed { .. }
             | AuditEvent::NewRulesAccepted
             | AuditEvent::OtherCustomerPaid { .. }
             | AuditEvent::PaymentDisowned { .. }

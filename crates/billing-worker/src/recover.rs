@@ -1,7 +1,8 @@
 //! Brings a restored ledger up to date with the provider, and decides whether charges may be
 //! allowed. See docs/operate/backup.md.
 
-use std::fmt::{self, Display};
+mod summary;
+
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -15,7 +16,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::reconcile::audit::{Restore, earliest_since};
-use crate::reconcile::{self, OperatorStep, Period, Report, Steps, now, reconcile};
+use crate::reconcile::{self, Finding, OperatorStep, Period, Report, Steps, now, reconcile};
 
 /// The period begins this long before the backup. The payments that the ledger recorded in that
 /// time show whether the key belongs to the right account.
@@ -67,7 +68,7 @@ pub struct Recovery {
 }
 
 /// Runs `reconcile --fix` for the time since the backup, and returns whether the ledger is ready
-/// for charges. If it is, and `options` asks for that, allows charges.
+/// for charges. An invoice that it cannot settle goes to REVIEW. If the ledger is ready, and `options` asks for that, allows charges.
 ///
 /// Fails if the audit log shows no recent restore, if the cluster is not upgraded, or if a test key
 /// meets a live ledger. Safe to repeat and to cancel. The old cluster must have stopped before the
@@ -121,10 +122,11 @@ pub async fn recover(
     let report = reconcile(client, gate, comparison, steps).await?;
 
     let again_in_s = (!wait.is_zero()).then(|| wait.as_secs() + 1);
-    let (obstacles, next_steps): (Vec<_>, _) = obstacles(&report, again_in_s)
-        .into_iter()
-        .map(|(why, step)| (format!("{why}: {}", step.advice("")), step))
-        .unzip();
+    let (obstacles, next_steps): (Vec<_>, _) =
+        obstacles(&report, again_in_s, options.allow_charges)
+            .into_iter()
+            .map(|(why, step)| (format!("{why}: {}", step.advice("")), step))
+            .unzip();
     let ready = obstacles.is_empty();
     let allow = ready && options.allow_charges;
     if allow {
@@ -154,7 +156,12 @@ pub async fn recover(
 }
 
 /// Returns each reason why charges must not be allowed yet, with the operator's next step.
-fn obstacles(report: &Report, again_in_s: Option<u64>) -> Vec<(String, OperatorStep)> {
+/// `allows_charges`: no operator reads the list before this run allows them.
+fn obstacles(
+    report: &Report,
+    again_in_s: Option<u64>,
+    allows_charges: bool,
+) -> Vec<(String, OperatorStep)> {
     let mut obstacles = Vec::new();
     if let Some(in_s) = again_in_s {
         let why = "a request of an old worker can still succeed";
@@ -165,38 +172,17 @@ fn obstacles(report: &Report, again_in_s: Option<u64>) -> Vec<(String, OperatorS
         let why = format!("{count} of the invoices could not be repaired");
         obstacles.push((why, OperatorStep::FollowFindings));
     }
+    let is_unheld = |notice: &&Finding| notice.next_step == Some(OperatorStep::CheckLostChange);
+    let unheld = report.notices.iter().filter(is_unheld).count();
+    if unheld > 0 && allows_charges {
+        let count = grouped(unheld as u64);
+        let why =
+            format!("{count} of the invoices may have changed, and this cluster cannot hold them");
+        obstacles.push((why, OperatorStep::FollowNotices));
+    }
     if report.summary.suggests_another_account() {
         let why = "the provider shows none of the ledger's payments";
         obstacles.push((why.to_owned(), OperatorStep::CheckKey));
     }
     obstacles
-}
-
-impl Display for Recovery {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let backup = moment(&self.backup_at.to_string());
-        let restored = moment(&self.restored_at.to_string());
-        writeln!(
-            f,
-            "the backup ends at {backup}, and was restored at {restored}\n"
-        )?;
-        writeln!(f, "{}", self.report)?;
-        writeln!(f, "This command cannot know, for the time since {backup}:")?;
-        for unknown in self.cannot_know {
-            writeln!(f, "  - {unknown}")?;
-        }
-        writeln!(f)?;
-        for obstacle in &self.obstacles {
-            writeln!(f, "Not ready: {obstacle}.")?;
-        }
-        match (self.charges_allowed, self.ready) {
-            (true, _) => writeln!(f, "Charges are allowed."),
-            (false, true) => writeln!(
-                f,
-                "Ready. When you have dealt with that list, allow charges:\n  billingctl cluster allow-charges --evidence \"recovered up to {}\"",
-                moment(&self.report.scope.period.until.to_string())
-            ),
-            (false, false) => writeln!(f, "Do not allow charges yet."),
-        }
-    }
 }

@@ -8,6 +8,7 @@ use crate::day::Day;
 use crate::entry::PayingCustomer;
 use crate::ids::*;
 use crate::journal::EntryDate;
+use crate::lost_change::LostChange;
 use crate::row_question::VoidRowAnswer;
 
 /// An operator's action on an invoice's money. A repeat changes nothing, or is refused for its
@@ -71,6 +72,13 @@ pub enum Action {
     AcceptRepeats {
         invoice: InvoiceId,
     },
+    /// Answers [`crate::NextStepKind::CheckLostChange`] and
+    /// [`crate::NextStepKind::RecordLostEntries`]: the step's amount is still owed.
+    ConfirmDue {
+        invoice: InvoiceId,
+        /// The amount as the operator has seen it. The ledger refuses another one.
+        amount: AmountMinor,
+    },
 }
 
 impl Action {
@@ -87,7 +95,7 @@ impl Action {
             Self::AcceptRise { invoice, .. } | Self::DecideVoidRow { invoice, .. } => invoice,
             Self::Undo(undo) => &undo.invoice,
             Self::ExplainRefund { invoice, .. } | Self::AcceptNewRules { invoice } => invoice,
-            Self::AcceptRepeats { invoice } => invoice,
+            Self::AcceptRepeats { invoice } | Self::ConfirmDue { invoice, .. } => invoice,
         }
     }
 }
@@ -120,6 +128,14 @@ pub struct UndoAction {
 pub struct RecordCustomerPayment {
     pub money: RecordMoney,
     pub paid_by: PayingCustomer,
+}
+
+/// The provider shows that a restore has lost a change of this invoice, or the invoice itself. Safe
+/// to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportLostChange {
+    pub invoice: InvoiceId,
+    pub change: LostChange,
 }
 
 /// What the provider shows about a recorded payment, other than an entry. Safe to repeat.

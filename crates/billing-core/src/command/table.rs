@@ -238,6 +238,10 @@ command_table! {
         calls: ["ReportOnPayment" => Gate, "ReportOnPayment of a reversal" => NamedGate],
         token: NONE, reads: report.invoice, sessions: (),
     }
+    ReportLostChange(report) {
+        release: 5, work: Ongoing, calls: ["ReportLostChange" => NamedGate],
+        token: NONE, reads: report.invoice, sessions: (),
+    }
     // The method `ReportRows` sends these two.
     ReportRise(rise) {
         release: 5, work: New, calls: [],

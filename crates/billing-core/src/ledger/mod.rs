@@ -421,6 +421,9 @@ impl Ledger {
             Command::ReportOnPayment(report) => {
                 self.on_invoice(&report.invoice, &**report, Self::report_on_payment)
             }
+            Command::ReportLostChange(report) => {
+                self.on_invoice_or_new(&report.invoice, &**report, Self::report_lost_change)
+            }
             Command::ReportUnpaid(report) => self.report_unpaid(report),
             Command::RetryWithNewMethod(retry) => {
                 self.on_invoice(&retry.invoice, retry, Self::retry_with_new_method)

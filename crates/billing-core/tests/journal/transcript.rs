@@ -113,6 +113,7 @@ fn action(action: &Action) -> String {
         } => format!("explain {refund}, gift: {was_gift}"),
         Action::AcceptNewRules { .. } => "accept the new rules".to_owned(),
         Action::AcceptRepeats { .. } => "accept the repeats".to_owned(),
+        Action::ConfirmDue { amount, .. } => format!("confirm that {amount} is due"),
     };
     format!("{what} on {}", action.invoice())
 }

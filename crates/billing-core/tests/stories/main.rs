@@ -20,6 +20,7 @@ mod disputes;
 mod invoices;
 mod jobs;
 mod leases;
+mod lost_changes;
 mod objects;
 mod operators;
 mod order_of_facts;

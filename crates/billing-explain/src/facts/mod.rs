@@ -13,8 +13,8 @@ use std::sync::LazyLock;
 
 use billing_core::{
     AttemptNumber, Awaited, Balance, Bill, Currency, CustomerId, Day, DeclineCode, InvoiceId,
-    InvoiceStatus, MethodId, ObjectId, Owner, ProviderAccount, Reference, SourceId, StopReason,
-    SubmitInvoice, WallTime,
+    InvoiceStatus, LostChange, MethodId, ObjectId, Owner, ProviderAccount, Reference, SourceId,
+    StopReason, SubmitInvoice, WallTime,
 };
 use billing_proto::v1::{self, EntryKind};
 
@@ -169,6 +169,8 @@ pub struct JournalFacts {
     pub rise: Option<RiseFacts>,
     /// An operator has decided about the money of the invoice's void row.
     pub is_void_row_decided: bool,
+    /// Set while a lost change is in question, or will be once the debt is stated.
+    pub lost_change: Option<LostChange>,
 }
 
 /// A higher amount of a row than its invoice's entries explain, in minor units.
@@ -419,6 +421,11 @@ impl InvoiceFacts {
     /// Returns the higher amount of the invoice's row that is not accepted yet, if there is one.
     pub fn rise(&self) -> Option<RiseFacts> {
         self.journal.as_ref()?.rise
+    }
+
+    /// Returns the provider's sign that a restore has lost a change, while that is in question.
+    pub fn lost_change(&self) -> Option<&LostChange> {
+        self.journal.as_ref()?.lost_change.as_ref()
     }
 
     /// Whether an operator has decided about the money of the invoice's void row.

@@ -220,6 +220,10 @@ fn journal(journal: &v1::Journal) -> JournalFacts {
             accepted_max: minor(rise.accepted_rise_minor),
         }),
         is_void_row_decided: journal.void_row_decided,
+        lost_change: journal
+            .lost_change
+            .as_ref()
+            .and_then(|change| change.try_into().ok()),
     }
 }
 

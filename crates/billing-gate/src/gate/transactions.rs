@@ -16,8 +16,8 @@ use crate::obstacle::ObstacleKind;
 use crate::port::Account;
 use crate::provider::{CallContext, ProviderAnswer, SafeCall, bounded_detail};
 use crate::transactions::{
-    BooksError, ChargeState, NamedCharge, OpenObject, PageQuery, ProviderCharge, ProviderReturn,
-    ReturnKind, ReturnState, TransactionList, TransactionsAnswer, TransactionsPage,
+    BooksError, ChargeState, NamedCharge, OpenObject, PageQuery, ProviderAttempt, ProviderCharge,
+    ProviderReturn, ReturnKind, ReturnState, TransactionList, TransactionsAnswer, TransactionsPage,
     TransactionsQuery,
 };
 use crate::webhooks::{PaymentChange, RelatedObject};
@@ -205,20 +205,23 @@ impl Gate {
         created: Range<u64>,
         found: impl FnMut(NamedCharge),
     ) -> Result<(), BooksError> {
-        self.list_charges_and_failed_debits(created, found, drop)
+        self.list_charges_and_failures(created, found, drop, drop)
             .await
     }
 
     /// Lists charges as [`Gate::list_named_charges`] does. Also calls `failed` with the invoice of
-    /// each bank debit that has failed.
-    pub async fn list_charges_and_failed_debits(
+    /// each bank debit that has failed, and `attempted` with each charge of a ledger that has no
+    /// payment object, even if it has failed.
+    pub async fn list_charges_and_failures(
         &self,
         created: Range<u64>,
         mut found: impl FnMut(NamedCharge),
         mut failed: impl FnMut(InvoiceId),
+        mut attempted: impl FnMut(ProviderAttempt),
     ) -> Result<(), BooksError> {
         self.list(TransactionList::Charges, created.clone(), |page| {
             page.failed_debits.into_iter().for_each(&mut failed);
+            page.attempts.into_iter().for_each(&mut attempted);
             page.charges
                 .into_iter()
                 .filter(|charge| created.contains(&charge.created))
@@ -246,12 +249,26 @@ impl Gate {
     pub async fn list_open_objects(
         &self,
         created: Range<u64>,
+        found: impl FnMut(OpenObject),
+    ) -> Result<(), BooksError> {
+        self.list_objects(created, found, drop).await
+    }
+
+    /// Lists objects as [`Gate::list_open_objects`] does. Also calls `attempted` with each object of
+    /// a ledger, even if it has succeeded or is cancelled.
+    pub async fn list_objects(
+        &self,
+        created: Range<u64>,
         mut found: impl FnMut(OpenObject),
+        mut attempted: impl FnMut(ProviderAttempt),
     ) -> Result<(), BooksError> {
         if !self.config.profile.single_use_object {
             return Ok(());
         }
-        let each = |page: TransactionsPage| page.objects.into_iter().for_each(&mut found);
+        let each = |page: TransactionsPage| {
+            page.objects.into_iter().for_each(&mut found);
+            page.attempts.into_iter().for_each(&mut attempted);
+        };
         self.list(TransactionList::Objects, created, each).await
     }
 

@@ -266,7 +266,7 @@ fn amount(request: &Request<'_>, preview: &Preview) -> String {
     };
     match request.action {
         Keep => before.amount_text(before.sums().to_refund.cast_signed()),
-        Action::AcceptRise => {
+        Action::AcceptRise | Action::ConfirmDue => {
             let step = request.state.step().unwrap_or_default();
             before.amount_text(step.amount.cast_signed())
         }

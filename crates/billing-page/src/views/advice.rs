@@ -1,6 +1,7 @@
 //! What a clerk does next about an invoice, in words and as buttons. `billing-explain` has the same
 //! steps as commands.
 
+use billing_core::LostChangeKind;
 use billing_explain::audience::Audience;
 use billing_explain::facts::{InvoiceFacts, StepFacts};
 use billing_explain::journal::debit_warning;
@@ -170,10 +171,12 @@ fn step_in_words(state: &InvoiceFacts, step: &StepFacts) -> String {
              If not, book it there, and billingd reads the new amount."
         ),
         NextStepKind::RecordLostEntries => format!(
-            "A restore has lost transfers or credit notes of {}, which billingd does not charge. \
-             Record each of them again. If the invoice was lowered instead, repeat that correction.",
+            "No entry covers {}, which billingd does not charge. If a restore has lost transfers or \
+             credit notes, record each of them again. If the invoice was lowered instead, repeat \
+             that correction. If it has risen, as by a late fee, confirm that this is still owed.",
             state.amount_text(step.amount.cast_signed())
         ),
+        NextStepKind::CheckLostChange => lost_change(state, step),
         NextStepKind::StateDebt if step.entry.is_none() => {
             let typed = state.last_typed_entry();
             let void = typed
@@ -217,6 +220,25 @@ fn step_in_words(state: &InvoiceFacts, step: &StepFacts) -> String {
 }
 
 /// Asks whether the higher amount of a row is owed.
+fn lost_change(state: &InvoiceFacts, step: &StepFacts) -> String {
+    let first = match state.lost_change().map(|change| &change.kind) {
+        Some(LostChangeKind::Unsettled) => {
+            "The customer may have paid already, so first ask your operator to look that up at the \
+             provider. "
+        }
+        Some(LostChangeKind::DebitRefused) => {
+            "If the bank allows no further debit, first get another payment method. "
+        }
+        Some(LostChangeKind::Cancelled | LostChangeKind::Unpaid { .. }) | None => "",
+    };
+    format!(
+        "{first}Compare the invoice with your books, and repeat each transfer, credit note, \
+         correction or cancellation that is missing here. If {} is still owed, confirm that. Until \
+         then nothing is charged.",
+        state.amount_text(step.amount.cast_signed())
+    )
+}
+
 fn rise(state: &InvoiceFacts, step: &StepFacts) -> String {
     let lost = match state.payments.as_slice() {
         [] => "",

@@ -120,6 +120,11 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
             "You confirm that the customer owes this amount, as after a late fee. The invoice goes \
              on as before, and billingd charges the open amount. A failed one is not retried.",
         ),
+        Action::ConfirmDue => (
+            "Confirm that it is still owed",
+            "You confirm that your books show this amount as unpaid, and that no transfer, credit \
+             note or cancellation is missing here. billingd then collects it as before.",
+        ),
         Action::MoveToCopy => (
             "Move the money",
             "The new invoice replaces the void one, and gets its money. billingd charges only what \

@@ -8,9 +8,9 @@ use billing_core::{
     Act, AllowCharges, AttachProviderObject, BeginCharge, BeginPayment, CancelDebt, CancelInvoice,
     ClaimInvoices, ClaimWork, CloseSession, Command, ForceRelease, ForgetObject, HoldInvoice,
     InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt, OutOfBounds, PauseProvider,
-    PostponeInvoice, RegisterSource, ReleaseLease, RenewLease, Reply, ReportOnPayment,
-    ReportRepeat, ReportUnpaid, RequeueInvoice, ResolveCharge, RetryInvoice, RetryWithNewMethod,
-    SettleCharge, SplitPayment, StrikePayment,
+    PostponeInvoice, RegisterSource, ReleaseLease, RenewLease, Reply, ReportLostChange,
+    ReportOnPayment, ReportRepeat, ReportUnpaid, RequeueInvoice, ResolveCharge, RetryInvoice,
+    RetryWithNewMethod, SettleCharge, SplitPayment, StrikePayment,
 };
 use billing_proto::{debt, request, v1};
 use futures::future::BoxFuture;
@@ -194,6 +194,10 @@ ledger_requests! {
     RequestChargeRequest => RequestChargeResponse, |_| CLIENT,
         |request, _| Command::try_from(request),
         Reply::Submitted { unchanged } => v1::RequestChargeResponse::new(!unchanged);
+
+    ReportLostChangeRequest => ReportLostChangeResponse, |_| CLIENT,
+        |request, _| ReportLostChange::try_from(request).map(|report| Command::ReportLostChange(Box::new(report))),
+        Reply::Status { status } => status.into();
 
     ReportRepeatRequest => ReportRepeatResponse, |_| CLIENT,
         |request, _| ReportRepeat::try_from(request).map(|report| Command::ReportRepeat(Box::new(report))),

@@ -23,6 +23,7 @@ impl JournalService for Journals {
     command_calls! {
         act(ActRequest);
         report_on_payment(ReportOnPaymentRequest);
+        report_lost_change(ReportLostChangeRequest);
     }
 
     async fn list_movements(

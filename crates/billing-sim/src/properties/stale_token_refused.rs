@@ -72,6 +72,8 @@ impl Property for StaleTokenRefused {
             | AuditEvent::DebtTakenBack
             | AuditEvent::RepeatDiffered { .. }
             | AuditEvent::RepeatsAccepted
+            | AuditEvent::LostChangeFound(_)
+            | AuditEvent::DueConfirmed { .. }
             | AuditEvent::RowChanged { .. }
             | AuditEvent::AttemptOutdated
             | AuditEvent::ChargeRequested

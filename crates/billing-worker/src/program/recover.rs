@@ -17,7 +17,7 @@ Examples:
 
 It finds the time of the backup, and records every payment, refund and lost dispute since then, also for invoices that the backup \
 lacks. It cancels the unpaid objects of the lost cluster, and moves no money. It cannot know the transfers, credit notes and \
-cancellations that were recorded by hand since the backup. It is safe to repeat.
+cancellations that were recorded by hand since the backup. If the provider shows a sign of one, the invoice waits for a person. It is safe to repeat.
 
 Exit codes: 0 charges may be allowed; 1 not yet; 2 the comparison is incomplete.";
 

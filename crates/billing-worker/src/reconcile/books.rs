@@ -1,17 +1,19 @@
 //! Reads the provider's lists for a period, and finds the items of one invoice in them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 
 use billing_client::Client;
 use billing_core::{InvoiceId, ObjectId};
 use billing_gate::{
-    Gate, NamedCharge, OpenObject, ProviderCharge, ProviderReturn, ReturnKind, listed_ids,
+    Gate, NamedCharge, OpenObject, ProviderAttempt, ProviderCharge, ProviderReturn, ReturnKind,
+    listed_ids,
 };
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::audit::RecordedPayments;
+use super::lost_changes::NewestAttempts;
 use super::report::Scope;
 use super::steps::Steps;
 
@@ -29,15 +31,17 @@ pub struct ProviderLists {
     returns: Vec<ProviderReturn>,
     /// In order of invoice.
     objects: Vec<OpenObject>,
-    /// The invoices of the bank debits that have failed. An operator may have taken one for paid.
-    failed_debits: BTreeSet<InvoiceId>,
+    /// How many bank debits of each invoice have failed. An operator may have taken one for paid.
+    failed_debits: BTreeMap<InvoiceId, usize>,
+    /// Empty unless the lists reach to the present.
+    pub attempts: NewestAttempts,
 }
 
 impl ProviderLists {
     /// Reads the unpaid objects, charges, refunds and disputes of the period and of the
     /// `--look-back` before it. Also reads the older charges of which money went back in that time,
     /// and finds the invoice of each charge. `to_the_present`: also reads all that is newer than
-    /// the period.
+    /// the period, and keeps this ledger's newest attempt for each invoice.
     ///
     /// Leaves out the objects of other ledgers. Keeps a charge without an invoice only if it is of
     /// the period, and `--ignore-unnamed` is off.
@@ -56,21 +60,27 @@ impl ProviderLists {
         let mut charges = Vec::new();
         let mut returns = Vec::new();
         let mut objects = Vec::new();
+        let mut attempts = NewestAttempts::default();
+        let mut attempted = |attempt: ProviderAttempt| {
+            if to_the_present && attempt.key.ledger.as_str() == scope.ledger_id {
+                attempts.add(attempt);
+            }
+        };
 
         // Before the charges, so that an object that is paid meanwhile is in one of the two lists.
         steps.begin("reading the provider's unpaid objects", None);
-        gate.list_open_objects(from..until, |object| {
+        let open = |object: OpenObject| {
             steps.advance();
             let mut key = object.key.iter();
             if key.all(|key| key.ledger.as_str() == scope.ledger_id) {
                 objects.push(object);
             }
-        })
-        .await?;
+        };
+        gate.list_objects(from..until, open, &mut attempted).await?;
 
         steps.begin("reading the provider's charges", None);
         let mut unnamed = BTreeSet::new();
-        let mut failed_debits = BTreeSet::new();
+        let mut failed_debits = BTreeMap::new();
         let found = |mut named: NamedCharge| {
             steps.advance();
             let charge = &mut named.charge;
@@ -83,10 +93,8 @@ impl ProviderLists {
                 unnamed.insert(named.charge.id);
             }
         };
-        let failed = |invoice| {
-            failed_debits.insert(invoice);
-        };
-        gate.list_charges_and_failed_debits(from..until, found, failed)
+        let failed = |invoice| *failed_debits.entry(invoice).or_default() += 1;
+        gate.list_charges_and_failures(from..until, found, failed, attempted)
             .await?;
 
         steps.begin("reading the provider's refunds and disputes", None);
@@ -106,6 +114,7 @@ impl ProviderLists {
             returns,
             objects,
             failed_debits,
+            attempts,
         };
         books.sort();
 
@@ -196,14 +205,20 @@ impl ProviderLists {
         Ok(Some((named, returns)))
     }
 
-    /// Returns the invoice of each charge, unpaid object and failed debit. An invoice may come
-    /// several times.
+    /// Returns the invoice of each charge, unpaid object, failed debit and unpaid attempt. An
+    /// invoice may come several times.
     pub fn invoices(&self) -> impl Iterator<Item = &InvoiceId> {
         self.charges
             .iter()
             .flat_map(|(invoice, _)| invoice)
             .chain(self.objects.iter().map(|object| &object.invoice))
-            .chain(&self.failed_debits)
+            .chain(self.failed_debits.keys())
+            .chain(self.attempts.unpaid_invoices())
+    }
+
+    /// Returns how many bank debits of an invoice have failed.
+    pub fn failed_debits_of(&self, id: &InvoiceId) -> usize {
+        self.failed_debits.get(id).copied().unwrap_or(0)
     }
 
     /// Returns the charges of an invoice, the oldest first. For `None`, returns those without an

@@ -4,7 +4,7 @@
 //! A *running debit* is a bank debit that the provider still processes. A `doubtful` entry is one
 //! because of which the invoice is in REVIEW.
 
-use billing_core::{IdempotencyKey, InvoiceId, InvoiceStatus, Money};
+use billing_core::{IdempotencyKey, InvoiceId, InvoiceStatus, LostChange, Money};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{
     ChargeState, OpenObject, PaidBy, PayerMatch, ProviderCharge, ProviderReturn, ReturnKind,
@@ -41,6 +41,8 @@ pub struct InvoiceCase {
     pub unmatched: Vec<(String, Unmatched)>,
     /// The unpaid objects that this ledger may have created.
     pub objects: Vec<OpenObject>,
+    /// After a restore: the provider's sign of a lost change, unless the ledger has heard of it.
+    pub lost_change: Option<LostChange>,
     /// Read only if the invoice was never submitted.
     pub row: Option<Row>,
     /// The payments that the table lists. Read only if the ledger advises a refund, and the debt

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use billing_client::{Client, Failure, Rejection};
-use billing_core::{InvoiceId, InvoiceStatus, ProviderAccount, Reference, rule};
+use billing_core::{InvoiceId, InvoiceStatus, LostChange, ProviderAccount, Reference, rule};
 use billing_env::MonoTime;
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{
@@ -22,10 +22,12 @@ use super::books::{ProviderLists, invoice_of};
 use super::case::{ChargeWithReturns, InvoiceCase, Unmatched, is_result_of, names};
 use super::judge::{InvoiceJudge, RepairAction};
 use super::ledger::ComparedInvoice;
+use super::lost_changes::UnpaidAttempt;
 use super::repair::Repairer;
 use super::report::{Compared, Finding, FindingKind, Payment, Scope, SumKind, account_name};
 use super::rows::submit_lost_failures;
 use super::steps::Steps;
+use crate::source::ledger::history;
 
 /// Invoices that are compared concurrently.
 const CONCURRENCY: usize = 64;
@@ -33,9 +35,9 @@ const CONCURRENCY: usize = 64;
 const POLL_EVERY: Duration = Duration::from_millis(250);
 /// The comparison fails if an invoice changes during this many checks in a row.
 const CHECKS_MAX: u32 = 10;
-/// Rounds of repairs for one invoice: by the lists, by a fresh read, and for what happened
-/// meanwhile.
-const REPAIR_ROUNDS: u32 = 3;
+/// Rounds of repairs for one invoice: by the lists, by a fresh read, after the report of a lost
+/// change, and for what happened meanwhile.
+const REPAIR_ROUNDS: u32 = 4;
 /// The built-in values of `--provider` that share one list of charges.
 const STRIPE_PROFILES: [&str; 2] = ["stripe", "stripe-charges"];
 
@@ -238,18 +240,14 @@ impl Comparison<'_> {
             return Ok(None);
         }
         let mut fixed = Vec::new();
-        let mut is_fresh = false;
-        for _ in 0..REPAIR_ROUNDS {
-            if self.options.fix && self.repair(id, &case, &mut is_fresh, &mut fixed).await? {
-                let ledger = self.read_invoice(id).await?;
-                let charges = [case.charges, case.by_others].concat();
-                case = self.join(id, ledger, charges, case.objects).await?;
-            }
-            if is_fresh || self.agrees(&case) {
-                break;
-            }
-            case = self.check_again(id, &case).await?;
-            is_fresh = true;
+        case = self.settle(id, case, &mut fixed).await?;
+        let holds =
+            self.options.fix && self.judge.lost_since.is_some() && self.judge.has_journals();
+        if holds && let Some(change) = self.judge.unsettled(&case) {
+            let report = RepairAction::ReportLostChange(&change);
+            self.repairer(id, &case).apply(&report).await?;
+            case = self.join_again(id, case).await?;
+            case = self.settle(id, case, &mut fixed).await?;
         }
         let left: Vec<_> = self
             .judge
@@ -271,6 +269,69 @@ impl Comparison<'_> {
             is_unrepaired: !left.is_empty() || self.judge.would_charge_again(&case),
             ..self.describe(&case)?
         }))
+    }
+
+    /// Repairs the invoice with `--fix`, and reads both sides again until they agree or no repair is
+    /// left. Adds the changes to `tried`, and returns the last case.
+    async fn settle(
+        &self,
+        id: &InvoiceId,
+        mut case: InvoiceCase,
+        tried: &mut Vec<Finding>,
+    ) -> anyhow::Result<InvoiceCase> {
+        let mut is_fresh = false;
+        for _ in 0..REPAIR_ROUNDS {
+            if self.options.fix && self.repair(id, &case, &mut is_fresh, tried).await? {
+                case = self.join_again(id, case).await?;
+            }
+            if is_fresh || self.agrees(&case) {
+                break;
+            }
+            case = self.check_again(id, &case).await?;
+            is_fresh = true;
+        }
+        Ok(case)
+    }
+
+    /// Returns the case with the invoice as it is now, and the provider's side as it was.
+    async fn join_again(&self, id: &InvoiceId, case: InvoiceCase) -> anyhow::Result<InvoiceCase> {
+        let ledger = self.read_invoice(id).await?;
+        let charges = [case.charges, case.by_others].concat();
+        self.join(id, ledger, charges, case.objects).await
+    }
+
+    fn repairer<'a>(&'a self, id: &'a InvoiceId, case: &'a InvoiceCase) -> Repairer<'a> {
+        Repairer {
+            client: self.client,
+            gate: self.gate,
+            source: self.source,
+            judge: self.judge,
+            id,
+            case,
+        }
+    }
+
+    /// Returns the provider's sign that a restore has lost a change of the invoice, unless the
+    /// ledger has heard of it.
+    async fn lost_change(
+        &self,
+        id: &InvoiceId,
+        ledger: &InvoiceFacts,
+    ) -> anyhow::Result<Option<LostChange>> {
+        let Some((attempt, lost_since)) = self.books.attempts.unpaid(id).zip(self.judge.lost_since)
+        else {
+            return Ok(None);
+        };
+        let unpaid = UnpaidAttempt {
+            attempt,
+            ledger,
+            failed_debits: self.books.failed_debits_of(id),
+            lost_since,
+        };
+        if !unpaid.may_show_change() || !self.judge.accepts_id(id) {
+            return Ok(None);
+        }
+        Ok(unpaid.lost_change(&history(self.client, id.as_str()).await?))
     }
 
     /// Whether both sides agree, so that a second read could change nothing in the result.
@@ -295,22 +356,9 @@ impl Comparison<'_> {
         is_fresh: &mut bool,
         tried: &mut Vec<Finding>,
     ) -> anyhow::Result<bool> {
-        let Comparison {
-            client,
-            gate,
-            judge,
-            ..
-        } = *self;
-        let repairer = Repairer {
-            client,
-            gate,
-            source: self.source,
-            judge,
-            id,
-            case,
-        };
+        let repairer = self.repairer(id, case);
         let is_idle = !case.ledger.is_leased && case.ledger.open_attempt.is_none();
-        let mut repairs = judge.repairs(case);
+        let mut repairs = self.judge.repairs(case);
         let is_record = |action: &RepairAction<'_>| matches!(action, RepairAction::Record(_));
         if !*is_fresh {
             repairs.retain(|repair| is_idle && is_record(&repair.action));
@@ -466,9 +514,19 @@ impl Comparison<'_> {
         let is_unknown = ledger.bill.is_none();
         let has_source = ledger.source.is_some();
         let payer_ids = self.gate.payer_ids(ledger.message());
+        let mut lost_change = self.lost_change(id, &ledger).await?;
+        let is_seen =
+            !charges.is_empty() || lost_change.is_some() || ledger.lost_change().is_some();
         let mut row = None;
-        if let Some(source) = self.source.filter(|_| is_unknown && !charges.is_empty()) {
+        if let Some(source) = self.source.filter(|_| is_unknown && is_seen) {
             row = source.rows(&[id.as_str()]).await?.pop();
+        }
+        // The table has settled this debt, and no worker states a closed row.
+        if row
+            .iter()
+            .any(|row| !row.owed && row.state != RowState::Missing && !row.is_hidden())
+        {
+            lost_change = None;
         }
         let is_share = |known: &ChargeWithReturns| {
             ledger
@@ -528,6 +586,7 @@ impl Comparison<'_> {
             by_others: Vec::new(),
             unmatched,
             objects,
+            lost_change,
             row,
             booked: booked.unwrap_or_default(),
         };

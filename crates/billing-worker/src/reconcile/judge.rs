@@ -80,15 +80,24 @@ impl InvoiceJudge {
             .collect()
     }
 
-    /// Returns a notice if the ledger awaits the invoice's debt, or if the invoice has a gap: a
-    /// part of the debt that no entry covers since a restore. Neither is a difference, and no
-    /// worker charges either.
+    /// Returns a notice if the ledger awaits the invoice's debt, if a restore may have lost a
+    /// change, or if the invoice has a gap: a part of the debt that no entry covers since a restore.
+    /// None of them is a difference.
     pub fn notice(&self, case: &InvoiceCase) -> Option<Finding> {
         let ledger = &case.ledger;
         let payments: Vec<_> = ledger.payments.iter().map(Reference::as_str).collect();
+        if let Some(change) = case.lost_change.as_ref().filter(|_| !self.has_journals()) {
+            let notice = case.finding(FindingKind::LostChange, &[], change.to_string());
+            return Some(notice.advise(OperatorStep::CheckLostChange));
+        }
         let notice = if ledger.awaits_debt() {
-            let detail = "no call, row or file has stated what is owed".to_owned();
+            let mut detail = "no call, row or file has stated what is owed".to_owned();
+            if let Some(change) = ledger.lost_change() {
+                detail += &format!(", and {change}");
+            }
             case.finding(FindingKind::AwaitsDebt, &payments, detail)
+        } else if let Some(change) = ledger.lost_change() {
+            case.finding(FindingKind::LostChange, &[], change.to_string())
         } else {
             let gap = ledger.money(ledger.balance?.gap)?;
             let detail = format!("billingd took all that was due, but no entry covers {gap}");
@@ -98,9 +107,12 @@ impl InvoiceJudge {
     }
 
     /// Whether the invoice is open although this ledger has charged it: the provider has our
-    /// payment, its money has not all gone back, and the ledger has no record of it.
+    /// payment, its money has not all gone back, and the ledger has no record of it. An invoice
+    /// counts as open if only the question about a lost change stops it.
     pub fn would_charge_again(&self, case: &InvoiceCase) -> bool {
-        let is_open = case.ledger.bill.is_some() && !case.ledger.is_closed();
+        let ledger = &case.ledger;
+        let is_held = ledger.names_step(v1::NextStepKind::CheckLostChange);
+        let is_open = ledger.bill.is_some() && (is_held || !ledger.is_closed());
         is_open
             && self
                 .lost_payments(case)
@@ -469,7 +481,8 @@ fn why_not_paid(case: &InvoiceCase, known: &ChargeWithReturns) -> Option<String>
     if ledger.has_struck(charge) {
         (charge.state == ChargeState::Succeeded).then(|| "the ledger has struck it".to_owned())
     } else if ledger.counts(charge) {
-        let is_in_review = ledger.status == Some(InvoiceStatus::Review);
+        let is_in_review = ledger.status == Some(InvoiceStatus::Review)
+            && !ledger.names_step(v1::NextStepKind::CheckLostChange);
         (known.kept() > 0 && is_in_review).then(|| format!("the ledger says {status}"))
     } else {
         // A refunded payment must be recorded too while the invoice is open. Otherwise a worker

@@ -7,6 +7,7 @@ mod case;
 mod compare;
 mod judge;
 mod ledger;
+mod lost_changes;
 mod next_step;
 mod other_customers;
 mod period;

@@ -35,6 +35,8 @@ pub enum OperatorStep {
     CheckDebt { payment: String },
     /// Repeat the changes of the invoice that a restore has lost.
     RepeatCorrection,
+    /// Repeat the invoice's lost changes before charges are allowed. The cluster is too old to ask.
+    CheckLostChange,
     /// Compare the invoice's entries with the provider's records.
     Explain,
     /// Bring back the row that the database has lost.
@@ -64,6 +66,8 @@ pub enum OperatorStep {
     RecoverAgain { in_s: u64 },
     /// Take the steps of the findings, then run `recover` again.
     FollowFindings,
+    /// Take the steps of the notices, then allow charges by hand.
+    FollowNotices,
     /// Check that the provider's key is that of the workers.
     CheckKey,
 }
@@ -87,6 +91,7 @@ impl OperatorStep {
                 "your table lists {payment}, so find out whether more was owed than billingd was told, such as a fee. If so, state the whole debt again; a file needs --correct-attempted. If not, this names the refund: billingctl invoice get {id}"
             ),
             OperatorStep::RepeatCorrection => "repeat its corrections, splits and decisions since the backup, then compare again".to_owned(),
+            OperatorStep::CheckLostChange => format!("nodes before 0.5 cannot hold this invoice, so before you allow charges, repeat each statement, transfer, credit note and cancellation that your books show since the backup; compare: billingctl invoice explain {id}"),
             OperatorStep::Explain => format!("compare the provider's records with: billingctl invoice explain {id}"),
             OperatorStep::RestoreRow => "restore the row with its id".to_owned(),
             OperatorStep::CorrectRow => "if the row was changed by mistake, change the row back to the invoice that was charged. Otherwise leave it, and compare the payments with your books".to_owned(),
@@ -104,6 +109,7 @@ impl OperatorStep {
                 format!("run this command again in {wait}")
             }
             OperatorStep::FollowFindings => "do what the findings say, then run this command again".to_owned(),
+            OperatorStep::FollowNotices => "do what the list says, then run `billingctl cluster allow-charges`".to_owned(),
             OperatorStep::CheckKey => "check that the key belongs to the workers' account".to_owned(),
         }
     }

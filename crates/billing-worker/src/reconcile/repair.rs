@@ -81,6 +81,14 @@ impl Repairer<'_> {
                 .await
                 .map(drop)
                 .map_err(Into::into),
+            RepairAction::ReportLostChange(change) => {
+                let report = v1::ReportLostChangeRequest::new(invoice.as_str(), change);
+                client
+                    .report_lost_change(report)
+                    .await
+                    .map(drop)
+                    .map_err(Into::into)
+            }
             RepairAction::CloseObject => self.close_object().await,
             RepairAction::CancelStray(id) => self
                 .gate

@@ -163,11 +163,13 @@ pub enum FindingKind {
     ReusedId,
     NotBooked,
     BookedOnly,
-    /// This and the next kind occur only in [`Report::notices`].
+    /// This and the next two kinds are no differences: see [`Report::notices`].
     AwaitsDebt,
     /// A part of the debt that no entry covers, because a restore has lost a transfer or a credit
-    /// note.
+    /// note, or because the debt has risen.
     Gap,
+    /// The provider shows that a restore has lost a change of the invoice.
+    LostChange,
 }
 
 impl FindingKind {
@@ -188,7 +190,8 @@ impl FindingKind {
             FindingKind::NotBooked => "Paid, and not booked in the database",
             FindingKind::BookedOnly => "Booked in the database without a payment in the ledger",
             FindingKind::AwaitsDebt => "Waiting for their debts. Nothing is charged until then",
-            FindingKind::Gap => "Gaps after a restore. They are never charged",
+            FindingKind::Gap => "Gaps after a restore. No worker charges them",
+            FindingKind::LostChange => "A restore may have lost a change",
         }
     }
 }
@@ -414,7 +417,7 @@ pub struct Report {
     #[serde(flatten)]
     pub summary: Summary,
     pub findings: Vec<Finding>,
-    /// Gaps, and debts that are not stated yet. They are no differences.
+    /// Gaps, lost changes, and debts that are not stated yet. They are no differences.
     pub notices: Vec<Finding>,
     /// What `--fix` has changed, each with the kind of difference that it has removed.
     pub fixes: Vec<Finding>,
@@ -491,7 +494,7 @@ impl Report {
                 | FindingKind::ReusedId
                 | FindingKind::NotBooked
                 | FindingKind::BookedOnly => summary.rows_differ.get_or_insert_default(),
-                FindingKind::AwaitsDebt | FindingKind::Gap => continue,
+                FindingKind::AwaitsDebt | FindingKind::Gap | FindingKind::LostChange => continue,
             } += 1;
         }
         summary.fixed += compared.fixed.len() as u64;

@@ -230,8 +230,8 @@ pub enum Invoice {
     Correct(Correct),
     /// Answer a REVIEW about a refund, an upgrade's sums, a row's higher amount, or a void row.
     ///
-    /// Also ends the question about a job's calls with other metadata. `invoice explain` shows each
-    /// question. `invoice undo` takes the answer to a REVIEW back.
+    /// Also ends the questions about a restore, and about a job's calls with other metadata.
+    /// `invoice explain` shows each question. `invoice undo` takes the answer to a REVIEW back.
     #[command(group = clap::ArgGroup::new("word").required(true))]
     Answer(Answer),
     /// Cancel an invoice. It is not charged unless it is requeued. A part payment is kept.
@@ -491,6 +491,9 @@ pub struct Answer {
     /// The row's higher amount is owed, as after a late fee. Name its whole open amount: 85.00.
     #[arg(long, value_name = "AMOUNT", group = "word")]
     pub amount: Option<String>,
+    /// After a restore, your books show that this amount is still owed. billingd then collects it.
+    #[arg(long, value_name = "AMOUNT", group = "word")]
+    pub still_owed: Option<String>,
     /// The row is void, and its money pays this invoice. Any rest is then to be refunded.
     #[arg(long, value_name = "INVOICE", group = "word")]
     pub move_to: Option<String>,

@@ -8,8 +8,8 @@ use billing_explain::{
     journal::{action_name, undo_warning},
 };
 use billing_proto::v1::{
-    AcceptNewRulesAction, AcceptRepeatsAction, AcceptRiseAction, ActRequest, DecideVoidRowAction,
-    ExplainRefundAction, VoidRowAnswer, act_request::Action,
+    AcceptNewRulesAction, AcceptRepeatsAction, AcceptRiseAction, ActRequest, ConfirmDueAction,
+    DecideVoidRowAction, ExplainRefundAction, VoidRowAnswer, act_request::Action,
 };
 
 use super::{
@@ -122,15 +122,18 @@ pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit
     let state = context.cluster.invoice(id).await?;
     require_journal(&state, "invoice answer")?;
     // clap accepts exactly one answer.
-    let action = match answer.gift.as_ref().or(answer.overpayment.as_ref()) {
-        Some(refund) => {
-            Action::ExplainRefund(ExplainRefundAction::new(id, refund, answer.gift.is_some()))
-        }
-        None if answer.repeats_checked => Action::AcceptRepeats(AcceptRepeatsAction::new(id)),
-        None => match answer_about_row(&state, &answer)? {
-            Some(action) => action,
-            None => Action::AcceptNewRules(AcceptNewRulesAction::new(id)),
-        },
+    let action = if let Some(refund) = answer.gift.as_ref().or(answer.overpayment.as_ref()) {
+        Action::ExplainRefund(ExplainRefundAction::new(id, refund, answer.gift.is_some()))
+    } else if let Some(amount) = &answer.still_owed {
+        let minor = minor_units(amount, state.currency_code())
+            .map_err(|mistake| refused(&mistake, &state))?;
+        Action::ConfirmDue(ConfirmDueAction::new(id, minor))
+    } else if answer.repeats_checked {
+        Action::AcceptRepeats(AcceptRepeatsAction::new(id))
+    } else if let Some(action) = answer_about_row(&state, &answer)? {
+        action
+    } else {
+        Action::AcceptNewRules(AcceptNewRulesAction::new(id))
     };
     let client = context.cluster.client().await?;
     // A repeat could answer the next question, which is about a further part of the refund.

@@ -107,7 +107,7 @@ impl ObjectsToClose {
 pub fn unmatched_money(report: &GetReportResponse) -> impl Iterator<Item = Check> {
     let groups = [
         (ReportGroup::Awaiting, "awaiting", "entries wait for"),
-        (ReportGroup::Gap, "gaps", "a restore has lost entries of"),
+        (ReportGroup::Gap, "gaps", "a restore has left a gap in"),
     ];
     groups.into_iter().filter_map(|(group, name, said)| {
         let count: u64 = report

@@ -118,6 +118,7 @@ impl Ledger {
                 invoice: id(),
                 reference: charge.reference.clone(),
             }),
+            (Some(_), Phase::Review(ReviewReason::LostChange)) => Ok(()),
             (Some(charge), Phase::Review(_)) => Err(Rejection::ChargeRecorded {
                 invoice: id(),
                 reference: charge.reference.clone(),

@@ -13,6 +13,7 @@ use crate::entry::{Balance, EntryKind, Row, VoidReason};
 use crate::ids::{AmountMinor, InvoiceId, Reference};
 use crate::journal::{Doubt, Fact, FactKind};
 use crate::journal_view::RuleChange;
+use crate::lost_change::LostChange;
 use crate::reply::ReviewReason;
 use crate::rule;
 use crate::status::InvoiceStatus;
@@ -30,7 +31,8 @@ pub(crate) enum Question {
     AttemptNotOpen,
     /// Whether the row's amount counts it.
     Uncounted,
-    /// Why we charged less than is due. A restore has lost a transfer or a credit note.
+    /// Why we charged less than is due. A restore has lost a transfer or a credit note, or the debt
+    /// has risen.
     Short,
     /// Why we charged more than the debt. A restore may have lost a correction.
     AboveDebt,
@@ -93,6 +95,13 @@ impl Account {
             questions.extend(unclear.map(|line| (line.id().clone(), Question::RefundPurpose)));
         }
 
+        // A row can rise while our payment runs, so its gap may be a late fee. If the invoice were
+        // PAID, a worker would close the row with that fee.
+        if reading.row.is_some() && balance.gap > 0 && balance.due == 0 && questions.is_empty() {
+            let ours = reading.book.payments().filter(|line| line.posting.own);
+            questions.extend(ours.last().map(|line| (line.id().clone(), Question::Short)));
+        }
+
         let by_others = reading.book.asked_payments();
         questions.extend(by_others.map(|line| (line.id().clone(), Question::OtherCustomer)));
 
@@ -136,6 +145,12 @@ impl Account {
     /// Whether a question about the row is open.
     pub fn asks_about_row(&self) -> bool {
         self.rise.is_some() || self.copy.is_some()
+    }
+
+    /// Returns the sign of a lost change, unless the debt is stated and nothing is due.
+    pub fn lost_change(&self) -> Option<&LostChange> {
+        let matters = self.balance.due > 0 || self.book.debt().is_none();
+        self.book.lost_change.as_ref().filter(|_| matters)
     }
 
     /// Shows no sum to refund. The overpayment still keeps the invoice in REVIEW.
@@ -378,7 +393,8 @@ fn doubt_that_matters(
         }
         Doubt::UnexplainedAmount => {
             let unpaid = least_unpaid_since(book, returned, line, sums.whole);
-            (!is_listed && sums.balance.due > 0 && unpaid > 0).then_some(Question::Short)
+            let is_explained = is_listed || book.shortfall_owed_at > Some(raised_at);
+            (!is_explained && sums.balance.due > 0 && unpaid > 0).then_some(Question::Short)
         }
         Doubt::Unexpected | Doubt::Uncounted => None,
         _ if is_given_back => None,

@@ -147,13 +147,17 @@ fn kept_by(book: &Book, cancellation: Cancellation, returned: &Returned) -> u64 
 /// before a PAID invoice was corrected. Both happen only after a restore.
 ///
 /// Each payment of ours took all that was due. If we charged 6 and the debt is 10, the restore has
-/// lost a transfer or credit note of 4. Those 4 are never charged.
+/// lost a transfer or credit note of 4. Those 4 are not charged, unless an operator says that the
+/// debt has risen since.
 fn shortfall(book: &Book, returned: &Returned, whole: u64) -> u64 {
     let statements = &book.statements;
     let nth = statements
         .iter()
         .rposition(|statement| statement.status == InvoiceStatus::Paid)
         .unwrap_or(0);
+    if book.shortfall_owed_at > Some(statements[nth].position) {
+        return 0;
+    }
     let is_foreign = |line: &Line| {
         matches!(
             line.doubt,

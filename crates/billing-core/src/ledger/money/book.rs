@@ -5,6 +5,7 @@ use crate::currency::Currency;
 use crate::entry::{EntryKind, PayingCustomer, VoidReason};
 use crate::ids::{AmountMinor, InvoiceId, Reference, WallTime};
 use crate::journal::{Doubt, EntryDate, Fact, FactKind, OpenDispute, Origin, Posting};
+use crate::lost_change::{LostChange, LostChangeKind};
 use crate::row_question::VoidRowAnswer;
 use crate::rule;
 use crate::status::InvoiceStatus;
@@ -200,6 +201,10 @@ pub(crate) struct Book {
     /// The sum that an operator has accepted in place of the debt, less later credit notes.
     pub accepted: Option<u64>,
     pub void_row_answer: Option<VoidRowAnswer>,
+    /// The newest sign of a lost change, unless the amount due was confirmed since.
+    pub lost_change: Option<LostChange>,
+    /// The position of an operator's newest word that a shortfall is owed.
+    pub shortfall_owed_at: Option<usize>,
 }
 
 impl Book {
@@ -288,6 +293,9 @@ impl Book {
             | FactKind::NotDeducted { .. }
             | FactKind::PaidBy { .. }
             | FactKind::OtherCustomerAccepted { .. }
+            | FactKind::LostChangeFound(_)
+            | FactKind::LostChangeEnded { .. }
+            | FactKind::ShortfallOwed { .. }
             | FactKind::Undone { .. } => {}
         }
     }
@@ -489,6 +497,15 @@ impl Book {
                 self.accepted = owed.map(|owed| owed.saturating_sub(credited));
             }
             FactKind::Debt { .. } | FactKind::RiseAccepted(_) => self.accepted = None,
+            FactKind::LostChangeFound(ref change) => {
+                let is_recorded = change.kind == LostChangeKind::Unsettled
+                    && self.line(&change.reference).is_some();
+                if !is_recorded {
+                    self.lost_change = Some(LostChange::clone(change));
+                }
+            }
+            FactKind::LostChangeEnded { .. } => self.lost_change = None,
+            FactKind::ShortfallOwed { .. } => self.shortfall_owed_at = Some(position),
             FactKind::VoidRowDecided(ref answer) => {
                 if *answer != VoidRowAnswer::Archived {
                     self.cancellation = Some(Cancellation {

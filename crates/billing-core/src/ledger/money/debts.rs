@@ -136,7 +136,12 @@ impl Ledger {
             ..stated
         });
         if invoice.is_untouched() {
-            return Ok(self.store_debt(invoice, &submit));
+            let reply = self.store_debt(invoice, &submit);
+            if invoice.is_in_review_for_lost_change() {
+                // The new version may be the one that the provider shows.
+                self.change_money(invoice, MoneyChangeCause::Other, |_, _| {});
+            }
+            return Ok(reply);
         }
         self.correct_late(invoice, &before, &submit);
         Ok(Reply::Corrected)

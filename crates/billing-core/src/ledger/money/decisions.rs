@@ -195,6 +195,8 @@ impl Ledger {
         if is_settled || (is_unclear && invoice.phase != Phase::Cancelled) {
             let bound = if owed.rise.is_some() || invoice.extension.awaited_void_row.is_some() {
                 "that of an invoice without a question about a row: answer that first"
+            } else if owed.lost_change().is_some() {
+                "that of an invoice without a question about a restore: answer that first"
             } else {
                 "an invoice on which something is due"
             };
@@ -394,6 +396,7 @@ impl Ledger {
         // A confirmation answers none of these, and would give up the rest.
         if invoice.share_question().is_some()
             || account.asks_about_row()
+            || invoice.is_in_review_for_lost_change()
             || invoice.extension.awaited_void_row.is_some()
             || is_asked(Question::OtherDebt)
             || is_asked(Question::MaybeSubtracted)

@@ -19,6 +19,7 @@
 //! - `debts.rs` states and corrects debts. `awaited.rs` keeps what arrives before its debt.
 //! - `shares.rs` allocates one payment to several invoices. `splits.rs` has the operator's part.
 //! - `payers.rs` asks about a payment by another customer than the invoice's.
+//! - `lost_changes.rs` asks about the changes that a restore may have lost.
 //! - `rows.rs` follows the rows of a user's table.
 //! - `rises.rs` asks about a row that has risen, and `void_rows.rs` about a void row with money.
 //! - `orders.rs` handles the charge requests of applications, which the code calls orders.
@@ -31,6 +32,7 @@ mod book;
 mod debts;
 mod decisions;
 mod entries;
+mod lost_changes;
 mod movements;
 mod next_step;
 mod orders;

@@ -25,7 +25,7 @@ impl Ledger {
     /// Outside REVIEW, that is only to state a missing debt, or to record the entries that explain
     /// a gap. In REVIEW, the order is: state the debt, resolve the attempt, accept the sums
     /// of an upgrade, decide about another customer's payment, answer about a row, split a payment,
-    /// decide about an entry, wait for a dispute, refund.
+    /// decide about an entry, check a lost change, wait for a dispute, refund.
     pub(crate) fn next_step(
         &self,
         invoice: &Invoice,
@@ -53,6 +53,7 @@ impl Ledger {
         self.step_about_row(invoice, account)
             .or_else(|| self.step_about_shares(invoice, account))
             .or_else(|| step_about_entry(account))
+            .or_else(|| step_about_lost_change(account))
             .or_else(|| Some(step_about_overpayment(account)))
     }
 
@@ -107,7 +108,10 @@ fn step_about_entry(account: &Account) -> Option<InvoiceNextStep> {
     let is_void = (account.row())
         .is_some_and(|row| row.closed_by.is_some() && row.closing.is_some_and(|row| row.is_void));
     let (kind, amount) = match question {
-        Question::Short => (NextStepKind::RecordLostEntries, account.balance.due),
+        Question::Short => {
+            let uncovered = account.balance.due + account.balance.gap;
+            (NextStepKind::RecordLostEntries, uncovered)
+        }
         Question::AboveDebt if account.is_given_up() || account.row.is_some() => {
             (NextStepKind::ConfirmOrStrike, line.amount)
         }
@@ -129,6 +133,12 @@ fn step_about_entry(account: &Account) -> Option<InvoiceNextStep> {
         | Question::OtherDebt => (NextStepKind::ConfirmOrStrike, line.amount),
     };
     Some(step(kind, Some(line.id()), amount))
+}
+
+fn step_about_lost_change(account: &Account) -> Option<InvoiceNextStep> {
+    let reference = &account.lost_change()?.reference;
+    let due = account.balance.due;
+    Some(step(NextStepKind::CheckLostChange, Some(reference), due))
 }
 
 fn step_about_overpayment(account: &Account) -> InvoiceNextStep {

@@ -26,8 +26,8 @@ pub(crate) enum MoneyChangeCause {
     /// A row, a statement or an operator has answered a question. After the review, workers go on
     /// unless money was charged or lost before.
     Answer,
-    /// The invoice no longer waits for a split, or for an answer about a row or another customer's
-    /// payment. It goes on as before.
+    /// The invoice no longer waits for a split, or for an answer about a row, a restore or another
+    /// customer's payment. It goes on as before.
     WaitEnded,
     /// An undo or a correction. The invoice goes on as it would have without the mistake, after an
     /// hour in which the operator can finish.
@@ -236,8 +236,8 @@ impl Ledger {
                 .asked(Question::RefundPurpose)
                 .next()
                 .is_some();
-        let asked_about_payer =
-            matches!(invoice.phase, Phase::Review(_)) && invoice.asks_about_payer();
+        let was_waiting = invoice.is_in_review_for_lost_change()
+            || (matches!(invoice.phase, Phase::Review(_)) && invoice.asks_about_payer());
         change(self, invoice);
         self.answer_payer_questions(invoice);
         let is_first_statement = invoice.awaits_debt() && invoice.submission.is_some();
@@ -248,6 +248,11 @@ impl Ledger {
         if has_row_returned(invoice, &account) {
             self.append_from(Origin::Ledger, invoice, FactKind::RowReturned);
             invoice.change().extension.stop_reason = None;
+            account = invoice.account();
+        }
+        if invoice.explains_lost_change(&account) {
+            let due = account.balance.due;
+            self.append_from(Origin::Ledger, invoice, FactKind::LostChangeEnded { due });
             account = invoice.account();
         }
         self.follow_shared_change(invoice, &account);
@@ -270,8 +275,8 @@ impl Ledger {
             cause
         };
         let is_correction = cause == MoneyChangeCause::Correction;
-        let is_payer_decided = asked_about_payer && invoice.review_reason(&account).is_none();
-        let cause = if is_payer_decided && !is_correction {
+        let has_wait_ended = was_waiting && invoice.review_reason(&account).is_none();
+        let cause = if has_wait_ended && !is_correction {
             MoneyChangeCause::WaitEnded
         } else {
             cause
@@ -460,10 +465,13 @@ impl Ledger {
             cause,
             MoneyChangeCause::Payment | MoneyChangeCause::Contradiction
         ) || !matches!(invoice.phase, Phase::Review(_));
-        let is_about_row = matches!(reason, ReviewReason::RowRaised | ReviewReason::VoidRow);
+        let is_about_debt = matches!(
+            reason,
+            ReviewReason::RowRaised | ReviewReason::VoidRow | ReviewReason::LostChange
+        );
         // Another customer's payment does not count, so no charge of this invoice is unexpected.
         if is_news
-            && !is_about_row
+            && !is_about_debt
             && let Some(charge) = invoice.charges.last()
             && !invoice.account().questions_only_payers()
         {
@@ -502,10 +510,13 @@ impl Invoice {
         let is_raised = account.rise.is_some() && self.unresolved_attempt().is_none();
         // This wait ends once nothing is due: see `update_copies`.
         let awaits_void_row = self.extension.awaited_void_row.is_some();
+        let has_lost_change =
+            account.lost_change().is_some() && account.balance.due > 0 && rule!(LostChangeReviewed);
         (account.review_reason())
             .or(awaits_split)
             .or(is_raised.then_some(ReviewReason::RowRaised))
             .or(awaits_void_row.then_some(ReviewReason::VoidRow))
+            .or(has_lost_change.then_some(ReviewReason::LostChange))
     }
 
     /// Returns to the schedule from before the invoice was closed. Returns whether workers go on:

@@ -65,6 +65,11 @@ impl Ledger {
                     ledger.accept_rise(invoice, *open)
                 })
             }
+            Action::ConfirmDue { amount, .. } => {
+                self.on_invoice(id, amount, |ledger, invoice, amount| {
+                    ledger.confirm_due(invoice, *amount)
+                })
+            }
             Action::DecideVoidRow { answer, .. } => self.decide_void_row(id, answer),
             Action::AcceptNewRules { .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
                 ledger.accept_new_rules(invoice)
@@ -482,6 +487,10 @@ fn action_of<'a>(
             is_newest.then_some((ActionKind::Rise, None, rise.open.get()))
         }
         FactKind::VoidRowDecided(_) => Some((ActionKind::VoidRow, None, 0)),
+        FactKind::LostChangeEnded { due } if is_by_person => {
+            Some((ActionKind::StillOwed, None, *due))
+        }
+        FactKind::ShortfallOwed { amount } => Some((ActionKind::StillOwed, None, amount.get())),
         _ => None,
     }
 }

@@ -165,6 +165,7 @@ impl Ledger {
             rule_change: account.rule_change.filter(|_| invoice.has_journal()),
             rise: invoice.extension.rise.as_deref().cloned(),
             is_void_row_decided: account.book.void_row_answer.is_some(),
+            lost_change: account.lost_change().cloned(),
         }
     }
 }

@@ -11,6 +11,7 @@ use crate::ids::{
     RetryInMs, SessionId, SourceId, WallTime,
 };
 use crate::journal_view::ActionKind;
+use crate::lost_change::LostChange;
 use crate::reply::{LeaseEvent, LeaseEventKind, ReviewReason};
 use crate::row_question::VoidRowAnswer;
 
@@ -404,6 +405,12 @@ pub enum AuditEvent {
         payment: Reference,
         evidence: Evidence,
     },
+    /// The provider shows that a restore has lost a change.
+    LostChangeFound(Box<LostChange>),
+    /// An operator has said that this amount is still owed after a restore.
+    DueConfirmed {
+        amount: AmountMinor,
+    },
 }
 
 impl AuditEvent {
@@ -472,6 +479,8 @@ impl AuditEvent {
             | Self::NewRulesAccepted
             | Self::RepeatDiffered { .. }
             | Self::RepeatsAccepted
+            | Self::LostChangeFound(_)
+            | Self::DueConfirmed { .. }
             | Self::CustomerAttemptOpened => None,
         }
     }

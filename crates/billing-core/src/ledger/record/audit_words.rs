@@ -77,6 +77,8 @@ impl AuditEvent {
             Self::NewRulesAccepted => "new rules accepted",
             Self::RepeatDiffered { .. } => "repeat differed",
             Self::RepeatsAccepted => "repeats accepted",
+            Self::LostChangeFound(_) => "lost change found",
+            Self::DueConfirmed { .. } => "due confirmed",
         }
     }
 
@@ -247,6 +249,8 @@ impl AuditEvent {
                 format!("{refund}: {gift} minor units as a gift, {returned} of an overpayment")
             }
             Self::RiseAccepted { open, .. } => format!("{open} open"),
+            Self::LostChangeFound(change) => change.to_string(),
+            Self::DueConfirmed { amount } => sum(*amount, None),
             Self::VoidRowDecided { answer } => match answer {
                 VoidRowAnswer::Move { to } => format!("move to {to}"),
                 VoidRowAnswer::Refund => "refund".to_owned(),

@@ -1,14 +1,14 @@
 //! Reads the commands of a story that need a journal: an operator's actions, and a gate's news.
 
-use billing_core::{ReportRise, VoidRowAnswer};
+use billing_core::{LostChange, LostChangeKind, ReportLostChange, ReportRise, VoidRowAnswer};
 
 use super::commands::amount;
 use super::*;
 
 impl Play {
     /// Reads `undoes 3 on inv-7`, `amends T1 on inv-7 to 30 dated 5s`, `explains re_1 on inv-7 as
-    /// gift`, `accepts rules on inv-7`, `accepts repeats on inv-7`, `accepts rise of 85 on inv-7`, and
-    /// `decides refund on inv-7`. The other decisions are `archived` and `move to inv-8`.
+    /// gift`, `accepts rules on inv-7`, `accepts repeats on inv-7`, `accepts rise of 85 on inv-7`,
+    /// `accepts due of 50 on inv-7`, and `decides refund on inv-7`. The other decisions are `archived` and `move to inv-8`.
     pub(super) fn action(&self, words: &[&str]) -> Action {
         let id = after(words, "on").expect("on inv-7");
         let invoice = invoice(id);
@@ -38,6 +38,10 @@ impl Play {
             "accepts" if words[1] == "rise" => Action::AcceptRise {
                 invoice,
                 open: amount(after(words, "of").unwrap()),
+            },
+            "accepts" if words[1] == "due" => Action::ConfirmDue {
+                invoice,
+                amount: amount(after(words, "of").unwrap()),
             },
             "decides" => Action::DecideVoidRow {
                 invoice,
@@ -132,6 +136,27 @@ pub(super) fn report(words: &[&str]) -> Command {
         payment: Reference::new(after(words, "from").unwrap()).unwrap(),
         news,
         at: dated(words),
+    }))
+}
+
+/// Reads `sees pi_1 cancelled on inv-7`. The sign may also be `refused`, `unsettled`, or `unpaid of
+/// 80 to ana`.
+pub(super) fn lost_change(words: &[&str]) -> Command {
+    let kind = match words[2] {
+        "cancelled" => LostChangeKind::Cancelled,
+        "refused" => LostChangeKind::DebitRefused,
+        "unsettled" => LostChangeKind::Unsettled,
+        "unpaid" => LostChangeKind::Unpaid {
+            customer: CustomerId::new(after(words, "to").unwrap_or("cus-1")).unwrap(),
+            amount: amount(after(words, "of").unwrap()),
+            currency: Currency::new(after(words, "in").unwrap_or("EUR")).unwrap(),
+        },
+        other => panic!("unknown sign: {other}"),
+    };
+    let reference = Reference::new(words[1]).unwrap();
+    Command::ReportLostChange(Box::new(ReportLostChange {
+        invoice: invoice(after(words, "on").unwrap()),
+        change: LostChange { reference, kind },
     }))
 }
 

@@ -46,6 +46,7 @@ impl Play {
                 source: SourceId::new("shop").unwrap(),
             })),
             "hears" => actions::report(rest),
+            "sees" => actions::lost_change(rest),
             "tick" => Command::Tick,
             "announces" => Command::AnnounceNeeds(vec![invoice(second)]),
             "tries" => collection::new_method(rest),

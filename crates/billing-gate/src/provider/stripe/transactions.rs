@@ -16,8 +16,9 @@ use super::metadata::{InvoiceKeys, attempt_key};
 use crate::http::{HttpRequest, HttpResponse, path_segment};
 use crate::id_list::as_one_id;
 use crate::transactions::{
-    ChargeState, NamedCharge, OpenObject, ProviderCharge, ProviderReturn, ReturnKind, ReturnState,
-    TransactionList, TransactionsAnswer, TransactionsPage, TransactionsQuery,
+    AttemptResult, ChargeState, NamedCharge, OpenObject, ProviderAttempt, ProviderCharge,
+    ProviderReturn, ReturnKind, ReturnState, TransactionList, TransactionsAnswer, TransactionsPage,
+    TransactionsQuery,
 };
 
 const INTENT_PREFIX: &str = "pi_";
@@ -85,6 +86,20 @@ struct RawObject {
     #[serde(flatten)]
     intent: RawIntent,
     status: String,
+}
+
+/// The fields that a PaymentIntent and a charge share. A test provider may leave some out.
+#[derive(Deserialize)]
+struct RawAttempt {
+    #[serde(flatten)]
+    object: RawObject,
+    created: u64,
+    amount: Option<u64>,
+    currency: Option<String>,
+    canceled_at: Option<u64>,
+    /// Only a charge has one.
+    #[serde(default)]
+    payment_intent: serde_json::Value,
 }
 
 /// A refund or a dispute.
@@ -221,12 +236,14 @@ fn page(
                 charge(&row.charge, row.payment_intent.as_ref(), keys)
             })?;
             page.failed_debits = read_all(response, |row| Ok(invoice_of_failed_debit(row, keys)))?;
+            page.attempts = read_all(response, |raw| Ok(attempt(raw, keys)))?;
         }
         TransactionList::Returns(kind) => {
             page.returns = read_all(response, |raw| returned(raw, kind))?
         }
         TransactionList::Objects => {
-            page.objects = read_all(response, |raw| open_object(raw, keys))?
+            page.objects = read_all(response, |raw| open_object(raw, keys))?;
+            page.attempts = read_all(response, |raw| Ok(attempt(raw, keys)))?;
         }
     }
     Ok(page)
@@ -249,6 +266,33 @@ fn invoice_of_failed_debit(row: &ChargeWithIntent, keys: &InvoiceKeys) -> Option
     }
     let metadata = row.charge.metadata_with(row.payment_intent.as_ref());
     keys.names(&metadata, None).invoice.parse().ok()
+}
+
+/// Converts a PaymentIntent, or a charge without one. None: no ledger has made it.
+fn attempt(raw: &RawAttempt, keys: &InvoiceKeys) -> Option<ProviderAttempt> {
+    if !raw.payment_intent.is_null() {
+        return None;
+    }
+    let RawIntent { id, metadata } = &raw.object.intent;
+    let names = keys.names(metadata, None);
+    let currency = Currency::new(&raw.currency.as_ref()?.to_ascii_uppercase()).ok()?;
+    let result = match raw.object.status.as_str() {
+        "succeeded" | "processing" | "pending" | "requires_capture" => AttemptResult::Charged,
+        "canceled" => AttemptResult::Cancelled {
+            at: raw.canceled_at,
+        },
+        _ => AttemptResult::Unpaid,
+    };
+    Some(ProviderAttempt {
+        id: object_id(id).ok()?,
+        is_object: id.starts_with(INTENT_PREFIX),
+        key: names.key?,
+        created: raw.created,
+        customer: names.paid_by.in_metadata.and_then(|text| text.parse().ok()),
+        amount_minor: from_stripe(raw.amount?, currency.as_str())?,
+        currency,
+        result,
+    })
 }
 
 /// Converts a PaymentIntent that can still be paid. None: it has ended, or names no invoice.

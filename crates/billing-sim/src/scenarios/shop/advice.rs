@@ -168,7 +168,13 @@ impl InvoiceReview<'_, '_> {
                     self.ask(Request::RequeueAsAdvised);
                 }
             }
+            // The shop's books explain the amount by a late fee, or else by its transfers.
+            NextStepKind::RecordLostEntries if amount <= truth.unpaid() => {
+                self.ask(Request::ConfirmDue(amount));
+            }
             NextStepKind::RecordLostEntries => self.record_transfers(),
+            // The operator has repeated every lost request by now.
+            NextStepKind::CheckLostChange => self.ask(Request::ConfirmDue(amount)),
             NextStepKind::SplitPayment | NextStepKind::TakeShare => self.split(step)?,
             NextStepKind::AcceptRise => self.ask(Request::AcceptRise(amount)),
             NextStepKind::DecideVoidRow => self.decide_void_row(debt),

@@ -357,6 +357,9 @@ impl Ending<'_> {
                 self.was_lost || self.was_cancelled_early || is_too_large
             }
             NextStepKind::RecordLostEntries => self.was_lost,
+            NextStepKind::CheckLostChange => {
+                self.was_lost && payment.is_some_and(|payment| payment.ours)
+            }
             NextStepKind::KeepOrRefund => {
                 is_outside && (self.truth.cancelled || debt.closed_with.is_some())
             }

@@ -79,6 +79,8 @@ pub enum Request {
     },
     /// Says that the row's higher amount is owed.
     AcceptRise(u64),
+    /// Says that this amount is still owed after a restore.
+    ConfirmDue(u64),
     /// Says what becomes of the money of a void row. `to` is empty unless it moves.
     DecideVoidRow {
         answer: v1::VoidRowAnswer,
@@ -189,6 +191,10 @@ impl Request {
             Request::AcceptRise(amount) => {
                 let accept = v1::AcceptRiseAction::new(invoice, amount.cast_signed());
                 act(Action::AcceptRise(accept)).await
+            }
+            Request::ConfirmDue(amount) => {
+                let confirm = v1::ConfirmDueAction::new(invoice, amount.cast_signed());
+                act(Action::ConfirmDue(confirm)).await
             }
             Request::DecideVoidRow { answer, to } => {
                 let mut decision = v1::DecideVoidRowAction::new(invoice, *answer);

@@ -1,13 +1,15 @@
 //! The shop's cluster loses all disks, and the operator follows docs/operate/backup.md.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use billing_client::{Client, v1::EntryKind};
+use billing_client::Client;
+use billing_client::v1::{EntryKind, InvoiceBalance, NextStepKind};
 use billing_core::AuditEvent;
 use billing_worker::reconcile::OperatorStep;
 
-use super::debt::Way;
+use super::debt::{Debt, Way};
 use super::operator::{self, Request};
 use super::state::{Shop, VISIT};
 use crate::profile::DAY;
@@ -22,7 +24,8 @@ use crate::scenarios::steps::until_done;
 ///
 /// `requests_kept`: how many of the operator's requests the backup is sure to contain. `in_haste`:
 /// the operator repeats the transfers of invoices that billingd has collected, and their refunds,
-/// only after charges have begun.
+/// only after charges have begun. The operator also forgets the requests of which the provider shows
+/// a sign, until billingd asks.
 pub fn restore_cluster(
     shop: &mut Shop,
     backup: &[u8],
@@ -40,6 +43,7 @@ pub fn restore_cluster(
         .for_each(|reconciliation| reconciliation.abort());
     shop.application.hang_up();
     lose_all(shop.world)?;
+    let signed = debts_with_signs(shop, kept_len)?;
     let lost = shop.world.records()[kept_len..]
         .iter()
         .flat_map(|seen| &seen.record.invoice);
@@ -81,7 +85,19 @@ pub fn restore_cluster(
             in_haste && is_collected(id) && is_of_transfer
         })
         .collect();
+    let is_forgettable = |request: &Request| {
+        matches!(
+            request,
+            Request::Record { .. } | Request::MarkPaid { .. } | Request::Cancel
+        )
+    };
+    let forgotten: Vec<_> = requests
+        .extract_if(.., |(id, request)| {
+            in_haste && signed.contains(id) && is_forgettable(request)
+        })
+        .collect();
     repeat(shop, requests)?;
+    let started_before: Vec<_> = forgotten.iter().map(|(id, _)| started(shop, id)).collect();
     let allow = async |client: Client| client.allow_charges("recovered").await;
     let job = (shop.world).start_as_operator(move |client| until_done(client, allow))?;
     shop.done("charges are allowed", job)?;
@@ -93,7 +109,90 @@ pub fn restore_cluster(
         shop.run_for(2 * VISIT)?;
     }
     repeat(shop, late)?;
+    nothing_is_charged(shop, &forgotten, started_before)?;
+    repeat(shop, forgotten)?;
+    confirm_lost_changes(shop)?;
     shop.fault_kinds = fault_kinds;
+    Ok(())
+}
+
+/// Returns the debts for which the provider shows that the lost log has changed something: billingd's
+/// newest PaymentIntent is cancelled, and the backup does not know that. Leaves out the debts whose
+/// requests depend on each other, as a split or an undo does.
+fn debts_with_signs(shop: &mut Shop, kept: usize) -> Result<BTreeSet<String>> {
+    shop.read_books()?;
+    let is_lost = |intent: &str| {
+        shop.world.records()[kept..].iter().any(|seen| {
+            matches!(&seen.record.what, AuditEvent::ObjectCancelled { object } if object.as_str() == intent)
+        })
+    };
+    let has_sign = |debt: &&Debt| {
+        let ours = shop.payments.of(&debt.id).filter(|payment| payment.ours);
+        ours.last().is_some_and(|newest| is_lost(&newest.id))
+    };
+    Ok(shop
+        .debts
+        .iter()
+        .filter(|debt| debt.sibling.is_none() && !debt.had_mistake)
+        .filter(has_sign)
+        .map(|debt| debt.id.clone())
+        .collect())
+}
+
+/// The property `lost_changes_wait`: for days, billingd starts no payment for an invoice whose
+/// request the operator has forgotten. `before`: the payments that each one had at the restore.
+fn nothing_is_charged(
+    shop: &mut Shop,
+    forgotten: &[(String, Request)],
+    before: Vec<usize>,
+) -> Result<()> {
+    if forgotten.is_empty() {
+        return Ok(());
+    }
+    for _ in 0..2 {
+        shop.skip(2 * DAY, false)?;
+        shop.run_for(VISIT)?;
+    }
+    shop.read_books()?;
+    for ((id, request), before) in forgotten.iter().zip(before) {
+        if started(shop, id) > before {
+            let what = format!("it was charged, although a restore has lost {request:?}");
+            return Err(broken("lost_changes_wait", Some(id), what));
+        }
+    }
+    shop.count("forgotten repeat", forgotten.len() as u64);
+    Ok(())
+}
+
+/// Counts billingd's PaymentIntents for the invoice that have been confirmed.
+fn started(shop: &Shop, invoice: &str) -> usize {
+    let payments = shop.payments.of(invoice);
+    payments
+        .filter(|payment| payment.ours && payment.was_confirmed)
+        .count()
+}
+
+/// Confirms the amount due of each invoice that asks about a lost change. The operator has repeated
+/// every request, and the workers have read the rows.
+fn confirm_lost_changes(shop: &mut Shop) -> Result<()> {
+    shop.wait_for_operator()?;
+    let has_sign = |invoice: &InvoiceBalance| {
+        let journal = invoice.journal.as_ref();
+        journal.is_some_and(|journal| journal.lost_change.is_some())
+    };
+    if !shop.read_invoices()?.iter().flatten().any(has_sign) {
+        return Ok(());
+    }
+    shop.run_for(VISIT)?;
+    for (debt, in_ledger) in shop.read_invoices()?.into_iter().enumerate() {
+        let step = in_ledger.and_then(|invoice| invoice.next_step);
+        if let Some(step) = step.filter(|step| step.kind() == NextStepKind::CheckLostChange) {
+            shop.ask(debt, Request::ConfirmDue(step.amount_minor.unsigned_abs()));
+            shop.wait_for_operator()?;
+            shop.debts[debt].needs_call = shop.debts[debt].way == Way::Api;
+            shop.state(debt)?;
+        }
+    }
     Ok(())
 }
 

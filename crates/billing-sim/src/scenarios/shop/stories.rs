@@ -396,6 +396,26 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
         Bill(VISA), Work, Work, Backup, Do(Act::Reissue), Work, Work, Do(Act::FollowAdvice), Expect(Paid),
         Do(Act::RestoreBackup), Work, Work, Charged(0),
     ]),
+    // 86. A restore loses the transfer that has paid a declined invoice, and the operator forgets it.
+    (Files, Absent, &[
+        Bill(POOR), Work, Backup, Do(Act::MarkPaid), Work, Work, Expect(Paid), NewCard, Do(Act::RestoreInHaste),
+        Expect(Paid), Charged(0),
+    ]),
+    // 87. It loses an application's declined invoice and its cancellation, and the call is repeated.
+    (Api, Absent, &[
+        Backup, Bill(POOR), Work, Work, Do(Act::Cancel), Work, Work, NewCard, Do(Act::RestoreInHaste),
+        Expect(Cancelled), Charged(0),
+    ]),
+    // 88. It loses a row that has got a late fee while our debit was running.
+    (TableWithPayments, Absent, &[
+        Backup, Bill(DEBIT), Work, Part(40), Do(Act::LateFee), Work, Days(5), Work, Work, Do(Act::RestoreBackup),
+        Expect(Review), Do(Act::FollowAdvice), Work, Days(5), Work, Work, Expect(Paid), Charged(2),
+    ]),
+    // 89. A row fails after the backup without a PaymentIntent.
+    (Table, Absent, &[
+        Backup, BillDueIn(1), Do(Act::DeleteCustomer), Days(2), Work, Work, Expect(Failed), Do(Act::RestoreBackup), Work, Work,
+        Expect(Failed),
+    ]),
 ];
 
 /// Runs the story whose number is the seed. Seed 1 is the first story, and the numbers wrap around.

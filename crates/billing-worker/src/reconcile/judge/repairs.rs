@@ -6,7 +6,9 @@
 use std::time::Duration;
 
 use billing_client::v1::EntryKind;
-use billing_core::{CustomerId, InvoiceStatus, ObjectId, StopReason, rule};
+use billing_core::{
+    CustomerId, InvoiceStatus, LostChange, LostChangeKind, ObjectId, Reference, StopReason, rule,
+};
 use billing_gate::{ChargeState, ReturnKind, listed_ids};
 use billing_source::RowState;
 
@@ -27,6 +29,8 @@ pub enum RepairAction<'a> {
     Record(&'a ChargeWithReturns),
     /// Records that the payments which an operator has resolved as charged have failed.
     RecordFailures,
+    /// Tells the ledger that a restore has lost a change of the invoice.
+    ReportLostChange(&'a LostChange),
     /// Cancels the object that the ledger has recorded.
     CloseObject,
     /// Cancels an unpaid object with this ledger's key that the ledger has not recorded.
@@ -44,8 +48,8 @@ pub struct Repair<'a> {
 }
 
 impl InvoiceJudge {
-    /// Returns all that `--fix` has to do, in order: record payments, cancel objects that must not
-    /// be paid, and begin, renew or end a hold.
+    /// Returns all that `--fix` has to do, in order: record payments, report a lost change,
+    /// cancel objects that must not be paid, and begin, renew or end a hold.
     pub fn repairs<'a>(&self, case: &'a InvoiceCase) -> Vec<Repair<'a>> {
         use FindingKind::{Payable, Running};
         let mut repairs = self.payments_to_record(case);
@@ -63,6 +67,16 @@ impl InvoiceJudge {
             let changes = vec![case.finding(kind, references, what.to_owned())];
             repairs.push(Repair { action, changes });
         };
+        if let Some(change) = case.lost_change.as_ref().filter(|_| self.has_journals()) {
+            add(
+                RepairAction::ReportLostChange(change),
+                FindingKind::LostChange,
+                &[],
+                &format!("recorded that {change}"),
+            );
+            // A cancellation before that report would look like a lost change to the next run.
+            return repairs;
+        }
         if let Some(id) = self.outdated_object(case) {
             add(
                 RepairAction::CloseObject,
@@ -85,6 +99,40 @@ impl InvoiceJudge {
             add(RepairAction::EndHold, Running, &[], what);
         }
         repairs
+    }
+
+    /// Returns the sign that keeps an invoice from being charged if the repairs after a restore have
+    /// not settled it: a payment of ours is still unrecorded, a lost debit runs without a hold, or a
+    /// repair has failed. `None` also if the ledger has such a sign already.
+    pub fn unsettled(&self, case: &InvoiceCase) -> Option<LostChange> {
+        let ledger = &case.ledger;
+        let asked = ledger.lost_change().map(|change| &change.kind);
+        let is_settled = matches!(
+            ledger.status,
+            Some(InvoiceStatus::Paid | InvoiceStatus::Cancelled)
+        );
+        if is_settled || asked == Some(&LostChangeKind::Unsettled) {
+            return None;
+        }
+        let payment = self.lost_payments(case).find(|known| {
+            if known.is_pending() {
+                ledger.waits_for_operator()
+            } else {
+                known.kept() > 0
+            }
+        });
+        let changes = self
+            .repairs(case)
+            .into_iter()
+            .flat_map(|repair| repair.changes);
+        let left = changes.flat_map(|change| change.references).next();
+        let reference = payment
+            .map(|known| known.charge.reference())
+            .or(left.as_deref())?;
+        Some(LostChange {
+            reference: Reference::new(reference).ok()?,
+            kind: LostChangeKind::Unsettled,
+        })
     }
 
     /// Returns a repair for each payment of the invoice that the ledger lacks, or whose refunds and

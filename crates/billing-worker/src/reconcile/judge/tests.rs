@@ -97,6 +97,7 @@ fn check(table: &str) -> Result<()> {
                     RepairAction::Record(known) => format!("record {}", known.charge.id),
                     RepairAction::RecordFailures => "record the failure".to_owned(),
                     RepairAction::CloseObject => "close".to_owned(),
+                    RepairAction::ReportLostChange(_) => "report the change".to_owned(),
                     RepairAction::CancelStray(_) => "cancel".to_owned(),
                     RepairAction::Hold(_) => "hold".to_owned(),
                     RepairAction::EndHold => "end the hold".to_owned(),

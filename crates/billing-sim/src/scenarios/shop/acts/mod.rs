@@ -131,7 +131,7 @@ acts! {
     /// The application calls for an invoice of the table.
     CallForRow,
     ReportFromOtherTable,
-    /// As `RestoreBackup`, but the operator repeats some transfers late.
+    /// As `RestoreBackup`, but the operator repeats some requests late, or only when billingd asks.
     RestoreInHaste,
     /// The operator takes all next steps now, and not only when the shop closes.
     FollowAdvice,
