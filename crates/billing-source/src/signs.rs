@@ -98,7 +98,8 @@ impl ColumnSign {
             (ColumnSign::Hold, is_event(HOLD)),
             (
                 ColumnSign::DocumentType,
-                is_bare(DOCUMENT_TYPE) || is_event(DOCUMENT_FLAG),
+                is_bare(DOCUMENT_TYPE)
+                    || is_event(DOCUMENT_FLAG) && !column.sql_type.starts_with("json"),
             ),
             (ColumnSign::Tenant, has_stem(&name, TENANT, KEY_WORDS)),
             (ColumnSign::Status, is_status(&name)),
@@ -211,7 +212,7 @@ mod tests {
                 None,
                 "deleted_by:int cancel_at:date cancellation_reason:text due:int due_date:int \
                  starting_balance:int base_due_amount:int amount_paid:text billing_state:text \
-                 company_name:text total:numeric",
+                 company_name:text total:numeric template:jsonb",
             ),
         ] {
             for (name, sql_type) in columns.split(' ').filter_map(|text| text.split_once(':')) {

@@ -178,7 +178,7 @@ async fn all_questions_come_in_one_run(shop: Shop) -> Result<()> {
             r#""tenant_id" may be the seller"#,
             "--where=tenant_id = 1 OR tenant_id = 9",
         ),
-        (r#""b" in 1 due row"#, "--where=kind = 'a'"),
+        (r#""b" in 1 open row"#, "--where=kind = 'a'"),
         ("--ignore credit", "--ignore=credit"),
         ("--ignore payments", "--ignore=payments"),
     ];
@@ -369,7 +369,7 @@ async fn check_compares_with_the_books_and_shows_what_the_file_leaves_unread() -
     )?;
     let shown = [
         "due now: 12.50 EUR; due later: 4.00 EUR",
-        r#"1. "storniert" may be the mark of a deleted or void row. It is set in 1 due row, 2.50 EUR"#,
+        r#"1. "storniert" may be the mark of a deleted or void row. It is set in 1 open row, 2.50 EUR"#,
         "is read in UTC",
     ];
     for (sum, code) in [
@@ -469,8 +469,12 @@ fn texts<'a>(table: &'a Value, key: &str) -> Vec<&'a str> {
     list(table, key).iter().filter_map(Value::as_str).collect()
 }
 
+fn project_file(path: &str) -> std::io::Result<String> {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path))
+}
+
 async fn each_schema_charges_what_is_owed_or_asks(shop: Shop) -> Result<()> {
-    let cases: Value = toml::from_str(include_str!("schemas/cases.toml"))?;
+    let cases: Value = toml::from_str(&project_file("tests/process/source/schemas/cases.toml")?)?;
     let (database, reset) = match (&shop.postgres, &shop.mariadb) {
         (Some(_), _) => (
             "postgres",
@@ -485,20 +489,22 @@ async fn each_schema_charges_what_is_owed_or_asks(shop: Shop) -> Result<()> {
         }
         (None, None) => ("sqlite", String::new()),
     };
+    let mut failures = Vec::new();
     for case in cases[database].as_array().context("no cases")? {
         shop.admin(&reset).await?;
         let fresh = reset.is_empty().then(Shop::sqlite).transpose()?;
-        adopt(fresh.as_ref().unwrap_or(&shop), case)
-            .await
-            .context(case["name"].to_string())?;
+        if let Err(error) = adopt(fresh.as_ref().unwrap_or(&shop), case).await {
+            failures.push(format!("case {}: {error:#}", case["name"]));
+        }
     }
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(())
 }
 
 async fn adopt(shop: &Shop, case: &Value) -> Result<()> {
     let text = |key| case.get(key).and_then(Value::as_str);
     let schema = match text("file") {
-        Some(file) => fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file))?,
+        Some(file) => project_file(file)?,
         None => text("sql").context("no schema")?.replace("PLAIN", PLAIN),
     };
     shop.admin(&schema).await?;
@@ -617,7 +623,8 @@ async fn a_ninth_way_of_paying_waits_for_the_next_run_and_unknown_flags_go_to_th
     let shop = wide_shop(&columns).await?;
     let said = init_with_list(&shop, &[], &names[..8], &["xyz"])?;
     assert!(said.contains("The next run has 1 further question"));
-    init(&shop, &["--ignore", &names[..8].join(",")], &names[8..]).map(drop)
+    let flags = ["--ignore", &names[..8].join(",")];
+    init_with_list(&shop, &flags, &["debit_9"], &["xyz"]).map(drop)
 }
 
 #[tokio::test]

@@ -3,8 +3,9 @@
 use billing_core::Currency;
 
 use super::fields::usual_columns;
-use super::hints::{Hint, is_gross};
+use super::hints::{Hint, is_gross, is_quantity};
 use super::inspector::SAMPLE_MAX;
+use super::quantities::{factors, quantity_for};
 use super::question::{Answer, Offer, Question};
 use super::unread_tables::is_payments_table;
 use super::{Drafter, FileVersion};
@@ -26,9 +27,9 @@ impl<'a> Drafter<'a> {
     pub(super) async fn find_amount(&mut self) -> Result<(), Error> {
         let chosen_balance = self.candidates("amount_open")?;
         let sum = (self.choices.columns.get("amount"))
-            .filter(|text| text.contains('.') && self.inspector.table.column(text).is_err());
+            .filter(|text| text.contains(['.', '*']) && self.inspector.table.column(text).is_err());
         if let Some(text) = sum.filter(|_| chosen_balance.is_empty()) {
-            return self.take_sum(text).await;
+            return self.take_computed(text).await;
         }
         let signed = |sign| -> Vec<_> {
             self.unexamined()
@@ -81,6 +82,10 @@ impl<'a> Drafter<'a> {
         }
         let number = self.inspector.number(amount);
         self.check_precision(amount).await?;
+        if ColumnSign::of(amount).is_none() {
+            self.ask_about_quantity(self.inspector.table, amount, &amount.name)
+                .await?;
+        }
         let is_balance = self.is_balance(amount, paid).await?;
         if is_balance || ColumnSign::of(amount) == Some(ColumnSign::OpenAmount) {
             self.findings
@@ -152,7 +157,11 @@ impl<'a> Drafter<'a> {
 
     /// SQL: the amount before payments, with the columns of `--add`.
     pub(super) fn total(&self) -> Option<String> {
-        Some(self.inspector.number(self.findings.total?) + &self.findings.added_to_total)
+        let column = self
+            .findings
+            .total
+            .map(|total| self.inspector.number(total));
+        Some(column.or(self.findings.computed_total.clone())? + &self.findings.added_to_total)
     }
 
     /// Asks if the amount is a float of 32 bits that gives no exact hundredths in some open row.
@@ -348,52 +357,89 @@ impl<'a> Drafter<'a> {
     }
 
     /// Asks for the amount of a table in which no column has a usual name. Offers the table's
-    /// numbers, and the sums over the rows that refer to an invoice.
+    /// numbers, and the sums over the rows that refer to an invoice. A price is offered with its
+    /// quantity first.
     fn ask_for_amount(&mut self) {
         let inspector = &self.inspector;
         let likelihood = |column: &&Column| {
             let is_other = Hint::of(column).is_some();
             (!is_gross(&column.name), column.is_integer(), is_other)
         };
+        let product = |table, amount: &Column, name: &str| {
+            let quantity = quantity_for(table, amount)?;
+            let product = format!("{}*{}", amount.name, quantity.name);
+            let (start, end) = name.rsplit_once(&*amount.name)?;
+            Some(Offer::name(&format!("{start}{product}{end}")))
+        };
         let mut columns = self.unexamined();
-        columns.retain(|column| inspector.may_be_amount(inspector.table, column));
+        columns.retain(|column| {
+            inspector.may_be_amount(inspector.table, column) && !is_quantity(column)
+        });
         columns.sort_by_key(likelihood);
+        let mut numbers = Vec::new();
+        for column in columns {
+            numbers.extend(product(inspector.table, column, &column.name));
+            numbers.extend(inspector.offers(&[column]));
+        }
         let relations = &self.findings.relations;
+        let mut children: Vec<_> = relations
+            .children
+            .iter()
+            .filter(|child| !child.is_weak)
+            .collect();
+        children.sort_by_key(|child| Hint::of_table(&child.table.name) != Some(Hint::Net));
         let mut sums = Vec::new();
-        for reference in relations.children.iter().filter(|child| !child.is_weak) {
+        for reference in children {
             let mut amounts: Vec<_> = inspector.amount_columns(reference.table).collect();
-            amounts.retain(|amount| amount.name != reference.column.name);
+            amounts.retain(|amount| amount.name != reference.column.name && !is_quantity(amount));
             amounts.sort_by_key(likelihood);
-            let names = (amounts.iter()).map(|amount| relations.selector(*reference, Some(amount)));
-            sums.extend(names.map(|name| Offer::name(&name)));
+            for amount in amounts {
+                let name = relations.selector(*reference, Some(amount));
+                sums.extend(product(reference.table, amount, &name));
+                sums.push(Offer::name(&name));
+            }
         }
         let pick = |label| Answer::column(label, "amount", "");
         let own = pick("this column, to which later answers can add others");
         let question = Question::missing_part("What is an invoice's total?", "found no amount")
-            .answer(own.one_of("NAME", inspector.offers(&columns)))
+            .answer(own.one_of("NAME", numbers))
             .answer(pick("the sum over its rows in another table").one_of("SUM", sums))
             .answer(Answer::edit("I will compute it in owed"));
         self.ask(question);
         self.findings.unit = self.choices.amounts;
     }
 
-    /// Applies `--columns amount=TABLE.COLUMN`: the amount is a sum over the referring rows.
-    async fn take_sum(&mut self, text: &str) -> Result<(), Error> {
+    /// Applies `--columns amount=` with a sum over the referring rows, or with a product.
+    async fn take_computed(&mut self, text: &str) -> Result<(), Error> {
         if self.version == FileVersion::Columns {
             return Err(setup_error!(
-                "a sum needs a version 2 file: pass --file-version 2"
+                "a sum or a product needs a version 2 file: pass --file-version 2"
             ));
         }
-        let sum = self.table_sum(text, false).await?;
-        let amount = sum.amount;
-        self.find_unit(sum.reference.table, amount).await?;
-        let value = self.rounded(amount, &format!("sum({})", self.inspector.number(amount)));
-        let mut rest = (sum.reference).subquery(&self.inspector, &value, sum.condition.as_deref());
+        let (amount, mut rest) = if text.contains('.') {
+            let sum = self.table_sum(text, false).await?;
+            let amount = sum.amount;
+            self.find_unit(sum.reference.table, amount).await?;
+            let value = self.rounded(amount, &sum.value(&self.inspector));
+            let total = (sum.reference).subquery(&self.inspector, &value, sum.condition.as_deref());
+            self.findings.added_sums.push(sum);
+            (amount, total)
+        } else {
+            let (price, quantity) = factors(self.inspector.table, text)?;
+            self.find_unit(self.inspector.table, price).await?;
+            let names = quantity
+                .into_iter()
+                .chain([price])
+                .map(|column| &*column.name);
+            self.findings.examined.extend(names);
+            let product = self.inspector.product(price, quantity);
+            (price, self.rounded(price, &product))
+        };
         if !self.choices.add.is_empty() {
             // The sum of no rows is NULL, and an invoice without lines still owes its freight.
             rest = format!("coalesce({rest}, 0)");
         }
-        self.findings.added_sums.push(sum);
+        self.findings.computed_total = Some(rest.clone());
         let paid = self.candidates("amount_paid")?;
         if let Some(paid) = self.take("amount_paid", &paid) {
             rest += &format!(" - coalesce({}, 0)", self.inspector.number(paid));

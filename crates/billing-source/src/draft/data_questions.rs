@@ -8,10 +8,9 @@
 use billing_core::Currency;
 
 use super::evidence::{Evidence, TableReading};
-use super::hints::{Hint, is_gross};
-use super::inspector::has_fraction;
+use super::hints::{Hint, PAID_FLAGS, is_gross};
 use super::profile::{ColumnProfile, InvoiceCategory, SampledInvoice, number};
-use super::question::{Answer, Question};
+use super::question::{Answer, Question, QuestionRank};
 use super::references::Reference;
 use super::unread_tables::describe_values;
 use super::{Drafter, FileVersion, RESULT_FIELDS, scale};
@@ -19,7 +18,7 @@ use crate::database::{Cells, Dialect};
 use crate::error::Error;
 use crate::row::take;
 use crate::schema::Column;
-use crate::signs::ColumnSign;
+use crate::signs::is_among;
 
 impl<'a> Drafter<'a> {
     /// Compares open and paid invoices, and adds a question for the operator about each unused
@@ -40,8 +39,12 @@ impl<'a> Drafter<'a> {
         let asks_due = due_question.is_some();
         questions.extend(due_question);
         let mut booking = None;
+        let mut changes = Vec::new();
         if self.knows_open_rows() {
             let mut dismissed = Vec::new();
+            let is_seller = |column: &Column| Hint::of(column) == Some(Hint::Seller);
+            let has_seller = (self.inspector.table.columns.iter())
+                .any(|column| is_seller(column) && self.is_in_condition(&column.name));
             for (column, profile) in unread {
                 // A condition on a column answers its question, unless the draft overcharges. The
                 // question about the due date covers the dates.
@@ -50,7 +53,13 @@ impl<'a> Drafter<'a> {
                 {
                     continue;
                 }
-                match evidence.column_question(column, profile) {
+                // With one seller selected, the seller's name has nothing more to select.
+                let is_settled =
+                    has_seller && is_seller(column) && profile.open_values().count() == 1;
+                match evidence
+                    .column_question(column, profile)
+                    .filter(|_| !is_settled)
+                {
                     Some(question) => questions.push(question),
                     None => dismissed.push(&column.name),
                 }
@@ -59,10 +68,18 @@ impl<'a> Drafter<'a> {
             booking = self
                 .examine_sums(&evidence, &mut questions, &mut notes)
                 .await?;
-            if questions.is_empty() && self.findings.questions.is_empty() && !dismissed.is_empty() {
+            // An answer about the kind of document usually leaves the credit notes out.
+            if questions.iter().all(Question::may_be_listed) {
+                questions.extend(self.negative_question().await?);
+            }
+            let (marks, warning) = self.paid_marks(&evidence);
+            changes = marks;
+            dismissed.retain(|name| changes.iter().all(|change| change.column.name != **name));
+            let is_finished = questions.is_empty() && self.findings.questions.is_empty();
+            if is_finished && !dismissed.is_empty() {
                 notes.push(format!("the file does not read {dismissed:?}: today's open rows give no reason to. `source check` looks at them again"));
             }
-            notes.extend(self.untouched_columns_warning(&evidence));
+            notes.extend(warning.filter(|_| is_finished));
         } else {
             notes.push(
                 "init examines the other columns and tables once it knows the amount and the open rows"
@@ -72,6 +89,7 @@ impl<'a> Drafter<'a> {
         notes.extend(self.inspector.skipped());
         self.findings.questions.extend(questions);
         self.findings.notes.extend(notes);
+        self.findings.changes.extend(changes);
         self.draft_booking(booking).await
     }
 
@@ -93,6 +111,30 @@ impl<'a> Drafter<'a> {
             !conditions.any(|sql| evidence.is_about_read_column(question, sql))
         });
         Ok(questions)
+    }
+
+    /// Returns a question if open rows have a negative amount, which a worker reports as bad rows.
+    async fn negative_question(&self) -> Result<Option<Question>, Error> {
+        let amount = self.findings.columns.get("amount").filter(|column| {
+            column.is_number()
+                && self.version == FileVersion::Queries
+                && !self.is_confirmed(&column.name)
+        });
+        let Some(amount) = amount else {
+            return Ok(None);
+        };
+        let name = &amount.name;
+        let number = self.inspector.number(amount);
+        let rows = self.count_owed(&format!("{number} < 0")).await?;
+        let finding = format!("{name:?} is negative in {rows} of the open rows");
+        let question = Question::new(QuestionRank::Booking, "Are they credit notes?", finding)
+            .answer(Answer::new(
+                "yes: leave them out",
+                "where",
+                format!("{number} >= 0"),
+            ))
+            .answer(Answer::new("no: report them as bad rows", "confirm", name));
+        Ok((rows > 0).then_some(question))
     }
 
     /// Whether the operator has dealt with the referring table, by `--ignore` or in a condition.
@@ -176,12 +218,11 @@ impl<'a> Drafter<'a> {
                 _ => InvoiceCategory::Other,
             };
             let owed = number(&owed).unwrap_or(0.0);
-            let currency = Currency::new(code.trim()).ok().zip(unit);
+            let currency = (Currency::new(code.trim()).ok().zip(unit))
+                .map(|(currency, unit)| scale(currency, unit));
             SampledInvoice {
-                category,
-                owed,
                 total: number(&total).unwrap_or(owed),
-                currency: currency.map(|(currency, unit)| scale(currency, unit)),
+                ..SampledInvoice::new(category, owed, currency)
             }
         };
         Evidence::read(&self.inspector, &findings.relations, reading, judge).await
@@ -225,11 +266,14 @@ impl<'a> Drafter<'a> {
         let inspector = &self.inspector;
         let mut lists = unread.to_vec();
         lists.retain(|(column, profile)| {
-            let is_code = (profile.is_list() || profile.is_flag()) && !has_fraction(column);
+            let is_code = (profile.is_list() || profile.is_flag()) && inspector.may_be_code(column);
             is_code && !column.unique && profile.set.rows > 0 && profile.values.len() > 1
                 || Hint::of(column) == Some(Hint::Status)
         });
-        lists.sort_by_key(|(column, _)| Hint::of(column) != Some(Hint::Status));
+        lists.sort_by_key(|(column, _)| {
+            let is_status = Hint::of(column) == Some(Hint::Status);
+            (!is_among(&column.name, PAID_FLAGS), !is_status)
+        });
         let statuses: Vec<_> = lists.iter().map(|(column, _)| *column).collect();
         let mut times = unread.to_vec();
         times.retain(|(column, profile)| {
@@ -273,29 +317,5 @@ impl<'a> Drafter<'a> {
                 "status",
                 "",
             )))
-    }
-
-    /// Returns a warning about the columns that the application seems to change with a payment, and
-    /// that `on_paid` does not change.
-    fn untouched_columns_warning(&self, evidence: &Evidence<'_, 'a>) -> Option<String> {
-        let names: Vec<_> = evidence
-            .columns
-            .iter()
-            .filter(|(column, profile)| {
-                let is_named = matches!(
-                    ColumnSign::of(column),
-                    Some(ColumnSign::PaidAmount | ColumnSign::Settled)
-                );
-                let reference = self.candidates("reference").unwrap_or_default();
-                let mut used = self.findings.columns.values().chain(&reference);
-                let is_used =
-                    self.is_changed(column) || used.any(|other| other.name == column.name);
-                (is_named || profile.follows_payment()) && !is_used
-            })
-            .map(|(column, _)| &column.name)
-            .collect();
-        (self.version == FileVersion::Queries && !names.is_empty()).then(|| {
-            format!("warning: on_paid leaves {names:?} untouched, which the application seems to change with a payment. Extend on_paid and on_returned if it relies on that")
-        })
     }
 }

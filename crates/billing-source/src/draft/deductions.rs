@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::evidence::{Evidence, ReferringRows};
-use super::hints::Hint;
+use super::hints::{Hint, has_word, is_gross, is_quantity};
 use super::profile::is_set;
+use super::quantities::factors;
 use super::question::{Answer, Question, QuestionRank, Setting, escaped};
 use super::references::{Reference, TableSum, split};
 use super::unread_tables::{describe_values, is_payments_table};
@@ -64,7 +65,7 @@ impl<'a> Drafter<'a> {
     }
 
     fn subquery(&self, sum: &TableSum<'a>) -> String {
-        let value = format!("sum({})", self.inspector.number(sum.amount));
+        let value = sum.value(&self.inspector);
         let condition = sum.condition.as_deref();
         sum.reference.subquery(&self.inspector, &value, condition)
     }
@@ -102,7 +103,7 @@ impl<'a> Drafter<'a> {
         Ok(terms)
     }
 
-    /// Reads `TABLE.COLUMN [BY COLUMN] [WHERE SQL]`, and adds the conditions of `--count`.
+    /// Reads `TABLE.COLUMN[*COLUMN] [BY COLUMN] [WHERE SQL]`, and adds the conditions of `--count`.
     pub(super) async fn table_sum(
         &mut self,
         text: &str,
@@ -127,7 +128,11 @@ impl<'a> Drafter<'a> {
                 self.inspector.table.name
             )
         })?;
-        let amount = table.column(amount)?;
+        let (amount, quantity) = factors(table, amount)?;
+        let is_payments = self.choices.payments.as_deref() == Some(text);
+        if is_payments && quantity.is_some() {
+            return Err(setup_error!("--payments takes no product"));
+        }
         let mut known = self.findings.relations.children.clone();
         known.retain(|reference| {
             reference.table.full_name() == table.full_name()
@@ -154,6 +159,9 @@ impl<'a> Drafter<'a> {
         };
         self.inspector.learn_names(table, &table.columns).await?;
         self.findings.reads.push((table, "SELECT".to_owned()));
+        if quantity.is_none() && !is_payments {
+            self.ask_about_quantity(table, amount, text).await?;
+        }
         let mut conditions = self.counted_rows(table).await?;
         conditions.extend(condition.map(parenthesized));
         let condition = (!conditions.is_empty()).then(|| conditions.join(" AND "));
@@ -161,6 +169,7 @@ impl<'a> Drafter<'a> {
         Ok(TableSum {
             reference,
             amount,
+            quantity,
             condition,
             is_deducted,
             is_negative: is_negative.map_err(|error| setup_error!("{text:?}: {error}"))?,
@@ -255,6 +264,7 @@ impl<'a> Drafter<'a> {
             let condition = sum.condition.as_deref().unwrap_or("1 = 1");
             let rows = evidence.follow(sum.reference, condition).await?;
             questions.extend(self.count_questions(evidence, sum, &rows));
+            questions.extend(self.further_amounts(evidence, sum, &rows));
         }
         let mut booking = None;
         for (nth, sum) in self.findings.sums.iter().enumerate() {
@@ -262,6 +272,9 @@ impl<'a> Drafter<'a> {
                 .follow(sum.reference, sum.condition.as_deref().unwrap_or("1 = 1"))
                 .await?;
             questions.extend(self.count_questions(evidence, sum, &rows));
+            if sum.is_deducted {
+                questions.extend(self.further_amounts(evidence, sum, &rows));
+            }
             rows.sums
                 .retain(|(column, _)| column.name == sum.amount.name);
             questions.extend(self.sum_questions(evidence, sum, &rows).await?);
@@ -284,6 +297,7 @@ impl<'a> Drafter<'a> {
             let is_own = sum.reference.table.name == self.inspector.table.name;
             if booking.is_none()
                 && !is_own
+                && sum.quantity.is_none()
                 && (self.choices.payments.is_some()
                     || looks_paid
                     || is_payments_table(sum.reference))
@@ -292,6 +306,55 @@ impl<'a> Drafter<'a> {
             }
         }
         Ok(booking)
+    }
+
+    /// Returns a question about each other amount in the rows of a sum that may change the debt. A
+    /// payment of 95 with a write-off of 5 settles 100, and a line of 100 may have a tax of 19.
+    fn further_amounts(
+        &self,
+        evidence: &Evidence<'_, 'a>,
+        sum: &TableSum<'a>,
+        rows: &ReferringRows<'a>,
+    ) -> Vec<Question> {
+        let table = sum.reference.table;
+        let mut questions = Vec::new();
+        if is_gross(&sum.amount.name) && !sum.is_deducted
+            || self.is_ignored(&self.inspector.subject(table))
+        {
+            return questions;
+        }
+        for (column, sums) in &rows.sums {
+            let subject = format!("{}.{}", table.name, column.name);
+            let hint = Hint::of(column);
+            let may_count = match hint {
+                Some(Hint::Deduction) => true,
+                Some(Hint::Surcharge) if has_word(&column.name, "discount* skonto* rabatt*") => {
+                    true
+                }
+                Some(Hint::Surcharge | Hint::Tax | Hint::Percentage) => !sum.is_deducted,
+                Some(_) | None => false,
+            };
+            let mut summed = self.findings.sums.iter().chain(&self.findings.added_sums);
+            if !may_count
+                || sums.nonzero.open == 0
+                || summed.any(|other| std::ptr::eq(other.amount, *column))
+                || self.is_ignored(&subject)
+            {
+                continue;
+            }
+            let finding = format!("{subject:?} has a sum for {}", sums.nonzero);
+            let topic = "Does it change the amount to charge?";
+            let mut question = Question::new(QuestionRank::Payments, topic, finding)
+                .or_ignore("no, or the amount includes it", &subject);
+            if hint != Some(Hint::Percentage) {
+                let selector = evidence.relations.selector(sum.reference, Some(column));
+                question = question
+                    .answer(Answer::new("charge that much less", "deduct", &selector))
+                    .answer(Answer::new("add it, with its sign", "add", &selector));
+            }
+            questions.push(question.answer(Answer::edit("I will compute the amount in owed")));
+        }
+        questions
     }
 
     /// Returns a question about each column that may say which rows of a sum count, such as a
@@ -307,14 +370,17 @@ impl<'a> Drafter<'a> {
         if self.is_ignored(&self.inspector.subject(sum.reference.table)) {
             return questions;
         }
-        // If all rows add up to each paid invoice's total, then each of their values counts.
-        let adds_up = rows.sums.iter().any(|(amount, sums)| {
-            amount.name == sum.amount.name && sums.equals_total.paid == sums.all.paid
-        });
+        // If all rows add up to each paid invoice's total, then each of their values counts. That
+        // proves nothing if the total is computed from them.
+        let is_independent = sum.is_deducted || self.findings.total.is_some();
+        let adds_up = is_independent
+            && rows.sums.iter().any(|(amount, sums)| {
+                amount.name == sum.amount.name && sums.equals_total.paid == sums.all.paid
+            });
         for entry in evidence.state_columns(sum.reference, rows) {
             let (column, profile) = entry;
             let subject = format!("{table}.{}", column.name);
-            if sum.selects_by(column) || self.is_ignored(&subject) {
+            if sum.selects_by(column) || is_quantity(column) || self.is_ignored(&subject) {
                 continue;
             }
             let is_proven = adds_up && profile.values.values().all(|group| group.paid > 0);

@@ -5,14 +5,14 @@
 use std::collections::BTreeMap;
 
 use super::constraints::mentions;
-use super::hints::{Hint, ends_with_id, names_code};
-use super::inspector::{ROWS_MAX, TableInspector, position};
+use super::hints::{Hint, MONEY, ends_with_id, has_word, is_staff, names_code};
+use super::inspector::{ROWS_MAX, TableInspector, has_fraction, is_whole, position};
 use super::profile::{
     AmountComparison, CODE_MAX, ColumnProfile, InvoiceCategory, InvoiceGroup, NOISE,
     SampledInvoice, number,
 };
 use super::question::Question;
-use super::references::{Reference, Relations};
+use super::references::{Reference, Relations, points_at};
 use crate::database::Cells;
 use crate::error::Error;
 use crate::schema::{Column, TableSchema};
@@ -20,6 +20,9 @@ use crate::signs::is_key;
 
 /// The newest paid invoices, with which the open ones are compared.
 pub const PAID_ROWS_MAX: usize = 10_000;
+
+/// A whole number with one of these names is a place in some order.
+const POSITIONS: &str = "sequence seq sort position period journal";
 
 /// How a file reads the invoice table.
 pub struct TableReading<'s> {
@@ -88,9 +91,14 @@ impl<'s, 'a> Evidence<'s, 'a> {
         };
         let scope = inspector.in_scope(table, "1 = 1");
         let mut paid_rows = 0;
+        let mut serial = 0;
         inspector
             .scan_with(table, &reading.expressions, &scope, ROWS_MAX, |cells| {
-                let invoice = judge(&cells);
+                serial += 1;
+                let invoice = SampledInvoice {
+                    serial,
+                    ..judge(&cells)
+                };
                 for ((_, profile), cell) in evidence.columns.iter_mut().zip(&cells) {
                     profile.add(&invoice, cell, &evidence.today);
                 }
@@ -114,6 +122,7 @@ impl<'s, 'a> Evidence<'s, 'a> {
                 }
             })
             .await?;
+        add_labels(inspector, table, &mut evidence.columns).await?;
         Ok(evidence)
     }
 
@@ -122,11 +131,11 @@ impl<'s, 'a> Evidence<'s, 'a> {
         is_listed(self.ignore, name)
     }
 
-    /// Whether the rows prove that the total includes this tax, as a net amount of 100 and a tax of
-    /// 19 do for a total of 119.
-    pub fn includes_tax(&self, column: &Column) -> bool {
+    /// Whether the rows prove that the total includes this tax or net amount, as a net amount of
+    /// 100 and a tax of 19 do for a total of 119.
+    pub fn is_in_total(&self, column: &Column) -> bool {
         let at = position(self.inspector.table, column);
-        self.tax_sums.iter().any(|&[tax, _]| tax == at)
+        self.tax_sums.iter().any(|pair| pair.contains(&at))
     }
 
     /// Whether `question` is about a column of a related table, and `sql` uses that column.
@@ -178,6 +187,9 @@ impl<'s, 'a> Evidence<'s, 'a> {
                 }
             })
             .await?;
+        if column.unique {
+            add_labels(self.inspector, table, &mut columns).await?;
+        }
         let mut rows = ReferringRows {
             with: InvoiceGroup::default(),
             without: InvoiceGroup::default(),
@@ -215,9 +227,19 @@ impl<'s, 'a> Evidence<'s, 'a> {
 impl TableInspector<'_> {
     /// Whether the column is a number, and neither a key nor a code.
     pub fn may_be_amount(&self, table: &TableSchema, column: &Column) -> bool {
-        column.is_number()
-            && !self.is_key(table, column)
-            && !(column.is_integer() && names_code(&column.name))
+        let name = &column.name;
+        // Beside amounts with decimal places, the whole number `move` is a key to `account_move`.
+        let is_bare_key = || {
+            matches!(
+                Hint::of(column),
+                None | Some(Hint::Ordinary | Hint::Party | Hint::Seller | Hint::Removal)
+            ) && !has_word(name, MONEY)
+                && self.table.columns.iter().any(has_fraction)
+                && self.tables.iter().any(|other| points_at(name, &other.name))
+        };
+        let is_code =
+            || names_code(name) || is_staff(name) || has_word(name, POSITIONS) || is_bare_key();
+        column.is_number() && !self.is_key(table, column) && !(is_whole(column) && is_code())
     }
 
     /// Returns the columns of `table` that may be amounts.
@@ -256,6 +278,21 @@ fn tax_pairs(inspector: &TableInspector<'_>) -> Vec<[usize; 2]> {
         }
     }
     pairs
+}
+
+/// Adds the names behind the values of each column that has few.
+async fn add_labels<'a>(
+    inspector: &TableInspector<'a>,
+    table: &TableSchema,
+    columns: &mut [(&'a Column, ColumnProfile)],
+) -> Result<(), Error> {
+    for (column, profile) in columns {
+        if profile.has_all_values() && !column.unique {
+            let values: Vec<_> = profile.texts().cloned().collect();
+            profile.labels = inspector.labels(table, column, &values).await?;
+        }
+    }
+    Ok(())
 }
 
 fn profiles(table: &TableSchema) -> Vec<(&Column, ColumnProfile)> {

@@ -1,12 +1,15 @@
 //! Finds the table, and its columns by their usual names. To *ask* is to add a question for the
 //! operator to the draft.
 
+use billing_core::money::grouped;
+
 use super::hints::{Hint, PayerName, names_invoices};
-use super::inspector::{cell, has_fraction};
+use super::inspector::{ROWS_MAX, cell, has_fraction, is_whole};
 use super::profile::value_offer;
-use super::question::{Answer, Offer, Question};
+use super::question::{Answer, Offer, Question, SHOWN_VALUES_MAX};
+use super::selection::column_in;
 use super::{Drafter, FileVersion};
-use crate::database::Dialect;
+use crate::database::{Database, Dialect};
 use crate::error::{Error, setup_error};
 use crate::schema::{Column, TableSchema};
 use crate::signs::{folded, is_among};
@@ -80,7 +83,8 @@ pub fn check_names<'a>(mut chosen: impl Iterator<Item = &'a String>) -> Result<(
 
 /// Returns the table of invoices: the `chosen` one, the only one, or the only one with a usual
 /// name. Otherwise it returns the question about the table, whose answer all other steps need.
-pub fn find_table<'a>(
+pub async fn find_table<'a>(
+    database: &Database,
     tables: &'a [TableSchema],
     chosen: Option<&str>,
 ) -> Result<Result<&'a TableSchema, Question>, Error> {
@@ -121,17 +125,45 @@ pub fn find_table<'a>(
         ];
         std::cmp::Reverse(signs.iter().filter(|sign| **sign).count())
     });
-    let offers = tables.iter().map(|table| Offer::name(&table.full_name()));
+    let mut offers: Vec<_> = tables
+        .iter()
+        .map(|table| Offer::name(&table.full_name()))
+        .collect();
+    for (offer, table) in offers.iter_mut().zip(&tables).take(SHOWN_VALUES_MAX) {
+        offer.label += &size(database, table).await.unwrap_or_default();
+    }
     let finding = match (chosen, &candidates[..]) {
         (Some(name), []) => format!("there is no table {name:?}"),
         _ => String::new(),
     };
-    let answer = Answer::new("this table", "table", "").one_of("NAME", offers.collect());
+    let answer = Answer::new("this table", "table", "").one_of("NAME", offers);
     Ok(Err(Question::missing_part(
         "Which table has the invoices?",
         finding,
     )
     .answer(answer)))
+}
+
+/// Returns ` (120 rows)`, or `None` if the role cannot count the rows of `table`.
+async fn size(database: &Database, table: &TableSchema) -> Option<String> {
+    let sql = format!(
+        "SELECT {} FROM (SELECT 1 AS one FROM {} LIMIT {ROWS_MAX}) AS counted",
+        table.dialect.text("count(*)"),
+        table.quoted()
+    );
+    let rows: usize = database
+        .values(&sql, &[])
+        .await
+        .ok()?
+        .concat()
+        .parse()
+        .ok()?;
+    let noun = match rows {
+        1 => "row",
+        ROWS_MAX => "rows or more",
+        _ => "rows",
+    };
+    Some(format!(" ({} {noun})", grouped(rows as u64)))
 }
 
 /// The columns of `table` that have the most usual name for `field`.
@@ -248,6 +280,10 @@ impl<'a> Drafter<'a> {
         let mut found = self.candidates("id")?;
         if !self.is_chosen("id") && !unique.is_empty() && !found.iter().any(|column| column.unique)
         {
+            // A primary key is the first column nearly everywhere, and a second key comes later.
+            if table.columns[0].unique {
+                unique.truncate(1);
+            }
             found = unique;
         }
         if found.is_empty() {
@@ -258,6 +294,11 @@ impl<'a> Drafter<'a> {
             return Ok(());
         };
         self.convert_bytes("id");
+        // The worker takes no id of PostgreSQL's type `numeric`, which may have a fraction.
+        if table.dialect == Dialect::Postgres && is_whole(id) && !id.is_integer() {
+            let sql = format!("CAST({} AS bigint)", self.inspector.name(&id.name));
+            self.findings.expressions.insert("id", sql);
+        }
         if !id.unique {
             self.check_unique(id).await?;
         }
@@ -349,8 +390,20 @@ impl<'a> Drafter<'a> {
         Ok(values.concat().parse().unwrap_or(0))
     }
 
+    /// SQL: the days to pay, which `text` names in the invoice or in a linked row.
+    async fn days(&mut self, text: &str) -> Result<String, Error> {
+        let table = self.inspector.table;
+        let mut links = self.links().into_iter();
+        let linked = links.find_map(|link| Some((link, column_in(link.table, text)?)));
+        let Some((link, name)) = linked else {
+            return Ok(self.inspector.name(&table.column(text)?.name));
+        };
+        self.findings.examined.insert(&link.from.name);
+        self.read_linked(link, link.table.column(name)?).await
+    }
+
     /// Applies `--columns due=DATE+DAYS`.
-    fn add_days(&mut self, start: &'a Column, days: &'a str) -> Result<(), Error> {
+    async fn add_days(&mut self, start: &'a Column, days: &'a str) -> Result<(), Error> {
         let table = self.inspector.table;
         if self.version == FileVersion::Columns {
             return Err(setup_error!(
@@ -360,10 +413,7 @@ impl<'a> Drafter<'a> {
         self.findings.examined.extend([&start.name, days]);
         let days = match days.parse::<u16>() {
             Ok(days) => days.to_string(),
-            Err(_) => format!(
-                "coalesce({}, 0)",
-                self.inspector.name(&table.column(days)?.name)
-            ),
+            Err(_) => format!("coalesce({}, 0)", self.days(days).await?),
         };
         let name = self.inspector.name(&start.name);
         let time = if start.is_integer() {
@@ -387,7 +437,7 @@ impl<'a> Drafter<'a> {
 
     /// Finds the due date. Adds a note about its time zone, or that there is none.
     pub(super) async fn find_due(&mut self) -> Result<(), Error> {
-        self.find_due_column()?;
+        self.find_due_column().await?;
         self.findings.notes.push(match self.expression("due") {
             Some(_) => format!("a time without a zone is read in {}: pass --time-zone if the application writes another", self.inspector.database.time_zone().await?),
             None => "the file names no due date: every open row is due at once".to_owned(),
@@ -395,7 +445,7 @@ impl<'a> Drafter<'a> {
         Ok(())
     }
 
-    fn find_due_column(&mut self) -> Result<(), Error> {
+    async fn find_due_column(&mut self) -> Result<(), Error> {
         let table = self.inspector.table;
         let chosen = self
             .choices
@@ -403,7 +453,9 @@ impl<'a> Drafter<'a> {
             .get("due")
             .filter(|text| table.column(text).is_err());
         if let Some((start, days)) = chosen.and_then(|text| text.split_once('+')) {
-            return self.add_days(table.column(start.trim())?, days.trim());
+            return self
+                .add_days(table.column(start.trim())?, days.trim())
+                .await;
         }
         if let Some(due) = self.find("due")?
             && self.version == FileVersion::Queries

@@ -16,12 +16,14 @@ const OTHER_PAYMENT: &str = "debit directdebit* sepa ach mandate autopay* autoch
     collectionmethod* paypal* cash cheque factoring* lastschrift* einzug* abbuch* zahlart* \
     zahlungsart* zahlweise* zahlungsweise* zahlungsweg* inkasso* prelev* prélèv* modereglement* \
     modepaiement* domicili* formapag* formadepag* metodopag* metododepag* codpago* incasso* \
-    betaalwijze* betaalmethode* addebito* autogiro*";
+    betaalwijze* betaalmethode* addebito* autogiro* paymentrule* paymentway* paymentoption* \
+    paymentchannel* paymentform* paymentsystem* paytype* paymode* tendertype* collectiontype* \
+    billingmethod* moyenpaiement* mediopag* tipopag* modalitapag* betalingsmet* betalingswijze*";
 /// Stripe collects its own invoices.
 pub const COLLECTED_ELSEWHERE: &str = "stripe_invoice_id stripe_invoice stripe_id";
 const HOLD: &str = "draft* hold disput* block* paused frozen suspend* test active enabled \
     approved validated confirmed entwurf* sperr* aktiv freigegeben* brouillon* litig* borrador* \
-    bloque* bozza*";
+    bloque* bozza* editable";
 const SELLER: &str = "tenant company organization organisation org workspace team entity business \
     merchant store shop site seller vendor issuer biller payee creditor group club association \
     branch school clinic practice mandant firma verein filiale societe empresa azienda bedrijf";
@@ -33,16 +35,26 @@ const PERSON: &str = "patient member student pupil parent guardian subscriber re
     purchaser guest donor sponsor renter resident attendee participant person people billto \
     billedto billable party thirdparty cust mitglied zahler empfaenger mieter schueler kontakt soc \
     tiers adherent socio paciente alumno anagrafica debiteur kontrahent kund \
-    payor guarantor insurer employer reseller invoiceto kostentraeger rechnungsempfaenger";
+    bpartner payor guarantor insurer employer reseller invoiceto kostentraeger rechnungsempfaenger";
 const STAFF: &str = "by creator author editor salesman salesperson employee staff clerk agent \
-    cashier assigned bearbeiter* verkaeufer* ersteller* mitarbeiter*";
+    cashier assigned createdby* updatedby* modifiedby* salesrep* uid nick \
+    bearbeiter* verkaeufer* ersteller* mitarbeiter*";
 const KIND: &str = "type kind typ art belegart tipo soort";
+/// The names of a kind without a separator.
+const GLUED_KIND: &str = "doctype* docbasetype* documenttype* invoicetype* invtype* transtype* \
+    transactiontype* trxtype* sotrx* tipodoc* tipofact* belegart* belegtyp* rechnungsart* \
+    rechnungstyp*";
 const STATUS: &str = "status state stage zustand statut etat estado stato";
 /// The kind or status of one of these is not that of the invoice.
 const SIDE_MATTERS: &str = "email* mail ship* deliver* fulfil* print* sync* tax* discount* address";
 
 const PAID: &str = "paid payed payment alloc* received collected gezahlt* bezahlt* zahlung paye \
     regle pagad* cobrad* pagat* pago betaald* zaplac*";
+/// The names of a flag that is set in a paid row, beside those of [`ColumnSign::Settled`].
+pub const PAID_FLAGS: &str = "paye bezahlt pagado pagada cobrado cobrada pagato pagata betaald";
+/// A flag or a date with one of these words may change with a payment.
+pub const SETTLEMENT: &str = "paid* paye* payment* bezahl* gezahl* zahlung* regl* pagad* pagat* \
+    pago* pagament* cobr* betaal* betal* closed* closing* clotur* settl* overdue* vencid*";
 const DEDUCTION: &str = "credit* deposit* downpay* prepa* prep advance* voucher* coupon* giftcard* \
     retention* retain* withh* writeoff* writtenoff* refund* anzahlung* abschlag* guthaben* \
     gutschrift* gutschein* erstatt* acompte* avoir anticipo* acconto* ritenut* aanbetaling*";
@@ -54,18 +66,22 @@ const GROSS: &str = "total* gross* due balance* outstanding* residual* brutto* g
 /// A number with one of these words is no money of the invoice.
 const MEASURE: &str = "percent* pct rate margin* marge* weight* quantity qty count days year \
     month version level number* no nr num sequence limit* kurs wechselkurs* exchange* prozent* satz mwstsatz steuersatz taux menge* tage jahr nummer* numero*";
-const MONEY: &str = "amount* amt total* sum price* cost charge cent minor betrag* montant importe";
+pub const MONEY: &str =
+    "amount* amt total* sum price* cost charge cent minor betrag* montant importe";
+const QUANTITY: &str = "quantity* qty* qte quantite units hours menge* anzahl cantidad* quantita \
+    quantidade aantal";
 const ORDINARY: &str = "city town street* zip* postcode postal country region address* addr phone \
     email* mail fax note* comment* memo remark* description* title subject text message footer \
     header term language* locale template theme color logo url file pdf project* department* ship* \
     delivery* carrier tracking order quote po reference* ref name label timezone token hash iban \
     bic show hide print* include* tax* dunning* reminder* viewed ort stadt strasse plz land notiz* \
     bemerkung* kommentar* sprache projekt* abteilung* versand* liefer* mahnstufe* ville adresse* \
-    pays langue ciudad direccion pais idioma nota observacion* indirizzo";
-const STAMP: &str = "created* inserted* modified* updated* itime mtime tms";
+    pays langue ciudad direccion pais idioma nota observacion* indirizzo paymentterm* \
+    condreglement* overdue* vencid*";
+const STAMP: &str = "create created* inserted* modified* updated* write itime mtime tms";
 
 const NOT_OWED_VALUES: &str = "draft* quote estimate offer proforma* credit refund* test template \
-    entwurf* angebot* brouillon* devis avoir borrador* presupuesto* bozza* preventivo*";
+    entwurf* angebot* brouillon* devis avoir borrador* boceto presupuesto* bozza* preventivo*";
 const PAYMENT_VALUES: &str = "bar check transfer wire ueberweisung* überweisung* virement* \
     especes efectivo transferencia* contanti bonifico*";
 
@@ -127,7 +143,10 @@ impl Hint {
         let stem = stem(name);
         let is_all = |list| matches!(&stem[..], [word] if is_among(word, list));
         let ends_with = |list| stem.last().is_some_and(|word| is_among(word, list));
-        let is_number = column.is_number() && stem == words(name) && !has_word(name, MEASURE);
+        let is_number = column.is_number()
+            && stem == words(name)
+            && !is_staff(name)
+            && !has_word(name, MEASURE);
         let is_money = |list| is_number && !ends_with(KIND) && has_word(name, list);
         let is_other_payment = has_word(name, OTHER_PAYMENT)
             || is_among(name, COLLECTED_ELSEWHERE)
@@ -143,8 +162,12 @@ impl Hint {
             || is_staff(name)
             || has_word(name, ORDINARY)
             || has_word(name, MEASURE);
-        let is_seller =
-            is_all(SELLER) || has_word(name, "payee seller issuer") && ends_with("name");
+        // `ad_org_id` has the prefix of its module, and `ad_client_id` is a tenant.
+        let has_prefix = matches!(&stem[..], [prefix, _] if prefix.len() <= 2) && is_key(name);
+        let is_seller = is_all(SELLER)
+            || has_prefix && (ends_with(SELLER) || ends_with("client"))
+            || has_word(name, "payee seller issuer") && ends_with("name");
+        let is_kind = ends_with(KIND) || has_word(name, GLUED_KIND);
         let hints = [
             (Hint::Percentage, is_percentage),
             (Hint::Deduction, is_money(DEDUCTION)),
@@ -157,7 +180,7 @@ impl Hint {
             (Hint::Seller, is_seller),
             (Hint::Party, is_all(PARTY)),
             (Hint::Hold, has_word(name, HOLD)),
-            (Hint::Kind, ends_with(KIND) && !is_aside),
+            (Hint::Kind, is_kind && !is_aside),
             (Hint::Status, ends_with(STATUS) && !is_aside),
             (Hint::Stamp, has_word(name, STAMP) && !is_staff(name)),
             (Hint::Ordinary, is_ordinary && !is_amount),
@@ -188,6 +211,17 @@ impl Hint {
         hints
             .into_iter()
             .find_map(|(hint, fits)| fits.then_some(hint))
+    }
+
+    /// Returns what a key suggests that points to a table of this name.
+    pub fn of_target(name: &str) -> Option<Hint> {
+        let has_any = |list| has_word(name, list) && !has_word(name, SIDE_MATTERS);
+        match Hint::of_table(name) {
+            hint @ Some(Hint::Seller | Hint::OtherPayment) => hint,
+            _ if has_any(GLUED_KIND) || names_invoices(name) && has_any(KIND) => Some(Hint::Kind),
+            _ if has_any("status* statut estado") => Some(Hint::Status),
+            _ => None,
+        }
     }
 
     /// Returns what a value in a short list suggests, such as `storniert` or `SEPA`.
@@ -282,14 +316,14 @@ impl PayerName {
 pub fn stem(name: &str) -> Vec<String> {
     let mut stem = words(name);
     stem.retain(|word| !is_among(word, "id fk uuid no nr num number code key"));
-    let is_party = |rest: &&str| {
-        let lists = [CUSTOMER, PERSON, PARTY, SELLER];
+    let is_known = |rest: &&str| {
+        let lists = [CUSTOMER, PERSON, PARTY, SELLER, KIND, STATUS];
         lists.iter().any(|list| is_among(rest, list))
     };
     for word in &mut stem {
         let ends = ["id", "no", "nr", "number", "nummer"].map(|end| word.strip_suffix(end));
         let starts = ["id", "cod"].map(|start| word.strip_prefix(start));
-        let rest = ends.into_iter().chain(starts).flatten().find(is_party);
+        let rest = ends.into_iter().chain(starts).flatten().find(is_known);
         if let Some(rest) = rest {
             *word = rest.to_owned();
         }
@@ -323,6 +357,16 @@ pub fn voids(name: &str) -> bool {
 /// Whether the name is that of a clerk, such as `created_by`.
 pub fn is_staff(name: &str) -> bool {
     has_word(name, STAFF)
+}
+
+/// Whether the column counts the units of a line.
+pub fn is_quantity(column: &Column) -> bool {
+    column.is_number() && has_word(&column.name, QUANTITY) && !names_code(&column.name)
+}
+
+/// Whether a number of this name is a count, a rate or the like.
+pub fn is_measure(name: &str) -> bool {
+    has_word(name, MEASURE)
 }
 
 /// Whether an amount of this name usually includes taxes and surcharges.
@@ -365,8 +409,16 @@ mod tests {
     fn names_give_hints_in_several_languages() {
         for (hint, columns) in [
             (Some(Hint::Removal), "storniert:bool anulada:int"),
-            (Some(Hint::OtherPayment), "direct_debit:bool zahlart:text"),
-            (Some(Hint::Seller), "group_id:int idempresa:int"),
+            (
+                Some(Hint::OtherPayment),
+                "direct_debit:bool paymentrule:char",
+            ),
+            (Some(Hint::Kind), "c_doctypetarget_id:numeric issotrx:char"),
+            (Some(Hint::Status), "idestado:int"),
+            (
+                Some(Hint::Seller),
+                "group_id:int idempresa:int ad_org_id:int",
+            ),
             (Some(Hint::Deduction), "down_payment:real anzahlung:int"),
             (Some(Hint::Tax), "ov_gst:double"),
             (Some(Hint::Ordinary), "billing_city:text margin:real"),

@@ -12,7 +12,7 @@ use super::question::{Offer, SHOWN_VALUES_MAX, shown};
 use crate::database::{Cells, Database, Dialect, Sql};
 use crate::error::Error;
 use crate::schema::{Column, DECIMAL_STRING, TableSchema};
-use crate::signs::{folded, is_among, words};
+use crate::signs::{folded, is_among, is_key, words};
 
 /// Rows or distinct values that are read to understand a column.
 pub const SAMPLE_MAX: usize = 100;
@@ -129,6 +129,13 @@ impl<'a> TableInspector<'a> {
             }
         };
         columns.iter().map(offer).collect()
+    }
+
+    /// Whether the invoice's column could hold a code, such as a status or a customer's number.
+    pub fn may_be_code(&self, column: &Column) -> bool {
+        let at = position(self.table, column);
+        let values = self.sample.iter().filter_map(|row| row[at].as_ref());
+        !(column.is_time() || has_fraction(column) || is_document(column, values))
     }
 
     /// Asks the database whether the names of `table`, its schema and `columns` need quotes, and
@@ -394,7 +401,10 @@ impl<'a> TableInspector<'a> {
         let [outer, inner] = split_subqueries(sql);
         let is_shadowed = (self.other_tables().iter())
             .any(|other| mentions(&inner, &other.name) && other.column(name).is_ok());
-        mentions(&outer, name) || mentions(&inner, name) && !is_shadowed
+        let qualified = format!("{}.{}", self.name(&self.table.name), self.name(name));
+        mentions(&outer, name)
+            || mentions(&inner, &qualified)
+            || mentions(&inner, name) && !is_shadowed
     }
 
     /// Whether `sql` uses the rows of `table` that refer to an invoice by `column`.
@@ -462,7 +472,12 @@ impl<'a> TableInspector<'a> {
     /// Returns the table and the key to which the invoice's column `from` refers. Uses a foreign
     /// key, or else the names. The key must be unique and readable.
     pub fn link(&self, from: &'a Column) -> Option<Link<'a>> {
-        let declared = self.foreign_key(self.table, from);
+        self.link_from(self.table, from)
+    }
+
+    /// As [`TableInspector::link`], for a column of any table.
+    pub fn link_from(&self, source: &TableSchema, from: &'a Column) -> Option<Link<'a>> {
+        let declared = self.foreign_key(source, from);
         let (table, key) = match declared {
             Some(key) => {
                 let mut tables = self.other_tables().into_iter();
@@ -471,7 +486,7 @@ impl<'a> TableInspector<'a> {
                 let is_target = |own: &&Column| own.name.eq_ignore_ascii_case(&key.target_column);
                 (table, columns.find(is_target)?)
             }
-            None => self.named_target(from)?,
+            None => self.named_target(source, from)?,
         };
         let is_comparable =
             key.is_integer() == from.is_integer() && key.is_text() == from.is_text();
@@ -485,10 +500,15 @@ impl<'a> TableInspector<'a> {
 
     /// Returns the table that the name of `from` suggests, with its key: `currencies.id` for
     /// `currency_id`, `shop_users.id` for `user_id`, and `debtors.debtor_no` for `debtor_no`.
-    fn named_target(&self, from: &Column) -> Option<(&'a TableSchema, &'a Column)> {
+    fn named_target(
+        &self,
+        source: &TableSchema,
+        from: &Column,
+    ) -> Option<(&'a TableSchema, &'a Column)> {
         let name = stem(&from.name).concat();
         let names = [&*name, name.strip_suffix("id").unwrap_or(&name)];
-        let is_key_name = names[1] != folded(&from.name);
+        let is_key_name =
+            names[1] != folded(&from.name) || name.starts_with("cod") && name.len() > 5;
         let is_named = |word: &str| {
             let plural = |name: &&str| {
                 ["n", "en", "es"]
@@ -502,7 +522,8 @@ impl<'a> TableInspector<'a> {
             parts.retain(|word| !is_among(word, "info master data"));
             let has_name = parts
                 .last()
-                .is_some_and(|word| is_named(word.trim_start_matches("tbl")));
+                .is_some_and(|word| is_named(word.trim_start_matches("tbl")))
+                || (parts.last_chunk::<2>()).is_some_and(|words| is_named(&words.concat()));
             let keys = || table.columns.iter().filter(|column| column.unique);
             let namesake = keys().find(|key| key.name == from.name && is_key_name);
             let id = keys().find(|key| is_among(&key.name, "id rowid"));
@@ -523,6 +544,7 @@ impl<'a> TableInspector<'a> {
         let tables = self.other_tables().into_iter();
         let (_, table, key) = tables
             .filter(|table| table.schema == self.table.schema && !name.is_empty())
+            .filter(|table| table.name != source.name)
             .filter_map(fit)
             .min_by_key(|(rank, ..)| *rank)?;
         Some((table, key))
@@ -618,7 +640,20 @@ pub fn names_a_time(column: &Column) -> bool {
 
 /// Whether the column's type is for numbers with decimal places.
 pub fn has_fraction(column: &Column) -> bool {
-    column.is_number() && !column.is_integer() && !column.sql_type.is_empty()
+    column.is_number() && !is_whole(column) && !column.sql_type.is_empty()
+}
+
+/// Whether the column's type is for whole numbers, as `integer` and `numeric(10,0)` are.
+pub fn is_whole(column: &Column) -> bool {
+    column.is_integer() || column.is_number() && column.sql_type.ends_with(",0)")
+}
+
+/// Whether a column with these `values` holds JSON, files or long texts, and thus no codes.
+pub fn is_document<'v>(column: &Column, mut values: impl Iterator<Item = &'v String>) -> bool {
+    let is_file = column.is_binary() && !is_key(&column.name);
+    is_file
+        || is_among(&column.sql_type, "json jsonb xml tsvector")
+        || values.any(|text| text.starts_with(['{', '[']) || text.len() >= CELL_CHARS_MAX)
 }
 
 /// Returns the folded English singular of a table's name.

@@ -3,6 +3,7 @@
 
 use super::hints::COLLECTED_ELSEWHERE;
 use super::inspector::{DistinctValues, names_a_time};
+use super::profile::is_yes;
 use super::question::{Answer, Question, QuestionRank};
 use super::status::{DUE, ISSUED, NOT_OWED, PAID, PARTLY_PAID, UNPAID, is_main_status};
 use super::{Drafter, FileVersion};
@@ -158,7 +159,10 @@ impl<'a> Drafter<'a> {
                 }
                 self.findings.is_invoice.push(condition);
             }
-            None => self.leave_unread(column),
+            None => match self.required_flag(column).await? {
+                Some(condition) => self.findings.is_invoice.push(condition),
+                None => self.leave_unread(column),
+            },
         }
         match sign {
             ColumnSign::Settled => self.mark_settled(column, values),
@@ -168,6 +172,16 @@ impl<'a> Drafter<'a> {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Returns the condition that a flag such as `is_active` is set, if it is set in every row.
+    async fn required_flag(&self, column: &Column) -> Result<Option<String>, Error> {
+        if !is_among(&column.name, "active is_active livemode") {
+            return Ok(None);
+        }
+        let values = self.inspector.values(column).await?;
+        let is_required = matches!(&values.0[..], [Some(value)] if is_yes(value));
+        Ok(is_required.then(|| self.inspector.has_value(column, &values.0)))
     }
 
     /// Leaves the rows out of `owed` whose paid flag or time is set, and asks if some of them are

@@ -112,7 +112,7 @@ impl<'a> Drafter<'a> {
     }
 
     /// Returns the rows to which the invoice points, the payer's first.
-    fn links(&self) -> Vec<Link<'a>> {
+    pub(super) fn links(&self) -> Vec<Link<'a>> {
         let mut columns: Vec<_> = self.inspector.table.columns.iter().collect();
         columns.retain(|column| !self.is_used_as("customer", column));
         let others = columns
@@ -297,6 +297,22 @@ impl<'a> Drafter<'a> {
         Ok(true)
     }
 
+    /// Returns a subquery for `column` of the linked row, and records the privilege for it.
+    pub(super) async fn read_linked(
+        &mut self,
+        link: Link<'a>,
+        column: &'a Column,
+    ) -> Result<String, Error> {
+        self.inspector
+            .learn_names(link.table, [link.key, column])
+            .await?;
+        let key = self.inspector.name(&link.key.name);
+        let value = self.inspector.name(&column.name);
+        let privilege = format!("SELECT ({key}, {value})");
+        self.findings.reads.push((link.table, privilege));
+        Ok((self.inspector).subquery(&value, link.table, link.key, link.from, None))
+    }
+
     /// Reads `field` from `column` of the linked row.
     async fn look_up(
         &mut self,
@@ -305,20 +321,14 @@ impl<'a> Drafter<'a> {
         column: &'a Column,
         is_certain: bool,
     ) -> Result<(), Error> {
-        self.inspector
-            .learn_names(link.table, [link.key, column])
-            .await?;
-        let key = self.inspector.name(&link.key.name);
-        let value = self.inspector.name(&column.name);
-        let subquery = self
-            .inspector
-            .subquery(&value, link.table, link.key, link.from, None);
+        let subquery = self.read_linked(link, column).await?;
         self.findings.expressions.insert(field, subquery);
-        let privilege = format!("SELECT ({key}, {value})");
-        self.findings.reads.push((link.table, privilege));
         let source = format!("{}.{}", link.table.name, column.name);
         if field == "currency" {
             self.findings.linked_currency = Some(source.clone());
+            if names_currency(&link.from.name) {
+                self.findings.examined.insert(&link.from.name);
+            }
         }
         if !is_certain {
             let finding = format!(

@@ -18,7 +18,9 @@ mod fields;
 mod hints;
 pub(crate) mod inspector;
 mod known_columns;
+mod labels;
 mod lookups;
+mod paid_marks;
 mod payer;
 mod payment_catalogue;
 mod payment_examples;
@@ -26,6 +28,7 @@ mod payment_questions;
 mod payment_statements;
 mod payment_values;
 pub(crate) mod profile;
+mod quantities;
 mod queries_file;
 mod question;
 pub(crate) mod references;
@@ -86,7 +89,7 @@ impl ConfigDraft {
         choices: &Choices,
     ) -> Result<ConfigDraft, Error> {
         let tables = TableSchema::list_by_values(database).await?;
-        let table = match fields::find_table(&tables, choices.table.as_deref())? {
+        let table = match fields::find_table(database, &tables, choices.table.as_deref()).await? {
             Ok(table) => table,
             Err(question) => return Ok(ConfigDraft::without_table(question, choices)),
         };
@@ -188,6 +191,8 @@ struct Findings<'a> {
     lacks_status: bool,
     /// The amount before payments.
     total: Option<&'a Column>,
+    /// SQL: the amount before payments, if it is a sum or a product.
+    computed_total: Option<String>,
     /// SQL: the columns of `--add`, to be appended to the total.
     added_to_total: String,
     /// SQL: the amount, if the draft computes it and it may be 0.
@@ -267,6 +272,7 @@ impl<'a> Drafter<'a> {
         question::sort(questions);
         let mut seen = BTreeSet::new();
         questions.retain(|question| seen.insert(question.headline()));
+        question::merge_twins(questions);
         for answer in questions
             .iter_mut()
             .flat_map(|question| &mut question.answers)

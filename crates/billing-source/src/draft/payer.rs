@@ -87,7 +87,13 @@ impl<'a> Drafter<'a> {
             }
         }
         let is_usual = |column: &Column| usual.iter().any(|usual| usual.name == column.name);
-        found.sort_by_key(|(name, column)| (*name, !is_usual(column)));
+        found.sort_by_key(|(name, column)| {
+            (
+                *name,
+                !is_usual(column),
+                Hint::of(column) == Some(Hint::Seller),
+            )
+        });
         let Some(&(PayerName::Clear, first)) = found.first() else {
             if let ([], [column]) = (&found[..], &usual[..]) {
                 let name = PayerName::of(&column.name).unwrap_or(PayerName::Clear);
@@ -153,12 +159,12 @@ impl<'a> Drafter<'a> {
         let inspector = &self.inspector;
         let mut others: Vec<_> = inspector.table.columns.iter().collect();
         others.retain(|column| {
-            !(column.is_time() || column.is_boolean())
+            inspector.may_be_code(column)
+                && !column.is_boolean()
                 && shown.iter().all(|shown| shown.name != column.name)
         });
         others.sort_by_key(|column| {
             (
-                has_fraction(column),
                 self.payer_name(column).is_none(),
                 inspector.link(column).is_none(),
                 column.unique || !inspector.is_key(inspector.table, column),
@@ -235,8 +241,9 @@ impl<'a> Drafter<'a> {
         })
     }
 
-    /// Links a key whose name suggests no table to the only table of customers, as `userid` to
-    /// `tblclients`. The draft asks before it takes a currency or a provider's id from there.
+    /// Links a customer's key to the only table of customers, as `customer_id` to `tblclients`. The
+    /// draft asks before it takes a currency or a provider's id from there. A key such as
+    /// `patient_id` gets no link, because the names of strangers would confirm a wrong payer.
     fn link_customers(&self, from: &'a Column) -> Option<Link<'a>> {
         let mut tables = self.inspector.other_tables();
         tables.retain(|table| {
@@ -251,12 +258,15 @@ impl<'a> Drafter<'a> {
             .inspector
             .foreign_key(self.inspector.table, from)
             .is_none();
-        (is_free && key.readable && key.is_integer() && from.is_integer()).then_some(Link {
-            from,
-            table,
-            key,
-            is_declared: false,
-        })
+        let is_clear = PayerName::of(&from.name) == Some(PayerName::Clear);
+        (is_free && is_clear && key.readable && key.is_integer() && from.is_integer()).then_some(
+            Link {
+                from,
+                table,
+                key,
+                is_declared: false,
+            },
+        )
     }
 
     /// Finds the payer's row. Asks if the column refers to several tables, because person 5 and

@@ -4,11 +4,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use billing_core::{Currency, Money, money::grouped};
 
 use super::hints::Hint;
 use super::question::{Offer, escaped, shown};
+use crate::signs::is_among;
 
 /// A column with more distinct values is no short list.
 const LIST_VALUES_MAX: usize = 30;
@@ -16,6 +18,10 @@ const LIST_VALUES_MAX: usize = 30;
 pub const CODE_MAX: f64 = 12.0;
 /// Two amounts that differ by less are equal.
 pub const NOISE: f64 = 0.0005;
+
+/// The values of a flag that is stored as text.
+pub const YES: &str = "1 t true y yes j ja s si o oui on";
+pub const NO: &str = "0 f false n no nein non off";
 
 /// Whether the file takes a row for open, paid or neither.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,6 +37,8 @@ pub enum InvoiceCategory {
 /// An invoice as the file reads it. Amounts are in the unit of the database.
 #[derive(Clone, Copy)]
 pub struct SampledInvoice {
+    /// Tells the invoices of one scan apart.
+    pub serial: u64,
     pub category: InvoiceCategory,
     pub owed: f64,
     pub total: f64,
@@ -47,6 +55,7 @@ impl SampledInvoice {
         currency: Option<(Currency, u32)>,
     ) -> SampledInvoice {
         SampledInvoice {
+            serial: 0,
             category,
             owed,
             total: owed,
@@ -63,14 +72,16 @@ impl SampledInvoice {
 }
 
 /// Counts some invoices, and sums an amount over the open ones. Prints the open ones, as
-/// `3 due rows, 412.50 EUR`.
+/// `3 open rows, 412.50 EUR`.
 #[derive(Clone, Default)]
 pub struct InvoiceGroup {
     pub rows: u64,
     pub open: u64,
     pub paid: u64,
     pub covered: u64,
-    has_later: bool,
+    pub due: u64,
+    /// Equal for two groups that have the same open invoices.
+    pub checksum: u64,
     sums: BTreeMap<Option<(Currency, u32)>, f64>,
 }
 
@@ -80,8 +91,11 @@ impl InvoiceGroup {
         self.rows += 1;
         self.paid += u64::from(invoice.category == InvoiceCategory::Paid);
         self.covered += u64::from(invoice.category == InvoiceCategory::Covered);
-        self.has_later |= invoice.category == InvoiceCategory::DueLater;
+        self.due += u64::from(invoice.category == InvoiceCategory::Due);
         if invoice.is_open() {
+            let mut hasher = DefaultHasher::new();
+            invoice.serial.hash(&mut hasher);
+            self.checksum = self.checksum.wrapping_add(hasher.finish());
             self.open += 1;
             *self.sums.entry(invoice.currency).or_default() += amount;
         }
@@ -101,16 +115,16 @@ impl InvoiceGroup {
 
 impl fmt::Display for InvoiceGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kind = if self.has_later { "open" } else { "due" };
         let rows = if self.open == 1 { "row" } else { "rows" };
-        write!(f, "{} {kind} {rows}", grouped(self.open))?;
+        write!(f, "{} open {rows}", grouped(self.open))?;
         for (currency, sum) in self.sums.iter().filter(|(_, sum)| **sum != 0.0) {
+            let sign = if *sum < 0.0 { "-" } else { "" };
             let Some((currency, scale)) = currency else {
-                write!(f, ", {}", (sum * 1e4).round() / 1e4)?;
+                let cents = (sum.abs() * 100.0).round() as u64;
+                write!(f, ", {sign}{}.{:02}", grouped(cents / 100), cents % 100)?;
                 continue;
             };
             let minor = (sum.abs() * f64::from(*scale)).round() as u64;
-            let sign = if *sum < 0.0 { "-" } else { "" };
             write!(f, ", {sign}{}", Money::new(minor, *currency))?;
         }
         Ok(())
@@ -192,6 +206,25 @@ impl AmountComparison {
     }
 }
 
+/// The names of the rows to which the values of a column point, by value.
+#[derive(Clone, Default)]
+pub struct Labels(pub BTreeMap<String, String>);
+
+impl Labels {
+    /// Returns the name behind `value` in quotes, with the telling flags of its row.
+    pub fn get(&self, value: Option<&str>) -> Option<&str> {
+        self.0.get(value?).map(String::as_str)
+    }
+
+    /// Returns `value` for a question, as `"3" ("Direct debit")`. `None` is NULL.
+    pub fn shown(&self, value: Option<&str>) -> String {
+        match self.get(value) {
+            Some(label) => format!("{} ({label})", shown(value)),
+            None => shown(value),
+        }
+    }
+}
+
 /// Statistics about the values of one column. Each group counts the invoices with such a value.
 #[derive(Clone, Default)]
 pub struct ColumnProfile {
@@ -202,6 +235,7 @@ pub struct ColumnProfile {
     pub future: InvoiceGroup,
     /// The first distinct values. `None` is NULL.
     pub values: BTreeMap<Option<String>, InvoiceGroup>,
+    pub labels: Labels,
     pub amounts: AmountComparison,
     pub largest: f64,
     numbers: u64,
@@ -252,6 +286,7 @@ impl ColumnProfile {
         values.sort_by_key(|(_, group)| std::cmp::Reverse((group.open, group.rows)));
         let offer = |(value, group): (&Option<String>, &InvoiceGroup)| {
             let mut offer = value_offer(value.as_deref());
+            offer.label = self.labels.shown(value.as_deref());
             offer.label += &match group.open {
                 0 => " in no open row".to_owned(),
                 _ => format!(" in {group}"),
@@ -311,6 +346,17 @@ impl ColumnProfile {
     pub fn is_flag(&self) -> bool {
         self.texts()
             .all(|text| !is_set(text) || ["1", "t", "true"].contains(&&**text))
+    }
+
+    /// As [`ColumnProfile::is_flag`], also for words such as `Y` and `N`.
+    pub fn is_yes_or_no(&self) -> bool {
+        self.texts().all(|text| is_yes(text) || is_among(text, NO))
+    }
+
+    /// Returns each value that open invoices have, with the checksum of those invoices.
+    pub fn open_values(&self) -> impl Iterator<Item = (&Option<String>, u64)> {
+        let open = self.values.iter().filter(|(_, group)| group.open > 0);
+        open.map(|(value, group)| (value, group.checksum))
     }
 
     /// Whether the set values repeat as codes do. False for serial numbers, even if two sellers
@@ -387,6 +433,10 @@ pub fn is_set(text: &str) -> bool {
         && day(text).is_none_or(|day| ("1970-01-02".."9999").contains(&&*day))
 }
 
+pub fn is_yes(text: &str) -> bool {
+    is_among(text, YES)
+}
+
 /// Parses a finite number.
 pub fn number(text: &str) -> Option<f64> {
     text.trim()
@@ -398,8 +448,9 @@ pub fn number(text: &str) -> Option<f64> {
 /// Returns the day, as `2026-12-31`, of an ISO 8601 time, or of unix seconds or milliseconds
 /// between 2001 and 2128.
 pub fn day(text: &str) -> Option<String> {
-    let seconds = match (text.parse::<i64>(), text.as_bytes()) {
-        (Ok(seconds @ 1_000_000_000..5_000_000_000), _) => seconds,
+    let whole = text.split_once('.').map_or(text, |(whole, _)| whole);
+    let seconds = match (whole.parse::<i64>(), text.as_bytes()) {
+        (Ok(seconds @ 1_000_000_000..5_000_000_000), _) if whole == text => seconds,
         (Ok(ms @ 1_000_000_000_000..5_000_000_000_000), _) => ms / 1000,
         (_, [b'0'..=b'9', _, _, _, b'-', _, _, b'-', _, _, rest @ ..])
             if rest.first().is_none_or(|next| b" T".contains(next)) =>

@@ -82,8 +82,8 @@ impl<'a> Drafter<'a> {
             )),
             None => {}
         }
-        let has_bytes = self.findings.expressions.contains_key("id");
-        let needs_lock = has_bytes || !self.inspector.id_scope.is_empty();
+        let is_converted = self.findings.expressions.contains_key("id");
+        let needs_lock = is_converted || !self.inspector.id_scope.is_empty();
         if let Some(has_id) = self.has_id().filter(|_| needs_lock) {
             let table = self.inspector.table_name(self.inspector.table);
             parts.push(format!(
@@ -91,8 +91,10 @@ impl<'a> Drafter<'a> {
                 string(&format!("SELECT 1 FROM {table} WHERE {has_id}"))
             ));
         }
-        if has_bytes {
-            self.findings.notes.push("the ids are bytes, which the file converts to hex digits: a large table needs an index on that expression".to_owned());
+        if is_converted {
+            self.findings.notes.push(
+                "owed converts the ids: a large table needs an index on that expression".to_owned(),
+            );
         }
         let changes = |value: for<'c> fn(&'c ColumnChange<'a>) -> &'c String| -> Vec<_> {
             self.findings
@@ -229,7 +231,13 @@ impl<'a> Drafter<'a> {
     /// Returns the SQL condition that the row is the invoice `:id`, or `None` while the id column
     /// is unknown.
     pub(super) fn has_id(&self) -> Option<String> {
-        let has_id = format!("{} = :id", self.expression("id")?);
+        let column = self.findings.columns.get("id")?;
+        let id = if column.is_binary() {
+            self.expression("id")?
+        } else {
+            self.inspector.name(&column.name)
+        };
+        let has_id = format!("{id} = :id");
         Some(self.inspector.in_scope(self.inspector.table, &has_id))
     }
 

@@ -4,6 +4,7 @@
 //! Every question needs a true answer for every database, "no" included, and the options of each
 //! answer must end the question.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// The questions that come first. See [`Round`].
@@ -25,9 +26,10 @@ pub enum QuestionRank {
     Booking,
     /// Some open rows have a mark that paid rows rarely have.
     Unusual,
-    /// Open rows have a further amount.
+    /// Open rows have a further amount, or may get one.
     Amount,
-    /// A flag or a short list varies among the open rows, as it does among the paid rows.
+    /// A flag or a short list varies among the open rows, as it does among the paid rows. It always
+    /// stands in the list, at its top.
     Differs,
     /// Neither name nor data suggest an effect. It always stands in the list.
     Minor,
@@ -248,6 +250,10 @@ pub struct Question {
     pub weight: f64,
     /// The column or table that the file does not read, as `--ignore` takes it.
     pub subject: Option<String>,
+    /// The checksums of the groups into which the subject divides the open rows, in order.
+    pub(super) groups: Vec<u64>,
+    /// The subject may mean seller, deletion or another way of paying, so no twin stands for it.
+    pub(super) stands_alone: bool,
     /// The question itself, with its question mark.
     pub topic: String,
     /// What the data shows: values, counts and sums. `source check` prints only this.
@@ -266,6 +272,8 @@ impl Question {
             rank,
             weight: 0.0,
             subject: None,
+            groups: Vec::new(),
+            stands_alone: false,
             topic: topic.into(),
             finding: finding.into(),
             answers: Vec::new(),
@@ -320,6 +328,18 @@ pub fn sort(questions: &mut [Question]) {
     questions.sort_by(|a, b| a.rank.cmp(&b.rank).then(b.weight.total_cmp(&a.weight)));
 }
 
+/// Holds back each question whose subject divides the open rows exactly as an earlier one does.
+/// An answer that selects rows ends both. After any other answer, the next draft asks the twin.
+pub fn merge_twins(questions: &mut Vec<Question>) {
+    let mut seen = BTreeSet::new();
+    questions.retain(|question| {
+        question.groups.len() < 2
+            || question.rank >= QuestionRank::Differs
+            || seen.insert(question.groups.clone())
+            || question.stands_alone
+    });
+}
+
 /// Divides the open questions into a few to ask now, and a list that one answer dismisses.
 #[derive(Debug, Default)]
 pub struct Round {
@@ -336,7 +356,7 @@ impl Round {
     pub fn new(questions: &[Question], places: usize) -> Round {
         let mut round = Round::default();
         for question in questions.iter().cloned() {
-            let has_place = question.rank != QuestionRank::Minor && round.first.len() < places;
+            let has_place = question.rank < QuestionRank::Differs && round.first.len() < places;
             if question.may_be_listed() && !has_place {
                 round.listed.push(question);
             } else if round.first.len() < QUESTIONS_MAX {

@@ -80,6 +80,8 @@ impl<'a> Relations<'a> {
 pub struct TableSum<'a> {
     pub reference: Reference<'a>,
     pub amount: &'a Column,
+    /// The amount of each row is multiplied by it.
+    pub quantity: Option<&'a Column>,
     /// SQL: the row counts.
     pub condition: Option<String>,
     /// False: the invoice's own columns count it.
@@ -116,6 +118,11 @@ impl Reference<'_> {
 }
 
 impl TableSum<'_> {
+    /// SQL: the sum over the rows of a subquery.
+    pub fn value(&self, inspector: &TableInspector<'_>) -> String {
+        format!("sum({})", inspector.product(self.amount, self.quantity))
+    }
+
     /// Whether its condition reads this column of its table.
     pub fn selects_by(&self, column: &Column) -> bool {
         let condition = self.condition.as_ref();

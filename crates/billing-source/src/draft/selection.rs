@@ -6,16 +6,12 @@
 
 use super::hints::{Hint, voids};
 use super::inspector::DistinctValues;
-use super::profile::is_set;
+use super::profile::{NO, YES, is_set};
 use super::references::{Reference, split};
 use super::{Drafter, parenthesized};
 use crate::error::{Error, setup_error};
 use crate::schema::{Column, TableSchema};
 use crate::signs::is_among;
-
-/// The values of a flag that is stored as text.
-const YES: &str = "1 t true y yes j ja s si o oui on";
-const NO: &str = "f false n no nein non off";
 
 /// The parts of one option's value.
 struct Selection<'t> {

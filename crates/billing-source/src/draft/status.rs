@@ -1,8 +1,9 @@
 //! Finds the column that says whether a row is paid, and what its values mean.
 
-use super::hints::Hint;
-use super::inspector::{DistinctValues, SAMPLE_MAX, cell, has_fraction, names_a_time};
-use super::question::{Answer, Offer, Question, QuestionRank, Setting, shown};
+use super::hints::{Hint, PAID_FLAGS};
+use super::inspector::{DistinctValues, SAMPLE_MAX, cell, names_a_time};
+use super::profile::{NO, YES};
+use super::question::{Answer, Offer, Question, QuestionRank, Setting};
 use super::{Drafter, FileVersion};
 use crate::error::Error;
 use crate::schema::Column;
@@ -50,7 +51,13 @@ impl<'a> Drafter<'a> {
         let mut open = open_values(&values);
         let mut paid = values.among(PAID).into_iter().next();
         let mut is_open = None;
-        if ColumnSign::of(column) == Some(ColumnSign::Settled)
+        let is_flag = ColumnSign::of(column) == Some(ColumnSign::Settled)
+            || is_among(&column.name, PAID_FLAGS);
+        let is_word = |value: &String| is_among(value, YES) || is_among(value, NO);
+        if is_flag && column.is_text() && values.texts().all(is_word) {
+            open = values.among(NO);
+            paid = values.among(YES).into_iter().next();
+        } else if is_flag
             && !column.is_text()
             && values
                 .texts()
@@ -112,7 +119,7 @@ impl<'a> Drafter<'a> {
     /// Offers the `values` of a status, each with the number of its rows.
     async fn status_offers(
         &self,
-        column: &Column,
+        column: &'a Column,
         values: &DistinctValues,
     ) -> Result<Vec<Offer>, Error> {
         let table = self.inspector.table;
@@ -124,13 +131,15 @@ impl<'a> Drafter<'a> {
             self.inspector.in_scope(table, "1 = 1")
         );
         let counts = self.inspector.database.query(&sql, &[]).await?;
+        let texts: Vec<_> = values.texts().cloned().collect();
+        let labels = self.inspector.labels(table, column, &texts).await?;
         let offer = |value: &Option<String>| {
             let row = counts.iter().find(|row| row[0] == *value);
             let rows = row.and_then(|row| row[1].as_deref()).unwrap_or("0");
             let noun = if rows == "1" { "row" } else { "rows" };
             Offer {
                 value: value.clone().unwrap_or(NULL.to_owned()),
-                label: format!("{} in {rows} {noun}", shown(value.as_deref())),
+                label: format!("{} in {rows} {noun}", labels.shown(value.as_deref())),
             }
         };
         Ok(values.0.iter().map(offer).collect())
@@ -270,10 +279,11 @@ impl<'a> Drafter<'a> {
             && !unclear.0.is_empty();
         let mut others: Vec<_> = self.inspector.table.columns.iter().collect();
         others.retain(|column| {
-            column.name != *name && !column.unique && !column.is_time() && !has_fraction(column)
+            column.name != *name && !column.unique && self.inspector.may_be_code(column)
         });
         others.sort_by_key(|column| {
-            let is_named = matches!(Hint::of(column), Some(Hint::Status | Hint::Settled));
+            let is_named = matches!(Hint::of(column), Some(Hint::Status | Hint::Settled))
+                || is_among(&column.name, PAID_FLAGS);
             (!is_named, !column.is_boolean(), Hint::of(column).is_some())
         });
         let other = Answer::column("another column says whether a row is paid", "status", "");

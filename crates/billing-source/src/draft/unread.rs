@@ -8,7 +8,7 @@ use billing_sheets::Totals;
 use super::evidence::{Evidence, TableReading};
 use super::fields::usual_columns;
 use super::hints::{Hint, is_gross};
-use super::inspector::{ROWS_MAX, TableInspector, position};
+use super::inspector::{ROWS_MAX, TableInspector, is_whole, position};
 use super::profile::{InvoiceCategory, SampledInvoice, number};
 use super::question::{Setting, sort};
 use super::{constraints::mentions, scale};
@@ -113,7 +113,7 @@ impl Unread {
                                 .map_or(table.on_search_path, |(a, b)| a == b)
                     }
                     None => {
-                        id.is_binary()
+                        (id.is_binary() || id.unique && is_whole(id))
                             && lock.is_some_and(|lock| {
                                 mentions(lock, &table.name) && mentions(lock, &id.name)
                             })

@@ -4,7 +4,8 @@
 
 use super::evidence::Evidence;
 use super::fields::usual_columns;
-use super::hints::{COLLECTED_ELSEWHERE, Hint, has_word};
+use super::hints::{COLLECTED_ELSEWHERE, Hint, PayerName, SETTLEMENT, has_word, is_measure};
+use super::inspector::is_document;
 use super::profile::{AmountComparison, CODE_MAX, ColumnProfile};
 use super::question::{Answer, Offer, Question, QuestionRank, SHOWN_VALUES_MAX};
 use super::references::Reference;
@@ -13,6 +14,8 @@ use crate::signs::{ColumnSign, folded, is_among};
 
 /// An unknown list with more values is rather a set of places or products than of kinds.
 const KINDS_MAX: usize = 6;
+/// A number with one of these words may be the days to pay.
+const DAYS: &str = "days* tage* jours* dias giorni* dagen*";
 /// The values that are shown of an ordinary column, or of an unknown key.
 const EXAMPLES_MAX: usize = 3;
 
@@ -21,22 +24,22 @@ impl<'a> Evidence<'_, 'a> {
     /// nor its values give a reason to ask.
     pub fn column_question(&self, column: &'a Column, profile: &ColumnProfile) -> Option<Question> {
         let inspector = self.inspector;
-        let links_seller = || {
-            let table = inspector.link(column)?.table;
-            Hint::of_table(&table.name).filter(|hint| *hint == Hint::Seller)
-        };
-        let hint = Hint::of(column).or_else(links_seller);
+        let of_target = || Hint::of_target(&inspector.link(column)?.table.name);
+        let hint = Hint::of(column).or_else(of_target);
         let is_money = hint.is_some_and(Hint::is_money);
         let is_code = column.is_integer()
             && (profile.largest <= CODE_MAX
-                || profile.largest < 1000.0 && profile.is_list() && !is_money);
+                || profile.largest < 1000.0
+                    && profile.is_list()
+                    && profile.values.len() > 1
+                    && !is_money);
         let is_number = inspector.may_be_amount(inspector.table, column)
             && profile.has_numbers()
             && !(profile.has_dates() || profile.is_flag() || is_code)
             && !matches!(hint, Some(Hint::Seller | Hint::Party | Hint::Status));
         let is_amount = is_number
             || hint == Some(Hint::Percentage)
-            || is_money && !(is_code && profile.set.rows > 0)
+            || is_money && !(is_code && profile.is_flag() && profile.set.rows > 0)
             || profile.amounts.equals_total.paid > 0 && column.is_text();
         if is_amount {
             return self.amount_question(column, profile, hint);
@@ -90,6 +93,7 @@ impl<'a> Evidence<'_, 'a> {
         let totals = usual_columns(self.inspector.table, "amount");
         let is_total = totals.iter().any(|total| total.name == *name);
         let is_part = amounts.misfits.open == 0;
+        let may_be_total = 2 * amounts.misfits.open > amounts.all.open;
         let rank = if amounts.looks_paid() && hint != Some(Hint::Net) {
             finding += &self.equals_total(amounts);
             if amounts.uncounted.open == 0 && amounts.nonzero.open > 0 {
@@ -103,17 +107,26 @@ impl<'a> Evidence<'_, 'a> {
             QuestionRank::Payments
         } else if profile.set.open == 0 {
             let may_lack_it = !self.is_gross && hint.is_some_and(Hint::is_money);
-            (is_known.is_some() || may_lack_it).then_some(QuestionRank::Differs)?
+            (is_known.is_some() || may_lack_it).then_some(QuestionRank::Amount)?
         } else {
             match hint {
-                Some(Hint::Net) if is_part => return None,
+                Some(Hint::Net | Hint::Tax) if self.is_in_total(column) => return None,
                 // Another total, a copy of the total, or a rate of 1.
                 None if is_total && profile.unset.open == 0 => return None,
-                None if amounts.equals_total.open == amounts.all.open => return None,
+                None | Some(Hint::Net) if amounts.equals_total.open == amounts.all.open => {
+                    return None;
+                }
+                // A net amount is before taxes, unless it is the rest to pay after a withholding.
+                Some(Hint::Net) if !may_be_total && !has_word(name, "pay* due paga* zahl*") => {
+                    return None;
+                }
                 None if amounts.not_one.open == 0 => return None,
-                Some(Hint::Tax) if is_part && self.includes_tax(column) => return None,
                 Some(Hint::Percentage) if self.is_gross => QuestionRank::Minor,
-                Some(Hint::Ordinary | Hint::Stamp) if profile.unset.open == 0 => return None,
+                Some(Hint::Ordinary | Hint::Stamp)
+                    if profile.unset.open == 0 && (!is_part || is_measure(name)) =>
+                {
+                    return None;
+                }
                 Some(Hint::Ordinary | Hint::Stamp) => QuestionRank::Minor,
                 Some(Hint::PaidAmount | Hint::OpenAmount | Hint::Deduction) => {
                     QuestionRank::Payments
@@ -133,7 +146,6 @@ impl<'a> Evidence<'_, 'a> {
         if column.is_number() && hint != Some(Hint::Percentage) {
             let is_named = hint.is_some_and(|hint| hint.is_money() && hint != Hint::OpenAmount);
             let may_be_rest = is_part && profile.set.open > 0 && !is_named;
-            let may_be_total = 2 * amounts.misfits.open > amounts.all.open;
             let rest = Answer::column("it is what remains to be paid", "amount_open", name);
             let total = Answer::column("it is the invoice's total", "amount", name);
             question = question
@@ -180,7 +192,13 @@ impl<'a> Evidence<'_, 'a> {
             ..
         } = profile;
         let table = related.map_or(self.inspector.table, |reference| reference.table);
-        let is_key = self.inspector.is_key(table, column);
+        if is_document(column, profile.texts())
+            && !hint.is_some_and(Hint::excludes)
+            && !matches!(hint, Some(Hint::Status))
+        {
+            return None;
+        }
+        let is_key = self.inspector.is_key(table, column) || !profile.labels.0.is_empty();
         let is_mark = profile.is_flag() || profile.has_dates();
         let is_list = !is_mark && (profile.is_list() || is_key && profile.has_repeats());
         let is_by_value = is_list
@@ -191,14 +209,23 @@ impl<'a> Evidence<'_, 'a> {
         let open_values = || profile.values.iter().filter(|(_, group)| group.open > 0);
         let value_hint = open_values()
             .filter(|_| is_by_value && hint != Some(Hint::Ordinary))
-            .find_map(|(value, _)| Hint::of_value(value.as_deref()?));
+            .find_map(|(value, _)| {
+                // A customer may be called "Cash & Carry".
+                let is_name = PayerName::of(&column.name).is_some() || hint == Some(Hint::Seller);
+                let label = profile.labels.get(value.as_deref()).filter(|_| !is_name);
+                value
+                    .as_deref()
+                    .into_iter()
+                    .chain(label)
+                    .find_map(Hint::of_value)
+            });
         let is_split = set.open > 0 && (unset.open > 0 || is_mark && set.is_rarely_paid(all));
         let differs = is_by_value && profile.values.values().all(|group| group.open < all.open);
         let is_alarming = value_hint.is_some()
             || matches!(hint, Some(Hint::Removal | Hint::OtherPayment))
                 && !(is_by_value || is_key && has_word(&column.name, "method"))
                 && set.open > 0;
-        let has_effect = differs && all.open > 0 || is_split || future.open > 0 || is_alarming;
+        let has_effect = differs && all.open > 0 || is_split || future.due > 0 || is_alarming;
         if !has_effect && !is_always_asked {
             return None;
         }
@@ -208,7 +235,8 @@ impl<'a> Evidence<'_, 'a> {
             groups.sort_by_key(|group| std::cmp::Reverse((group.paid, group.open)));
             let rare = (groups.iter().skip(1))
                 .max_by_key(|group| (group.is_rarely_paid(all), group.weight() as u64));
-            let is_ordinary = hint == Some(Hint::Ordinary) || hint.is_none() && is_key;
+            let is_ordinary = hint == Some(Hint::Ordinary)
+                || hint.is_none() && (is_key || profile.values.len() > KINDS_MAX);
             let shown = if is_ordinary {
                 EXAMPLES_MAX
             } else {
@@ -236,6 +264,7 @@ impl<'a> Evidence<'_, 'a> {
             Some(Hint::Ordinary) if is_mark && is_unusual && all.paid > 0 => QuestionRank::Differs,
             Some(_) => QuestionRank::Minor,
             None if is_code && (is_unusual || all.paid == 0) => QuestionRank::Unusual,
+            None if differs && has_word(&column.name, SETTLEMENT) => QuestionRank::Unusual,
             None if is_code && !profile.has_dates() && profile.values.len() <= KINDS_MAX => {
                 QuestionRank::Differs
             }
@@ -253,6 +282,16 @@ impl<'a> Evidence<'_, 'a> {
         let mut question = Question::new(rank, topic, described(&subject, hint, &finding))
             .or_ignore("all: it does not matter", &subject);
         question.weight = doubted.weight();
+        question.stands_alone = hint.is_some_and(|hint| hint.excludes() && hint != Hint::Hold);
+        if is_by_value && profile.has_all_values() {
+            question.groups = profile
+                .open_values()
+                .map(|(_, checksum)| checksum)
+                .collect();
+        } else if set.open > 0 && unset.open > 0 {
+            question.groups = vec![set.checksum, unset.checksum];
+        }
+        question.groups.sort_unstable();
         if is_by_value {
             let values = format!("{selector}=");
             let only = Answer::new("only those with some values", "only", &values);
@@ -285,7 +324,10 @@ impl<'a> Evidence<'_, 'a> {
                     && (2 * profile.set.open > profile.all.open || profile.future.open > 0)
         };
         let mut dates: Vec<_> = unread.iter().filter(is_date).collect();
-        dates.sort_by_key(|(_, profile)| std::cmp::Reverse(profile.future.open));
+        dates.sort_by_key(|(column, profile)| {
+            let is_stamp = Hint::of(column) == Some(Hint::Stamp);
+            (std::cmp::Reverse(profile.future.open), is_stamp)
+        });
         let (start, first) = dates.first()?;
         let start = &start.name;
         let days = unread.iter().filter(|(column, profile)| {
@@ -299,6 +341,12 @@ impl<'a> Evidence<'_, 'a> {
         });
         let mut choices: Vec<_> = alone.map(|(column, _)| column.name.clone()).collect();
         choices.extend(days.map(|(column, _)| format!("{start}+{}", column.name)));
+        for parent in &self.relations.parents {
+            let table = parent.table;
+            let terms = (self.inspector.amount_columns(table))
+                .filter(|column| has_word(&column.name, DAYS));
+            choices.extend(terms.map(|column| format!("{start}+{}.{}", table.name, column.name)));
+        }
         choices.first()?;
         let effect = match first.future.open {
             0 => format!("the file charges {} at once", first.all),

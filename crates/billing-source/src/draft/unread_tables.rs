@@ -2,8 +2,8 @@
 //! owed. If so, it builds a question for the operator.
 
 use super::evidence::{Evidence, ReferringRows};
-use super::hints::{Hint, PayerName, is_payments_name, is_staff, names_code};
-use super::inspector::{DistinctValues, has_fraction};
+use super::hints::{Hint, PayerName, has_word, is_payments_name, is_staff, names_code};
+use super::inspector::{DistinctValues, Link, has_fraction};
 use super::profile::{AmountComparison, ColumnProfile};
 use super::question::{Answer, Offer, Question, QuestionRank};
 use super::references::{Reference, points_at};
@@ -73,8 +73,9 @@ impl<'a> Evidence<'_, 'a> {
         for parent in &self.relations.parents {
             // The author's account may be closed without any effect on the debt.
             let from = &parent.key.name;
-            let is_bystander =
-                is_staff(from) || PayerName::of(from).is_some() && !is_read(parent.key);
+            let is_bystander = is_staff(from)
+                || is_payments_table(*parent)
+                || PayerName::of(from).is_some() && !is_read(parent.key);
             if is_bystander || self.is_ignored(&self.inspector.subject(parent.table)) {
                 continue;
             }
@@ -114,7 +115,17 @@ impl<'a> Evidence<'_, 'a> {
                 None => is_flag || is_same_document && profile.is_list(),
             };
             let subject = format!("{}.{}", reference.table.name, column.name);
-            if !may_matter || column.name == reference.column.name || self.is_ignored(&subject) {
+            let is_copy = is_same_document
+                && self.columns.iter().any(|(own, values)| {
+                    own.name == column.name
+                        && values.has_all_values()
+                        && values.open_values().eq(profile.open_values())
+                });
+            if !may_matter
+                || is_copy
+                || column.name == reference.column.name
+                || self.is_ignored(&subject)
+            {
                 return None;
             }
             let mut question =
@@ -143,6 +154,9 @@ impl<'a> Evidence<'_, 'a> {
             .sums
             .iter()
             .find(|(_, comparison)| comparison.equals_total.open > 0)?;
+        if reference.is_weak && 2 * sums.equals_total.open <= rows.with.open {
+            return None;
+        }
         let later = format!("NOT ({})", self.is_not_in_future(date, values));
         let later = reference.subquery(self.inspector, "1", Some(&later));
         let finding = format!(
@@ -254,19 +268,31 @@ impl<'a> Evidence<'_, 'a> {
         let hint = Hint::of_table(&table.name).filter(|_| table.name != self.inspector.table.name);
         let is_payments = sums.is_some_and(|sums| sums.looks_paid()) && hint != Some(Hint::Net);
         let has_alarm = (state_columns.iter()).any(|(_, profile)| profile.has_alarming_value());
+        let has_money = sums.is_some_and(|sums| sums.nonzero.open + sums.nonzero.covered > 0);
+        let is_partial = sums.is_none() && with.open > 0 && without.open > 0;
+        let entries = self.linked_entries(reference).filter(|_| is_partial);
+        if let Some(link) = entries {
+            finding += &format!(
+                ". Its {:?} leads to amounts in {:?}, which no option can deduct",
+                link.from.name, link.table.name
+            );
+        }
         let rank = match hint {
-            _ if is_payments => QuestionRank::Payments,
+            _ if is_payments || entries.is_some() => QuestionRank::Payments,
             Some(hint) if hint.is_money() && sums.is_some() => QuestionRank::Payments,
             _ if reference.is_weak && without.open == 0 => QuestionRank::Minor,
-            _ if reference.is_weak => QuestionRank::Differs,
+            _ if reference.is_weak => QuestionRank::Amount,
             Some(Hint::Removal | Hint::OtherPayment | Hint::Hold) => QuestionRank::Exclusion,
-            Some(Hint::Net | Hint::Ordinary) if sums.is_none() || without.open == 0 => {
+            Some(Hint::Net | Hint::Ordinary) if !has_money || without.open == 0 => {
                 QuestionRank::Minor
             }
+            // A credit of 30 for one of ten open invoices must not be dismissed with the list.
+            None if has_money && without.open > 0 => QuestionRank::Payments,
             _ if has_alarm || table.name == self.inspector.table.name => QuestionRank::Exclusion,
             _ if with.open + with.covered == 0 => QuestionRank::Minor,
             _ if without.open == 0 && self.is_alike(reference, rows) => QuestionRank::Minor,
             _ if sums.is_some() || hint.is_some_and(Hint::is_money) => QuestionRank::Unusual,
+            _ if with.is_rarely_paid(&self.columns[0].1.all) => QuestionRank::Unusual,
             _ => QuestionRank::Differs,
         };
         let mut question = Question::new(rank, "Does it change what is owed?", finding)
@@ -286,12 +312,26 @@ impl<'a> Evidence<'_, 'a> {
             .answer(counted.filter(|_| is_open && rank == QuestionRank::Payments))
             .answer(sum("charge that much less", "deduct"))
             .answer(sum("add it, with its sign", "add"))
+            .answer(entries.map(|_| Answer::edit("they are payments: I will deduct them in owed")))
             .answer(skip)
             .answer((sums.is_none() && without.open > 0).then_some(only));
         for (column, profile) in state_columns {
             question = question.answer(self.skip_by(reference, column, profile));
         }
         question
+    }
+
+    /// Returns the link from a referring table to the entries of a journal or to payments.
+    fn linked_entries(&self, reference: Reference<'a>) -> Option<Link<'a>> {
+        let inspector = self.inspector;
+        let is_money =
+            |column: &Column| has_word(&column.name, "debit amount* betrag* montant importe");
+        (reference.table.columns.iter())
+            .filter(|column| {
+                column.name != reference.column.name && PayerName::of(&column.name).is_none()
+            })
+            .filter_map(|column| inspector.link_from(reference.table, column))
+            .find(|link| inspector.amount_columns(link.table).any(is_money))
     }
 
     /// Offers each amount of the referring table as `--deduct` takes it, the likeliest first.
@@ -301,7 +341,11 @@ impl<'a> Evidence<'_, 'a> {
             let label = format!("{value:?} ({})", sums.nonzero);
             Offer { value, label }
         };
-        rows.sums.iter().map(offer).collect()
+        let is_used = |(at, (_, sums)): &(usize, &(&Column, AmountComparison))| {
+            *at == 0 || sums.nonzero.rows > 0
+        };
+        let used = rows.sums.iter().enumerate().filter(is_used);
+        used.map(|(_, sum)| offer(sum)).collect()
     }
 
     /// Returns the answer that leaves out an invoice by a column of its referring rows.

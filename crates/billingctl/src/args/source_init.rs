@@ -34,11 +34,11 @@ pub struct SourceInit {
     /// The table, as `NAME` or `SCHEMA.NAME`.
     #[arg(long, value_name = "NAME")]
     pub table: Option<String>,
-    /// Columns for these fields: id, customer (also as KIND+ID), amount (also as a sum),
-    /// amount_paid, amount_open, currency, status, due (also as DATE+DAYS), paid_at,
-    /// provider_customer, payment_method, payment_reference (in
-    /// the table of payments), and the result columns of version 1: reference, paid_at, fence,
-    /// reason, next_attempt. `FIELD=` leaves an optional one out.
+    /// Columns for these fields: id, customer (also as KIND+ID), amount (also as a sum, or as
+    /// PRICE*QUANTITY), amount_paid, amount_open, currency, status, due (also as DATE+DAYS),
+    /// paid_at, provider_customer, payment_method, payment_reference (in the table of payments),
+    /// and the result columns of version 1: reference, paid_at, fence, reason, next_attempt.
+    /// `FIELD=` leaves an optional one out.
     #[arg(long, value_name = "FIELD=NAME,...", value_delimiter = ',', value_parser = field_and_column)]
     pub columns: Vec<(String, String)>,
     /// The unit of the amount column.
@@ -65,7 +65,7 @@ pub struct SourceInit {
     #[arg(long = "where", value_name = "SQL")]
     pub conditions: Vec<String>,
     /// Charge less by a column, or by the sum over the rows of a table that refer to the invoice:
-    /// `TABLE.COLUMN [BY COLUMN] [WHERE SQL]`. May be repeated.
+    /// `TABLE.COLUMN[*COLUMN] [BY COLUMN] [WHERE SQL]`. May be repeated.
     #[arg(long, value_name = "COLUMN|SUM")]
     pub deduct: Vec<String>,
     /// Add a column or a sum, written as for --deduct. A negative number lowers the amount.

@@ -93,7 +93,12 @@ pub async fn run(context: &mut Context<'_, '_>, args: &SourceInit) -> Result<Exi
             context.say(&format!("the replaced file also had these answers: {lost}"));
         }
     }
-    proposal.notes.iter().for_each(|note| context.say(note));
+    // The questions must not drown in notes. The draft has them as comments.
+    for note in &proposal.notes {
+        if proposal.questions.is_empty() || note.starts_with("warning") {
+            context.say(note);
+        }
+    }
     if let Location::UrlEnv(variable) = &location
         && location.url().ok() != Some(url)
     {
@@ -190,7 +195,8 @@ impl Init<'_> {
         progress: Progress,
         stored: &[Setting],
     ) -> Result<Progress, Problem> {
-        let lost = lost_answers(stored, &progress.draft);
+        let mut lost = lost_answers(stored, &progress.draft);
+        lost.retain(|old| progress.settings.iter().all(|own| topic(own) != topic(old)));
         if lost.is_empty() {
             return Ok(progress);
         }
@@ -343,6 +349,19 @@ fn stored_answers(file: &Path) -> Vec<Setting> {
     answers
         .chain(ignored.map(|name| Setting::new("ignore", name)))
         .collect()
+}
+
+/// Returns the matter that an option decides. Two options with one topic are rival answers, as
+/// `--only type=10` and `--skip type=11` are.
+fn topic(setting: &Setting) -> (&str, &str) {
+    let Setting { flag, value } = setting;
+    let name = value.split_once('=').map_or(&**value, |(name, _)| name);
+    match &**flag {
+        "only" | "skip" | "add" | "deduct" | "ignore" => ("", name),
+        "columns" | "count" | "payment-value" => (flag, name),
+        "where" | "confirm" => (flag, value),
+        _ => (flag, ""),
+    }
 }
 
 fn lost_answers(stored: &[Setting], draft: &ConfigDraft) -> Vec<Setting> {
@@ -512,6 +531,10 @@ fn print_statements(
                 .iter()
                 .flat_map(|sql| sql.lines().map(str::to_owned)),
         );
+    }
+    // The privileges depend on the answers.
+    if !proposal.questions.is_empty() {
+        lines.clear();
     }
     let json = object! {
         file,

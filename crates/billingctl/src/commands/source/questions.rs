@@ -10,7 +10,7 @@ use crate::{commands::context::Context, text::counted};
 /// Bytes of one reply. The terminal's own limit is no higher.
 const REPLY_BYTES_MAX: u64 = 4096;
 /// Offers of one answer in the printed form.
-const PRINTED_OFFERS_MAX: usize = 12;
+const PRINTED_OFFERS_MAX: usize = 6;
 
 /// The operator's answer to one question, with all its values.
 pub struct Reply {

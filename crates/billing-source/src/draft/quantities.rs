@@ -1,0 +1,91 @@
+//! Reads amounts of the form `PRICE*QUANTITY`, and asks if a chosen amount may be the price of one
+//! unit. A line of 3 units at 10.00 owes 30.00.
+
+use super::hints::{Hint, is_gross, is_quantity};
+use super::inspector::TableInspector;
+use super::question::{Answer, Question, Setting};
+use super::{Drafter, FileVersion};
+use crate::error::{Error, setup_error};
+use crate::schema::{Column, TableSchema};
+
+/// Reads `COLUMN` or `COLUMN*COLUMN`.
+pub fn factors<'a>(
+    table: &'a TableSchema,
+    text: &str,
+) -> Result<(&'a Column, Option<&'a Column>), Error> {
+    let product = text.split_once('*').filter(|_| table.column(text).is_err());
+    let Some((price, quantity)) = product else {
+        return Ok((table.column(text)?, None));
+    };
+    let price = table.column(price.trim())?;
+    let quantity = table.column(quantity.trim())?;
+    if !(price.is_number() && quantity.is_number()) {
+        return Err(setup_error!("{text:?} is no product of two numbers"));
+    }
+    Ok((price, Some(quantity)))
+}
+
+/// Returns the quantity beside `amount`, if that may be the price of one unit.
+pub fn quantity_for<'a>(table: &'a TableSchema, amount: &Column) -> Option<&'a Column> {
+    let may_be_price = matches!(Hint::of(amount), None | Some(Hint::Ordinary | Hint::Net))
+        && !is_gross(&amount.name)
+        && !is_quantity(amount);
+    let mut columns = table.columns.iter();
+    columns.find(|column| may_be_price && column.readable && is_quantity(column))
+}
+
+impl TableInspector<'_> {
+    /// SQL: `amount`, multiplied by `quantity` if there is one.
+    pub fn product(&self, amount: &Column, quantity: Option<&Column>) -> String {
+        match quantity {
+            Some(quantity) => format!("{} * {}", self.number(amount), self.number(quantity)),
+            None => self.number(amount),
+        }
+    }
+}
+
+impl Drafter<'_> {
+    /// Asks if a quantity other than 1 stands beside `amount`. `text` is the value of the option
+    /// that names the amount.
+    pub(super) async fn ask_about_quantity(
+        &mut self,
+        table: &TableSchema,
+        amount: &Column,
+        text: &str,
+    ) -> Result<(), Error> {
+        let quantity = quantity_for(table, amount);
+        let Some(quantity) = quantity.filter(|_| self.version == FileVersion::Queries) else {
+            return Ok(());
+        };
+        let qualified = |column: &Column| {
+            if text == amount.name {
+                column.name.clone()
+            } else {
+                format!("{}.{}", table.name, column.name)
+            }
+        };
+        let name = qualified(amount);
+        let subject = qualified(quantity);
+        let is_not_one = format!("{} <> 1", self.inspector.number(quantity));
+        let values = (self.inspector.values_where(table, quantity, &is_not_one)).await?;
+        if values.0.is_empty() || self.is_ignored(&subject) {
+            return Ok(());
+        }
+        let product = text.replacen(&name, &format!("{name}*{}", quantity.name), 1);
+        let label = "yes: multiply them";
+        let is_chosen = |setting: &Setting| {
+            setting.value == text && ["add", "deduct"].contains(&&*setting.flag)
+        };
+        let yes = match self.choices.settings().into_iter().find(is_chosen) {
+            Some(old) => Answer::withdraw(label, vec![old.clone()]).and(&old.flag, product),
+            None => Answer::column(label, "amount", &product),
+        };
+        let topic = format!("Is {name:?} the price of one unit?");
+        self.ask(
+            Question::missing_part(topic, format!("{subject:?} has {values}"))
+                .answer(yes)
+                .or_ignore("no, it is for all units", &subject),
+        );
+        Ok(())
+    }
+}
