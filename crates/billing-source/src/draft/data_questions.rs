@@ -40,6 +40,7 @@ impl<'a> Drafter<'a> {
         questions.extend(due_question);
         let mut booking = None;
         let mut changes = Vec::new();
+        let mut rivals = Vec::new();
         if self.knows_open_rows() {
             let mut dismissed = Vec::new();
             let is_seller = |column: &Column| Hint::of(column) == Some(Hint::Seller);
@@ -54,12 +55,11 @@ impl<'a> Drafter<'a> {
                     continue;
                 }
                 // With one seller selected, the seller's name has nothing more to select.
-                let is_settled =
-                    has_seller && is_seller(column) && profile.open_values().count() == 1;
-                match evidence
-                    .column_question(column, profile)
-                    .filter(|_| !is_settled)
-                {
+                if has_seller && is_seller(column) && profile.open_values().count() == 1 {
+                    rivals.push(&*column.name);
+                    continue;
+                }
+                match evidence.column_question(column, profile) {
                     Some(question) => questions.push(question),
                     None => dismissed.push(&column.name),
                 }
@@ -90,6 +90,7 @@ impl<'a> Drafter<'a> {
         self.findings.questions.extend(questions);
         self.findings.notes.extend(notes);
         self.findings.changes.extend(changes);
+        self.findings.rivals.extend(rivals);
         self.draft_booking(booking).await
     }
 

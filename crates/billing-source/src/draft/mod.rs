@@ -201,7 +201,7 @@ struct Findings<'a> {
     lacks_key: bool,
     /// The payer's row.
     payer: Option<Link<'a>>,
-    /// Other columns that could have named the payer.
+    /// Other columns that could have named the payer or the seller.
     rivals: Vec<&'a str>,
     /// The currency's column, as `--skip` takes it, if it is in a linked row.
     linked_currency: Option<String>,
