@@ -127,6 +127,8 @@ impl InvoiceReview<'_, '_> {
         let amount = step.amount_minor.unsigned_abs();
         let truth = self.shop.standing(debt);
         let excess = truth.excess_over(truth.price);
+        let sums = self.in_ledger.balance.clone().unwrap_or_default();
+        let uncovered = (sums.due_minor + sums.gap_minor).unsigned_abs();
         match step.kind() {
             NextStepKind::Refund => self.refund(entry, amount)?,
             NextStepKind::KeepOrRefund if excess == 0 => self.confirm(entry)?,
@@ -169,7 +171,7 @@ impl InvoiceReview<'_, '_> {
                 }
             }
             // The shop's books explain the amount by a late fee, or else by its transfers.
-            NextStepKind::RecordLostEntries if amount <= truth.unpaid() => {
+            NextStepKind::RecordLostEntries if uncovered + truth.running <= truth.unpaid() => {
                 self.ask(Request::ConfirmDue(amount));
             }
             NextStepKind::RecordLostEntries => self.record_transfers(),

@@ -10,9 +10,9 @@ use billing_client::v1::PersonReason;
 use billing_core::AuditEvent;
 
 use self::Step::{
-    AcceptSmallFees, Backup, Bill, BillAgain, BillDueIn, BillSilently, Charged, Chores, Days,
-    Declines, Do, Expect, Listed, NewCard, Part, Resume, RetryNewMethods, Stall, Stop, TestKey,
-    UseForm, Work,
+    AcceptSmallFees, Backup, Bill, BillAgain, BillDueIn, BillSilently, BillTooMuch, Charged,
+    Chores, Days, Declines, Do, Expect, Listed, NewCard, Part, Resume, RetryNewMethods, Stall,
+    Stop, TestKey, UseForm, Work,
 };
 use super::acts::{Act, DOLLAR, OutsideActors, pay_in_form};
 use super::methods::{DEBIT, EXPIRED, POOR, STOLEN, VISA};
@@ -38,6 +38,8 @@ enum Step {
     BillAgain,
     /// With a card that works. The application makes no call yet.
     BillSilently,
+    /// With a card that works, for more than the provider charges.
+    BillTooMuch,
     /// billingd has taken this many payments for the invoice.
     Charged(usize),
     /// From now on, a part is this many dollars.
@@ -413,8 +415,8 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     ]),
     // 89. A row fails after the backup without a PaymentIntent.
     (Table, Absent, &[
-        Backup, BillDueIn(1), Do(Act::DeleteCustomer), Days(2), Work, Work, Expect(Failed), Do(Act::RestoreBackup), Work, Work,
-        Expect(Failed),
+        Backup, BillTooMuch, Work, Work, Expect(Failed), Do(Act::RestoreBackup), Work, Work, Expect(Failed),
+        Do(Act::Void),
     ]),
 ];
 
@@ -445,6 +447,7 @@ fn take(shop: &mut Shop, people: &mut OutsideActors, step: Step) -> Result<()> {
         BillDueIn(days) => bill(VISA, 80, days, None)?,
         BillAgain => bill(VISA, 50, 0, Some(debt))?,
         BillSilently => drop(shop.bill(VISA, 80 * DOLLAR, Duration::ZERO, None)?),
+        BillTooMuch => bill(VISA, 2_000_000, 0, None)?,
         Charged(wanted) => {
             let payments = shop.payments.of(&shop.debts[debt].id);
             let found = payments
