@@ -414,7 +414,7 @@ async fn an_invoice_that_was_first_declined_after_the_backup_stays_listed() -> R
         let code = i32::from(provider == "stripe-charges");
         for _ in 0..2 {
             test.worker(&format!("recover --provider {provider}"))?
-                .expect(code, &["a restore has lost this unpaid invoice"])?;
+                .expect(code, &["which billingd has not collected"])?;
         }
         let listed = ctl(&test, "invoice list --awaiting -o name", 0, &[])?;
         assert_eq!(listed, "lower\nsame\n");

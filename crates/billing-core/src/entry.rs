@@ -106,7 +106,8 @@ pub struct Balance {
     /// What the customer has paid too much and not got back.
     pub to_refund: u64,
     /// The unexplained shortfall: the part of the debt that no entry covers, although this ledger
-    /// charged all that was due. A restore has lost a transfer or credit note. It is never charged.
+    /// charged all that was due. A restore has lost a transfer or credit note, or the debt has
+    /// risen. It is not charged, unless an operator says that it is owed.
     pub gap: u64,
 }
 

@@ -162,9 +162,10 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
         NextStepKind::CheckLostChange => lost_change(state, step),
         NextStepKind::StateDebt if state.lost_change().is_some() && state.entries.is_empty() => {
             format!(
-                "a restore has lost this unpaid invoice; state its debt again: repeat the \
-                 application's call, submit the invoice with its whole amount, or let a worker read \
-                 its row; if it was given up: billingctl invoice cancel {id} --reason TEXT"
+                "a restore has lost this invoice, which billingd has not collected; state its debt \
+                 again: repeat the application's call, submit the invoice with its whole amount, or \
+                 let a worker read its row; if it was given up: billingctl invoice cancel {id} \
+                 --reason TEXT"
             )
         }
         NextStepKind::StateDebt if state.is_from_outside(step.entry_id()) => format!(

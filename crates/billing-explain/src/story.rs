@@ -508,7 +508,7 @@ fn key_list(keys: &[impl std::fmt::Display]) -> String {
 /// Says why an invoice is WAITING. The status alone does not mean that money is on its way.
 pub fn waits_for(state: &InvoiceFacts) -> &'static str {
     if state.awaits_debt() && state.entries.is_empty() && state.lost_change().is_some() {
-        "A restore has lost the invoice, and no payment of it is known."
+        "A restore has lost the invoice, so it must be submitted again."
     } else if state.awaits_debt() {
         "Its entries wait for the invoice."
     } else if state.has_payment_form() {

@@ -190,7 +190,7 @@ pub struct Balance {
     due_minor: i64,
     /// What the customer has paid too much. 0 while a dispute is open.
     to_refund_minor: i64,
-    /// The transfers and credit notes that a restore has lost. It is never charged.
+    /// The part of the debt that no entry covers since a restore. Only an operator makes it due.
     gap_minor: i64,
     /// What counts, the oldest first.
     entries: Vec<Entry>,
