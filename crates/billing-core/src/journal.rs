@@ -140,7 +140,8 @@ pub(crate) enum FactKind {
     },
     /// The payment is for this invoice, although another customer has made it.
     OtherCustomerAccepted { payment: Reference },
-    /// The provider shows that a restore has lost a change. It replaces an earlier fact of its kind.
+    /// The provider shows that a restore has lost a change. It replaces an earlier fact of its
+    /// kind.
     LostChangeFound(Box<LostChange>),
     /// An operator or the provider has confirmed that this amount is due despite that change.
     LostChangeEnded { due: u64 },

@@ -257,7 +257,8 @@ mod switch {
         /// After a restore, the rows whose attempts were used up since the backup are submitted
         /// again.
         RestoreSubmitsLostFailures,
-        /// An invoice is not charged while the provider shows that a restore has lost a change of it.
+        /// An invoice is not charged while the provider shows that a restore has lost a change of
+        /// it.
         LostChangeReviewed,
         /// A request for another amount, currency or customer than the invoice's gets no attempt.
         RequestComparedWithInvoice,

@@ -68,7 +68,8 @@ pub struct Recovery {
 }
 
 /// Runs `reconcile --fix` for the time since the backup, and returns whether the ledger is ready
-/// for charges. An invoice that it cannot settle goes to REVIEW. If the ledger is ready, and `options` asks for that, allows charges.
+/// for charges. An invoice that it cannot settle goes to REVIEW. If the ledger is ready, and
+/// `options` asks for that, allows charges.
 ///
 /// Fails if the audit log shows no recent restore, if the cluster is not upgraded, or if a test key
 /// meets a live ledger. Safe to repeat and to cancel. The old cluster must have stopped before the

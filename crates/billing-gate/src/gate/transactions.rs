@@ -254,8 +254,8 @@ impl Gate {
         self.list_objects(created, found, drop).await
     }
 
-    /// Lists objects as [`Gate::list_open_objects`] does. Also calls `attempted` with each object of
-    /// a ledger, even if it has succeeded or is cancelled.
+    /// Lists objects as [`Gate::list_open_objects`] does. Also calls `attempted` with each object
+    /// of a ledger, even if it has succeeded or is cancelled.
     pub async fn list_objects(
         &self,
         created: Range<u64>,

@@ -271,8 +271,8 @@ impl Comparison<'_> {
         }))
     }
 
-    /// Repairs the invoice with `--fix`, and reads both sides again until they agree or no repair is
-    /// left. Adds the changes to `tried`, and returns the last case.
+    /// Repairs the invoice with `--fix`, and reads both sides again until they agree or no repair
+    /// is left. Adds the changes to `tried`, and returns the last case.
     async fn settle(
         &self,
         id: &InvoiceId,

@@ -81,8 +81,8 @@ impl InvoiceJudge {
     }
 
     /// Returns a notice if the ledger awaits the invoice's debt, if a restore may have lost a
-    /// change, or if the invoice has a gap: a part of the debt that no entry covers since a restore.
-    /// None of them is a difference.
+    /// change, or if the invoice has a gap: a part of the debt that no entry covers since a
+    /// restore. None of them is a difference.
     pub fn notice(&self, case: &InvoiceCase) -> Option<Finding> {
         let ledger = &case.ledger;
         let payments: Vec<_> = ledger.payments.iter().map(Reference::as_str).collect();

@@ -20,9 +20,9 @@ use crate::rejection::{Rejection, invalid};
 use crate::reply::{Reply, ReviewReason};
 
 impl Ledger {
-    /// Records the sign of a lost change, which replaces an earlier one. An id that the ledger lacks
-    /// then waits for its debt. Changes nothing for a PAID or CANCELLED invoice, or for a sign that
-    /// the journal has, even after an operator has answered it.
+    /// Records the sign of a lost change, which replaces an earlier one. An id that the ledger
+    /// lacks then waits for its debt. Changes nothing for a PAID or CANCELLED invoice, or for a
+    /// sign that the journal has, even after an operator has answered it.
     pub(crate) fn report_lost_change(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -41,8 +41,8 @@ impl Ledger {
     }
 
     /// Records an operator's word that the amount of the invoice's next step is still owed. That is
-    /// the amount due after a lost change, or the part of the debt that our payment has not covered.
-    /// Refuses another amount, and an invoice with another step. A repeat changes nothing.
+    /// the amount due after a lost change, or the part of the debt that our payment has not
+    /// covered. Refuses another amount, and an invoice with another step. A repeat changes nothing.
     ///
     /// For example, we charged 57, and the debt is stated again with 103. The operator knows that
     /// the 46 are a late fee and no lost transfer, so they become due.

@@ -8,7 +8,8 @@ use super::*;
 impl Play {
     /// Reads `undoes 3 on inv-7`, `amends T1 on inv-7 to 30 dated 5s`, `explains re_1 on inv-7 as
     /// gift`, `accepts rules on inv-7`, `accepts repeats on inv-7`, `accepts rise of 85 on inv-7`,
-    /// `accepts due of 50 on inv-7`, and `decides refund on inv-7`. The other decisions are `archived` and `move to inv-8`.
+    /// `accepts due of 50 on inv-7`, and `decides refund on inv-7`. The other decisions are
+    /// `archived` and `move to inv-8`.
     pub(super) fn action(&self, words: &[&str]) -> Action {
         let id = after(words, "on").expect("on inv-7");
         let invoice = invoice(id);

@@ -24,8 +24,8 @@ use crate::scenarios::steps::until_done;
 ///
 /// `requests_kept`: how many of the operator's requests the backup is sure to contain. `in_haste`:
 /// the operator repeats the transfers of invoices that billingd has collected, and their refunds,
-/// only after charges have begun. The operator also forgets the requests of which the provider shows
-/// a sign, until billingd asks.
+/// only after charges have begun. The operator also forgets the requests of which the provider
+/// shows a sign, until billingd asks.
 pub fn restore_cluster(
     shop: &mut Shop,
     backup: &[u8],
@@ -116,9 +116,9 @@ pub fn restore_cluster(
     Ok(())
 }
 
-/// Returns the debts for which the provider shows that the lost log has changed something: billingd's
-/// newest PaymentIntent is cancelled, and the backup does not know that. Leaves out the debts whose
-/// requests depend on each other, as a split or an undo does.
+/// Returns the debts for which the provider shows that the lost log has changed something:
+/// billingd's newest PaymentIntent is cancelled, and the backup does not know that. Leaves out the
+/// debts whose requests depend on each other, as a split or an undo does.
 fn debts_with_signs(shop: &mut Shop, kept: usize) -> Result<BTreeSet<String>> {
     shop.read_books()?;
     let is_lost = |intent: &str| {

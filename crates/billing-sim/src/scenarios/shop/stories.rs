@@ -398,12 +398,14 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
         Bill(VISA), Work, Work, Backup, Do(Act::Reissue), Work, Work, Do(Act::FollowAdvice), Expect(Paid),
         Do(Act::RestoreBackup), Work, Work, Charged(0),
     ]),
-    // 86. A restore loses the transfer that has paid a declined invoice, and the operator forgets it.
+    // 86. A restore loses the transfer that has paid a declined invoice, and the operator forgets
+    // it.
     (Files, Absent, &[
         Bill(POOR), Work, Backup, Do(Act::MarkPaid), Work, Work, Expect(Paid), NewCard, Do(Act::RestoreInHaste),
         Expect(Paid), Charged(0),
     ]),
-    // 87. It loses an application's declined invoice and its cancellation, and the call is repeated.
+    // 87. It loses an application's declined invoice and its cancellation, and the call is
+    // repeated.
     (Api, Absent, &[
         Backup, Bill(POOR), Work, Work, Do(Act::Cancel), Work, Work, NewCard, Do(Act::RestoreInHaste),
         Expect(Cancelled), Charged(0),

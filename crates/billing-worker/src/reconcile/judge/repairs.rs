@@ -101,9 +101,9 @@ impl InvoiceJudge {
         repairs
     }
 
-    /// Returns the sign that keeps an invoice from being charged if the repairs after a restore have
-    /// not settled it: a payment of ours is still unrecorded, a lost debit runs without a hold, or a
-    /// repair has failed. `None` also if the ledger has such a sign already.
+    /// Returns the sign that keeps an invoice from being charged if the repairs after a restore
+    /// have not settled it: a payment of ours is still unrecorded, a lost debit runs without a
+    /// hold, or a repair has failed. `None` also if the ledger has such a sign already.
     pub fn unsettled(&self, case: &InvoiceCase) -> Option<LostChange> {
         let ledger = &case.ledger;
         let asked = ledger.lost_change().map(|change| &change.kind);
