@@ -10,9 +10,9 @@ use billing_client::v1::PersonReason;
 use billing_core::AuditEvent;
 
 use self::Step::{
-    AcceptSmallFees, Backup, Bill, BillAgain, BillDueIn, BillSilently, Charged, Chores, Days,
-    Declines, Do, Expect, Listed, NewCard, Part, Resume, RetryNewMethods, Stall, Stop, TestKey,
-    UseForm, Work,
+    AcceptSmallFees, Backup, Bill, BillAgain, BillDueIn, BillSilently, BillTooMuch, Charged,
+    Chores, Days, Declines, Do, Expect, Listed, NewCard, Part, Resume, RetryNewMethods, Stall,
+    Stop, TestKey, UseForm, Work,
 };
 use super::acts::{Act, DOLLAR, OutsideActors, pay_in_form};
 use super::methods::{DEBIT, EXPIRED, POOR, STOLEN, VISA};
@@ -38,6 +38,8 @@ enum Step {
     BillAgain,
     /// With a card that works. The application makes no call yet.
     BillSilently,
+    /// With a card that works, for more than the provider charges.
+    BillTooMuch,
     /// billingd has taken this many payments for the invoice.
     Charged(usize),
     /// From now on, a part is this many dollars.
@@ -396,12 +398,14 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
         Bill(VISA), Work, Work, Backup, Do(Act::Reissue), Work, Work, Do(Act::FollowAdvice), Expect(Paid),
         Do(Act::RestoreBackup), Work, Work, Charged(0),
     ]),
-    // 86. A restore loses the transfer that has paid a declined invoice, and the operator forgets it.
+    // 86. A restore loses the transfer that has paid a declined invoice, and the operator forgets
+    // it.
     (Files, Absent, &[
         Bill(POOR), Work, Backup, Do(Act::MarkPaid), Work, Work, Expect(Paid), NewCard, Do(Act::RestoreInHaste),
         Expect(Paid), Charged(0),
     ]),
-    // 87. It loses an application's declined invoice and its cancellation, and the call is repeated.
+    // 87. It loses an application's declined invoice and its cancellation, and the call is
+    // repeated.
     (Api, Absent, &[
         Backup, Bill(POOR), Work, Work, Do(Act::Cancel), Work, Work, NewCard, Do(Act::RestoreInHaste),
         Expect(Cancelled), Charged(0),
@@ -413,8 +417,8 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     ]),
     // 89. A row fails after the backup without a PaymentIntent.
     (Table, Absent, &[
-        Backup, BillDueIn(1), Do(Act::DeleteCustomer), Days(2), Work, Work, Expect(Failed), Do(Act::RestoreBackup), Work, Work,
-        Expect(Failed),
+        Backup, BillTooMuch, Work, Work, Expect(Failed), Do(Act::RestoreBackup), Work, Work, Expect(Failed),
+        Do(Act::Void),
     ]),
 ];
 
@@ -445,6 +449,7 @@ fn take(shop: &mut Shop, people: &mut OutsideActors, step: Step) -> Result<()> {
         BillDueIn(days) => bill(VISA, 80, days, None)?,
         BillAgain => bill(VISA, 50, 0, Some(debt))?,
         BillSilently => drop(shop.bill(VISA, 80 * DOLLAR, Duration::ZERO, None)?),
+        BillTooMuch => bill(VISA, 2_000_000, 0, None)?,
         Charged(wanted) => {
             let payments = shop.payments.of(&shop.debts[debt].id);
             let found = payments
