@@ -482,3 +482,33 @@ async fn a_second_restore_takes_no_cancellation_by_recover_for_a_change() -> Res
     ctl(&test, &submit(&test, "late,ana,500,EUR")?, 0, &[])?;
     test.expect_balances(&["late PENDING due=500"]).await
 }
+
+#[tokio::test]
+async fn a_wrong_booking_of_a_lost_invoice_needs_a_person_until_its_row_is_open() -> Result<()> {
+    let mut test = TestBed::restorable().await?;
+    let shop = Shop::sqlite()?.with_invoices(1).await?;
+    let source = source_flag(&shop);
+    back_up(&test.cluster).await?;
+    // A worker has booked a transfer, and the cluster is lost just after the undo of that.
+    shop.sql("UPDATE invoices SET status = 'paid', billing_reference = 'typo', billing_fence = 1")
+        .await?;
+
+    test.restore().await?;
+    let report = &test.recover(&format!("{source} --allow-charges"), 0)?["report"];
+    let step = &report["findings"][0]["next_step"];
+    assert_eq!(step["action"], "check_booking", "{report}");
+    let stored = async || -> Result<usize> {
+        let report = test.cluster.client.collection_report(false).await?;
+        Ok(report.context("no report")?.findings.len())
+    };
+    let reconcile = format!("reconcile --since 7d --wait 0s {source}");
+    test.worker(&reconcile)?.expect(1, &["look typo up"])?;
+    assert_eq!(stored().await?, 1);
+
+    shop.sql("UPDATE invoices SET status = 'open'").await?;
+    test.worker(&format!("{CHARGE} {source} --yes"))?
+        .expect(0, &["charged=1"])?;
+    test.worker(&reconcile)?.expect(0, &[])?;
+    assert_eq!(stored().await?, 0);
+    Ok(())
+}

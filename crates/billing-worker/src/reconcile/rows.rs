@@ -175,11 +175,8 @@ fn finding(RowPlan { ledger, row, step }: &RowPlan, gate: &Gate) -> Option<Findi
         }
         _ => return None,
     };
-    // The application may have written a reference of its own.
-    let is_ours = invoice.is_none()
-        || references
-            .iter()
-            .any(|reference| gate.is_payment_id(reference));
+    // Any other reference is that of a transfer, or the application's own.
+    let is_at_provider = references.iter().any(|id| gate.is_payment_id(id));
     let (kind, next_step) = match question {
         RowQuestion::OtherOwner | RowQuestion::OtherSource(_) => return None,
         _ if question.is_other_debt() && invoice?.has_attempt_or_entry() => {
@@ -208,7 +205,12 @@ fn finding(RowPlan { ledger, row, step }: &RowPlan, gate: &Gate) -> Option<Findi
             (BookedOnly, step)
         }
         RowQuestion::Rehearsal if has_booked_payment(row) => (BookedOnly, OperatorStep::ReopenRow),
-        RowQuestion::LedgerLacksPayment if is_ours => (BookedOnly, OperatorStep::Fix),
+        RowQuestion::LedgerLacksPayment if is_at_provider => (BookedOnly, OperatorStep::Fix),
+        // A restore has lost the invoice with its transfer, and perhaps with the undo of that.
+        RowQuestion::LedgerLacksPayment if invoice.is_none() => {
+            let reference = row.reference.clone()?;
+            (BookedOnly, OperatorStep::CheckBooking { reference })
+        }
         RowQuestion::Overpaid { .. } | RowQuestion::PaymentLost(_) => {
             (NotBooked, OperatorStep::RunWorker)
         }

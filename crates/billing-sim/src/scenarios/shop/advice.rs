@@ -102,6 +102,19 @@ impl OperatorSession {
     }
 }
 
+/// Takes the step [`OperatorStep::CheckBooking`]: records a real transfer again, and takes a wrong
+/// one out of the row.
+pub fn check_booking(shop: &mut Shop, debt: usize, reference: &str) -> Result<()> {
+    if let Some(amount) = shop.debts[debt].transfers.get(reference).copied() {
+        shop.ask(debt, Request::transfer(reference.to_owned(), amount));
+    } else if shop.debts[debt].had_mistake {
+        shop.book(debt, reference)?;
+        let table = shop.table_of(debt).context("it has no row")?;
+        table.delete_result(&shop.debts[debt].id)?;
+    }
+    Ok(())
+}
+
 /// The operator takes a step again only after one of these has changed.
 fn situation(in_ledger: &v1::InvoiceBalance) -> String {
     let is_closed = in_ledger.row_closed;
@@ -198,6 +211,7 @@ impl InvoiceReview<'_, '_> {
             OperatorStep::Strike { entry_id } => self.ask(Request::Strike(entry_id.clone())),
             OperatorStep::RepeatCorrection => self.shop.restate(debt, self.in_ledger.revision)?,
             OperatorStep::DecideVoidRow if is_given_up => self.decide_void_row(debt),
+            OperatorStep::CheckBooking { reference } => check_booking(self.shop, debt, reference)?,
             OperatorStep::RestoreRow => self.shop.publish(debt)?,
             OperatorStep::CheckVoidRow if excess > 0 => self.refund("", excess)?,
             OperatorStep::BookPayment | OperatorStep::CheckVoidRow => {

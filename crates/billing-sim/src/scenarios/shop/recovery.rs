@@ -7,8 +7,9 @@ use anyhow::{Result, ensure};
 use billing_client::Client;
 use billing_client::v1::{EntryKind, InvoiceBalance, NextStepKind};
 use billing_core::AuditEvent;
-use billing_worker::reconcile::OperatorStep;
+use billing_worker::reconcile::{Finding, OperatorStep};
 
+use super::advice::check_booking;
 use super::debt::{Debt, Way};
 use super::operator::{self, Request};
 use super::state::{Shop, VISIT};
@@ -67,9 +68,13 @@ pub fn restore_cluster(
             Request::Split { .. } | Request::DecideVoidRow { .. }
         )
     });
-    let is_ready = recover(shop)? && !has_splits;
+    let mut findings = Vec::new();
+    let is_ready = recover(shop, &mut findings)? && !has_splits;
     repeat_corrections(shop)?;
-    ensure!(is_ready || recover(shop)?, "recover does not get ready");
+    ensure!(
+        is_ready || recover(shop, &mut findings)?,
+        "recover does not get ready"
+    );
     let is_collected = |id: &str| {
         shop.payments
             .of(id)
@@ -97,6 +102,7 @@ pub fn restore_cluster(
         })
         .collect();
     repeat(shop, requests)?;
+    check_bookings(shop, &findings)?;
     let started_before: Vec<_> = forgotten.iter().map(|(id, _)| started(shop, id)).collect();
     let allow = async |client: Client| client.allow_charges("recovered").await;
     let job = (shop.world).start_as_operator(move |client| until_done(client, allow))?;
@@ -234,6 +240,23 @@ fn repeat(shop: &mut Shop, requests: Vec<(String, Request)>) -> Result<()> {
     shop.wait_for_operator()
 }
 
+/// Checks each booking that `recover` has listed, unless a repeated request has brought its invoice
+/// back.
+fn check_bookings(shop: &mut Shop, findings: &[Finding]) -> Result<()> {
+    for finding in findings {
+        let id = finding.invoice_id.as_ref().map(|id| id.as_str());
+        let debt = (shop.debts.iter()).position(|debt| Some(debt.id.as_str()) == id);
+        if let Some(OperatorStep::CheckBooking { reference }) = &finding.next_step
+            && let Some(debt) = debt
+            && shop.read_invoices()?[debt].is_none()
+        {
+            check_booking(shop, debt, reference)?;
+            shop.wait_for_operator()?;
+        }
+    }
+    Ok(())
+}
+
 /// Since the restore, only the ledger's own time-outs have changed an invoice.
 fn workers_have_waited(shop: &Shop, kept: usize) -> Result<()> {
     let by_worker = shop.world.records()[kept..]
@@ -262,8 +285,10 @@ fn workers_have_waited(shop: &Shop, kept: usize) -> Result<()> {
     Err(broken("workers_wait_after_restore", invoice, what))
 }
 
-/// Runs `billing-worker recover` for each seller. False: it first needs a lost change of payer.
-fn recover(shop: &mut Shop) -> Result<bool> {
+/// Runs `billing-worker recover` for each seller, and replaces `findings` with its own. False: it
+/// first needs a lost change of payer.
+fn recover(shop: &mut Shop, findings: &mut Vec<Finding>) -> Result<bool> {
+    findings.clear();
     let mut is_ready = true;
     for seller in shop.sellers() {
         let gate = shop.operator.gate(&shop.debts, true)?;
@@ -280,6 +305,7 @@ fn recover(shop: &mut Shop) -> Result<bool> {
             .any(|next_step| *next_step == OperatorStep::RepeatCorrection);
         ensure!(recovery.ready || has_step, "recover is stuck: {recovery}");
         is_ready &= recovery.ready;
+        findings.extend(recovery.report.findings);
     }
     Ok(is_ready)
 }

@@ -219,14 +219,26 @@ impl Table {
         ))
     }
 
+    /// Deletes the invoice's row from billingd's table of results, if there is such a table.
+    pub fn delete_result(&self, invoice: &str) -> Result<()> {
+        if self.has_table_of_results()? {
+            let statement = "DELETE FROM billingd_results WHERE invoice_id = ?1";
+            self.connection.execute(statement, [invoice])?;
+        }
+        Ok(())
+    }
+
+    fn has_table_of_results(&self) -> Result<bool> {
+        let names = self.texts("SELECT name FROM sqlite_schema WHERE name = 'billingd_results'")?;
+        Ok(!names.is_empty())
+    }
+
     /// The invoices for which billingd has written a result.
     fn results(&self) -> Result<BTreeSet<String>> {
-        let own_table =
-            self.texts("SELECT name FROM sqlite_schema WHERE name = 'billingd_results'")?;
-        self.texts(if own_table.is_empty() {
-            "SELECT id FROM invoices WHERE fence IS NOT NULL"
-        } else {
+        self.texts(if self.has_table_of_results()? {
             "SELECT invoice_id FROM billingd_results"
+        } else {
+            "SELECT id FROM invoices WHERE fence IS NOT NULL"
         })
     }
 

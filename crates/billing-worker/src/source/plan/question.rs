@@ -177,7 +177,9 @@ impl RowQuestion {
             Self::ReopenedAfterPayment => {
                 "only if the payment has gone back and the customer owes it again, run `billingctl charge strike`"
             }
-            Self::LedgerLacksPayment => "run `billing-worker reconcile --fix`",
+            Self::LedgerLacksPayment => {
+                "run `billing-worker reconcile --fix`, and do what it says about this row"
+            }
             Self::ClosedWithoutPayment(_) => "book it in the application",
             Self::VoidWithoutPayment(_) => VOID_ROW_ADVICE,
             Self::LossNotInRow => {
