@@ -474,11 +474,13 @@ async fn a_second_restore_takes_no_cancellation_by_recover_for_a_change() -> Res
     test.submit(&["late"]).await?;
     test.decline()?;
     test.restore().await?;
-    test.recover("", 0)?;
+    let first = test.recover("", 0)?;
     back_up(&test.cluster).await?;
     test.restore_as("again").await?;
     // The first run has cancelled the payment, and the backup has its report.
-    test.recover("", 0)?;
+    let second = test.recover("", 0)?;
+    // Charges were never allowed in between, so the lost time begins at the first backup.
+    assert_eq!(second["backup_at"], first["backup_at"]);
     ctl(&test, &submit(&test, "late,ana,500,EUR")?, 0, &[])?;
     test.expect_balances(&["late PENDING due=500"]).await
 }

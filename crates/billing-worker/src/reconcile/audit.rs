@@ -39,6 +39,9 @@ pub struct Restore {
 impl Restore {
     /// Searches the audit log backwards for the last restore, and for the end of its backup.
     /// `None`: the newest `RESTORE_SEARCH_RECORDS` records have no restore.
+    ///
+    /// A backup of a restored ledger that has not allowed charges yet may still lack all that the
+    /// earlier restore has lost. So the end of the earlier backup counts.
     pub async fn newest(client: &Client) -> anyhow::Result<Option<Restore>> {
         let oldest = record_from(client, 0)
             .await?
@@ -47,6 +50,8 @@ impl Restore {
         let oldest = oldest.max(last.saturating_sub(RESTORE_SEARCH_RECORDS));
         let mut found = None::<Restore>;
         let mut has_client = false;
+        let mut has_token = false;
+        let mut has_charged = false;
         while last >= oldest {
             let first = oldest.max(last.saturating_sub(RECORDS_PER_READ - 1));
             let records: Vec<_> = client
@@ -59,23 +64,29 @@ impl Restore {
             );
             for record in records.iter().rev() {
                 let second = second_of(record);
-                if let Some(restore) = &mut found {
-                    if !has_client {
-                        restore.backup_s = restore.backup_s.min(second);
-                    }
-                    // The restored ledger may write records of its own before it says so.
-                    has_client |= record.actor != Actor::ledger().as_str();
-                    restore.backup_token = record.token;
-                    if has_client && record.token > 0 {
-                        return Ok(found);
-                    }
-                } else if record.what == "restored" {
-                    found = Some(Restore {
+                if record.what == "restored" && !has_charged {
+                    found.get_or_insert(Restore {
                         backup_s: second,
                         restored_s: second,
                         restored_cluster_time_ms: record.cluster_time_ms,
                         backup_token: 0,
                     });
+                    has_client = false;
+                    has_token = false;
+                } else if let Some(restore) = &mut found {
+                    if !has_client {
+                        restore.backup_s = restore.backup_s.min(second);
+                    }
+                    // The restored ledger may write records of its own before it says so.
+                    has_client |= record.actor != Actor::ledger().as_str();
+                    if !has_token {
+                        restore.backup_token = record.token;
+                        has_token = has_client && record.token > 0;
+                    }
+                    has_charged |= matches!(record.what.as_str(), "begun" | "charges allowed");
+                    if has_token && has_charged {
+                        return Ok(found);
+                    }
                 }
             }
             last = first - 1;
