@@ -227,7 +227,7 @@ fn step_in_words(state: &InvoiceFacts, step: &StepFacts) -> String {
     }
 }
 
-/// Asks whether the higher amount of a row is owed.
+/// Asks whether the amount due is still owed after a restore.
 fn lost_change(state: &InvoiceFacts, step: &StepFacts) -> String {
     let first = match state.lost_change().map(|change| &change.kind) {
         Some(LostChangeKind::Unsettled) => {
@@ -247,6 +247,7 @@ fn lost_change(state: &InvoiceFacts, step: &StepFacts) -> String {
     )
 }
 
+/// Asks whether the higher amount of a row is owed.
 fn rise(state: &InvoiceFacts, step: &StepFacts) -> String {
     let lost = match state.payments.as_slice() {
         [] => "",
