@@ -621,7 +621,7 @@ async fn a_ninth_way_of_paying_waits_for_the_next_run_and_unknown_flags_go_to_th
         .map(|name| (*name, "boolean", ["0", "1"]))
         .collect();
     let shop = wide_shop(&columns).await?;
-    let said = init_with_list(&shop, &[], &names[..8], &["xyz"])?;
+    let said = init_with_list(&shop, &[], &names[..8], &[])?;
     assert!(said.contains("The next run has 1 further question"));
     let flags = ["--ignore", &names[..8].join(",")];
     init_with_list(&shop, &flags, &["debit_9"], &["xyz"]).map(drop)

@@ -12,6 +12,7 @@ use super::hints::{Hint, PAID_FLAGS, is_gross};
 use super::profile::{ColumnProfile, InvoiceCategory, SampledInvoice, number};
 use super::question::{Answer, Question, QuestionRank};
 use super::references::Reference;
+use super::unread_columns::merge_unused;
 use super::unread_tables::describe_values;
 use super::{Drafter, FileVersion, RESULT_FIELDS, scale};
 use crate::database::{Cells, Dialect};
@@ -43,6 +44,7 @@ impl<'a> Drafter<'a> {
         let mut rivals = Vec::new();
         if self.knows_open_rows() {
             let mut dismissed = Vec::new();
+            let mut unused = Vec::new();
             let is_seller = |column: &Column| Hint::of(column) == Some(Hint::Seller);
             let has_seller = (self.inspector.table.columns.iter())
                 .any(|column| is_seller(column) && self.is_in_condition(&column.name));
@@ -60,10 +62,14 @@ impl<'a> Drafter<'a> {
                     continue;
                 }
                 match evidence.column_question(column, profile) {
+                    Some(question) if profile.set.rows == 0 && question.rules_out() => {
+                        unused.push(question);
+                    }
                     Some(question) => questions.push(question),
                     None => dismissed.push(&column.name),
                 }
             }
+            questions.extend(merge_unused(unused));
             questions.extend(self.related_questions(&evidence).await?);
             booking = self
                 .examine_sums(&evidence, &mut questions, &mut notes)
@@ -105,6 +111,12 @@ impl<'a> Drafter<'a> {
         let mut questions = evidence
             .table_questions(is_unread, is_answered, findings.amount_is_open)
             .await?;
+        // To ignore a table also ends the questions about its sum, so the list must not name it.
+        questions.retain(|question| {
+            let sums = findings.sums.iter().chain(&findings.added_sums);
+            let mut subjects = sums.map(|sum| self.inspector.subject(sum.reference.table));
+            !question.may_be_listed() || !subjects.any(|subject| question.subject == Some(subject))
+        });
         let is_payer = |column: &Column| self.is_used_as("customer", column);
         questions.extend(evidence.parent_questions(is_payer).await?);
         questions.retain(|question| {
@@ -195,11 +207,17 @@ impl<'a> Drafter<'a> {
             is_covered.join(" AND "),
             findings.rest.as_deref().unwrap_or("NULL"),
         );
+        // Without a known total, the balance and the paid part add up to it.
+        let total = self.total().or_else(|| {
+            let number = |field| Some(self.inspector.number(findings.columns.get(field)?));
+            let paid = number("amount_paid")?;
+            Some(format!("{} + coalesce({paid}, 0)", number("amount")?))
+        });
         let reading = TableReading {
             expressions: vec![
                 category,
                 format!("CASE WHEN {is_open} THEN {} END", value("amount")),
-                self.total().unwrap_or("NULL".to_owned()),
+                total.unwrap_or("NULL".to_owned()),
                 value("currency"),
             ],
             paid_word: "paid",

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::constraints::mentions;
-use super::hints::{Hint, MONEY, ends_with_id, has_word, is_staff, names_code};
+use super::hints::{Hint, MONEY, ends_with_id, has_word, is_staff, may_list_sellers, names_code};
 use super::inspector::{ROWS_MAX, TableInspector, has_fraction, is_whole, position};
 use super::profile::{
     AmountComparison, CODE_MAX, ColumnProfile, InvoiceCategory, InvoiceGroup, NOISE,
@@ -20,6 +20,9 @@ use crate::signs::is_key;
 
 /// The newest paid invoices, with which the open ones are compared.
 pub const PAID_ROWS_MAX: usize = 10_000;
+
+/// A table with more rows is rather one of customers or products than of sellers.
+const SELLERS_MAX: usize = 5;
 
 /// A whole number with one of these names is a place in some order.
 const POSITIONS: &str = "sequence seq sort position period journal";
@@ -123,6 +126,7 @@ impl<'s, 'a> Evidence<'s, 'a> {
             })
             .await?;
         add_labels(inspector, table, &mut evidence.columns).await?;
+        mark_sellers(inspector, &mut evidence.columns).await?;
         Ok(evidence)
     }
 
@@ -268,12 +272,10 @@ pub fn is_listed(list: &[String], name: &str) -> bool {
 /// Returns the position of each tax of the invoice, paired with that of each other amount.
 fn tax_pairs(inspector: &TableInspector<'_>) -> Vec<[usize; 2]> {
     let table = inspector.table;
-    let (taxes, others): (Vec<_>, Vec<_>) = inspector
-        .amount_columns(table)
-        .partition(|column| Hint::of(column) == Some(Hint::Tax));
+    let amounts = || inspector.amount_columns(table);
     let mut pairs = Vec::new();
-    for tax in taxes {
-        for other in &others {
+    for tax in amounts().filter(|column| Hint::of(column) == Some(Hint::Tax)) {
+        for other in amounts().filter(|other| other.name != tax.name) {
             pairs.push([position(table, tax), position(table, other)]);
         }
     }
@@ -290,6 +292,28 @@ async fn add_labels<'a>(
         if profile.has_all_values() && !column.unique {
             let values: Vec<_> = profile.texts().cloned().collect();
             profile.labels = inspector.labels(table, column, &values).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Marks the keys that could name the seller, unless the name of a column says that it does. Every
+/// row has such a key, and it points to one of a handful of named rows.
+async fn mark_sellers<'a>(
+    inspector: &TableInspector<'a>,
+    columns: &mut [(&'a Column, ColumnProfile)],
+) -> Result<(), Error> {
+    if (columns.iter()).any(|(column, _)| Hint::of(column) == Some(Hint::Seller)) {
+        return Ok(());
+    }
+    for (column, profile) in columns {
+        if let Some(link) = inspector.link(column)
+            && profile.unset.rows == 0
+            && profile.labels.0.len() > 1
+            && may_list_sellers(&link.table.name)
+        {
+            let rows = inspector.newest(link.table, "1 = 1").await?;
+            profile.may_name_seller = rows.len() <= SELLERS_MAX;
         }
     }
     Ok(())

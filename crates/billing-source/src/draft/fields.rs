@@ -390,12 +390,16 @@ impl<'a> Drafter<'a> {
         Ok(values.concat().parse().unwrap_or(0))
     }
 
-    /// SQL: the days to pay, which `text` names in the invoice or in a linked row.
+    /// SQL: the days to pay, which `text` names in the invoice, in a linked row, or in a row to
+    /// which the customer points.
     async fn days(&mut self, text: &str) -> Result<String, Error> {
         let table = self.inspector.table;
         let mut links = self.links().into_iter();
         let linked = links.find_map(|link| Some((link, column_in(link.table, text)?)));
         let Some((link, name)) = linked else {
+            if let Some(sql) = self.read_behind_customer(text).await? {
+                return Ok(sql);
+            }
             return Ok(self.inspector.name(&table.column(text)?.name));
         };
         self.findings.examined.insert(&link.from.name);

@@ -62,7 +62,8 @@ const SURCHARGE: &str = "fee interest* penalt* surcharge* discount* adjust* frei
     gebuehr* gebühr* zins* porto rabatt* skonto* remise* frais descuento* recargo* sconto* korting*";
 const TAX: &str = "tax taxes vat gst mwst ust steuer* tva iva btw moms";
 const NET: &str = "net netto* netamount* subtotal* pretax* untaxed* basetotal* ht neto imponibile*";
-const GROSS: &str = "total* gross* due balance* outstanding* residual* brutto* gesamt* ttc";
+const GROSS: &str =
+    "total* gross* due balance* outstanding* residual* remaining* brutto* gesamt* ttc";
 /// A number with one of these words is no money of the invoice.
 const MEASURE: &str = "percent* pct rate margin* marge* weight* quantity qty count days year \
     month version level number* no nr num sequence limit* kurs wechselkurs* exchange* prozent* satz mwstsatz steuersatz taux menge* tage jahr nummer* numero*";
@@ -79,6 +80,11 @@ const ORDINARY: &str = "city town street* zip* postcode postal country region ad
     pays langue ciudad direccion pais idioma nota observacion* indirizzo paymentterm* \
     condreglement* overdue* vencid*";
 const STAMP: &str = "create created* inserted* modified* updated* write itime mtime tms";
+
+/// An amount with one of these words may be in the currency of the seller's books.
+pub const HOME_CURRENCY: &str = "company base home local domestic functional";
+/// A small table with one of these words lists no sellers.
+const SETTINGS: &str = "condition mode method categor* list plan product unit role reason source";
 
 const NOT_OWED_VALUES: &str = "draft* quote estimate offer proforma* credit refund* test template \
     entwurf* angebot* brouillon* devis avoir borrador* boceto presupuesto* bozza* preventivo*";
@@ -147,7 +153,12 @@ impl Hint {
             && stem == words(name)
             && !is_staff(name)
             && !has_word(name, MEASURE);
-        let is_money = |list| is_number && !ends_with(KIND) && has_word(name, list);
+        // `status_select` is a status, but `status_date` and `status_note` only describe one.
+        let is_plain_code = !(column.is_time() || has_word(name, "at on date time reason"))
+            && !(is_staff(name) || has_word(name, ORDINARY) || has_word(name, MONEY));
+        let has_kind = ends_with(KIND) || is_plain_code && has_word(name, "type kind typ tipo");
+        let has_status = ends_with(STATUS) || is_plain_code && has_word(name, STATUS);
+        let is_money = |list| is_number && !has_kind && !has_status && has_word(name, list);
         let is_other_payment = has_word(name, OTHER_PAYMENT)
             || is_among(name, COLLECTED_ELSEWHERE)
             || is_key(name) && is_all("payment");
@@ -158,7 +169,7 @@ impl Hint {
         let is_percentage = column.is_number() && (is_rate || has_word(name, "taxrate* vatrate*"));
         // `delivery_charge` is money, although a delivery's date or address is ordinary.
         let is_amount = is_number && (!column.is_integer() || has_word(name, MONEY));
-        let is_ordinary = is_aside && (ends_with(KIND) || ends_with(STATUS))
+        let is_ordinary = is_aside && (has_kind || has_status)
             || is_staff(name)
             || has_word(name, ORDINARY)
             || has_word(name, MEASURE);
@@ -167,7 +178,7 @@ impl Hint {
         let is_seller = is_all(SELLER)
             || has_prefix && (ends_with(SELLER) || ends_with("client"))
             || has_word(name, "payee seller issuer") && ends_with("name");
-        let is_kind = ends_with(KIND) || has_word(name, GLUED_KIND);
+        let is_kind = has_kind || has_word(name, GLUED_KIND);
         let hints = [
             (Hint::Percentage, is_percentage),
             (Hint::Deduction, is_money(DEDUCTION)),
@@ -181,7 +192,7 @@ impl Hint {
             (Hint::Party, is_all(PARTY)),
             (Hint::Hold, has_word(name, HOLD)),
             (Hint::Kind, is_kind && !is_aside),
-            (Hint::Status, ends_with(STATUS) && !is_aside),
+            (Hint::Status, has_status && !is_aside),
             (Hint::Stamp, has_word(name, STAMP) && !is_staff(name)),
             (Hint::Ordinary, is_ordinary && !is_amount),
         ];
@@ -354,6 +365,14 @@ pub fn voids(name: &str) -> bool {
     )
 }
 
+/// Whether a table of this name could list the sellers. One of users or currencies could not.
+pub fn may_list_sellers(name: &str) -> bool {
+    let others = [
+        PARTY, CUSTOMER, PERSON, STAFF, CURRENCY, ORDINARY, SETTINGS, KIND, TAX,
+    ];
+    !others.iter().any(|list| has_word(name, list))
+}
+
 /// Whether the name is that of a clerk, such as `created_by`.
 pub fn is_staff(name: &str) -> bool {
     has_word(name, STAFF)
@@ -413,8 +432,11 @@ mod tests {
                 Some(Hint::OtherPayment),
                 "direct_debit:bool paymentrule:char",
             ),
-            (Some(Hint::Kind), "c_doctypetarget_id:numeric issotrx:char"),
-            (Some(Hint::Status), "idestado:int"),
+            (
+                Some(Hint::Kind),
+                "c_doctypetarget_id:numeric issotrx:char type_select:int",
+            ),
+            (Some(Hint::Status), "idestado:int status_select:int"),
             (
                 Some(Hint::Seller),
                 "group_id:int idempresa:int ad_org_id:int",

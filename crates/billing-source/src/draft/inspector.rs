@@ -7,7 +7,7 @@ use billing_core::money::grouped;
 use parking_lot::Mutex;
 
 use super::constraints::{ForeignKey, allowed_values, mentions, split_subqueries};
-use super::hints::stem;
+use super::hints::{PayerName, stem};
 use super::question::{Offer, SHOWN_VALUES_MAX, shown};
 use crate::database::{Cells, Database, Dialect, Sql};
 use crate::error::Error;
@@ -496,6 +496,17 @@ impl<'a> TableInspector<'a> {
             key,
             is_declared: declared.is_some(),
         })
+    }
+
+    /// Returns the links from a row of `table`, if the invoice's column `from` names it as the
+    /// customer. They may lead to the customer's terms of payment.
+    pub fn customer_links(&self, from: &Column, table: &'a TableSchema) -> Vec<Link<'a>> {
+        let is_customer = PayerName::of(&from.name) == Some(PayerName::Clear);
+        (table.columns.iter())
+            .filter(|column| is_customer && column.readable)
+            .filter_map(|column| self.link_from(table, column))
+            .filter(|link| link.table.name != table.name)
+            .collect()
     }
 
     /// Returns the table that the name of `from` suggests, with its key: `currencies.id` for

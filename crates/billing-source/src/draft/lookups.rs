@@ -3,15 +3,16 @@
 use billing_core::Currency;
 
 use super::fields::usual_columns;
-use super::hints::{PayerName, names_currency};
+use super::hints::{PayerName, has_word, names_currency};
 use super::inspector::Link;
 use super::payer::provider_ids;
 use super::profile::value_offer;
 use super::question::{Answer, Offer, Question, Setting};
+use super::selection::column_in;
 use super::{Drafter, FileVersion};
 use crate::error::{Error, setup_error};
 use crate::schema::{Column, TableSchema};
-use crate::signs::{folded, is_among};
+use crate::signs::{folded, is_among, words};
 
 const CURRENCY_CODE_NAMES: &str = "code iso_code currency_code iso currency name";
 
@@ -134,10 +135,47 @@ impl<'a> Drafter<'a> {
             let [ours, theirs] =
                 [column, other].map(|currency| self.inspector.name(&currency.name));
             if self.count_owed(&format!("{ours} <> {theirs}")).await? > 0 {
-                self.ask_for_column("currency", &[column, other]);
+                self.findings.examined.insert(&other.name);
+                self.ask_for_pair(column, other);
             }
         }
         Ok(())
+    }
+
+    /// Asks which of two currencies is charged. If each has an amount of its own, as
+    /// `transaction_currency` has `total_in_transaction_currency`, an answer names both.
+    fn ask_for_pair(&mut self, ours: &Column, theirs: &Column) {
+        let mut marks = words(&theirs.name);
+        marks.retain(|word| !words(&ours.name).contains(word));
+        let amounts = self.findings.columns.get("amount").and_then(|amount| {
+            let twin = self.unexamined().into_iter().find(|twin| {
+                twin.is_number()
+                    && folded(&twin.name).contains(&folded(&amount.name))
+                    && has_word(&twin.name, &marks.join(" "))
+            });
+            Some([*amount, twin?])
+        });
+        let Some([amount, twin]) = amounts else {
+            self.ask_for_column("currency", &[ours, theirs]);
+            return;
+        };
+        self.findings.examined.insert(&twin.name);
+        let pair = |amount: &Column, currency: &Column, other: &Column| {
+            let label = format!("{:?} in {:?}", amount.name, currency.name);
+            Answer::column(label, "amount", &amount.name)
+                .and("columns", format!("currency={}", currency.name))
+                .and("ignore", &other.name)
+        };
+        let finding = format!(
+            "{:?} and {:?} differ in some open rows",
+            ours.name, theirs.name
+        );
+        self.ask(
+            Question::missing_part("Which amount is charged, in which currency?", finding)
+                .answer(pair(amount, ours, twin))
+                .answer(pair(twin, theirs, amount))
+                .answer(Answer::edit("neither: I will write both into owed")),
+        );
     }
 
     /// Asks if rows seem to have another currency than `--currency`.
@@ -311,6 +349,33 @@ impl<'a> Drafter<'a> {
         let privilege = format!("SELECT ({key}, {value})");
         self.findings.reads.push((link.table, privilege));
         Ok((self.inspector).subquery(&value, link.table, link.key, link.from, None))
+    }
+
+    /// Returns a subquery for `TABLE.COLUMN` in a row to which the customer's row points, and
+    /// records the privileges for it. Returns `None` if `text` names no such column.
+    pub(super) async fn read_behind_customer(
+        &mut self,
+        text: &str,
+    ) -> Result<Option<String>, Error> {
+        let found = self.links().into_iter().find_map(|near| {
+            let links = self.inspector.customer_links(near.from, near.table);
+            (links.into_iter()).find_map(|far| Some((near, far, column_in(far.table, text)?)))
+        });
+        let Some((near, far, name)) = found else {
+            return Ok(None);
+        };
+        let column = far.table.column(name)?;
+        let pointer = self.read_linked(near, far.from).await?;
+        let inspector = &mut self.inspector;
+        inspector.learn_names(far.table, [far.key, column]).await?;
+        let key = inspector.name(&far.key.name);
+        let value = inspector.name(&column.name);
+        let table = inspector.table_name(far.table);
+        let privilege = format!("SELECT ({key}, {value})");
+        self.findings.reads.push((far.table, privilege));
+        Ok(Some(format!(
+            "(SELECT {value} FROM {table} WHERE {key} = {pointer})"
+        )))
     }
 
     /// Reads `field` from `column` of the linked row.

@@ -141,7 +141,7 @@ impl ConfigDraft {
 
     /// Returns the open questions as the file and JSON have them.
     pub fn question_texts(&self) -> Vec<String> {
-        Round::new(&self.questions, QUESTIONS_MAX).texts()
+        Round::with_list(&self.questions, QUESTIONS_MAX).texts()
     }
 }
 
@@ -272,6 +272,11 @@ impl<'a> Drafter<'a> {
         question::sort(questions);
         let mut seen = BTreeSet::new();
         questions.retain(|question| seen.insert(question.headline()));
+        // The answer to the list must not also dismiss an earlier question with the same subject.
+        let mut subjects = BTreeSet::new();
+        questions.retain(|question| {
+            subjects.insert(question.subject.clone()) || !question.may_be_listed()
+        });
         question::merge_twins(questions);
         for answer in questions
             .iter_mut()

@@ -81,7 +81,10 @@ impl<'a> Drafter<'a> {
                 && !self.is_used_as("id", column)
             {
                 let values = inspector.values(column).await?;
-                if values.0.is_empty() || values.texts().any(|text| is_set(text)) {
+                // JSON may describe the customer, but is no id.
+                let is_id =
+                    |text: &String| is_set(text) && !text.starts_with("{\"") && text != "{}";
+                if values.0.is_empty() || values.texts().any(is_id) {
                     found.push((name, column));
                 }
             }

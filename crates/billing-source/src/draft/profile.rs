@@ -16,6 +16,8 @@ use crate::signs::is_among;
 const LIST_VALUES_MAX: usize = 30;
 /// A whole number up to this is a code or a count, such as a dunning level.
 pub const CODE_MAX: f64 = 12.0;
+/// Fewer rows show a pattern by chance.
+const ENOUGH_ROWS: u64 = 10;
 /// Two amounts that differ by less are equal.
 pub const NOISE: f64 = 0.0005;
 
@@ -106,6 +108,14 @@ impl InvoiceGroup {
         self.sums.values().map(|sum| sum.abs()).sum()
     }
 
+    /// Whether both groups have the same sum, other than 0, in some currency.
+    pub fn shares_a_sum(&self, other: &InvoiceGroup) -> bool {
+        self.sums.iter().any(|(currency, sum)| {
+            let theirs = other.sums.get(currency);
+            sum.abs() > NOISE && theirs.is_some_and(|theirs| (sum - theirs).abs() < NOISE)
+        })
+    }
+
     /// Whether the group is typical of open invoices: its fraction of all paid rows is below a
     /// quarter of its fraction of all open rows.
     pub fn is_rarely_paid(&self, all: &InvoiceGroup) -> bool {
@@ -190,6 +200,14 @@ impl AmountComparison {
         equal.paid > 0 && 2 * equal.paid >= all.paid && equal.open < all.open
     }
 
+    /// Whether the number behaves like the total in another currency: every open row has one, and it
+    /// equals the total in the rows of one currency, but not in all rows.
+    pub fn looks_converted(&self) -> bool {
+        self.nonzero.open == self.all.open
+            && self.equals_total.open < self.all.open
+            && self.equals_total.shares_a_sum(&self.nonzero)
+    }
+
     /// Whether the number shows that the file charges more than remains. Either it is a paid amount
     /// that the file does not deduct, or it is the unpaid rest and below what the file charges. For
     /// example, the condition `paid < total` uses the column, and still charges 200 where 150 is
@@ -238,6 +256,11 @@ pub struct ColumnProfile {
     pub labels: Labels,
     pub amounts: AmountComparison,
     pub largest: f64,
+    /// The column is a key to a table with a handful of named rows, which could be the sellers.
+    pub may_name_seller: bool,
+    /// The number of the last open row, and how often that of the next one was lower.
+    last: Option<f64>,
+    falls: u64,
     numbers: u64,
     dates: u64,
 }
@@ -252,6 +275,10 @@ impl ColumnProfile {
         self.dates += u64::from(day.is_some());
         self.largest = self.largest.max(number.unwrap_or(0.0).abs());
         self.amounts.add(invoice, number.unwrap_or(0.0));
+        if invoice.is_open() && number.is_some() {
+            self.falls += u64::from(number < self.last);
+            self.last = number;
+        }
         // A condition needs each spelling of "not set", even in a column with many values.
         let values_max = LIST_VALUES_MAX * if text.is_some() { 1 } else { 2 };
         if self.values.len() <= values_max {
@@ -340,6 +367,17 @@ impl ColumnProfile {
         } = &self.amounts;
         let is_often_one = not_one.open > 0 && not_one.open < self.all.open && self.unset.open == 0;
         converts.open > 0 || is_often_one && not_one.sums.len() < self.all.sums.len()
+    }
+
+    /// Whether the numbers count up with the open rows, as keys do. A scan reads the newest first.
+    pub fn is_serial(&self) -> bool {
+        self.set.open >= ENOUGH_ROWS && 10 * (self.falls + 1) >= 9 * self.set.open
+    }
+
+    /// Whether open rows have a value that none of many paid rows has.
+    pub fn has_unpaid_value(&self) -> bool {
+        let mut groups = self.values.values();
+        self.all.paid >= ENOUGH_ROWS && groups.any(|group| group.open > 0 && group.paid == 0)
     }
 
     /// Whether every value means yes or no.

@@ -7,6 +7,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use super::hints::Hint;
+
 /// The questions that come first. See [`Round`].
 pub const QUESTIONS_MAX: usize = 8;
 /// Values in a question, and characters of each.
@@ -18,10 +20,22 @@ const SHOWN_CHARS_MAX: usize = 40;
 pub enum QuestionRank {
     /// The draft lacks a part, such as the payer, the unit or the due date.
     MissingPart,
+    /// A column may name the seller.
+    Seller,
+    /// A column may be a status, or the kind of document.
+    Kind,
+    /// A column or table may mean deletion, or another reason not to charge a row.
+    Exclusion,
+    /// A column or table may mean another way of paying.
+    OtherPayment,
     /// A column or table behaves like money that was paid.
     Payments,
-    /// A column or table may mean payer, seller, deletion or another way of paying.
-    Exclusion,
+    /// Open rows have a tax or another amount that the total may lack.
+    Addition,
+    /// A short list of an unknown name behaves like a status.
+    LikeStatus,
+    /// Several columns could rule a row out, but no row has set them yet.
+    Unused,
     /// A payment cannot be booked in full. The charges do not depend on the answer.
     Booking,
     /// Some open rows have a mark that paid rows rarely have.
@@ -33,6 +47,18 @@ pub enum QuestionRank {
     Differs,
     /// Neither name nor data suggest an effect. It always stands in the list.
     Minor,
+}
+
+impl QuestionRank {
+    /// Returns the rank of a column or table that may rule rows out for the reason `hint`.
+    pub(super) fn of_selection(hint: Hint) -> QuestionRank {
+        match hint {
+            Hint::Seller | Hint::Party => QuestionRank::Seller,
+            Hint::Kind | Hint::Status => QuestionRank::Kind,
+            Hint::OtherPayment => QuestionRank::OtherPayment,
+            _ => QuestionRank::Exclusion,
+        }
+    }
 }
 
 /// An option of `source init`: `--deduct credit` has the flag `deduct` and the value `credit`.
@@ -317,6 +343,14 @@ impl Question {
         format!("{} {}", self.headline(), answers.join("; "))
     }
 
+    /// Whether it is about deletion, another way of paying or a like reason to leave rows out.
+    pub(super) fn rules_out(&self) -> bool {
+        matches!(
+            self.rank,
+            QuestionRank::Exclusion | QuestionRank::OtherPayment
+        )
+    }
+
     /// Whether it may stand in the list that one answer dismisses.
     pub fn may_be_listed(&self) -> bool {
         self.rank >= QuestionRank::Unusual && self.subject.is_some()
@@ -352,8 +386,17 @@ pub struct Round {
 
 impl Round {
     /// Divides sorted `questions`. One that may be listed comes first only while fewer than
-    /// `places` do.
+    /// `places` do. The list waits for the last questions, because their answers change it.
     pub fn new(questions: &[Question], places: usize) -> Round {
+        let mut round = Round::with_list(questions, places);
+        if !round.later.is_empty() {
+            round.listed.clear();
+        }
+        round
+    }
+
+    /// As [`Round::new`], for a reader who also sees the later questions.
+    pub(super) fn with_list(questions: &[Question], places: usize) -> Round {
         let mut round = Round::default();
         for question in questions.iter().cloned() {
             let has_place = question.rank < QuestionRank::Differs && round.first.len() < places;
@@ -406,6 +449,8 @@ mod tests {
             .collect();
         let round = Round::new(&questions, QUESTIONS_MAX);
         assert_eq!([round.first.len(), round.later.len()], [8, 1]);
+        assert!(round.listed.is_empty());
+        let round = Round::new(&questions[1..], QUESTIONS_MAX);
         assert_eq!(round.dismissal().settings[0].value, "c10,c11");
     }
 

@@ -4,8 +4,11 @@
 
 use super::evidence::Evidence;
 use super::fields::usual_columns;
-use super::hints::{COLLECTED_ELSEWHERE, Hint, PayerName, SETTLEMENT, has_word, is_measure};
-use super::inspector::is_document;
+use super::hints::{
+    COLLECTED_ELSEWHERE, HOME_CURRENCY, Hint, MONEY, PayerName, SETTLEMENT, has_word, is_measure,
+    is_staff,
+};
+use super::inspector::{has_fraction, is_document};
 use super::profile::{AmountComparison, CODE_MAX, ColumnProfile};
 use super::question::{Answer, Offer, Question, QuestionRank, SHOWN_VALUES_MAX};
 use super::references::Reference;
@@ -16,6 +19,10 @@ use crate::signs::{ColumnSign, folded, is_among};
 const KINDS_MAX: usize = 6;
 /// A number with one of these words may be the days to pay.
 const DAYS: &str = "days* tage* jours* dias giorni* dagen*";
+/// So may a number of the invoice with one of these.
+const TERMS: &str = "due* term* net frist* ziel* delai* plazo*";
+/// More columns that no row has set share one question.
+const UNUSED_MAX: usize = 2;
 /// The values that are shown of an ordinary column, or of an unknown key.
 const EXAMPLES_MAX: usize = 3;
 
@@ -25,7 +32,8 @@ impl<'a> Evidence<'_, 'a> {
     pub fn column_question(&self, column: &'a Column, profile: &ColumnProfile) -> Option<Question> {
         let inspector = self.inspector;
         let of_target = || Hint::of_target(&inspector.link(column)?.table.name);
-        let hint = Hint::of(column).or_else(of_target);
+        let of_data = profile.may_name_seller.then_some(Hint::Seller);
+        let hint = Hint::of(column).or_else(of_target).or(of_data);
         let is_money = hint.is_some_and(Hint::is_money);
         let is_code = column.is_integer()
             && (profile.largest <= CODE_MAX
@@ -33,6 +41,9 @@ impl<'a> Evidence<'_, 'a> {
                     && profile.is_list()
                     && profile.values.len() > 1
                     && !is_money);
+        if column.is_integer() && hint.is_none() && self.is_serial(column, profile) {
+            return self.selection_question(None, column, profile, Some(Hint::Ordinary), false);
+        }
         let is_number = inspector.may_be_amount(inspector.table, column)
             && profile.has_numbers()
             && !(profile.has_dates() || profile.is_flag() || is_code)
@@ -60,6 +71,26 @@ impl<'a> Evidence<'_, 'a> {
         let is_party = matches!(hint, Some(Hint::Seller | Hint::Party));
         let pays = Answer::column("it names the customer who pays", "customer", &column.name);
         Some(question.answer((is_party && profile.values.len() > 1).then_some(pays)))
+    }
+
+    /// Whether a whole number is rather a key than money: it counts up with the rows, has no name
+    /// of an amount, and stands beside amounts with decimal places.
+    fn is_serial(&self, column: &Column, profile: &ColumnProfile) -> bool {
+        profile.is_serial()
+            && !has_word(&column.name, MONEY)
+            && self.inspector.table.columns.iter().any(has_fraction)
+    }
+
+    /// Whether the column repeats another amount in the currency of the seller's books. Its name
+    /// says so, the same open rows have both, and their sums are equal in one currency.
+    fn is_in_home_currency(&self, column: &Column, amounts: &AmountComparison) -> bool {
+        let is_original = |(other, profile): &(&Column, ColumnProfile)| {
+            let theirs = &profile.amounts.nonzero;
+            !has_word(&other.name, HOME_CURRENCY)
+                && theirs.checksum == amounts.nonzero.checksum
+                && theirs.shares_a_sum(&amounts.nonzero)
+        };
+        has_word(&column.name, HOME_CURRENCY) && self.columns.iter().any(is_original)
     }
 
     /// Returns the question about a column of numbers that may be an exchange rate, a paid or open
@@ -92,6 +123,16 @@ impl<'a> Evidence<'_, 'a> {
         let is_known = ColumnSign::of(column).or(ColumnSign::of_text(column));
         let totals = usual_columns(self.inspector.table, "amount");
         let is_total = totals.iter().any(|total| total.name == *name);
+        if self.is_in_home_currency(column, amounts) {
+            return None;
+        }
+        if amounts.looks_converted()
+            && matches!(hint, None | Some(Hint::Tax))
+            && !self.is_in_total(column)
+        {
+            // The operator has preferred the draft's amount to a column with a usual name.
+            return (!is_total).then(|| conversion_question(name, amounts));
+        }
         let is_part = amounts.misfits.open == 0;
         let may_be_total = 2 * amounts.misfits.open > amounts.all.open;
         let rank = if amounts.looks_paid() && hint != Some(Hint::Net) {
@@ -113,7 +154,9 @@ impl<'a> Evidence<'_, 'a> {
                 Some(Hint::Net | Hint::Tax) if self.is_in_total(column) => return None,
                 // Another total, a copy of the total, or a rate of 1.
                 None if is_total && profile.unset.open == 0 => return None,
-                None | Some(Hint::Net) if amounts.equals_total.open == amounts.all.open => {
+                None | Some(Hint::Net | Hint::Tax)
+                    if amounts.equals_total.open == amounts.all.open =>
+                {
                     return None;
                 }
                 // A net amount is before taxes, unless it is the rest to pay after a withholding.
@@ -132,9 +175,10 @@ impl<'a> Evidence<'_, 'a> {
                     QuestionRank::Payments
                 }
                 Some(Hint::Tax | Hint::Surcharge | Hint::Percentage) if !self.is_gross => {
-                    QuestionRank::Payments
+                    QuestionRank::Addition
                 }
-                Some(hint) if hint.excludes() => QuestionRank::Exclusion,
+                None if has_fraction(column) && !self.is_gross => QuestionRank::Addition,
+                Some(hint) if hint.excludes() => QuestionRank::of_selection(hint),
                 None if column.is_integer() && !is_part => QuestionRank::Minor,
                 Some(_) | None => QuestionRank::Amount,
             }
@@ -143,6 +187,9 @@ impl<'a> Evidence<'_, 'a> {
         let mut question = Question::new(rank, topic, described(name, hint, &finding))
             .or_ignore("no, or the amount includes it", name);
         question.weight = amounts.nonzero.weight();
+        if hint == Some(Hint::Tax) && amounts.nonzero.open > 0 {
+            question.groups = vec![amounts.nonzero.checksum, question.weight.to_bits()];
+        }
         if column.is_number() && hint != Some(Hint::Percentage) {
             let is_named = hint.is_some_and(|hint| hint.is_money() && hint != Hint::OpenAmount);
             let may_be_rest = is_part && profile.set.open > 0 && !is_named;
@@ -192,16 +239,21 @@ impl<'a> Evidence<'_, 'a> {
             ..
         } = profile;
         let table = related.map_or(self.inspector.table, |reference| reference.table);
-        if is_document(column, profile.texts())
-            && !hint.is_some_and(Hint::excludes)
-            && !matches!(hint, Some(Hint::Status))
-        {
+        // A document that every row has, such as `archived_customer`, marks no row as deleted.
+        let may_select = match hint {
+            Some(Hint::Removal) => unset.rows > 0,
+            Some(hint) => hint.excludes() || hint == Hint::Status,
+            None => false,
+        };
+        if is_document(column, profile.texts()) && !may_select {
             return None;
         }
         let is_key = self.inspector.is_key(table, column) || !profile.labels.0.is_empty();
         let is_mark = profile.is_flag() || profile.has_dates();
         let is_list = !is_mark && (profile.is_list() || is_key && profile.has_repeats());
-        let is_by_value = is_list
+        // Of `approved_by`, it matters whether it is set, and not which clerk it names.
+        let is_signature = hint.is_some_and(Hint::excludes) && is_staff(&column.name);
+        let is_by_value = is_list && !is_signature
             || matches!(
                 hint,
                 Some(Hint::Seller | Hint::Party | Hint::Kind | Hint::Status)
@@ -256,10 +308,16 @@ impl<'a> Evidence<'_, 'a> {
         let is_unusual = doubted.is_rarely_paid(all) || profile.follows_payment();
         let is_code = !is_key && (is_mark || is_list);
         let hint = hint.or(value_hint);
+        let is_short = (is_list || profile.is_flag()) && profile.values.len() <= KINDS_MAX;
+        let is_only_list = is_list && is_code && related.is_none() && self.lacks_status();
         let rank = match hint {
-            _ if value_hint.is_some() => QuestionRank::Exclusion,
-            Some(hint) if hint.excludes() => QuestionRank::Exclusion,
-            Some(Hint::Kind | Hint::Status) if profile.values.len() > 1 => QuestionRank::Exclusion,
+            Some(hint) if value_hint.is_some() || hint.excludes() => {
+                QuestionRank::of_selection(hint)
+            }
+            Some(Hint::Kind | Hint::Status) if profile.values.len() > 1 => QuestionRank::Kind,
+            None if is_short && (profile.has_unpaid_value() || is_only_list) => {
+                QuestionRank::LikeStatus
+            }
             Some(hint) if hint.is_money() => QuestionRank::Unusual,
             Some(Hint::Ordinary) if is_mark && is_unusual && all.paid > 0 => QuestionRank::Differs,
             Some(_) => QuestionRank::Minor,
@@ -314,6 +372,13 @@ impl<'a> Evidence<'_, 'a> {
         Some(question)
     }
 
+    /// Whether no column has the name of a status, so that any short list could be one.
+    fn lacks_status(&self) -> bool {
+        let is_status = |column| matches!(Hint::of(column), Some(Hint::Status));
+        let table = self.inspector.table;
+        usual_columns(table, "status").is_empty() && !table.columns.iter().any(is_status)
+    }
+
     /// Returns the question about which column is the due date, for a file that has none. Returns
     /// `None` if no column in `unread` could be one.
     pub fn due_question(&self, unread: &[&(&Column, ColumnProfile)]) -> Option<Question> {
@@ -333,6 +398,7 @@ impl<'a> Evidence<'_, 'a> {
         let days = unread.iter().filter(|(column, profile)| {
             column.is_integer()
                 && self.inspector.may_be_amount(self.inspector.table, column)
+                && (has_word(&column.name, DAYS) || has_word(&column.name, TERMS))
                 && (5.0..=366.0).contains(&profile.largest)
         });
         // A framework's time stamp gives a due date only together with a number of days.
@@ -342,10 +408,16 @@ impl<'a> Evidence<'_, 'a> {
         let mut choices: Vec<_> = alone.map(|(column, _)| column.name.clone()).collect();
         choices.extend(days.map(|(column, _)| format!("{start}+{}", column.name)));
         for parent in &self.relations.parents {
-            let table = parent.table;
-            let terms = (self.inspector.amount_columns(table))
-                .filter(|column| has_word(&column.name, DAYS));
-            choices.extend(terms.map(|column| format!("{start}+{}.{}", table.name, column.name)));
+            let further = self.inspector.customer_links(parent.key, parent.table);
+            let further = further.iter().map(|link| link.table);
+            for table in [parent.table].into_iter().chain(further) {
+                for days in self.inspector.amount_columns(table) {
+                    let choice = format!("{start}+{}.{}", table.name, days.name);
+                    if has_word(&days.name, DAYS) && !choices.contains(&choice) {
+                        choices.push(choice);
+                    }
+                }
+            }
         }
         choices.first()?;
         let effect = match first.future.open {
@@ -373,6 +445,41 @@ impl<'a> Evidence<'_, 'a> {
         };
         format!("{name} IS NULL OR {time} <= current_timestamp")
     }
+}
+
+/// Makes one question of the `questions` about columns that could rule a row out, but are set in no
+/// row. Returns them as they are if they are few.
+pub fn merge_unused(questions: Vec<Question>) -> Vec<Question> {
+    if questions.len() <= UNUSED_MAX {
+        return questions;
+    }
+    let subjects = questions.iter().flat_map(|question| &question.subject);
+    let names: Vec<_> = subjects.map(String::as_str).collect();
+    let finding = format!(
+        "{names:?} may mean deletion, another way of paying or another reason not to charge a row. No row has set them yet"
+    );
+    let all = Answer::edit("not those where one of them is set");
+    let all = names.iter().fold(all, |all, name| all.and("skip", *name));
+    let offers = names.iter().map(|name| Offer::name(name)).collect();
+    let one = Answer::new("not those where this one is set", "skip", "").one_of("NAME", offers);
+    let question = Question::new(
+        QuestionRank::Unused,
+        "Which rows are to be charged?",
+        finding,
+    )
+    .or_ignore("all: they do not matter", &names.join(","));
+    vec![question.answer(all).answer(one)]
+}
+
+/// Returns the question about a column that seems to be the total in another currency.
+fn conversion_question(name: &str, amounts: &AmountComparison) -> Question {
+    let finding = format!(
+        "{name:?} seems to be the total in another currency. It has an amount in {}, and equals the total only in {}",
+        amounts.nonzero, amounts.equals_total
+    );
+    Question::missing_part("Which amount is in the invoice's currency?", finding)
+        .or_ignore("the draft's amount", name)
+        .answer(Answer::column(format!("{name:?}"), "amount", name))
 }
 
 /// Joins a column's name, what it may mean, and what its values show.

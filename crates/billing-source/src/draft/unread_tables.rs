@@ -3,7 +3,7 @@
 
 use super::evidence::{Evidence, ReferringRows};
 use super::hints::{Hint, PayerName, has_word, is_payments_name, is_staff, names_code};
-use super::inspector::{DistinctValues, Link, has_fraction};
+use super::inspector::{DistinctValues, Link, has_fraction, is_document};
 use super::profile::{AmountComparison, ColumnProfile};
 use super::question::{Answer, Offer, Question, QuestionRank};
 use super::references::{Reference, points_at};
@@ -130,7 +130,8 @@ impl<'a> Evidence<'_, 'a> {
             }
             let mut question =
                 self.selection_question(Some(reference), column, profile, hint, false)?;
-            if hint.is_none() && !is_same_document && question.may_be_listed() {
+            let is_by_data = question.may_be_listed() || question.rank == QuestionRank::LikeStatus;
+            if hint.is_none() && !is_same_document && is_by_data {
                 question.rank = QuestionRank::Minor;
             }
             Some(question)
@@ -270,7 +271,14 @@ impl<'a> Evidence<'_, 'a> {
         let has_alarm = (state_columns.iter()).any(|(_, profile)| profile.has_alarming_value());
         let has_money = sums.is_some_and(|sums| sums.nonzero.open + sums.nonzero.covered > 0);
         let is_partial = sums.is_none() && with.open > 0 && without.open > 0;
-        let entries = self.linked_entries(reference).filter(|_| is_partial);
+        // A journal books the debt as well as its payments, so the sum of its links reaches the
+        // total of an unpaid invoice. Only the entries themselves say which are payments.
+        let books_debts = hint != Some(Hint::Net)
+            && sums.is_some_and(|sums| {
+                sums.misfits.rows > 0
+                    && 2 * (sums.equals_total.open + sums.misfits.open) > with.open
+            });
+        let entries = (self.linked_entries(reference)).filter(|_| is_partial || books_debts);
         if let Some(link) = entries {
             finding += &format!(
                 ". Its {:?} leads to amounts in {:?}, which no option can deduct",
@@ -282,7 +290,9 @@ impl<'a> Evidence<'_, 'a> {
             Some(hint) if hint.is_money() && sums.is_some() => QuestionRank::Payments,
             _ if reference.is_weak && without.open == 0 => QuestionRank::Minor,
             _ if reference.is_weak => QuestionRank::Amount,
-            Some(Hint::Removal | Hint::OtherPayment | Hint::Hold) => QuestionRank::Exclusion,
+            Some(hint @ (Hint::Removal | Hint::OtherPayment | Hint::Hold)) => {
+                QuestionRank::of_selection(hint)
+            }
             Some(Hint::Net | Hint::Ordinary) if !has_money || without.open == 0 => {
                 QuestionRank::Minor
             }
@@ -298,7 +308,10 @@ impl<'a> Evidence<'_, 'a> {
         let mut question = Question::new(rank, "Does it change what is owed?", finding)
             .or_ignore("no", &self.inspector.subject(table));
         question.weight = with.weight();
-        let offers = self.sum_offers(reference, rows);
+        let offers = match entries {
+            Some(_) => Vec::new(),
+            None => self.sum_offers(reference, rows),
+        };
         let sum = |label, flag| Answer::new(label, flag, "").one_of("SUM", offers.clone());
         let counted = sum("the amount counts these payments already", "payments");
         let selector = self.relations.selector(reference, None);
@@ -389,6 +402,7 @@ impl<'a> Evidence<'_, 'a> {
             let is_amount = rows.sums.iter().any(|(own, _)| own.name == column.name);
             (is_mark || is_list || is_named || profile.future.rows > 0)
                 && !is_amount
+                && !is_document(column, profile.texts())
                 && column.name != reference.column.name
         };
         rows.columns.iter().filter(is_state_column).collect()
