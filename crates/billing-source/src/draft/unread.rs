@@ -17,6 +17,7 @@ use crate::database::Cells;
 use crate::error::{Error, setup_error};
 use crate::row::RowState;
 use crate::schema::{Column, TableSchema};
+use crate::signs::ColumnSign;
 use crate::source::Source;
 
 /// What may explain a difference between the due rows and the user's own accounts.
@@ -146,10 +147,17 @@ impl Unread {
         let closed = SampledInvoice::new(InvoiceCategory::Paid, 0.0, None);
         let id_at = position(table, id);
         let total_at = total.map(|column| position(table, column));
+        // Without a known total, the balance and the paid part add up to it.
+        let is_balance = total.is_some_and(|total| Hint::of(total) == Some(Hint::OpenAmount));
+        let paid_at = (table.columns.iter()).position(|column| {
+            is_balance && ColumnSign::of(column) == Some(ColumnSign::PaidAmount)
+        });
         let judge = |cells: &Cells| {
             let known = cells[id_at].as_ref().and_then(|id| invoices.get(id));
             let invoice = *known.unwrap_or(&closed);
-            let total = total_at.and_then(|at| number(cells[at].as_ref()?));
+            let value = |at: usize| number(cells[at].as_ref()?);
+            let paid = paid_at.and_then(value).unwrap_or(0.0);
+            let total = total_at.and_then(value).map(|total| total + paid);
             SampledInvoice {
                 total: total.unwrap_or(invoice.total),
                 ..invoice
