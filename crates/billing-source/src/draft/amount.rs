@@ -427,6 +427,8 @@ impl<'a> Drafter<'a> {
         } else {
             let (price, quantity) = factors(self.inspector.table, text)?;
             self.find_unit(self.inspector.table, price).await?;
+            self.ask_about_missing_quantity(self.inspector.table, price, quantity)
+                .await?;
             let names = quantity
                 .into_iter()
                 .chain([price])

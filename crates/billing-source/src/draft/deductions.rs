@@ -162,6 +162,8 @@ impl<'a> Drafter<'a> {
         if quantity.is_none() && !is_payments {
             self.ask_about_quantity(table, amount, text).await?;
         }
+        self.ask_about_missing_quantity(table, amount, quantity)
+            .await?;
         let mut conditions = self.counted_rows(table).await?;
         conditions.extend(condition.map(parenthesized));
         let condition = (!conditions.is_empty()).then(|| conditions.join(" AND "));

@@ -10,6 +10,10 @@ use super::{ColumnChange, Drafter, FileVersion};
 use crate::schema::Column;
 use crate::signs::ColumnSign;
 
+/// A mark with one of these words records a job that follows a payment. To set it skips the job.
+const JOBS: &str = "export* sync* sent send* mail* notif* receipt* print* remind* reconcil* \
+    posted booked report* forward* payout* commission* refund*";
+
 impl<'a> Drafter<'a> {
     /// Returns the changes for `on_paid` and `on_returned`, and a warning about the other columns
     /// that seem to change with a payment.
@@ -47,26 +51,32 @@ impl<'a> Drafter<'a> {
     }
 
     /// Returns the change of a date that all paid rows have and no open row has, or of a flag whose
-    /// value all paid rows share and most open rows lack. A return restores the open rows' value.
+    /// value all paid rows share and no open row has. All open rows must share one value, because a
+    /// return restores it.
     fn paid_mark(&self, column: &'a Column, profile: &ColumnProfile) -> Option<ColumnChange<'a>> {
         let all = &profile.all;
-        let is_named =
-            has_word(&column.name, SETTLEMENT) && Hint::of(column) != Some(Hint::OtherPayment);
+        let is_named = has_word(&column.name, SETTLEMENT)
+            && !has_word(&column.name, JOBS)
+            && Hint::of(column) != Some(Hint::OtherPayment);
         if !is_named || all.paid == 0 || self.inspector.is_key(self.inspector.table, column) {
             return None;
         }
-        let is_paid = |group: &InvoiceGroup| group.paid == all.paid && 2 * group.open < all.open;
+        let is_paid = |group: &InvoiceGroup| group.paid == all.paid && group.open == 0;
         let literal = |value: &Option<String>| match value {
             Some(text) => self.inspector.literal(column, text),
             None => "NULL".to_owned(),
         };
         let on_paid = if profile.has_dates() && !column.is_number() {
-            (is_paid(&profile.set) && profile.set.open == 0).then(|| ":paid_at".to_owned())?
+            is_paid(&profile.set).then(|| ":paid_at".to_owned())?
         } else {
             let mut values = profile.values.iter().filter(|_| profile.is_yes_or_no());
             literal(values.find(|(_, group)| is_paid(group))?.0)
         };
-        let (open, _) = profile.values.iter().max_by_key(|(_, group)| group.open)?;
+        // All spellings of "not set", such as NULL and 0, count as one value.
+        let (open, usual) = profile.values.iter().max_by_key(|(_, group)| group.open)?;
+        if usual.open == 0 || usual.open < all.open && profile.set.open > 0 {
+            return None;
+        }
         Some(ColumnChange {
             column,
             on_paid,

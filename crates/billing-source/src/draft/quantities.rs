@@ -45,6 +45,39 @@ impl TableInspector<'_> {
 }
 
 impl Drafter<'_> {
+    /// Asks if some row has a price and no quantity. Its product is NULL, which a sum leaves out.
+    pub(super) async fn ask_about_missing_quantity(
+        &mut self,
+        table: &TableSchema,
+        price: &Column,
+        quantity: Option<&Column>,
+    ) -> Result<(), Error> {
+        let Some(quantity) = quantity else {
+            return Ok(());
+        };
+        let subject = if table.name == self.inspector.table.name {
+            quantity.name.clone()
+        } else {
+            format!("{}.{}", table.name, quantity.name)
+        };
+        let lacks_it = format!(
+            "{} IS NULL AND {} <> 0",
+            self.inspector.name(&quantity.name),
+            self.inspector.number(price)
+        );
+        let prices = self.inspector.values_where(table, price, &lacks_it).await?;
+        if prices.0.is_empty() || self.is_ignored(&subject) {
+            return Ok(());
+        }
+        let finding = format!("{subject:?} is NULL where {:?} has {prices}", price.name);
+        self.ask(
+            Question::missing_part("Does a price without a quantity count?", finding)
+                .answer(Answer::edit("yes: I will give it a quantity in owed"))
+                .or_ignore("no", &subject),
+        );
+        Ok(())
+    }
+
     /// Asks if a quantity other than 1 stands beside `amount`. `text` is the value of the option
     /// that names the amount.
     pub(super) async fn ask_about_quantity(
