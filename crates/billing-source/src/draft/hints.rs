@@ -154,8 +154,11 @@ impl Hint {
             && !is_staff(name)
             && !has_word(name, MEASURE);
         // `status_select` is a status, but `status_date` and `status_note` only describe one.
-        let is_plain_code = !(column.is_time() || has_word(name, "at on date time reason"))
-            && !(is_staff(name) || has_word(name, ORDINARY) || has_word(name, MONEY));
+        let is_plain_code = !(column.is_time()
+            || has_word(name, "at on date time reason")
+            || is_staff(name)
+            || has_word(name, ORDINARY)
+            || has_word(name, MONEY));
         let has_kind = ends_with(KIND) || is_plain_code && has_word(name, "type kind typ tipo");
         let has_status = ends_with(STATUS) || is_plain_code && has_word(name, STATUS);
         let is_money = |list| is_number && !has_kind && !has_status && has_word(name, list);

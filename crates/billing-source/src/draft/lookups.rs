@@ -254,14 +254,12 @@ impl<'a> Drafter<'a> {
                 && self.choices.payers.is_none()
                 && self.version == FileVersion::Queries
                 && let Some(link) = self.findings.payer
-            {
-                if let Some(column) =
+                && let Some(column) =
                     provider_ids(link.table, field).filter(|column| column.readable)
-                    && self.has_ids(link.table, column, prefixes).await?
-                {
-                    self.look_up(field, link, column, link.is_declared).await?;
-                    has_payers = true;
-                }
+                && self.has_ids(link.table, column, prefixes).await?
+            {
+                self.look_up(field, link, column, link.is_declared).await?;
+                has_payers = true;
             }
         }
         if !has_payers {

@@ -58,7 +58,7 @@ pub struct PaymentFilter {
     /// Only ids whose payments or credit notes wait for their invoice.
     #[arg(long, help_heading = FILTERS)]
     pub awaiting: bool,
-    /// Only invoices with a gap: a restore has lost a transfer or credit note.
+    /// Only invoices with a gap: a restore has lost a transfer, a credit note or a rise of the debt.
     #[arg(long, conflicts_with = "awaiting", help_heading = FILTERS)]
     pub gaps: bool,
 }
