@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::database::{Access, Comparison, Database, Dialect, MANY_ROWS, Operand, Sql, TableRead};
+use crate::database::{Access, Comparison, Database, Dialect, MANY_ROWS, Sql, TableRead, Term};
 use crate::error::Error;
 use crate::schema::{Column, TableSchema};
 
@@ -106,7 +106,7 @@ fn by_invoice(read: &TableRead) -> impl Iterator<Item = &Comparison> {
     read.searched
         .iter()
         .chain(&read.filtered)
-        .filter(|comparison| comparison.with != Operand::Constant)
+        .filter(|comparison| comparison.with != Term::Constant)
 }
 
 /// Whether no index leads the read to the rows of one invoice. `indexed` are the columns with
@@ -121,7 +121,7 @@ fn lacks_index(read: &TableRead, indexed: &[String]) -> bool {
         && read
             .searched
             .iter()
-            .any(|comparison| comparison.with != Operand::Constant);
+            .any(|comparison| comparison.with != Term::Constant);
     by_invoice(read).next().is_some() && !is_served && !by_invoice(read).any(is_indexed)
 }
 

@@ -21,7 +21,7 @@ pub(crate) use self::address::Address;
 pub(crate) use self::dialect::{Dialect, IdType};
 pub(crate) use self::driver::{Cells, Origin, ResultColumn, Sql};
 use self::driver::{Connection, Driver, Sink};
-pub(crate) use self::plan::{Access, Comparison, MANY_ROWS, Operand, TableRead};
+pub(crate) use self::plan::{Access, Comparison, MANY_ROWS, TableRead, Term};
 use crate::error::{Error, setup_error};
 
 /// The server with its replicas, the schemas of the role, and the role if policies choose its rows.

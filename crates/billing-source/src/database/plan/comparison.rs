@@ -4,7 +4,7 @@ use crate::database::Cells;
 
 /// The value that a column must equal. A later variant is more likely to select few rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Operand {
+pub enum Term {
     /// A value in the statement's text, such as `'open'`.
     Constant,
     /// A column of another table, or the result of a subquery.
@@ -19,7 +19,7 @@ pub struct Comparison {
     pub column: String,
     /// PostgreSQL converts the column to another type first.
     pub is_cast: bool,
-    pub with: Operand,
+    pub with: Term,
 }
 
 /// Returns the comparisons that each row of the table `alias` must pass to meet the conditions.
@@ -53,14 +53,14 @@ pub fn has_parameter(expression: &str, parameters: &Cells) -> bool {
         .any(|value| expression == value || expression.contains(&format!("'{value}'")))
 }
 
-fn operand(expression: &str, parameters: &Cells) -> Operand {
+fn operand(expression: &str, parameters: &Cells) -> Term {
     let start = expression.trim_start_matches(['(', '-']);
     if has_parameter(expression, parameters) {
-        Operand::Parameter
+        Term::Parameter
     } else if start.starts_with(|c: char| c == '\'' || c.is_ascii_digit()) {
-        Operand::Constant
+        Term::Constant
     } else {
-        Operand::Computed
+        Term::Computed
     }
 }
 

@@ -6,7 +6,7 @@ mod postgres;
 mod read;
 mod sqlite;
 
-pub use self::comparison::{Comparison, Operand};
+pub use self::comparison::{Comparison, Term};
 pub use self::read::{Access, MANY_ROWS, TableRead};
 use super::{Dialect, Session, Sql};
 use crate::error::Error;

@@ -1,6 +1,6 @@
 //! Reads the plans of MySQL and MariaDB.
 
-use super::comparison::{Operand, comparisons, has_parameter};
+use super::comparison::{Term, comparisons, has_parameter};
 use super::read::{Access, MANY_ROWS, TableRead, json_plan, nodes, texts};
 use crate::database::{Session, Sql};
 use crate::error::Error;
@@ -49,10 +49,10 @@ pub async fn table_reads(session: &mut Session<'_>, sql: &Sql) -> Result<Vec<Tab
         let may_be_joined = has_read_a_row
             && access == Access::Scan
             && own_condition.is_some_and(|own| !has_parameter(own, &sql.parameters))
-            && filtered.iter().all(|found| found.with == Operand::Constant);
+            && filtered.iter().all(|found| found.with == Term::Constant);
         if may_be_joined {
             for comparison in &mut filtered {
-                comparison.with = Operand::Computed;
+                comparison.with = Term::Computed;
             }
         }
         reads.push(TableRead {

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::comparison::{Comparison, Operand};
+use super::comparison::{Comparison, Term};
 use super::read::{Access, TableRead};
 use crate::database::{Cells, Session, Sql};
 use crate::error::Error;
@@ -38,16 +38,16 @@ struct Instruction {
 #[derive(Clone, Copy)]
 enum Register<'a> {
     Column { table: &'a str, column: &'a str },
-    Value(Operand),
+    Value(Term),
 }
 
-const UNKNOWN: Register<'static> = Register::Value(Operand::Computed);
+const UNKNOWN: Register<'static> = Register::Value(Term::Computed);
 
 impl Register<'_> {
-    fn operand(self) -> Operand {
+    fn operand(self) -> Term {
         match self {
             Register::Value(operand) => operand,
-            Register::Column { .. } => Operand::Computed,
+            Register::Column { .. } => Term::Computed,
         }
     }
 }
@@ -125,7 +125,7 @@ impl<'a> Trace<'a> {
             // This scan runs backwards, and may end after one row, as for `max(id)`.
             "Last" => self.access(tree, Access::Search),
             "SeekGE" | "SeekGT" | "SeekLE" | "SeekLT" => {
-                if (p3..p3 + p4).all(|key| self.operand(key) == Operand::Constant) {
+                if (p3..p3 + p4).all(|key| self.operand(key) == Term::Constant) {
                     self.access(tree, Access::Search);
                 }
                 if tree.is_none() {
@@ -148,13 +148,13 @@ impl<'a> Trace<'a> {
                 });
                 self.registers.insert(p3, column.unwrap_or(UNKNOWN));
             }
-            "String8" | "Integer" | "Int64" | "Real" | "Blob" => self.load(p2, Operand::Constant),
-            "Variable" => self.load(p2, Operand::Parameter),
+            "String8" | "Integer" | "Int64" | "Real" | "Blob" => self.load(p2, Term::Constant),
+            "Variable" => self.load(p2, Term::Parameter),
             "Copy" | "SCopy" => self.load(p2, self.operand(p1)),
             "Cast" => self.load(p1, self.operand(p1)),
-            "Null" | "Rowid" | "IdxRowid" => self.load(p2, Operand::Computed),
+            "Null" | "Rowid" | "IdxRowid" => self.load(p2, Term::Computed),
             "Function" | "PureFunc" | "Concat" | "Add" | "Subtract" | "Multiply" | "Divide" => {
-                self.load(p3, Operand::Computed);
+                self.load(p3, Term::Computed);
             }
             "Eq" | "Ne" => {
                 self.compare(self.register(p1), self.register(p3));
@@ -172,7 +172,7 @@ impl<'a> Trace<'a> {
         }
     }
 
-    fn load(&mut self, register: usize, operand: Operand) {
+    fn load(&mut self, register: usize, operand: Term) {
         self.registers.insert(register, Register::Value(operand));
     }
 
@@ -180,7 +180,7 @@ impl<'a> Trace<'a> {
         self.registers.get(&number).copied().unwrap_or(UNKNOWN)
     }
 
-    fn operand(&self, register: usize) -> Operand {
+    fn operand(&self, register: usize) -> Term {
         self.register(register).operand()
     }
 
