@@ -384,14 +384,12 @@ async fn an_invoice_that_has_changed_since_the_backup_waits_for_a_person() -> Re
     for (id, amount) in [("lower", 200), ("paid", 500), ("part", 200)] {
         test.transfer(id, amount).await?;
     }
-    test.expect_balances(&["lower PENDING due=300", "part REVIEW due=300"])
+    test.expect_balances(&["lower REVIEW due=300", "part REVIEW due=300"])
         .await?;
-    ctl(
-        &test,
-        "invoice answer part --still-owed 3.00",
-        0,
-        &["PENDING"],
-    )?;
+    for id in ["lower", "part"] {
+        let answer = format!("invoice answer {id} --still-owed 3.00");
+        ctl(&test, &answer, 0, &["PENDING"])?;
+    }
     test.retry_all()?;
     assert_eq!(test.intents("succeeded").await?, ["lower", "part", "same"]);
     test.expect_balances(&["gone CANCELLED", "lower PAID", "paid PAID", "part PAID"])

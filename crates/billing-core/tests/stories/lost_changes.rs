@@ -61,7 +61,7 @@ fn the_undo_of_a_wrong_repeat_asks_again() {
 }
 
 #[test]
-fn a_later_decline_proves_the_amount_and_the_customer() {
+fn a_later_decline_proves_only_a_debt_that_needs_no_correction() {
     declined(
         "
          1s  fix sees pi_2 unpaid of 80 on inv            => PENDING
@@ -69,10 +69,47 @@ fn a_later_decline_proves_the_amount_and_the_customer() {
          3s  op states inv of 50 late                     => corrected
          3s  step of inv                                  => CheckLostChange 50, pi_3
          4s  op states inv of 50 to ben late formerly cus-1 => corrected
-         4s  step of inv                                  => none
-         5s  op records transfer t1 of 10 on inv          => PENDING
+         4s  step of inv                                  => CheckLostChange 50, pi_3
+         5s  clerk accepts due of 50 on inv               => PENDING
     ",
     );
+}
+
+#[test]
+fn a_decline_for_another_customer_proves_nothing() {
+    declined(
+        "
+         1s  fix sees pi_2 unpaid of 80 to ben on inv     => REVIEW
+    ",
+    );
+}
+
+#[test]
+fn a_new_transfer_is_not_taken_for_the_lost_one() {
+    declined(
+        "
+         1s  fix sees pi_2 unpaid of 50 on inv            => REVIEW
+         2s  op records transfer t2 of 30 on inv         => REVIEW
+         2s  step of inv                                  => CheckLostChange 50, pi_2
+         3s  op records transfer t1 of 30 on inv        => REVIEW
+         4s  clerk accepts due of 20 on inv               => PENDING
+    ",
+    );
+}
+
+#[test]
+fn a_change_that_comes_before_the_sign_may_be_new_too() {
+    for (change, reply) in [
+        ("records transfer t1 of 30 on inv", "PENDING"),
+        ("states inv of 50 late", "corrected"),
+    ] {
+        declined(&format!(
+            "
+         1s  op {change}                                  => {reply}
+         2s  fix sees pi_2 unpaid of 50 on inv            => REVIEW
+        "
+        ));
+    }
 }
 
 #[test]
@@ -84,11 +121,13 @@ fn an_invoice_that_the_backup_lacks_waits_for_its_debt() {
          0s  step of same                                 => StateDebt 0
          0s  case of same                                 => question
          1s  app requests same of 80 by pm_1              => submitted
+         1s  step of same                                 => none
          2s  fix sees pi_2 unpaid of 50 on lower          => WAITING
          3s  app requests lower of 80 by pm_1             => unchanged
          3s  app requests lower of 80 by pm_1             => unchanged
          3s  step of lower                                => CheckLostChange 80, pi_2
-         4s  app records credit c1 of 30 on lower         => PENDING
+         4s  app records credit c1 of 30 on lower         => REVIEW
+         4s  clerk accepts due of 50 on lower             => PENDING
          5s  fix sees pi_3 cancelled on gone              => WAITING
          6s  op cancels gone                              => CANCELLED
     ",
@@ -96,7 +135,7 @@ fn an_invoice_that_the_backup_lacks_waits_for_its_debt() {
 }
 
 #[test]
-fn a_workers_scan_ends_the_question_only_by_the_proven_amount() {
+fn a_workers_scan_ends_no_question() {
     check(
         "
         from release 5
@@ -107,7 +146,7 @@ fn a_workers_scan_ends_the_question_only_by_the_proven_amount() {
          2s  db reports open of 50                        => corrected
          2s  step of open                                 => CheckLostChange 50, pi_1
          2s  db reports lower of 50                       => corrected
-         2s  balance of lower                             => PENDING, owed 50, due 50
+         2s  step of lower                                => CheckLostChange 50, pi_2
     ",
     );
 }

@@ -136,12 +136,7 @@ impl Ledger {
             ..stated
         });
         if invoice.is_untouched() {
-            let reply = self.store_debt(invoice, &submit);
-            if invoice.is_in_review_for_lost_change() {
-                // The new version may be the one that the provider shows.
-                self.change_money(invoice, MoneyChangeCause::Other, |_, _| {});
-            }
-            return Ok(reply);
+            return Ok(self.store_debt(invoice, &submit));
         }
         self.correct_late(invoice, &before, &submit);
         Ok(Reply::Corrected)

@@ -3,7 +3,8 @@
 //!
 //! The provider shows that something has happened to an invoice, and not what. So the invoice is in
 //! REVIEW while anything is due, until an operator confirms that amount or the provider proves it.
-//! A part payment or a statement alone ends nothing, because a second change may be lost too.
+//! A part payment or a correction ends nothing, because the ledger cannot tell a repeat from a new
+//! one.
 
 use super::account::Account;
 use super::status::MoneyChangeCause;
@@ -94,14 +95,19 @@ impl Invoice {
     }
 
     /// Whether the provider proves the debt: the newest attempt of the lost log has asked this
-    /// customer for exactly the amount due, and no worker has cancelled it.
+    /// customer for exactly the amount due, and no worker has cancelled it. An invoice with an
+    /// entry or a correction has no proof, because that may be newer than the attempt.
     ///
-    /// For example, 50 were declined after a transfer of 30. A debt of 80 is not charged until that
-    /// transfer is recorded again.
+    /// For example, 50 of 80 were declined after a lost transfer of 30. A new transfer of 30 also
+    /// leaves 50 due, but only 20 are owed.
     pub(super) fn explains_lost_change(&self, account: &Account) -> bool {
         let Some((debt, change)) = self.submission.as_ref().zip(account.lost_change()) else {
             return false;
         };
+        let is_corrected = self.stated().is_some_and(|stated| stated.revision > 1);
+        if is_corrected || !account.book.lines.is_empty() {
+            return false;
+        }
         match &change.kind {
             LostChangeKind::Unpaid {
                 customer,

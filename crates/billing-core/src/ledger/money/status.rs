@@ -250,7 +250,10 @@ impl Ledger {
             invoice.change().extension.stop_reason = None;
             account = invoice.account();
         }
-        if invoice.explains_lost_change(&account) {
+        // The ledger compares a sign with the debt only once: as soon as it has both.
+        let is_sign = |fact: &Fact| matches!(fact.kind, FactKind::LostChangeFound(_));
+        let is_new_sign = invoice.journal().last().is_some_and(is_sign);
+        if (is_new_sign || is_first_statement) && invoice.explains_lost_change(&account) {
             let due = account.balance.due;
             self.append_from(Origin::Ledger, invoice, FactKind::LostChangeEnded { due });
             account = invoice.account();
