@@ -442,9 +442,30 @@ async fn a_payment_that_recover_cannot_record_holds_its_invoice() -> Result<()> 
     test.charge_again().await?;
     test.expect_balances(&["moved REVIEW due=500"]).await?;
     test.cluster.client.state_debt(to_ben).await?;
-    test.recover("", 0)?;
+    // A late run still records the payment.
+    test.recover("", 1)?;
     assert_eq!(test.intents("succeeded").await?, ["fresh", "moved"]);
     test.expect_balances(&["moved PAID"]).await
+}
+
+#[tokio::test]
+async fn recover_says_when_it_comes_too_late() -> Result<()> {
+    let mut test = TestBed::restorable().await?;
+    test.submit(&["paid"]).await?;
+    test.decline()?;
+    back_up(&test.cluster).await?;
+    test.transfer("paid", 500).await?;
+    test.decline()?;
+
+    test.restore().await?;
+    test.cluster.client.allow_charges("in haste").await?;
+    test.worker("recover")?
+        .expect(1, &["came too late", "stop the workers"])?;
+    let late = test.recover("--allow-charges", 1)?;
+    assert_eq!(late["ready"], false);
+    assert_eq!(late["charges_allowed"], true);
+    assert_eq!(late["next_steps"][0]["action"], "repeat_lost_changes");
+    Ok(())
 }
 
 #[tokio::test]

@@ -53,7 +53,8 @@ pub struct Recovery {
     /// The backup's last change.
     pub backup_at: Timestamp,
     pub restored_at: Timestamp,
-    /// No payment at this provider account would be charged again.
+    /// No payment at this provider account would be charged again, and the run has looked for the
+    /// signs of lost changes. It can do that only before charges are allowed.
     pub ready: bool,
     pub charges_allowed: bool,
     /// Why the ledger is not ready.
@@ -122,9 +123,11 @@ pub async fn recover(
     }
     let report = reconcile(client, gate, comparison, steps).await?;
 
+    // The comparison reads this flag itself, so an operator may have set it since the first read.
+    let is_late = client.ledger(false).await?.charges_allowed;
     let again_in_s = (!wait.is_zero()).then(|| wait.as_secs() + 1);
     let (obstacles, next_steps): (Vec<_>, _) =
-        obstacles(&report, again_in_s, options.allow_charges)
+        obstacles(&report, again_in_s, options.allow_charges, is_late)
             .into_iter()
             .map(|(why, step)| (format!("{why}: {}", step.advice("")), step))
             .unzip();
@@ -147,7 +150,7 @@ pub async fn recover(
         backup_at: Timestamp::from_second(restore.backup_s)?,
         restored_at: Timestamp::from_second(restore.restored_s)?,
         ready,
-        charges_allowed: allow || ledger.charges_allowed,
+        charges_allowed: allow || is_late,
         obstacles,
         next_steps,
         again_in_s,
@@ -157,13 +160,20 @@ pub async fn recover(
 }
 
 /// Returns each reason why charges must not be allowed yet, with the operator's next step.
-/// `allows_charges`: no operator reads the list before this run allows them.
+/// `allows_charges`: no operator reads the list before this run allows them. `is_late`: they are
+/// allowed already.
 fn obstacles(
     report: &Report,
     again_in_s: Option<u64>,
     allows_charges: bool,
+    is_late: bool,
 ) -> Vec<(String, OperatorStep)> {
     let mut obstacles = Vec::new();
+    if is_late {
+        let why = "charges were allowed before this run, so it came too late to hold the invoices \
+                   that may have changed";
+        obstacles.push((why.to_owned(), OperatorStep::RepeatLostChanges));
+    }
     if let Some(in_s) = again_in_s {
         let why = "a request of an old worker can still succeed";
         obstacles.push((why.to_owned(), OperatorStep::RecoverAgain { in_s }));

@@ -73,6 +73,9 @@ pub enum OperatorStep {
     FollowNotices,
     /// Check that the provider's key is that of the workers.
     CheckKey,
+    /// Stop the workers and repeat all lost changes, unless `recover` has also run before charges
+    /// were allowed.
+    RepeatLostChanges,
 }
 
 impl OperatorStep {
@@ -118,6 +121,7 @@ impl OperatorStep {
             OperatorStep::FollowFindings => "do what the findings say, then run this command again".to_owned(),
             OperatorStep::FollowNotices => "do what the list says, then run `billingctl cluster allow-charges`".to_owned(),
             OperatorStep::CheckKey => "check that the key belongs to the workers' account".to_owned(),
+            OperatorStep::RepeatLostChanges => "if this command has also run for this account before that, only its list is left to do. Otherwise stop the workers now. Repeat each correction, transfer, credit note and cancellation that your books show since the backup, and record the payments that your own programs took for invoices that the backup lacks. Then start the workers, and run `billing-worker reconcile --since DATE --fix`".to_owned(),
         }
     }
 }
