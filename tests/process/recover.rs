@@ -533,3 +533,46 @@ async fn a_wrong_booking_of_a_lost_invoice_needs_a_person_until_its_row_is_open(
     assert_eq!(stored().await?, 0);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_wrong_booking_of_a_known_invoice_is_not_given_up() -> Result<()> {
+    let mut test = TestBed::restorable().await?;
+    let shop = Shop::sqlite()?;
+    open_shop(&shop, &[POOR]).await?;
+    shop.edit_mapping("url_env = \"DATABASE_URL\"", "sqlite = 'shop.db'")?;
+    let source = source_flag(&shop);
+    let work = format!("{CHARGE} {source} --yes");
+    test.worker(&work)?.expect(0, &[])?;
+    back_up(&test.cluster).await?;
+    ctl(&test, "invoice paid 1 --reference typo", 0, &[])?;
+    test.worker(&work)?.expect(0, &[])?;
+
+    test.restore().await?;
+    test.worker(&format!("recover {source} --allow-charges"))?
+        .expect(0, &["look typo up"])?;
+    test.worker(&work)?;
+    test.expect_balances(&["1 REVIEW due=8000"]).await?;
+    test.worker(&format!("reconcile --since 7d --wait 0s {source}"))?
+        .expect(1, &["look typo up"])?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_lost_split_of_a_payment_at_the_provider_needs_a_person() -> Result<()> {
+    let mut test = TestBed::restorable().await?;
+    let shop = Shop::sqlite()?.with_invoices(1).await?;
+    let source = source_flag(&shop);
+    test.worker(&format!("{CHARGE} {source} --yes"))?
+        .expect(0, &["charged=1"])?;
+    back_up(&test.cluster).await?;
+    // A worker has booked a share of the first row's payment.
+    shop.sql("INSERT INTO invoices (id) VALUES (2)").await?;
+    shop.sql("UPDATE invoices SET status = 'paid', billing_fence = 1, billing_reference = (SELECT billing_reference FROM invoices WHERE id = 1) WHERE id = 2").await?;
+
+    test.restore().await?;
+    let report = &test.recover(&source, 0)?["report"];
+    let finding = &report["findings"][0];
+    assert_eq!(finding["invoice_id"], "2", "{report}");
+    assert_eq!(finding["next_step"]["action"], "check_booking", "{report}");
+    Ok(())
+}

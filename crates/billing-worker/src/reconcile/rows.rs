@@ -69,7 +69,7 @@ pub async fn compare_rows(
         let mut found = Vec::new();
         for ids in ids.chunks(BATCH_ROWS) {
             let plans = rows.plan_ids(ids).await?;
-            found.extend(plans.iter().filter_map(|planned| finding(planned, gate)));
+            found.extend(findings(client, gate, &plans).await?);
         }
         let may_follow = found
             .iter()
@@ -89,7 +89,38 @@ pub async fn recheck_row(
     let mut rows = RowPlanner::new(client, source, gate.is_live());
     rows.setup.may_change_ledger = false;
     let plans = rows.plan_ids(&[id.to_string()]).await?;
-    Ok((plans.iter().filter_map(|planned| finding(planned, gate))).collect())
+    findings(client, gate, &plans).await
+}
+
+/// Returns the findings of these plans. If a row is booked with a payment that the ledger has on
+/// another invoice, a restore has lost a split, and `--fix` cannot record that.
+async fn findings(client: &Client, gate: &Gate, plans: &[RowPlan]) -> Result<Vec<Finding>> {
+    let mut findings = Vec::new();
+    for planned in plans {
+        let Some(mut found) = finding(planned, gate) else {
+            continue;
+        };
+        if found.next_step == Some(OperatorStep::Fix)
+            && let Some(reference) = lost_booking(planned)
+        {
+            let mut holders = pin!(client.find_invoices(reference, ""));
+            if holders.try_next().await?.is_some() {
+                let reference = reference.to_owned();
+                found = found.advise(OperatorStep::CheckBooking { reference });
+            }
+        }
+        findings.push(found);
+    }
+    Ok(findings)
+}
+
+/// Returns the payment that the row names, if its invoice has no record of that.
+fn lost_booking(RowPlan { ledger, row, .. }: &RowPlan) -> Option<&str> {
+    let reference = row.reference.as_deref()?;
+    let is_known = ledger
+        .stated()
+        .is_some_and(|invoice| invoice.knows_payment(reference));
+    (!is_known).then_some(reference)
 }
 
 /// Brings the ledger in step with the rows of the findings `NotBooked` and `RowLost`: the rows that
@@ -145,7 +176,8 @@ pub async fn submit_lost_failures(
 
 /// Returns the finding that follows from a row's plan. `None`: the database has the invoice's money
 /// right, even if its row is not charged.
-fn finding(RowPlan { ledger, row, step }: &RowPlan, gate: &Gate) -> Option<Finding> {
+fn finding(planned: &RowPlan, gate: &Gate) -> Option<Finding> {
+    let RowPlan { ledger, row, step } = planned;
     let invoice = ledger.stated();
     let mut references = invoice.map(StatedInvoice::payment_ids).unwrap_or_default();
     if references.is_empty() {
@@ -176,7 +208,11 @@ fn finding(RowPlan { ledger, row, step }: &RowPlan, gate: &Gate) -> Option<Findi
         _ => return None,
     };
     // Any other reference is that of a transfer, or the application's own.
-    let is_at_provider = references.iter().any(|id| gate.is_payment_id(id));
+    let lost = lost_booking(planned);
+    let is_at_provider = match lost {
+        Some(id) => gate.is_payment_id(id),
+        None => references.iter().any(|id| gate.is_payment_id(id)),
+    };
     let (kind, next_step) = match question {
         RowQuestion::OtherOwner | RowQuestion::OtherSource(_) => return None,
         _ if question.is_other_debt() && invoice?.has_attempt_or_entry() => {
@@ -206,9 +242,9 @@ fn finding(RowPlan { ledger, row, step }: &RowPlan, gate: &Gate) -> Option<Findi
         }
         RowQuestion::Rehearsal if has_booked_payment(row) => (BookedOnly, OperatorStep::ReopenRow),
         RowQuestion::LedgerLacksPayment if is_at_provider => (BookedOnly, OperatorStep::Fix),
-        // A restore has lost the invoice with its transfer, and perhaps with the undo of that.
-        RowQuestion::LedgerLacksPayment if invoice.is_none() => {
-            let reference = row.reference.clone()?;
+        // A restore has lost the transfer, and perhaps the undo of that.
+        RowQuestion::LedgerLacksPayment if lost.is_some() => {
+            let reference = lost?.to_owned();
             (BookedOnly, OperatorStep::CheckBooking { reference })
         }
         RowQuestion::Overpaid { .. } | RowQuestion::PaymentLost(_) => {

@@ -102,6 +102,14 @@ impl StatedInvoice {
         strings(&self.facts.payments)
     }
 
+    /// Whether the ledger has a record of this payment or transfer, even a struck one.
+    pub fn knows_payment(&self, id: &str) -> bool {
+        let facts = &self.facts;
+        // Release 1 has no entries.
+        let mut payments = facts.payments.iter().chain(&facts.struck_payments);
+        facts.entry(id).is_some() || payments.any(|known| known.as_str() == id)
+    }
+
     /// Whether the row's reference is the id of a payment or transfer that is not struck.
     pub fn is_payment_named_in(&self, row: &Row) -> bool {
         row.names_any(&self.payment_ids())

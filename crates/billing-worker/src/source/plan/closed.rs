@@ -57,6 +57,9 @@ impl<'a> InvoiceAndRow<'a> {
             return RowStep::Report(report);
         }
         let is_cancelled = invoice.has_status(InvoiceStatus::Cancelled);
+        if sums.due > 0 && !is_cancelled && self.is_closed_by_lost_booking() {
+            return RowStep::Ask(RowQuestion::LedgerLacksPayment);
+        }
         if setup.may_change_ledger && self.may_report_closing() {
             let report = self.closed_report();
             let is_news = !self.ledger_has(&report) || (report.void && sums.due > 0);
@@ -92,6 +95,18 @@ impl<'a> InvoiceAndRow<'a> {
             _ if row.is_void() => RowQuestion::VoidWithoutPayment(invoice.debt.clone()),
             _ => RowQuestion::ClosedWithoutPayment(invoice.debt.clone()),
         })
+    }
+
+    /// Whether billingd's own tables show that a worker has closed the row with a payment of which
+    /// the ledger has no record.
+    ///
+    /// For example, a restore has lost a mistaken transfer of 80 and its undo. A report of the
+    /// closed row would give the 80 up.
+    fn is_closed_by_lost_booking(self) -> bool {
+        let InvoiceAndRow { invoice, row, .. } = self;
+        let mut named = row.reference.iter();
+        has_booked_payment(row)
+            && named.any(|id| row.booked.contains(id) && !invoice.knows_payment(id))
     }
 
     /// Whether the application has no row with this id.

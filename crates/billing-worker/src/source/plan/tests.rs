@@ -135,6 +135,11 @@ const TABLE: &str = "
 
     # The ledger is restored.
     unknown                                 | paid names=ours                | LedgerLacksPayment
+    pending 80 new                          | paid names=typo                | LedgerLacksPayment
+    failed 80                               | paid names=typo                | LedgerLacksPayment
+    pending 80, wire 30                     | paid names=typo                | LedgerLacksPayment
+    cancelled 80 owed=0 new                 | paid names=typo                | Nothing
+    pending 80 new                          | paid names=cash version_1      | Cancel
     awaiting, ours 80                       | open 80                        | open 80
     awaiting, ours 80                       | open 80 unfenced               | PaymentLost
     awaiting, ours 80                       | open 80 unfenced date=1        | PaymentLost
