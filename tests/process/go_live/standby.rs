@@ -54,6 +54,8 @@ async fn an_interrupted_restore_of_a_standby_is_repeated_and_loses_nothing() -> 
          1$ systemctl stop billing-worker billingd => 0"
     ))?;
     let interrupt = site.path().join("2/interrupt");
+    let decided = site.path().join("2/var/lib/billingd-restoring/decided");
+    let mut was_decided = false;
     let mut tried = String::new();
     loop {
         fs::write(&interrupt, &tried)?;
@@ -64,13 +66,22 @@ async fn an_interrupted_restore_of_a_standby_is_repeated_and_loses_nothing() -> 
             finished.expect(0, &["The old data is in"])?;
             break;
         }
+        if decided.exists() {
+            was_decided = true;
+            site.check(&format!(
+                "2$ echo sk_live_other | {RESTORE} => 2 => has another key
+                 2$ echo other >other.backup; {RESTORE} other.backup --keep-key => 2 => has other data"
+            ))?;
+        }
         // The name of the last step's folder has the time.
         if tried.contains("--no-target-directory") {
-            site.check(&format!("2$ {RESTORE} => 0 => Finishing the restore"))?;
+            site.check(&format!(
+                "2$ {RESTORE} </dev/null => 0 => Finishing the restore"
+            ))?;
             break;
         }
     }
-    assert!(tried.lines().count() >= 20, "{tried}");
+    assert!(was_decided && tried.lines().count() >= 20, "{tried}");
     let both = are("PAID", "inv-1 inv-2");
     site.eventually(0, &format!("{AT_STANDBY}; {both}")).await?;
     site.check(&format!(
