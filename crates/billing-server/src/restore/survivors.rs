@@ -11,12 +11,12 @@ use billing_proto::v1::cluster_service_client::ClusterServiceClient;
 use billing_proto::v1::report_service_client::ReportServiceClient;
 use billing_tls::Credentials;
 use futures::future::join_all;
-use tonic::{Code, Status};
+use tonic::{Code, Response, Status};
 
 use crate::join::{channel, is_denied};
 use crate::raft::Peer;
 
-/// For all calls to one member.
+/// For each call to a member.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Ends each refusal that `--even-if-older` overrides.
 pub const OR_DISCARD: &str = "or pass --even-if-older to give those entries up";
@@ -60,12 +60,13 @@ pub struct LostCluster {
 pub enum Answer {
     /// It runs, and has the ledger.
     Runs {
-        /// `None` before version 0.5.
+        /// `None` before version 0.5, or if a ready member does not tell it.
         cluster: Option<String>,
         is_ready: bool,
         log: LogEnd,
     },
-    /// It runs, and refuses this node's certificate or needs a token.
+    /// It runs, and does not tell where its log ends. For example, it refuses this node's
+    /// certificate or needs a token.
     Denies(String),
     /// No node of this ledger answers at its address.
     Silent(String),
@@ -75,12 +76,10 @@ impl LostCluster {
     /// Asks all other members at the same time.
     pub async fn ask(&self, env: &Env, credentials: &Credentials) -> BTreeMap<u64, Answer> {
         let answers = self.others.iter().map(async |(&node, peer)| {
-            let asked = ask(env, credentials, &peer.client, &self.ledger_id);
-            let answer = match within(&*env.clock, ANSWER_TIMEOUT, asked).await {
-                Some(Ok(answer)) => answer,
-                Some(Err(status)) if is_denied(&status) => Answer::Denies(status.message().into()),
-                Some(Err(status)) => Answer::Silent(status.message().into()),
-                None => Answer::Silent("no answer in time".into()),
+            let answer = match ask(env, credentials, &peer.client, &self.ledger_id).await {
+                Ok(answer) => answer,
+                Err(status) if is_denied(&status) => Answer::Denies(status.message().into()),
+                Err(status) => Answer::Silent(status.message().into()),
             };
             (node, answer)
         });
@@ -176,6 +175,7 @@ impl LostCluster {
     }
 }
 
+/// Fails if the member does not tell its status.
 async fn ask(
     env: &Env,
     credentials: &Credentials,
@@ -183,21 +183,38 @@ async fn ask(
     ledger_id: &str,
 ) -> Result<Answer, Status> {
     let channel = channel(env, credentials, address)?;
-    let status = ClusterServiceClient::new(channel.clone())
-        .get_status(v1::GetStatusRequest {})
-        .await?
-        .into_inner();
+    let mut cluster = ClusterServiceClient::new(channel.clone());
+    let status = in_time(env, cluster.get_status(v1::GetStatusRequest {})).await?;
     if status.ledger_id != ledger_id {
         let why = format!("the node there does not have ledger {ledger_id}");
         return Ok(Answer::Silent(why));
     }
-    let replication = ReportServiceClient::new(channel)
-        .get_replication(v1::GetReplicationRequest::default())
-        .await;
+    let mut reports = ReportServiceClient::new(channel);
+    let request = v1::GetReplicationRequest::default();
+    let replication = in_time(env, reports.get_replication(request)).await;
+    Ok(running_member(&status, replication))
+}
+
+async fn in_time<T>(
+    env: &Env,
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, Status> {
+    match within(&*env.clock, ANSWER_TIMEOUT, call).await {
+        Some(answer) => answer.map(Response::into_inner),
+        None => Err(Status::deadline_exceeded("no answer in time")),
+    }
+}
+
+/// Returns the answer of a member that has told its status. It runs, even if the second call fails.
+fn running_member(
+    status: &v1::GetStatusResponse,
+    replication: Result<v1::GetReplicationResponse, Status>,
+) -> Answer {
+    let is_ready = status.not_ready.is_empty() && status.leader_id != 0;
     let replication = match replication {
-        Ok(response) => Some(response.into_inner()),
-        Err(status) if status.code() == Code::Unimplemented => None,
-        Err(status) => return Err(status),
+        Ok(told) => Some(told),
+        Err(error) if is_ready || error.code() == Code::Unimplemented => None,
+        Err(error) => return Answer::Denies(error.message().into()),
     };
     let log = LogEnd {
         leader: replication
@@ -207,11 +224,11 @@ async fn ask(
             .as_ref()
             .map_or(status.last_log_index, |told| told.last_log_index),
     };
-    Ok(Answer::Runs {
+    Answer::Runs {
         cluster: replication.map(|told| told.cluster),
-        is_ready: status.not_ready.is_empty() && status.leader_id != 0,
+        is_ready,
         log,
-    })
+    }
 }
 
 #[cfg(test)]
@@ -269,6 +286,22 @@ mod tests {
         ] {
             let verdict = verdict(9, first, false);
             assert!(verdict.contains(expected), "{expected}: {verdict}");
+        }
+    }
+
+    #[test]
+    fn a_member_that_tells_only_its_status_counts_as_running() {
+        for (leader_id, expected) in [
+            (1, "refused: node 1 is in a running cluster"),
+            (0, "refused: 2 of 3 voters are left"),
+        ] {
+            let status = v1::GetStatusResponse {
+                leader_id,
+                ..Default::default()
+            };
+            let first = running_member(&status, Err(Status::unavailable("busy")));
+            let verdict = verdict(2, first, true);
+            assert!(verdict.starts_with(expected), "{verdict}");
         }
     }
 
