@@ -188,8 +188,11 @@ impl InvoiceReview<'_, '_> {
                 self.ask(Request::ConfirmDue(amount));
             }
             NextStepKind::RecordLostEntries => self.record_transfers(),
-            // The operator has repeated every lost request by now.
-            NextStepKind::CheckLostChange => self.ask(Request::ConfirmDue(amount)),
+            // The operator confirms no more than the shop's books show as open.
+            NextStepKind::CheckLostChange if amount <= truth.unpaid_most() => {
+                self.ask(Request::ConfirmDue(amount));
+            }
+            NextStepKind::CheckLostChange => self.record_transfers(),
             NextStepKind::SplitPayment | NextStepKind::TakeShare => self.split(step)?,
             NextStepKind::AcceptRise => self.ask(Request::AcceptRise(amount)),
             NextStepKind::DecideVoidRow => self.decide_void_row(debt),

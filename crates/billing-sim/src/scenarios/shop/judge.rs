@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use billing_client::v1::{self, InvoiceStatus, NextStepKind};
+use billing_client::v1::{self, InvoiceStatus, LostChangeKind, NextStepKind};
 use billing_core::{AuditEvent, IdempotencyKey, ObjectId};
 
 use super::application::Form;
-use super::books::{Payments, text};
+use super::books::{Payment, Payments, text};
 use super::debt::{Debt, DebtSums, Way, statement_in};
 use super::methods::{Block, Methods, NEW_CUSTOMER};
 use super::table::Table;
@@ -358,7 +358,7 @@ impl Ending<'_> {
             }
             NextStepKind::RecordLostEntries => self.was_lost,
             NextStepKind::CheckLostChange => {
-                self.was_lost && payment.is_some_and(|payment| payment.ours)
+                self.was_lost && payment.is_some_and(|payment| self.shows_lost_change(payment))
             }
             NextStepKind::KeepOrRefund => {
                 is_outside && (self.truth.cancelled || debt.closed_with.is_some())
@@ -384,6 +384,21 @@ impl Ending<'_> {
             _ => false,
         };
         (!has_cause).then(|| "nothing calls for this step".to_owned())
+    }
+
+    /// Whether this is billingd's payment for the debt, and is as the ledger's sign describes it.
+    fn shows_lost_change(&self, payment: &Payment) -> bool {
+        let in_ledger = self.in_ledger.as_ref();
+        let sign = in_ledger.and_then(|state| state.journal.as_ref()?.lost_change.as_ref());
+        let mut of_debt = self.payments.of(&self.debt.id);
+        let fits = sign.is_some_and(|sign| match sign.kind() {
+            LostChangeKind::Cancelled => payment.status == "canceled",
+            LostChangeKind::Unpaid => payment.amount == sign.amount_minor.unsigned_abs(),
+            LostChangeKind::DebitRefused => of_debt.any(|payment| payment.was_declined),
+            LostChangeKind::Unsettled => true,
+            LostChangeKind::Unspecified => false,
+        });
+        fits && payment.ours && payment.invoice == self.debt.id
     }
 
     /// The sum of the transfers of [`Exemption::HiddenTransfer`].

@@ -178,8 +178,8 @@ fn started(shop: &Shop, invoice: &str) -> usize {
         .count()
 }
 
-/// Confirms the amount due of each invoice that asks about a lost change. The operator has repeated
-/// every request, and the workers have read the rows.
+/// Confirms the amount due of each invoice that asks about a lost change, unless the shop's books
+/// show less. The operator has repeated every request, and the workers have read the rows.
 fn confirm_lost_changes(shop: &mut Shop) -> Result<()> {
     shop.wait_for_operator()?;
     let has_sign = |invoice: &InvoiceBalance| {
@@ -190,9 +190,12 @@ fn confirm_lost_changes(shop: &mut Shop) -> Result<()> {
         return Ok(());
     }
     shop.run_for(VISIT)?;
+    shop.read_books()?;
     for (debt, in_ledger) in shop.read_invoices()?.into_iter().enumerate() {
         let step = in_ledger.and_then(|invoice| invoice.next_step);
-        if let Some(step) = step.filter(|step| step.kind() == NextStepKind::CheckLostChange) {
+        if let Some(step) = step.filter(|step| step.kind() == NextStepKind::CheckLostChange)
+            && step.amount_minor.unsigned_abs() <= shop.standing(debt).unpaid_most()
+        {
             shop.ask(debt, Request::ConfirmDue(step.amount_minor.unsigned_abs()));
             shop.wait_for_operator()?;
             shop.debts[debt].needs_call = shop.debts[debt].way == Way::Api;
