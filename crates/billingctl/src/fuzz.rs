@@ -28,7 +28,9 @@ pub fn invoices(bytes: &[u8]) {
                 assert!(early || taken.is_ok(), "{taken:?}");
                 line.number
             }
-            LineOutcome::Skipped(skipped) | LineOutcome::Settled(skipped, _) => skipped.line,
+            LineOutcome::Skipped(skipped)
+            | LineOutcome::Settled(skipped, _)
+            | LineOutcome::NotInOpen(skipped, _) => skipped.line,
             LineOutcome::Broken(broken) => {
                 assert!(!broken.reason.is_empty());
                 broken.line

@@ -201,7 +201,7 @@ fn preview(lines: InvoiceLines<impl Read>) -> Option<String> {
         match outcome {
             LineOutcome::Invoice(line) => return described(line),
             LineOutcome::Broken(broken) => first_broken = first_broken.or(Some(broken)),
-            LineOutcome::Settled(..) | LineOutcome::Skipped(_) => {}
+            LineOutcome::Settled(..) | LineOutcome::NotInOpen(..) | LineOutcome::Skipped(_) => {}
         }
     }
     first_broken.map(|Broken { line, reason }| format!("line {line} is then broken: {reason}"))
@@ -333,7 +333,15 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
             Ok(LineOutcome::Broken(broken)) => submission.broken(broken),
             Ok(LineOutcome::Skipped(skipped)) => submission.skipped(skipped, format),
             Ok(LineOutcome::Settled(skipped, invoice_id)) => {
-                submission.add_settled(skipped.line, invoice_id).await;
+                submission
+                    .add_settled(skipped.line, invoice_id, SkipCause::Settled)
+                    .await;
+                submission.skipped(skipped, format);
+            }
+            Ok(LineOutcome::NotInOpen(skipped, invoice_id)) => {
+                submission
+                    .add_settled(skipped.line, invoice_id, SkipCause::NotInOpen)
+                    .await;
                 submission.skipped(skipped, format);
             }
             Err(error) => {
@@ -390,6 +398,30 @@ pub async fn generated(mut context: Context<'_, '_>, plan: &Plan) -> Result<Exit
     verdict
 }
 
+/// Why the file does not charge an invoice.
+#[derive(Clone, Copy)]
+enum SkipCause {
+    Settled,
+    NotInOpen,
+}
+
+impl SkipCause {
+    /// What the operator should do if the cluster would still charge the invoice. A status such as
+    /// `On hold` shows no payment: marking that invoice as paid would lose the debt.
+    fn advice(self, invoice_id: &str) -> String {
+        let id = quoted(invoice_id);
+        let paid = format!("run billingctl invoice paid {id} --reference TEXT");
+        match self {
+            SkipCause::Settled => format!("{paid}, or cancel it"),
+            SkipCause::NotInOpen => format!(
+                "its status is not in --open, which does not stop the charge: if the customer has \
+                 paid, {paid}; if nothing is owed, cancel it; add the status to --open only if \
+                 every row that has it is unpaid"
+            ),
+        }
+    }
+}
+
 /// A file that is being submitted.
 struct Submission<'a> {
     /// None: a dry run. Called only when the file has an invoice.
@@ -400,8 +432,8 @@ struct Submission<'a> {
     /// The file's amounts may be what remains after payments and credits.
     has_open_amounts: bool,
     batch: Vec<Line>,
-    /// The next settled invoices to look up, with their lines. None: a dry run, or a look-up failed.
-    settled: Option<BTreeMap<String, u64>>,
+    /// The next skipped invoices to look up, with their lines. None: a dry run, or a look-up failed.
+    settled: Option<BTreeMap<String, (u64, SkipCause)>>,
 }
 
 impl<'a> Submission<'a> {
@@ -430,18 +462,18 @@ impl<'a> Submission<'a> {
         }
     }
 
-    async fn add_settled(&mut self, line: u64, invoice_id: String) {
+    async fn add_settled(&mut self, line: u64, invoice_id: String, cause: SkipCause) {
         if let Some(settled) = &mut self.settled
             && InvoiceId::new(&invoice_id).is_ok()
         {
-            settled.entry(invoice_id).or_insert(line);
+            settled.entry(invoice_id).or_insert((line, cause));
             if settled.len() >= BATCH_INVOICES {
                 self.check_settled().await;
             }
         }
     }
 
-    /// Reports the settled invoices that an earlier file submitted, and that a worker would charge.
+    /// Reports the skipped invoices that an earlier file submitted, and that a worker would charge.
     async fn check_settled(&mut self) {
         use v1::InvoiceStatus::{Cancelled, Paid};
         let (Some(cluster), Some(lines)) = (self.cluster, self.settled.take()) else {
@@ -460,13 +492,13 @@ impl<'a> Submission<'a> {
         };
         self.settled = Some(BTreeMap::new());
         for invoice_id in open {
-            let id = quoted(&invoice_id);
+            let (line, cause) = lines[&invoice_id];
             self.refused(RefusedLine {
-                line: lines[&invoice_id],
+                line,
                 reason: format!(
                     "invoice {invoice_id} was submitted before, and can still be charged"
                 ),
-                next: format!("run billingctl invoice paid {id} --reference TEXT, or cancel it"),
+                next: cause.advice(&invoice_id),
                 invoice_id,
             });
         }
@@ -755,4 +787,26 @@ async fn with_status(
         .try_collect()
         .await?;
     Ok(found.into_iter().flatten().collect())
+}
+
+#[test]
+fn a_status_that_open_lacks_is_not_taken_for_a_payment() {
+    let file = "invoice_id,customer_id,amount_minor,currency,status\n\
+                a,c,100,EUR,On hold\nb,c,250,EUR,Paid\nd,c,70,EUR,Sent\n";
+    let sheet = crate::args::InvoiceSheet {
+        open: vec!["Sent".to_owned()],
+        ..Default::default()
+    };
+    let (lines, _) = InvoiceLines::open(file.as_bytes(), &sheet).expect("a header");
+    let mut outcomes = Invoices::read(lines, |_| {}).expect("a good file");
+    assert!(matches!(
+        outcomes.next(),
+        Some(Ok(LineOutcome::NotInOpen(..)))
+    ));
+    assert!(matches!(
+        outcomes.next(),
+        Some(Ok(LineOutcome::Settled(..)))
+    ));
+    let advice = SkipCause::NotInOpen.advice("a");
+    assert!(advice.contains("if the customer has paid, run"), "{advice}");
 }

@@ -51,6 +51,11 @@ pub enum Content {
         id: String,
         cause: String,
     },
+    /// An invoice with a status that `--open` lacks. It may still be owed.
+    NotInOpen {
+        id: String,
+        cause: String,
+    },
     /// An estimate, a payment or a credit note.
     OtherDocument {
         id: String,
@@ -75,6 +80,7 @@ impl Content {
         match self {
             Content::Item { id, .. }
             | Content::Settled { id, .. }
+            | Content::NotInOpen { id, .. }
             | Content::OtherDocument {
                 id,
                 may_reduce_invoice: true,
@@ -332,6 +338,7 @@ impl<R: Read> InvoiceLines<R> {
                 let content = match self.content(&cells, &all) {
                     Ok(content) => content,
                     Err(NotOwed::Settled(cause)) => Content::Settled { id, cause },
+                    Err(NotOwed::NotInOpen(cause)) => Content::NotInOpen { id, cause },
                     Err(NotOwed::Unclear(reason)) => {
                         // A label is no further line of the invoice above it.
                         if !id.is_empty() {
@@ -448,7 +455,7 @@ impl<R: Read> InvoiceLines<R> {
             return Err(NotOwed::Settled(quoted(cell)));
         }
         if self.statuses.leaves_out(status) {
-            return Err(NotOwed::Settled(format!(
+            return Err(NotOwed::NotInOpen(format!(
                 "{} is not in --open",
                 quoted(status)
             )));

@@ -22,6 +22,8 @@ use crate::args::{InvoiceSheet, ItemAmounts};
 pub enum NotOwed {
     /// The cell that says so.
     Settled(String),
+    /// The cell with a status that `--open` lacks. The invoice may be paid or unpaid.
+    NotInOpen(String),
     /// What the operator must decide or correct.
     Unclear(String),
 }

@@ -33,6 +33,8 @@ pub enum LineOutcome {
     Invoice(Line),
     /// With the id of an invoice that is no longer owed.
     Settled(Skipped, String),
+    /// With the id of an invoice whose status `--open` lacks. It may still be owed.
+    NotInOpen(Skipped, String),
     Skipped(Skipped),
     Broken(Broken),
 }
@@ -170,6 +172,9 @@ impl Invoices {
             Content::Settled { id, cause } => {
                 return Some(LineOutcome::Settled(nothing(&id, &cause), id));
             }
+            Content::NotInOpen { id, cause } => {
+                return Some(LineOutcome::NotInOpen(nothing(&id, &cause), id));
+            }
             Content::OtherDocument { id, cause, .. } => {
                 return Some(LineOutcome::Skipped(nothing(&id, &cause)));
             }
@@ -258,7 +263,10 @@ fn add_to_groups(groups: &mut HashMap<IdHash, Group>, line: &ParsedLine) {
                 group.obstacle.get_or_insert((line.number, "is broken"));
             }
             (
-                Content::Settled { .. } | Content::OtherDocument { .. } | Content::Skipped { .. },
+                Content::Settled { .. }
+                | Content::NotInOpen { .. }
+                | Content::OtherDocument { .. }
+                | Content::Skipped { .. },
                 _,
             ) => {
                 group

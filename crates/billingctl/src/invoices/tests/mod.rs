@@ -27,7 +27,7 @@ pub fn invoices(file: &[u8]) -> Vec<v1::Invoice> {
     lines
         .filter_map(|entry| match entry.expect("a slice has no I/O errors") {
             LineOutcome::Invoice(line) => Some(line.invoice),
-            LineOutcome::Skipped(_) | LineOutcome::Settled(..) => None,
+            LineOutcome::Skipped(_) | LineOutcome::Settled(..) | LineOutcome::NotInOpen(..) => None,
             LineOutcome::Broken(broken) => {
                 panic!("{broken:?} in {}", String::from_utf8_lossy(file))
             }
@@ -64,7 +64,7 @@ fn read(file: impl AsRef<[u8]>, flags: &str) -> Vec<String> {
                 "{number}: {invoice_id} {customer_id} {amount_minor} {currency} {due} {priority}"
             ))
         }
-        LineOutcome::Skipped(_) | LineOutcome::Settled(..) => None,
+        LineOutcome::Skipped(_) | LineOutcome::Settled(..) | LineOutcome::NotInOpen(..) => None,
         LineOutcome::Broken(broken) => Some(format!("{}! {}", broken.line, broken.reason)),
     });
     proposal
