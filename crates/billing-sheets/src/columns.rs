@@ -54,10 +54,14 @@ impl Heading<'_> {
     }
 
     /// For each of the first rows, the cell below this heading and the cell at `other` in `names`.
+    /// A cell that a short row lacks is empty.
     pub fn values_beside(&self, other: usize) -> impl Iterator<Item = (&str, &str)> {
-        self.rows
-            .iter()
-            .filter_map(move |row| Some((row.get(self.place)?.as_str(), row.get(other)?.as_str())))
+        self.rows.iter().map(move |row| {
+            (
+                row.get(self.place).map_or("", String::as_str),
+                row.get(other).map_or("", String::as_str),
+            )
+        })
     }
 }
 

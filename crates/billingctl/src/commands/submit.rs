@@ -284,6 +284,7 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
     if let Some(proposal) = proposal {
         let mut what = vec![format!("{name} seems to need {}", proposal.flags)];
         what.extend(preview(lines));
+        what.extend(proposal.doubt);
         what.extend(ignored_columns);
         // A pipe cannot be read a second time.
         if !streams.stdin_is_terminal || bytes.is_none() {

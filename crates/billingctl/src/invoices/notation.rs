@@ -14,7 +14,7 @@ use jiff::{
 
 use super::{
     columns::{AMOUNT, COLUMNS, CURRENCY, Cells, DUE_AT},
-    headings::currency_in,
+    headings::{currency_in, may_be_running_balance},
 };
 use crate::args::{Amounts, Dates, InvoiceSheet};
 
@@ -26,6 +26,8 @@ pub struct SuggestedFlags {
     pub sheet: InvoiceSheet,
     /// The new flags, as the operator would type them.
     pub flags: String,
+    /// What the operator must check first, because the file does not show it.
+    pub doubt: Option<String>,
 }
 
 pub struct Notation {
@@ -78,6 +80,13 @@ impl Notation {
         signs.dedup();
         let lacks_currency = header.heading(CURRENCY).is_none() && sheet.currency.is_none();
         let asks_for_column = lacks_currency && !currency_headings.is_empty();
+        let doubt = (header.proposal.is_some() && may_be_running_balance(heading)).then(|| {
+            format!(
+                "{} may be a running balance that includes earlier rows: use it as the amount only \
+                 if it is what each invoice alone still owes",
+                quoted(heading)
+            )
+        });
         let heading = quoted(heading);
         let mut sheet = sheet.clone();
         let mut flags = Vec::new();
@@ -157,8 +166,16 @@ impl Notation {
         }
         let flags = (!flags.is_empty()).then(|| flags.join(" "));
         if questions.is_empty() {
-            return Ok((notation, flags.map(|flags| SuggestedFlags { sheet, flags })));
+            return Ok((
+                notation,
+                flags.map(|flags| SuggestedFlags {
+                    sheet,
+                    flags,
+                    doubt,
+                }),
+            ));
         }
+        questions.extend(doubt);
         questions.extend(flags.map(|flags| format!("if this is right, also pass {flags}")));
         Err(format!("line {}: {}", header.line, questions.join("; ")))
     }

@@ -131,8 +131,38 @@ fn is_amount(cell: &str) -> bool {
     thousandths(cell) != [None; 2] && !is_date(cell)
 }
 
-/// Whether a balance grows by the amount of each row, as in a statement of account. For invoices of
-/// 80 and 50 it shows 80 and 130, and 210 would be charged.
+/// A row of what may be a statement of account. Amounts are in thousandths, without their signs.
+struct StatementRow {
+    balance: u64,
+    /// The difference between the row's amount and its payment or credit.
+    change: u64,
+    /// The balance cannot be what remains of the row's amount.
+    exceeds_amount: bool,
+}
+
+impl StatementRow {
+    fn parse(balance: &str, amount: &str, credit: &str) -> Option<StatementRow> {
+        let number = |cell: &str| thousandths(cell).into_iter().flatten().next();
+        let is_negative = amount.starts_with(['-', '−', '(']) || amount.ends_with('-');
+        let balance = number(balance)?;
+        let amount = number(amount).unwrap_or(0);
+        Some(StatementRow {
+            balance,
+            change: amount.abs_diff(number(credit).unwrap_or(0)),
+            exceeds_amount: balance > amount || (is_negative && balance > 0),
+        })
+    }
+
+    fn follows(&self, before: &StatementRow) -> bool {
+        self.exceeds_amount
+            && self.change > 0
+            && before.balance > 0
+            && before.balance.abs_diff(self.balance) == self.change
+    }
+}
+
+/// Whether a balance rises or falls by the amount of a row, as in a statement of account. For
+/// invoices of 80 and 50 it shows 80 and 130, and 210 would be charged.
 fn is_running_balance(heading: &Heading) -> bool {
     if !may_be_running_balance(heading.text) {
         return false;
@@ -140,21 +170,32 @@ fn is_running_balance(heading: &Heading) -> bool {
     let is_row_amount = |name: &str| {
         (names_amount(name) || is_one_of("gross net debit charge charges invoiced soll", name))
             && !contains_any(NOT_OWED, name)
+            && name != heading.name
     };
-    let follows = |(before, _): (u64, u64), (balance, amount): (u64, u64)| {
-        before > 0 && amount > 0 && before.checked_add(amount) == Some(balance)
+    let is_credit = |name: &str| contains_any("paid payment received credit haben zahlung", name);
+    let is_statement = |amount_place: usize, credit_place: Option<usize>| {
+        let credits = credit_place
+            .into_iter()
+            .flat_map(|place| heading.values_beside(place))
+            .map(|(_, credit)| credit)
+            .chain(iter::repeat(""));
+        let rows: Vec<StatementRow> = heading
+            .values_beside(amount_place)
+            .zip(credits)
+            .filter_map(|((balance, amount), credit)| StatementRow::parse(balance, amount, credit))
+            .collect();
+        // The newest row may come first.
+        iter::zip(&rows, rows.iter().skip(1))
+            .any(|(upper, lower)| lower.follows(upper) || upper.follows(lower))
     };
-    let number = |cell: &str| thousandths(cell).into_iter().flatten().next();
-    (0..heading.names.len())
+    let places = || 0..heading.names.len();
+    places()
         .filter(|place| is_row_amount(&heading.names[*place]))
-        .any(|place| {
-            let rows: Vec<_> = heading
-                .values_beside(place)
-                .filter_map(|(balance, amount)| number(balance).zip(number(amount)))
-                .collect();
-            // The newest row may come first.
-            iter::zip(&rows, rows.iter().skip(1))
-                .any(|(upper, lower)| follows(*upper, *lower) || follows(*lower, *upper))
+        .any(|amount_place| {
+            is_statement(amount_place, None)
+                || places()
+                    .filter(|place| is_credit(&heading.names[*place]))
+                    .any(|credit_place| is_statement(amount_place, Some(credit_place)))
         })
 }
 

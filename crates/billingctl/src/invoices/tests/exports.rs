@@ -116,6 +116,27 @@ fn due_dates_are_in_the_chosen_zone_unless_the_file_names_one() {
 }
 
 #[test]
+fn a_plain_balance_is_proposed_only_with_a_doubt_and_never_if_it_runs() {
+    for (rows, is_running) in [
+        ("1,ada,80.00,,80.00\n2,ada,-60.00,,20.00", true),
+        ("1,ada,80.00,,80.00\n2,ada,30.00,,50.00", true),
+        ("1,ada,80.00,,80.00\n2,ada,,30.00,50.00", true),
+        ("2,ada,50.00,20.00,110.00\n1,ada,80.00,,80.00", true),
+        ("1,ada,80.00,,80.00\n2,ben,80.00,30.00,50.00", false),
+        ("1,ada,80.00,,80.00\n2,ben,40.00,,40.00", false),
+        ("1,ada,80.00,,80.00\n2,ben,80.00,80.00,0.00", false),
+    ] {
+        let file = format!("Num,Customer,Invoice Amount,Payment,Balance\n{rows}\n");
+        let flags = Flags::parse_from(["submit", "-", "--currency", "USD"]);
+        let (_, proposal) = InvoiceLines::open(file.as_bytes(), &flags.sheet).expect(rows);
+        let proposal = proposal.expect(rows);
+        let names_balance = proposal.flags.contains("amount=Balance");
+        assert_eq!(names_balance, !is_running, "{rows}");
+        assert_eq!(proposal.doubt.is_some(), names_balance, "{rows}");
+    }
+}
+
+#[test]
 fn an_endless_line_is_refused() {
     let pipe = HEADER.as_bytes().chain(io::repeat(b'x'));
     let error = InvoiceLines::open(pipe, &InvoiceSheet::default()).err();
