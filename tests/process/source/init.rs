@@ -17,6 +17,7 @@ on_all_databases!(
     names_and_values_stay_text,
     no_status_is_invented,
     a_table_needs_no_status,
+    a_line_that_loses_a_number_makes_a_bad_row,
     each_schema_charges_what_is_owed_or_asks,
 );
 on_both_databases!(version_1_guesses_nothing);
@@ -455,6 +456,35 @@ async fn only_an_unedited_draft_is_replaced_and_paths_stay_relative() -> Result<
     );
     shop.source(&["check", "etc/b.toml"])?
         .expect(0, &["1 due"])?;
+    Ok(())
+}
+
+async fn a_line_that_loses_a_number_makes_a_bad_row(shop: Shop) -> Result<()> {
+    shop.sql(&format!(
+        "CREATE TABLE invoices ({PLAIN}, freight decimal(10,2));
+        CREATE TABLE items (invoice_id int, price decimal(10,2), quantity int,
+            FOREIGN KEY (invoice_id) REFERENCES invoices (id));
+        INSERT INTO invoices (id, status) VALUES (1, 'open'), (2, 'paid')"
+    ))
+    .await?;
+    let amount = "--columns=amount=items.price*quantity";
+    for freight in ["--ignore=freight", "--add=freight"] {
+        shop.sql(
+            "DELETE FROM items;
+            INSERT INTO items VALUES (1, 10, 2), (1, 5, 1), (1, 0, NULL), (2, 7, 1)",
+        )
+        .await?;
+        init(&shop, &["--force", amount, freight], &[])?;
+        assert_eq!(shop.owed()?, "1:2500:EUR");
+        for change in [
+            "quantity = NULL WHERE price = 5",
+            "quantity = 1, price = NULL WHERE price = 5",
+            "price = NULL",
+        ] {
+            shop.sql(&format!("UPDATE items SET {change}")).await?;
+            shop.check(1, &["1 bad row"])?;
+        }
+    }
     Ok(())
 }
 

@@ -130,6 +130,7 @@ impl<'a> Drafter<'a> {
             } else {
                 rest
             };
+            let owed = null_if_any(&self.findings.lacks_number, &owed);
             self.findings.expressions.insert("amount", owed);
             return Ok(());
         }
@@ -148,7 +149,16 @@ impl<'a> Drafter<'a> {
         self.findings.amount_is_open |= 2 * cleared > paid
             || (self.findings.sums.iter())
                 .any(|sum| self.findings.status.is_none() || is_payments_table(sum.reference));
-        self.findings.is_unpaid.push(format!("{owed} > 0"));
+        // An invoice with an unknown amount stays in `owed`, so that the worker reports it.
+        let mut is_unpaid = vec![format!("{owed} > 0")];
+        is_unpaid.extend_from_slice(&self.findings.lacks_number);
+        let is_unpaid = if self.findings.lacks_number.is_empty() {
+            is_unpaid.concat()
+        } else {
+            format!("({})", is_unpaid.join(" OR "))
+        };
+        self.findings.is_unpaid.push(is_unpaid);
+        let owed = null_if_any(&self.findings.lacks_number, &owed);
         self.findings.is_paid = self.findings.amount_is_open.then(|| format!("{owed} = 0"));
         self.findings.rest = Some(owed.clone());
         self.findings.expressions.insert("amount", owed);
@@ -422,6 +432,10 @@ impl<'a> Drafter<'a> {
             self.find_unit(sum.reference.table, amount).await?;
             let value = self.rounded(amount, &sum.value(&self.inspector));
             let total = (sum.reference).subquery(&self.inspector, &value, sum.condition.as_deref());
+            // `table_sum` has done this for a product.
+            if sum.quantity.is_none() {
+                self.require_all_lines(&sum);
+            }
             self.findings.added_sums.push(sum);
             (amount, total)
         } else {
@@ -434,6 +448,8 @@ impl<'a> Drafter<'a> {
                 .chain([price])
                 .map(|column| &*column.name);
             self.findings.examined.extend(names);
+            let lacks_factor = self.lacks_factor(self.inspector.table, price, quantity);
+            self.findings.lacks_number.push(lacks_factor);
             let product = self.inspector.product(price, quantity);
             (price, self.rounded(price, &product))
         };
@@ -567,6 +583,16 @@ impl<'a> Drafter<'a> {
             sql.to_owned()
         }
     }
+}
+
+/// SQL: `amount`, or NULL if one of the `conditions` holds. The worker reports a row whose amount is
+/// NULL, and does not charge it.
+fn null_if_any(conditions: &[String], amount: &str) -> String {
+    if conditions.is_empty() {
+        return amount.to_owned();
+    }
+    let any = conditions.join(" OR ");
+    format!("CASE WHEN {any} THEN NULL ELSE {amount} END")
 }
 
 fn names_minor_units(column: &Column) -> bool {

@@ -168,14 +168,18 @@ impl<'a> Drafter<'a> {
         conditions.extend(condition.map(parenthesized));
         let condition = (!conditions.is_empty()).then(|| conditions.join(" AND "));
         let is_negative = self.is_negative(table, amount, condition.as_deref()).await;
-        Ok(TableSum {
+        let sum = TableSum {
             reference,
             amount,
             quantity,
             condition,
             is_deducted,
             is_negative: is_negative.map_err(|error| setup_error!("{text:?}: {error}"))?,
-        })
+        };
+        if quantity.is_some() {
+            self.require_all_lines(&sum);
+        }
+        Ok(sum)
     }
 
     /// Whether the column has negative numbers and no positive one, so that it must be added. Some

@@ -195,6 +195,8 @@ struct Findings<'a> {
     computed_total: Option<String>,
     /// SQL: the columns of `--add`, to be appended to the total.
     added_to_total: String,
+    /// SQL: each is true if a number that the amount needs is NULL.
+    lacks_number: Vec<String>,
     /// SQL: the amount, if the draft computes it and it may be 0.
     rest: Option<String>,
     /// The id is unknown, or several rows have the same.

@@ -4,6 +4,7 @@
 use super::hints::{Hint, is_gross, is_quantity};
 use super::inspector::TableInspector;
 use super::question::{Answer, Question, Setting};
+use super::references::TableSum;
 use super::{Drafter, FileVersion};
 use crate::error::{Error, setup_error};
 use crate::schema::{Column, TableSchema};
@@ -45,6 +46,49 @@ impl TableInspector<'_> {
 }
 
 impl Drafter<'_> {
+    /// Returns the name of `quantity` as `--ignore` takes it.
+    fn quantity_subject(&self, table: &TableSchema, quantity: &Column) -> String {
+        if table.name == self.inspector.table.name {
+            quantity.name.clone()
+        } else {
+            format!("{}.{}", table.name, quantity.name)
+        }
+    }
+
+    /// SQL: a NULL makes the value of a row of `table` unknown. The value is known if the other
+    /// factor is 0, or if the operator has said that a price without a quantity does not count.
+    pub(super) fn lacks_factor(
+        &self,
+        table: &TableSchema,
+        price: &Column,
+        quantity: Option<&Column>,
+    ) -> String {
+        let price = self.inspector.number(price);
+        let Some(quantity) = quantity else {
+            return format!("{price} IS NULL");
+        };
+        let is_optional = self.is_ignored(&self.quantity_subject(table, quantity));
+        let quantity = self.inspector.number(quantity);
+        if is_optional {
+            format!("({price} IS NULL AND {quantity} <> 0)")
+        } else {
+            format!("({price} * {quantity} IS NULL AND coalesce({price}, {quantity}, 1) <> 0)")
+        }
+    }
+
+    /// Leaves an invoice without an amount if the value of one row of `sum` is unknown. SQL's `sum`
+    /// skips such a row: 2 units at 10.00 and NULL units at 5.00 would be charged as 20.00.
+    pub(super) fn require_all_lines(&mut self, sum: &TableSum<'_>) {
+        let mut condition = self.lacks_factor(sum.reference.table, sum.amount, sum.quantity);
+        if let Some(counts) = &sum.condition {
+            condition = format!("{counts} AND {condition}");
+        }
+        let lines = sum
+            .reference
+            .subquery(&self.inspector, "1", Some(condition.as_str()));
+        self.findings.lacks_number.push(format!("EXISTS {lines}"));
+    }
+
     /// Asks if some row has a price and no quantity. Its product is NULL, which a sum leaves out.
     pub(super) async fn ask_about_missing_quantity(
         &mut self,
@@ -55,11 +99,7 @@ impl Drafter<'_> {
         let Some(quantity) = quantity else {
             return Ok(());
         };
-        let subject = if table.name == self.inspector.table.name {
-            quantity.name.clone()
-        } else {
-            format!("{}.{}", table.name, quantity.name)
-        };
+        let subject = self.quantity_subject(table, quantity);
         let lacks_it = format!(
             "{} IS NULL AND {} <> 0",
             self.inspector.name(&quantity.name),
