@@ -18,6 +18,7 @@ on_all_databases!(
     no_status_is_invented,
     a_table_needs_no_status,
     a_line_that_loses_a_number_makes_a_bad_row,
+    a_row_without_days_to_pay_is_a_bad_row,
     each_schema_charges_what_is_owed_or_asks,
 );
 on_both_databases!(version_1_guesses_nothing);
@@ -486,6 +487,19 @@ async fn a_line_that_loses_a_number_makes_a_bad_row(shop: Shop) -> Result<()> {
         }
     }
     Ok(())
+}
+
+async fn a_row_without_days_to_pay_is_a_bad_row(shop: Shop) -> Result<()> {
+    shop.sql(&format!(
+        "CREATE TABLE invoices ({PLAIN}, total_cents int, issued date, due_days int);
+        INSERT INTO invoices (id, status, total_cents, issued, due_days)
+        VALUES (1, 'open', 100, '2024-01-01', 30), (2, 'paid', 200, '2024-01-01', 30)"
+    ))
+    .await?;
+    init(&shop, &["--columns=due=issued+due_days"], &[])?;
+    assert_eq!(shop.owed()?, "1:100:EUR");
+    shop.sql("UPDATE invoices SET due_days = NULL").await?;
+    shop.check(1, &["1 bad row"]).map(drop)
 }
 
 fn list<'a>(table: &'a Value, key: &str) -> &'a [Value] {

@@ -131,7 +131,7 @@ impl<'a> Drafter<'a> {
                 rest
             };
             let owed = null_if_any(&self.findings.lacks_number, &owed);
-            self.findings.expressions.insert("amount", owed);
+            self.set_amount(&owed);
             return Ok(());
         }
         let rest = additions.iter().fold(rest, |sql, (term, _)| sql + term);
@@ -161,8 +161,15 @@ impl<'a> Drafter<'a> {
         let owed = null_if_any(&self.findings.lacks_number, &owed);
         self.findings.is_paid = self.findings.amount_is_open.then(|| format!("{owed} = 0"));
         self.findings.rest = Some(owed.clone());
-        self.findings.expressions.insert("amount", owed);
+        self.set_amount(&owed);
         Ok(())
+    }
+
+    /// Makes `owed` the amount of each row whose days to pay are known. A due date of NULL means
+    /// "at once", so only a missing amount can hold the other rows back in every database.
+    fn set_amount(&mut self, owed: &str) {
+        let amount = null_if_any(self.findings.lacks_days.as_slice(), owed);
+        self.findings.expressions.insert("amount", amount);
     }
 
     /// SQL: the amount before payments, with the columns of `--add`.

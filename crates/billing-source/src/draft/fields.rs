@@ -417,7 +417,14 @@ impl<'a> Drafter<'a> {
         self.findings.examined.extend([&start.name, days]);
         let days = match days.parse::<u16>() {
             Ok(days) => days.to_string(),
-            Err(_) => format!("coalesce({}, 0)", self.days(days).await?),
+            Err(_) => {
+                let sql = self.days(days).await?;
+                self.findings.lacks_days = Some(format!("{sql} IS NULL"));
+                self.findings.notes.push(format!(
+                    "a row for which {days:?} is NULL gets no amount, and is reported as a bad row"
+                ));
+                sql
+            }
         };
         let name = self.inspector.name(&start.name);
         let time = if start.is_integer() {

@@ -197,6 +197,8 @@ struct Findings<'a> {
     added_to_total: String,
     /// SQL: each is true if a number that the amount needs is NULL.
     lacks_number: Vec<String>,
+    /// SQL: the days to pay are NULL.
+    lacks_days: Option<String>,
     /// SQL: the amount, if the draft computes it and it may be 0.
     rest: Option<String>,
     /// The id is unknown, or several rows have the same.
