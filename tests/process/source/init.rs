@@ -19,6 +19,7 @@ on_all_databases!(
     a_table_needs_no_status,
     a_line_that_loses_a_number_makes_a_bad_row,
     a_row_without_days_to_pay_is_a_bad_row,
+    no_statement_sets_a_generated_column,
     each_schema_charges_what_is_owed_or_asks,
 );
 on_both_databases!(version_1_guesses_nothing);
@@ -500,6 +501,32 @@ async fn a_row_without_days_to_pay_is_a_bad_row(shop: Shop) -> Result<()> {
     assert_eq!(shop.owed()?, "1:100:EUR");
     shop.sql("UPDATE invoices SET due_days = NULL").await?;
     shop.check(1, &["1 bad row"]).map(drop)
+}
+
+async fn no_statement_sets_a_generated_column(shop: Shop) -> Result<()> {
+    shop.sql(&format!(
+        "CREATE TABLE invoices ({PLAIN}, total decimal(10,2), amount_paid decimal(10,2),
+            balance decimal(10,2) GENERATED ALWAYS AS (total - amount_paid) STORED);
+        INSERT INTO invoices (id, status, total, amount_paid)
+        VALUES (1, 'open', 100, 40), (2, 'paid', 30, 30)"
+    ))
+    .await?;
+    let said = init(&shop, &[], &[])?;
+    assert!(said.contains("generated column \"balance\""), "{said}");
+    assert!(!file(&shop)?.contains("balance - :amount"), "{said}");
+    assert_eq!(shop.owed()?, "1:6000:EUR");
+
+    shop.sql(
+        "CREATE TABLE payments (invoice_id int, net decimal(10,2),
+            amount decimal(10,2) GENERATED ALWAYS AS (net * 2) STORED,
+            FOREIGN KEY (invoice_id) REFERENCES invoices (id));
+        INSERT INTO payments (invoice_id, net) VALUES (1, 20), (2, 15)",
+    )
+    .await?;
+    let run = shop.source(&["init", "--force", "--payments=payments.amount"])?;
+    let warning = "no INSERT can set the generated column";
+    assert!(run.stderr.contains(warning), "{}", run.stderr);
+    Ok(())
 }
 
 fn list<'a>(table: &'a Value, key: &str) -> &'a [Value] {

@@ -235,6 +235,8 @@ struct Findings<'a> {
     /// The amount is what remains after earlier payments.
     amount_is_open: bool,
     changes: Vec<ColumnChange<'a>>,
+    /// The invoice's generated columns, which no statement may set.
+    generated: BTreeSet<String>,
     /// What `owed` reads in other tables, as in a GRANT: `SELECT (id, code) ON currencies`.
     reads: Vec<(&'a TableSchema, String)>,
     questions: Vec<Question>,

@@ -94,6 +94,11 @@ impl<'a> Drafter<'a> {
             |new: &NewColumn<'_, 'a>| self.chosen_payment_value(new.row, new.column) == Some("");
         let obstacle = if has_trigger {
             Some("a trigger may book the payment again".to_owned())
+        } else if let Some(column) = draft.written_generated_column() {
+            Some(format!(
+                "no INSERT can set the generated column {:?}",
+                column.name
+            ))
         } else if let Some(row) = draft.row_in_other_unit() {
             let name = row.option_name(row.amount);
             let amount = signed(row.is_negative);
@@ -266,6 +271,21 @@ impl<'d, 'a> PaymentDraft<'d, 'a> {
         })?;
         let payer = self.name(payer);
         Some(format!("{payer} = (SELECT {customer} {})", self.invoice()))
+    }
+
+    /// Returns a generated column that an INSERT would have to set, such as the payment's amount.
+    fn written_generated_column(&self) -> Option<&'a Column> {
+        for row in self.rows.all() {
+            for column in &row.table.columns {
+                let new = NewColumn::new(row, column);
+                if matches!(new.default(), Some(ColumnDefault::Computed))
+                    && !matches!(self.value(&new), ColumnValue::Omitted)
+                {
+                    return Some(column);
+                }
+            }
+        }
+        None
     }
 
     fn unknown_columns(&self) -> Vec<NewColumn<'d, 'a>> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::inspector::and;
+use super::payment_catalogue::{ColumnDefault, defaults};
 use super::question::{QUESTIONS_MAX, Round, Setting};
 use super::{ColumnChange, ConfigDraft, Drafter};
 use crate::config::{Config, Location, Unit};
@@ -46,6 +47,7 @@ impl<'a> Drafter<'a> {
             self.change(column, ":paid_at", "NULL");
         }
         self.find("reason")?;
+        self.omit_generated_columns().await?;
         let payer_name = self.payer_name_query().await?;
         let mut parts = vec![HEADING.to_owned()];
         let questions = Round::new(&self.findings.questions, QUESTIONS_MAX).texts();
@@ -175,6 +177,24 @@ impl<'a> Drafter<'a> {
             grants: self.grants(&own_tables),
             ..self.outline().await?
         })
+    }
+
+    /// Keeps the invoice's generated columns out of each UPDATE, and warns if a payment should
+    /// change one. MariaDB refuses such an UPDATE only when it runs, which is after the charge.
+    async fn omit_generated_columns(&mut self) -> Result<(), Error> {
+        let column_defaults = defaults(self.inspector.database, self.inspector.table).await?;
+        for (name, default) in column_defaults {
+            if default != ColumnDefault::Computed {
+                continue;
+            }
+            let changes = &mut self.findings.changes;
+            if changes.iter().any(|change| change.column.name == name) {
+                changes.retain(|change| change.column.name != name);
+                self.findings.notes.push(format!("warning: on_paid cannot set the generated column {name:?}. Make on_paid and on_returned set the columns from which it is computed, and test them with `source check --try-on-copy`"));
+            }
+            self.findings.generated.insert(name);
+        }
+        Ok(())
     }
 
     /// Returns the SQL for `field` in `owed`: the drafted expression, or else the column's name.
@@ -315,7 +335,11 @@ impl<'a> Drafter<'a> {
             .columns
             .get("reason")
             .map(|column| (*column, ":reason".to_owned()));
-        failed.into_iter().chain(reason).collect()
+        failed
+            .into_iter()
+            .chain(reason)
+            .filter(|(column, _)| !self.findings.generated.contains(&column.name))
+            .collect()
     }
 
     fn update(&self, values: &[(&Column, String)], guard: Option<String>) -> Option<String> {
