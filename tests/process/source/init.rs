@@ -19,6 +19,7 @@ on_all_databases!(
     a_table_needs_no_status,
     a_line_that_loses_a_number_makes_a_bad_row,
     a_row_without_days_to_pay_is_a_bad_row,
+    a_partly_paid_row_without_a_total_is_a_bad_row,
     no_statement_sets_a_generated_column,
     each_schema_charges_what_is_owed_or_asks,
 );
@@ -500,6 +501,19 @@ async fn a_row_without_days_to_pay_is_a_bad_row(shop: Shop) -> Result<()> {
     init(&shop, &["--columns=due=issued+due_days"], &[])?;
     assert_eq!(shop.owed()?, "1:100:EUR");
     shop.sql("UPDATE invoices SET due_days = NULL").await?;
+    shop.check(1, &["1 bad row"]).map(drop)
+}
+
+async fn a_partly_paid_row_without_a_total_is_a_bad_row(shop: Shop) -> Result<()> {
+    shop.sql(&format!(
+        "CREATE TABLE invoices ({PLAIN}, total decimal(10,2), amount_paid decimal(10,2));
+        INSERT INTO invoices (id, status, total, amount_paid)
+        VALUES (1, 'open', 100, 40), (2, 'paid', 30, 30)"
+    ))
+    .await?;
+    init(&shop, &[], &[])?;
+    assert_eq!(shop.owed()?, "1:6000:EUR");
+    shop.sql("UPDATE invoices SET total = NULL").await?;
     shop.check(1, &["1 bad row"]).map(drop)
 }
 

@@ -149,16 +149,10 @@ impl<'a> Drafter<'a> {
         self.findings.amount_is_open |= 2 * cleared > paid
             || (self.findings.sums.iter())
                 .any(|sum| self.findings.status.is_none() || is_payments_table(sum.reference));
-        // An invoice with an unknown amount stays in `owed`, so that the worker reports it.
-        let mut is_unpaid = vec![format!("{owed} > 0")];
-        is_unpaid.extend_from_slice(&self.findings.lacks_number);
-        let is_unpaid = if self.findings.lacks_number.is_empty() {
-            is_unpaid.concat()
-        } else {
-            format!("({})", is_unpaid.join(" OR "))
-        };
-        self.findings.is_unpaid.push(is_unpaid);
         let owed = null_if_any(&self.findings.lacks_number, &owed);
+        // An invoice with an unknown amount stays in `owed`, so that the worker reports it.
+        let is_unpaid = format!("coalesce({owed}, 1) > 0");
+        self.findings.is_unpaid.push(is_unpaid);
         self.findings.is_paid = self.findings.amount_is_open.then(|| format!("{owed} = 0"));
         self.findings.rest = Some(owed.clone());
         self.set_amount(&owed);
