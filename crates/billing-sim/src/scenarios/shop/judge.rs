@@ -396,7 +396,7 @@ impl Ending<'_> {
             LostChangeKind::Unpaid => payment.amount == sign.amount_minor.unsigned_abs(),
             LostChangeKind::DebitRefused => of_debt.any(|payment| payment.was_declined),
             LostChangeKind::Unsettled => true,
-            LostChangeKind::Unspecified => false,
+            _ => false,
         });
         fits && payment.ours && payment.invoice == self.debt.id
     }
