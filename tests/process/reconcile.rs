@@ -221,7 +221,9 @@ async fn every_kind_of_difference_is_reported_and_only_proved_ones_are_fixed() -
 #[tokio::test]
 async fn parts_of_a_payment_count_with_their_amounts_and_dates() -> Result<()> {
     let test = TestBed::start(&[]).await?;
-    test.submit(&["double", "goodwill", "plan"]).await?;
+    test.submit(&["double", "goodwill"]).await?;
+    // Repairs run in any order, and an excess asks for a split if its customer has another debt.
+    test.cluster.submit([invoice("plan", "ben", 500)]).await?;
     test.worker("--until-empty")?.expect(0, &["charged=3"])?;
     test.submit(&["cancelled"]).await?;
     test.cluster.client.cancel_invoice("cancelled", "").await?;
