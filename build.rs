@@ -20,6 +20,7 @@ const GROWING: &[&str] = &[
     "billing/v1/debt.proto",
     "billing/v1/journal.proto",
     "billing/v1/collection.proto",
+    "billing/v1/node.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -76,6 +76,7 @@ mod journal;
 mod keeper;
 mod lease_check;
 mod leases;
+mod node_state;
 mod nodes;
 mod overdue;
 mod pages;

@@ -11,8 +11,6 @@ crate::unary::unary! {
         ListGroup(ListGroupRequest) -> ListBalancesResponse,
         ListCustomers(ListCustomersRequest) -> ListCustomersResponse,
         GetDamage(GetDamageRequest) -> GetDamageResponse,
-        GetReplication(GetReplicationRequest) -> GetReplicationResponse,
-        GetAccess(GetAccessRequest) -> GetAccessResponse,
     }
 }
 
@@ -22,24 +20,6 @@ impl Client {
     pub async fn damage_of(&self, address: &str) -> Result<v1::GetDamageResponse, Failure> {
         let damage = self.call_node(address, self.inner.attempt, v1::GetDamageRequest::default());
         damage.await.map_err(Failure::of_read)
-    }
-
-    /// Returns where the log of the node at `address` (`host:port`) ends. The leader also says how
-    /// far each standby lags.
-    pub async fn replication_of(
-        &self,
-        address: &str,
-    ) -> Result<v1::GetReplicationResponse, Failure> {
-        let request = v1::GetReplicationRequest::default();
-        let replication = self.call_node(address, self.inner.attempt, request);
-        replication.await.map_err(Failure::of_read)
-    }
-
-    /// Returns the tokens and the CAs that the node at `address` (`host:port`) accepts. Only the
-    /// roles `operator` and `node` get more of the tokens than a digest.
-    pub async fn access_of(&self, address: &str) -> Result<v1::GetAccessResponse, Failure> {
-        let access = self.call_node(address, self.inner.attempt, v1::GetAccessRequest::default());
-        access.await.map_err(Failure::of_read)
     }
 
     /// The sums of each currency, with up to `declined_max` (at most 20) of its largest declined

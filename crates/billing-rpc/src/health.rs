@@ -10,7 +10,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 /// The names for a health check; the empty name stands for the whole node.
-pub const SERVICES: [&str; 9] = [
+pub const SERVICES: [&str; 10] = [
     "billing.v1.LeaseService",
     "billing.v1.InvoiceService",
     "billing.v1.ChargeService",
@@ -19,6 +19,7 @@ pub const SERVICES: [&str; 9] = [
     "billing.v1.JournalService",
     "billing.v1.CollectionService",
     "billing.v1.ReportService",
+    "billing.v1.NodeService",
     "billing.v1.ClusterService",
 ];
 const HEALTH: &str = "grpc.health.v1.Health";

@@ -11,7 +11,7 @@ use billing_proto::v1::{
     self, balance_service_server as balance, charge_service_server as charge,
     cluster_service_server as cluster, collection_service_server as collection,
     debt_service_server as debt, invoice_service_server as invoice,
-    journal_service_server as journal, lease_service_server as lease,
+    journal_service_server as journal, lease_service_server as lease, node_service_server as node,
     report_service_server as report,
 };
 use tonic::codec::CompressionEncoding;
@@ -74,6 +74,7 @@ pub struct ClientServices {
     pub journals: Arc<dyn journal::JournalService>,
     pub collections: Arc<dyn collection::CollectionService>,
     pub reports: Arc<dyn report::ReportService>,
+    pub node: Arc<dyn node::NodeService>,
     pub cluster: ClusterHandler,
 }
 
@@ -100,6 +101,7 @@ pub fn client_routes(services: ClientServices) -> RoutesBuilder {
         services.collections
     ));
     add!(report::ReportServiceServer::new(services.reports));
+    add!(node::NodeServiceServer::new(services.node));
     add!(cluster::ClusterServiceServer::new(services.cluster));
     routes
 }

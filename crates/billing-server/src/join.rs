@@ -11,7 +11,7 @@ use billing_core::{MembershipReason, Rejection};
 use billing_env::{Env, within};
 use billing_proto::status::{CLUSTER_OF, FOLDER_ID};
 use billing_proto::v1::cluster_service_client::ClusterServiceClient;
-use billing_proto::v1::report_service_client::ReportServiceClient;
+use billing_proto::v1::node_service_client::NodeServiceClient;
 use billing_proto::{Failure, v1};
 use billing_rpc::Connector;
 use billing_store::{Disk, Identity, StoreError};
@@ -177,7 +177,7 @@ impl<'a> Members<'a> {
     /// Asks one member for its tokens and CAs. `None`: it does not tell, as before version 0.5.
     async fn accepted_at(&self, address: &str) -> Result<Option<Accepted>, Status> {
         let (channel, origin) = self.connect(address)?;
-        let mut client = ReportServiceClient::with_origin(channel, origin);
+        let mut client = NodeServiceClient::with_origin(channel, origin);
         let asked = client.get_access(self.request(v1::GetAccessRequest::default()));
         match within(&*self.env.clock, STATUS_TIMEOUT, asked).await {
             Some(Ok(answer)) => Accepted::from_answer(answer.into_inner())
@@ -262,7 +262,7 @@ impl<'a> Members<'a> {
     async fn cluster_name(&self) -> Option<String> {
         for address in self.given {
             let channel = channel(self.env, &self.credentials, address).ok()?;
-            let mut client = ReportServiceClient::new(channel);
+            let mut client = NodeServiceClient::new(channel);
             let asked = client.get_replication(self.request(v1::GetReplicationRequest::default()));
             if let Some(Ok(answer)) = within(&*self.env.clock, STATUS_TIMEOUT, asked).await {
                 return Some(answer.into_inner().cluster);

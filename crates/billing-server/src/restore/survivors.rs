@@ -8,7 +8,7 @@ use std::time::Duration;
 use billing_env::{Env, within};
 use billing_proto::v1;
 use billing_proto::v1::cluster_service_client::ClusterServiceClient;
-use billing_proto::v1::report_service_client::ReportServiceClient;
+use billing_proto::v1::node_service_client::NodeServiceClient;
 use billing_tls::Credentials;
 use futures::future::join_all;
 use tonic::{Code, Response, Status};
@@ -189,9 +189,9 @@ async fn ask(
         let why = format!("the node there does not have ledger {ledger_id}");
         return Ok(Answer::Silent(why));
     }
-    let mut reports = ReportServiceClient::new(channel);
+    let mut node = NodeServiceClient::new(channel);
     let request = v1::GetReplicationRequest::default();
-    let replication = in_time(env, reports.get_replication(request)).await;
+    let replication = in_time(env, node.get_replication(request)).await;
     Ok(running_member(&status, replication))
 }
 

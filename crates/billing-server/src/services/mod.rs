@@ -22,6 +22,7 @@ mod journal;
 mod lease;
 mod list_filter;
 mod membership;
+mod node;
 mod ownership;
 pub(crate) mod page;
 mod pipeline;
@@ -65,7 +66,8 @@ pub fn routes(
         debts: Arc::new(debt::Debts(backend.clone())),
         journals: Arc::new(journal::Journals(backend.clone(), searches.clone())),
         collections: Arc::new(collection::Collections(backend.clone(), Default::default())),
-        reports: Arc::new(report::Reports(backend.clone(), searches, access)),
+        reports: Arc::new(report::Reports(backend.clone(), searches)),
+        node: Arc::new(node::ThisNode(backend.clone(), access)),
         cluster: Arc::new(cluster::Cluster(backend.clone(), readiness)),
     })
 }

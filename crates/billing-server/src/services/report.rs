@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use billing_access::Access;
 use billing_core::{Currency, CustomerId, Day, Group, InvoiceFilter, Ledger, OutOfBounds, Sums};
 use billing_proto::v1::report_service_server::ReportService;
 use billing_proto::{balance, request, status, v1};
@@ -11,12 +10,10 @@ use tonic::{Request, Response, Status};
 use super::archived::{self, disk_failed};
 use super::backend::Backend;
 use super::balance::page_of_balances;
-use super::caller::Caller;
-use super::failures::{call_failed, out_of_bounds};
+use super::failures::out_of_bounds;
 use super::page::PageRequest;
 use super::searches::Searches;
 use super::time_left::{count_from_now, leases_of};
-use crate::accepted::Accepted;
 
 /// Declined invoices of each currency in a report.
 const DECLINED_MAX: u32 = 20;
@@ -27,8 +24,7 @@ const AGES: [Option<u32>; 5] = [None, Some(0), Some(31), Some(61), Some(91)];
 const REPLACE_NODE: &str = "do not restart it, it may not start again. Make a backup, then \
     replace the node while it runs: billingd join --help";
 
-/// Has no `Access` on a node that checks no roles.
-pub struct Reports(pub Backend, pub Arc<Searches>, pub Option<Arc<Access>>);
+pub struct Reports(pub Backend, pub Arc<Searches>);
 
 #[tonic::async_trait]
 impl ReportService for Reports {
@@ -153,43 +149,6 @@ impl ReportService for Reports {
         } else {
             (damage.obstacle.map(|obstacle| obstacle.to_string())).unwrap_or_default()
         };
-        Ok(Response::new(response))
-    }
-
-    async fn get_replication(
-        &self,
-        _request: Request<v1::GetReplicationRequest>,
-    ) -> Result<Response<v1::GetReplicationResponse>, Status> {
-        let node = &self.0.node;
-        let mut response = v1::GetReplicationResponse::default();
-        response.cluster = node.status().cluster;
-        if let Some(last) = node.last_log_id().await.map_err(call_failed)? {
-            response.last_log_term = last.leader_id.term;
-            response.last_log_leader_id = last.leader_id.node_id;
-            response.last_log_index = last.index;
-        }
-        for (node_id, lag) in node.standby_lags() {
-            let mut standby = v1::StandbyLag::default();
-            standby.node_id = node_id;
-            standby.lag_ms = u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);
-            response.standbys.push(standby);
-        }
-        Ok(Response::new(response))
-    }
-
-    async fn get_access(
-        &self,
-        request: Request<v1::GetAccessRequest>,
-    ) -> Result<Response<v1::GetAccessResponse>, Status> {
-        let accepted = Accepted::now(self.2.as_deref(), self.0.node.tls());
-        let lists_tokens = Caller::new(request.extensions())
-            .principal()
-            .is_some_and(billing_rpc::may_read_token_hashes);
-        let mut response = v1::GetAccessResponse::default();
-        response.roles_checked = self.2.is_some();
-        response.tokens_digest = accepted.tokens.digest();
-        response.token_file = lists_tokens.then(|| accepted.tokens.to_string());
-        response.authorities = accepted.authorities;
         Ok(Response::new(response))
     }
 }

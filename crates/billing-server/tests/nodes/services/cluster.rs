@@ -149,6 +149,7 @@ async fn reflection_names_every_service_in_both_versions() -> Result<()> {
         "billing.v1.InvoiceService",
         "billing.v1.JournalService",
         "billing.v1.LeaseService",
+        "billing.v1.NodeService",
         "billing.v1.ReportService",
         "grpc.health.v1.Health",
     ];
