@@ -190,6 +190,7 @@ impl<'a> InvoiceAndRow<'a> {
         match facts.status {
             // The row may be in another database with a table of this name.
             _ if row.has_no_trace() && invoice.predates_0_4() => false,
+            _ if self.may_be_booked_by_hand() => false,
             Some(InvoiceStatus::Paid) => {
                 let is_clear = !setup.was_written || setup.lists_payments || row.is_void();
                 let is_voided = is_all_outside && row.is_void() && !self.is_gone();
@@ -216,6 +217,30 @@ impl<'a> InvoiceAndRow<'a> {
             }
             _ => true,
         }
+    }
+
+    /// Whether a person may have closed the row with a payment of ours that it does not show.
+    ///
+    /// For example, a worker has booked the strike of our 80, and an operator has undone that
+    /// strike. `on_paid` runs only once for a payment, so a person books the 80 again. Only the
+    /// query `payments` could tell that from other money.
+    fn may_be_booked_by_hand(self) -> bool {
+        let InvoiceAndRow {
+            setup,
+            invoice,
+            row,
+        } = self;
+        let facts = &invoice.facts;
+        let counts_again = |id: &String| {
+            let payment = match facts.entry(id) {
+                Some(dispute) if dispute.kind == EntryKind::Dispute => (dispute.payment.as_ref())
+                    .filter(|_| dispute.struck)
+                    .and_then(|payment| facts.entry(payment.as_str())),
+                entry => entry,
+            };
+            payment.is_some_and(|paid| paid.own && !paid.struck && !self.shows_our_payment(paid))
+        };
+        !setup.lists_payments && !row.is_void() && row.returns.keys().any(counts_again)
     }
 
     /// Returns the report that the row is closed. It counts the entries that have closed the row.

@@ -114,6 +114,8 @@ const TABLE: &str = "
     failed 80, page 80 struck               | paid                           | paid page
     failed 80, page 80 struck               | gone                           | paid page
     failed 80, ours 80 struck               | paid undone=ours               | paid
+    paid 80, ours 80                        | paid undone=ours               | ClosedWithoutPayment
+    paid 80, ours 80, lost 80 struck        | paid undone=lost               | ClosedWithoutPayment
     failed 80 closed, page 80 struck counted | paid                          | LossNotInRow
 
     # An operator lowers a booked transfer.
@@ -312,8 +314,9 @@ fn ledger(text: &'static str) -> InLedger {
         if words.has("lost") {
             entry.set_kind(EntryKind::Dispute);
             entry.payment_id = balance.entries.last().unwrap().entry_id.clone();
-            balance.disputed_minor += entry.amount_minor;
-            balance.paid_minor -= entry.amount_minor;
+            let lost = if entry.struck { 0 } else { entry.amount_minor };
+            balance.disputed_minor += lost;
+            balance.paid_minor -= lost;
         } else if entry.struck {
             invoice.struck_references.push(entry.entry_id.clone());
         } else {
