@@ -553,7 +553,17 @@ async fn a_wrong_booking_of_a_known_invoice_is_not_given_up() -> Result<()> {
     test.worker(&work)?;
     test.expect_balances(&["1 REVIEW due=8000"]).await?;
     test.worker(&format!("reconcile --since 7d --wait 0s {source}"))?
-        .expect(1, &["look typo up"])?;
+        .expect(1, &["look typo up", "its event with this reference"])?;
+
+    shop.sql(
+        "UPDATE invoices SET cents = 8000, card = 'pm_card_visa'; DELETE FROM journal;
+        DELETE FROM billingd_results; DELETE FROM billingd_events WHERE reference = 'typo'",
+    )
+    .await?;
+    ctl(&test, "invoice answer 1 --still-owed 80.00", 0, &[])?;
+    ctl(&test, "invoice retry --status PENDING --yes", 0, &[])?;
+    test.worker(&work)?.expect(0, &["charged=1"])?;
+    assert_eq!(shop.sql("SELECT sum(cents) FROM journal").await?, "8000");
     Ok(())
 }
 

@@ -110,7 +110,7 @@ pub fn check_booking(shop: &mut Shop, debt: usize, reference: &str) -> Result<()
     } else if shop.debts[debt].had_mistake {
         shop.book(debt, reference)?;
         let table = shop.table_of(debt).context("it has no row")?;
-        table.delete_result(&shop.debts[debt].id)?;
+        table.delete_booking(&shop.debts[debt].id, reference)?;
     }
     Ok(())
 }

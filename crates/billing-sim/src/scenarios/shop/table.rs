@@ -219,11 +219,13 @@ impl Table {
         ))
     }
 
-    /// Deletes the invoice's row from billingd's table of results, if there is such a table.
-    pub fn delete_result(&self, invoice: &str) -> Result<()> {
+    /// Deletes the invoice's result and this payment's event, if billingd has tables here.
+    pub fn delete_booking(&self, invoice: &str, reference: &str) -> Result<()> {
         if self.has_table_of_results()? {
             let statement = "DELETE FROM billingd_results WHERE invoice_id = ?1";
             self.connection.execute(statement, [invoice])?;
+            let statement = "DELETE FROM billingd_events WHERE invoice_id = ?1 AND reference = ?2";
+            self.connection.execute(statement, [invoice, reference])?;
         }
         Ok(())
     }
