@@ -243,7 +243,7 @@ fn repeat(shop: &mut Shop, requests: Vec<(String, Request)>) -> Result<()> {
     shop.wait_for_operator()
 }
 
-/// Checks each booking that `recover` has listed, unless a repeated request has brought its invoice
+/// Checks each booking that `recover` has listed, unless a repeated request has brought its entry
 /// back.
 fn check_bookings(shop: &mut Shop, findings: &[Finding]) -> Result<()> {
     for finding in findings {
@@ -251,13 +251,18 @@ fn check_bookings(shop: &mut Shop, findings: &[Finding]) -> Result<()> {
         let debt = (shop.debts.iter()).position(|debt| Some(debt.id.as_str()) == id);
         if let Some(OperatorStep::CheckBooking { reference }) = &finding.next_step
             && let Some(debt) = debt
-            && shop.read_invoices()?[debt].is_none()
+            && !has_entry(shop.read_invoices()?[debt].as_ref(), reference)
         {
             check_booking(shop, debt, reference)?;
             shop.wait_for_operator()?;
         }
     }
     Ok(())
+}
+
+fn has_entry(invoice: Option<&InvoiceBalance>, id: &str) -> bool {
+    let balance = invoice.and_then(|invoice| invoice.balance.as_ref());
+    balance.is_some_and(|balance| balance.entries.iter().any(|entry| entry.entry_id == id))
 }
 
 /// Since the restore, only the ledger's own time-outs have changed an invoice.
