@@ -556,8 +556,10 @@ async fn a_wrong_booking_of_a_known_invoice_is_not_given_up() -> Result<()> {
         .expect(1, &["look typo up", "its event with this reference"])?;
 
     shop.sql(
-        "UPDATE invoices SET cents = 8000, card = 'pm_card_visa'; DELETE FROM journal;
-        DELETE FROM billingd_results; DELETE FROM billingd_events WHERE reference = 'typo'",
+        "UPDATE invoices SET cents = 8000, card = 'pm_card_visa';
+        DELETE FROM journal;
+        DELETE FROM billingd_results;
+        DELETE FROM billingd_events WHERE reference = 'typo'",
     )
     .await?;
     ctl(&test, "invoice answer 1 --still-owed 80.00", 0, &[])?;
