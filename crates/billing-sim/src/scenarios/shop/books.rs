@@ -31,7 +31,7 @@ pub struct Charge {
 #[derive(Debug, Clone)]
 pub struct Payment {
     pub id: String,
-    /// The first one, if it lists several.
+    /// The first one, if it lists several, until [`Payments::assign`].
     pub invoice: String,
     pub amount: u64,
     /// In unix seconds.
@@ -98,7 +98,16 @@ impl Payments {
         Ok(Payments(payments.collect()))
     }
 
-    /// The payments whose metadata names this invoice first.
+    /// Gives each payment in `holders` to its invoice there.
+    pub fn assign(&mut self, holders: &BTreeMap<String, String>) {
+        for payment in &mut self.0 {
+            if let Some(invoice) = holders.get(&payment.id) {
+                payment.invoice.clone_from(invoice);
+            }
+        }
+    }
+
+    /// The payments of this invoice.
     pub fn of<'a>(&'a self, invoice: &'a str) -> impl Iterator<Item = &'a Payment> {
         self.0
             .iter()

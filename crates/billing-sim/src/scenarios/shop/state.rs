@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 
 use super::application::Application;
 use super::books::{Payments, text};
-use super::debt::{Debt, DebtSums, Statement, Way, statement_in};
+use super::debt::{Debt, DebtSums, Share, Statement, Way, statement_in};
 use super::judge::{ChargesWhatIsOwed, Ending, Exemption};
 use super::methods::{Methods, VISA};
 use super::operator::{self, Operator, Request};
@@ -103,6 +103,8 @@ pub struct Shop<'w> {
     pub methods: Methods,
     /// The invoices of which a restore has lost records.
     pub lost: BTreeSet<String>,
+    /// The invoice of each payment that has gone to the second id of its list.
+    holders: BTreeMap<String, String>,
     pub reconciliations: Vec<AbortHandle>,
     next_fault: Duration,
     webhooks: Webhooks,
@@ -153,6 +155,7 @@ impl<'w> Shop<'w> {
             workers: WorkerSetup::default(),
             methods: Methods::default(),
             lost: BTreeSet::new(),
+            holders: BTreeMap::new(),
             reconciliations: Vec::new(),
             next_fault: Duration::ZERO,
             webhooks,
@@ -520,7 +523,38 @@ impl<'w> Shop<'w> {
         Ok(())
     }
 
+    /// A payment that lists two invoices belongs to the one on which the ledger records it. That is
+    /// the second one if a restore has lost the first, which then waits for the share instead.
+    fn follow_listed_payments(&mut self) {
+        for second in 0..self.debts.len() {
+            let debt = &mut self.debts[second];
+            let is_recorded = |share: &mut Share| {
+                let mut records = self.world.records().iter();
+                let first = records.find(|seen| {
+                    matches!(&seen.record.what, AuditEvent::Charged { reference } if reference.as_str() == share.payment)
+                });
+                share.is_listed && first.is_some_and(|seen| seen.is_of(&debt.id))
+            };
+            let Some(share) = debt.share.take_if(is_recorded) else {
+                continue;
+            };
+            let holder = debt.id.clone();
+            self.holders.insert(share.payment.clone(), holder.clone());
+            let first = (self.debts.iter_mut())
+                .find(|debt| debt.id == share.paid_invoice && debt.closed_with.is_none());
+            if let Some((first, payment)) = first.zip(self.payments.find(&share.payment)) {
+                first.share = Some(Share {
+                    paid_invoice: holder,
+                    amount: payment.amount - share.amount,
+                    ..share
+                });
+            }
+        }
+        self.payments.assign(&self.holders);
+    }
+
     fn note_debts(&mut self) {
+        self.follow_listed_payments();
         for debt in &mut self.debts {
             let standing = debt.standing(&self.payments, self.world.records());
             let unheard = debt.unrecorded_losses(&self.payments, self.world.records());
