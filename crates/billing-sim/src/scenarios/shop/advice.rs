@@ -49,8 +49,10 @@ impl OperatorSession {
         }
         for (debt, in_ledger) in invoices.iter().enumerate() {
             let id = shop.debts[debt].id.clone();
+            let copy = (shop.debts[debt].sibling).filter(|_| shop.debts[debt].was_reissued);
+            let situation = situation(in_ledger, copy.map(|copy| &invoices[copy]));
             let mut is_new = |step: String| {
-                let line = format!("advice on {id}, {}: {step}", situation(in_ledger));
+                let line = format!("advice on {id}, {situation}: {step}");
                 let is_new = self.taken.insert(line.clone());
                 if is_new {
                     shop.world.note(format_args!("{line}"));
@@ -115,15 +117,20 @@ pub fn check_booking(shop: &mut Shop, debt: usize, reference: &str) -> Result<()
     Ok(())
 }
 
-/// The operator takes a step again only after one of these has changed.
-fn situation(in_ledger: &v1::InvoiceBalance) -> String {
+/// The operator takes a step again only after one of these has changed. The ledger moves a void
+/// row's money to its `copy` only while something is due there.
+fn situation(in_ledger: &v1::InvoiceBalance, copy: Option<&v1::InvoiceBalance>) -> String {
     let is_closed = in_ledger.row_closed;
     let open = in_ledger.row_open_minor;
     let refunded = in_ledger
         .balance
         .as_ref()
         .map_or(0, |balance| balance.refunded_minor);
-    format!("row closed {is_closed}, last open with {open}, refunded {refunded}")
+    let sums_of_copy = copy.and_then(|copy| copy.balance.as_ref());
+    let has_due_copy = sums_of_copy.is_some_and(|sums| sums.due_minor > 0);
+    format!(
+        "row closed {is_closed}, last open with {open}, refunded {refunded}, copy due {has_due_copy}"
+    )
 }
 
 /// The operator with one invoice on the screen.
