@@ -80,7 +80,7 @@ fn clients_can_believe_what_they_are_told_about_leases() -> Result<()> {
 #[ignore = "takes minutes without the optimizer: make sim-events"]
 fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
     /// These had all kinds together. When a change gives them other events, more seeds follow.
-    const SEEDS: [u64; 8] = [110, 18, 117, 104, 10, 106, 3023, 3019];
+    const SEEDS: [u64; 8] = [117, 10, 110, 104, 7, 1, 3019, 3];
     /// Few seeds leave an invoice undisturbed, or have the rarer undos, questions and reasons.
     const STORIES: [u64; 9] = [45, 60, 61, 62, 63, 68, 80, 83, 84];
     let folder = tempfile::tempdir()?;
