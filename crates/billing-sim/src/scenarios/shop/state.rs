@@ -533,7 +533,9 @@ impl<'w> Shop<'w> {
                 let first = records.find(|seen| {
                     matches!(&seen.record.what, AuditEvent::Charged { reference } if reference.as_str() == share.payment)
                 });
-                share.is_listed && first.is_some_and(|seen| seen.is_of(&debt.id))
+                share.is_listed
+                    && self.lost.contains(&share.paid_invoice)
+                    && first.is_some_and(|seen| seen.is_of(&debt.id))
             };
             let Some(share) = debt.share.take_if(is_recorded) else {
                 continue;
