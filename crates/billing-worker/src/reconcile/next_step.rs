@@ -110,7 +110,7 @@ impl OperatorStep {
             OperatorStep::DecideVoidRow => paid_void_row_advice(invoice_id),
             OperatorStep::ReopenRow => "if other money has paid the row, record that with `billingctl invoice paid`. Otherwise open the row again".to_owned(),
             OperatorStep::CheckBooking { reference } => format!(
-                "the ledger lacks this booking, so look {0} up in your books. If that money pays this invoice, repeat its split if it had one, or else record it again: billingctl invoice paid {id} --reference {0} --amount 'AMOUNT CURRENCY' --even-if-unknown. Only if it was a mistake or has gone back, let the row ask for what is still owed, and, if you have billingd's tables, delete the invoice's result and its event with this reference. A worker then charges it",
+                "the ledger lacks this booking, so look {0} up in your books. If that money pays this invoice, repeat its split if it had one, or else record it again: billingctl invoice paid {id} --reference {0} --amount 'AMOUNT CURRENCY' --even-if-unknown. Only if it was a mistake or has gone back, let the row ask for what is still owed, and, if you have billingd's tables, delete the invoice's result and its event with this reference. A worker then charges it, once any question about the invoice is answered",
                 quoted(reference)
             ),
             OperatorStep::AskForRest { due_minor, currency } => lowered_row_advice(&money((*due_minor).into(), currency)),

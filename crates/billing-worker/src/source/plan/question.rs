@@ -180,7 +180,9 @@ impl RowQuestion {
             Self::LedgerLacksPayment => {
                 "run `billing-worker reconcile --fix`, and do what it says about this row"
             }
-            Self::ClosedWithoutPayment(_) => "book it in the application",
+            Self::ClosedWithoutPayment(_) => {
+                "book it in the application under its reference, unless it is there already"
+            }
             Self::VoidWithoutPayment(_) => VOID_ROW_ADVICE,
             Self::LossNotInRow => {
                 "open the row again, record what has replaced the payment, or cancel the invoice"
