@@ -11,11 +11,13 @@ use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use crate::{facts::Facts, table::RELEASES};
 
 /// These files have `non_exhaustive` messages and enums, which may grow.
-const GROWING: [&str; 4] = [
+const GROWING: [&str; 6] = [
     "billing/v1/journal.proto",
     "billing/v1/debt.proto",
     "billing/v1/balance.proto",
     "billing/v1/report.proto",
+    "billing/v1/collection.proto",
+    "billing/v1/node.proto",
 ];
 
 /// Adds the members of each message, enum and service. Of the files in `services_only`, it leaves
