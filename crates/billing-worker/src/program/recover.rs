@@ -30,7 +30,7 @@ pub struct RecoverArgs {
     #[arg(long, value_name = "FILE")]
     source: Option<PathBuf>,
     /// Allow charges if the ledger is ready. Needs the role operator. Pass it only when you have
-    /// repeated what was recorded by hand since the backup, and only for the last provider account.
+    /// repeated what people recorded by hand since the backup, and only for the last provider account.
     #[arg(long)]
     allow_charges: bool,
     /// Accept that the ledger's payments all went through other accounts than --account.

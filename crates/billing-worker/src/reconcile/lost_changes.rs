@@ -2,7 +2,7 @@
 //! what follows from it. Does no I/O.
 //!
 //! Only the invoice's newest attempt counts. A worker cancels an object whenever the debt changes,
-//! so a later attempt shows what was owed after every earlier cancellation.
+//! so a later attempt shows what the customer owed after every earlier cancellation.
 
 use std::collections::BTreeMap;
 
