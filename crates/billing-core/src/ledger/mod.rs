@@ -190,8 +190,9 @@ struct ApplyContext {
     freed: Vec<InvoiceId>,
     /// For `follow_shared_payments`: the new transfers, and the new payments of other programs.
     money_in: Vec<(InvoiceId, Reference)>,
-    /// For `follow_shared_payments`: the invoices whose debt is new or corrected.
-    stated: Vec<InvoiceId>,
+    /// For `follow_shared_payments`: the invoices whose debt is new or corrected, or on which more
+    /// is due than before.
+    newly_due: Vec<InvoiceId>,
     /// For `follow_shared_payments`: the invoices whose shared payments a change concerns.
     sharing: BTreeSet<InvoiceId>,
     /// For `announce_changed`: the changed records that are more than a leased id.
@@ -226,7 +227,7 @@ impl ApplyContext {
             sessions: Vec::new(),
             freed: Vec::new(),
             money_in: Vec::new(),
-            stated: Vec::new(),
+            newly_due: Vec::new(),
             sharing: BTreeSet::new(),
             changed_debts: Vec::new(),
             archived: Vec::new(),
@@ -490,6 +491,10 @@ impl Ledger {
         debug_assert!(
             self.context.freed.is_empty(),
             "serve_freed_invoices must run after a lease has ended"
+        );
+        debug_assert!(
+            self.context.newly_due.is_empty(),
+            "follow_shared_payments must run after money has become due"
         );
         self.rehash_if_many();
         if cfg!(debug_assertions) {

@@ -105,3 +105,68 @@ fn an_invoice_that_lacks_nothing_is_not_asked_about_a_share() {
     "
     ));
 }
+
+#[test]
+fn the_question_about_a_share_returns_when_money_is_due_again() {
+    let ways = [
+        "2s  hook records payment pi_2 of 50 on b                 => PAID
+         3s  hook records dispute du_1 from pi_2 on b             => FAILED",
+        "2s  clerk records transfer t1 of 50 on b                 => PAID
+         3s  clerk strikes t1 of b                                => FAILED",
+    ];
+    for way in ways {
+        check(&format!("
+        {}
+         {way}
+         3s  step of b                                            => TakeShare 50, pi_1, a
+         4s  op requeues b                                        => refused: invoice b has a recorded charge, reference pi_1
+         5s  op splits pi_1 on a to b                             => FAILED
+        ", OVERPAID.replace("release 4", "release 5")));
+    }
+}
+
+#[test]
+fn an_excess_stops_an_invoice_that_is_requeued_after_its_cancellation() {
+    check(
+        "
+        from release 5
+         0s  op submits a of 80                                   => submitted
+         0s  op submits b of 50                                   => submitted
+         0s  clerk revokes b                                      => CANCELLED
+         1s  hook records payment pi_1 of 130 on a                => REVIEW
+             alarm: a pi_1: charged with another sum than invoiced
+         2s  op requeues b                                        => PENDING
+         2s  step of b                                            => TakeShare 50, pi_1, a
+    ",
+    );
+}
+
+#[test]
+fn a_listed_invoice_is_asked_again_whatever_its_amount() {
+    check(
+        "
+        from release 5
+         0s  op submits a of 80                                   => submitted
+         0s  op submits b of 90                                   => submitted
+         1s  clerk records transfer t1 of 80 on a                 => PAID
+         2s  hook records payment pi_1 of 80 on a listing b       => REVIEW
+             alarm: a pi_1: charged a second time
+         3s  clerk records transfer t2 of 90 on b                 => PAID
+         4s  clerk strikes t2 of b                                => FAILED
+         4s  step of b                                            => TakeShare 90, pi_1, a
+    ",
+    );
+}
+
+#[test]
+fn the_question_about_a_share_raises_no_alarm_about_a_right_payment() {
+    check(&format!(
+        "
+        {}
+         2s  hook records payment pi_2 of 50 on b                 => PAID
+         3s  hook records dispute du_1 of 20 from pi_2 on b       => FAILED
+         3s  step of b                                            => TakeShare 20, pi_1, a
+    ",
+        OVERPAID.replace("release 4", "release 5")
+    ));
+}

@@ -50,6 +50,7 @@ impl Ledger {
             });
         }
         self.context.sharing.clear();
+        self.context.newly_due.clear();
     }
 }
 

@@ -216,6 +216,9 @@ impl Ledger {
             }
             self.follow_journal(invoice);
         }
+        if owed.balance.due > account.balance.due {
+            self.context.newly_due.push(invoice.id.clone());
+        }
         invoice.change().collect_again(self.scalars.now);
         invoice.status_reply()
     }

@@ -123,11 +123,7 @@ impl Ledger {
         for payment in std::mem::take(&mut self.context.money_in) {
             self.review_covered_invoices(&payment);
         }
-        for id in std::mem::take(&mut self.context.stated) {
-            for payment in self.earlier_excesses(&id) {
-                self.review_if_covered(&id, &payment);
-            }
-        }
+        self.review_newly_due();
         // An invoice returns to this set only after a question or a part of a share has ended.
         while let Some(holder) = self.context.sharing.pop_first() {
             self.follow_void_row(&holder);
@@ -138,6 +134,18 @@ impl Ledger {
                 let payment = (holder.clone(), offer.id.clone());
                 self.update_shares(&payment, MoneyChangeCause::Other);
                 self.end_idle_questions(&payment, offer.listed.is_some());
+            }
+            self.review_newly_due();
+        }
+    }
+
+    /// Puts into REVIEW each invoice on which money has become due, if an undecided overpayment
+    /// may be meant for it. For example, 130 are paid on an invoice of 80, and a card pays another
+    /// one of 50. If the bank takes those 50 back, the customer's 50 too many may still pay it.
+    fn review_newly_due(&mut self) {
+        for id in std::mem::take(&mut self.context.newly_due) {
+            for payment in self.earlier_excesses(&id) {
+                self.review_if_covered(&id, &payment);
             }
         }
     }
@@ -157,7 +165,8 @@ impl Ledger {
         }
     }
 
-    /// Puts `other` into REVIEW if the excess of this payment could pay all that is due on it.
+    /// Puts `other` into REVIEW if the excess of this payment could pay all that is due on it, or
+    /// some of it if the payment lists `other`.
     fn review_if_covered(&mut self, other: &InvoiceId, payment: &RecordedPayment) {
         let (holder, id) = payment;
         let (Some(paid), Some(open)) = (self.invoice(holder), self.invoice(other)) else {
@@ -165,7 +174,12 @@ impl Ledger {
         };
         let account = paid.account();
         let excess = account.sums.excess().min(paid.left_of(id));
-        let is_covered = open.currency() == paid.currency() && open.balance().due <= excess;
+        let needed = if paid.payment_lists(id, other) {
+            1
+        } else {
+            open.balance().due
+        };
+        let is_covered = open.currency() == paid.currency() && needed <= excess;
         // A share is not offered back to the invoice that has the whole payment.
         let is_decided = account.book.share(id, other).is_some()
             || (account.book.line(id))
@@ -181,12 +195,12 @@ impl Ledger {
         }
     }
 
-    /// Returns the customer's undecided overpayments that may be meant for a debt which is stated
+    /// Returns the customer's undecided overpayments that may be meant for a debt which is due
     /// only now.
     ///
     /// For example, the customer pays 130 on an invoice of 80, and a job then states one of 50. The
     /// 130 may be meant for it. If January's 80 were just paid twice, they are not meant for
-    /// February's 80, unless those were due by then.
+    /// February's 80, unless those were due by then, or the payment lists them.
     fn earlier_excesses(&self, id: &InvoiceId) -> Vec<RecordedPayment> {
         let Some((new, bill)) = self
             .invoice(id)
@@ -218,7 +232,9 @@ impl Ledger {
             {
                 let fits_its_invoice = Some(entry.amount) == invoiced;
                 let was_due = has_due_date && Some(bill.due_at) <= entry.at();
-                if (was_due || !fits_its_invoice) && new.account().book.line(entry.id()).is_none() {
+                let may_be_meant =
+                    was_due || !fits_its_invoice || paid.payment_lists(entry.id(), id);
+                if may_be_meant && new.account().book.line(entry.id()).is_none() {
                     payments.push((paid.id.clone(), entry.id().clone()));
                 }
             }
@@ -339,6 +355,12 @@ impl Invoice {
             .sharing
             .iter()
             .flat_map(|sharing| &sharing.offered)
+    }
+
+    /// Whether this invoice's payment `id` has listed `other` while that was open.
+    fn payment_lists(&self, id: &Reference, other: &InvoiceId) -> bool {
+        let offer = self.offers().find(|offer| offer.id == *id);
+        offer.is_some_and(|offer| offer.listed.iter().flatten().any(|listed| listed == other))
     }
 
     pub(super) fn awaits_split(&self, payment: &RecordedPayment) -> bool {

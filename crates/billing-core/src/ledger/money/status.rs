@@ -261,6 +261,9 @@ impl Ledger {
         self.follow_shared_change(invoice, &account);
 
         let due = account.balance.due;
+        if due > due_before {
+            self.context.newly_due.push(invoice.id.clone());
+        }
         let is_outdated = due != due_before
             || invoice.has_closed_row()
             || invoice.review_reason(&account).is_some();
@@ -472,11 +475,10 @@ impl Ledger {
             reason,
             ReviewReason::RowRaised | ReviewReason::VoidRow | ReviewReason::LostChange
         );
-        // Another customer's payment does not count, so no charge of this invoice is unexpected.
         if is_news
             && !is_about_debt
             && let Some(charge) = invoice.charges.last()
-            && !invoice.account().questions_only_payers()
+            && !invoice.asks_only_about_others()
         {
             self.raise_alarm(&invoice.id, &charge.reference, reason);
         }
@@ -520,6 +522,14 @@ impl Invoice {
             .or(is_raised.then_some(ReviewReason::RowRaised))
             .or(awaits_void_row.then_some(ReviewReason::VoidRow))
             .or(has_lost_change.then_some(ReviewReason::LostChange))
+    }
+
+    /// Whether the review is only about the payments of other customers or other invoices. No charge
+    /// of this invoice is then unexpected.
+    fn asks_only_about_others(&self) -> bool {
+        let account = self.account();
+        let awaits_share = (self.share_question()).is_some_and(|(holder, _)| *holder != self.id);
+        account.questions_only_payers() || (awaits_share && account.review_reason().is_none())
     }
 
     /// Returns to the schedule from before the invoice was closed. Returns whether workers go on:

@@ -116,8 +116,7 @@ impl Ledger {
     }
 
     /// Runs an undo or a correction, and carries it to the invoices that share a payment with this
-    /// one. If more of a payment is left over afterwards, or more is due, the ledger asks again whom
-    /// the customer's overpayments are for.
+    /// one. If more of a payment is left over afterwards, the ledger asks again whom it is for.
     fn mend(
         &mut self,
         id: &InvoiceId,
@@ -128,9 +127,6 @@ impl Ledger {
         let (Some(before), Some(after)) = (before, self.invoice(id).map(Invoice::account)) else {
             return Ok(reply);
         };
-        if after.balance.due > before.balance.due {
-            self.context.stated.push(id.clone());
-        }
         let has_more_left = after.sums.excess() > before.sums.excess();
         for line in (after.book.lines.iter()).filter(|line| line.kind().is_money_in()) {
             let payment = (id.clone(), line.id().clone());

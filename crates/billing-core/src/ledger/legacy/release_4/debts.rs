@@ -88,7 +88,7 @@ impl Ledger {
                 revision: debt.replaces_revision.saturating_add(1),
                 has_due_date: Some(submit.due_at.is_some()),
             });
-            self.context.stated.push(invoice.id.clone());
+            self.context.newly_due.push(invoice.id.clone());
             return Ok(self.store_submission(invoice, submit));
         };
         invoice.check_owner(debt.owner)?;
@@ -110,7 +110,7 @@ impl Ledger {
             let former = invoice.former_payers_after_v4(&submit.customer)?;
             invoice.change().extension.former_payers = Some(former);
         }
-        self.context.stated.push(invoice.id.clone());
+        self.context.newly_due.push(invoice.id.clone());
         invoice.change().extension.stated_by_request = None;
         let mut submit = submit.clone();
         if !is_free {

@@ -115,7 +115,7 @@ impl Ledger {
         for payment in std::mem::take(&mut self.context.money_in) {
             self.review_covered_invoices_v4(&payment);
         }
-        for id in std::mem::take(&mut self.context.stated) {
+        for id in std::mem::take(&mut self.context.newly_due) {
             for payment in self.earlier_excesses_v4(&id) {
                 self.review_if_covered_v4(&id, &payment);
             }
