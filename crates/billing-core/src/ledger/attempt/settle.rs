@@ -22,6 +22,9 @@ use crate::rejection::{Rejection, invalid};
 use crate::reply::{AttemptState, Reply, ReviewReason};
 use crate::rule;
 
+/// The code with which a gate ends the unsent attempt of a cancelled invoice.
+const WITHDRAWN: &str = "withdrawn";
+
 /// The gate's schedule for the attempt that follows a decline.
 #[derive(Clone, Copy)]
 pub(super) struct NextAttempt {
@@ -299,7 +302,11 @@ impl Ledger {
             Retry::After(waits) => (invoice.scheduled_wait(waits), true),
             Retry::Uncounted(wait) => (Some(*wait), false),
         };
-        let decline = counted.then(|| Decline {
+        let is_withdrawn = invoice.has_withdrawn_attempt();
+        // No bank has declined, so workers go on if an operator undoes the cancellation.
+        let is_unsent = is_withdrawn && invoice.has_journal() && ended.code.as_str() == WITHDRAWN;
+        let is_declined = counted && !is_unsent;
+        let decline = is_declined.then(|| Decline {
             code: ended.code.clone(),
             retryable: retry_in.is_some(),
         });
@@ -313,8 +320,7 @@ impl Ledger {
             counted,
         };
         self.append_audit(what, Some(id), settle.token, Some(settle.key.number));
-        let is_withdrawn = invoice.has_withdrawn_attempt();
-        let is_kept = counted && self.keeps_late_decline(invoice);
+        let is_kept = is_declined && self.keeps_late_decline(invoice);
         if is_kept {
             let wait = &mut invoice.change_attempt().extension.wait_after_decline;
             if wait.replace(retry_in).is_none() {
