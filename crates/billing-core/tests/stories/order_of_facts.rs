@@ -119,3 +119,45 @@ fn an_upgrade_that_would_raise_the_amount_due_asks_first() {
     ",
     ));
 }
+
+#[test]
+fn a_late_payment_that_has_gone_back_takes_nothing_from_what_a_cancellation_keeps() {
+    check(
+        "
+        from release 5
+         0s  op submits inv of 80                             => submitted
+         1s  clerk revokes inv                                => CANCELLED
+         4s  op requeues inv                                  => PENDING
+         5s  clerk records transfer t2 of 10 on inv           => PENDING
+         6s  clerk revokes inv                                => CANCELLED
+         7s  clerk records transfer t1 of 130 dated 2s on inv => REVIEW
+             alarm: inv t1: charged although cancelled
+         8s  clerk records refund re_1 of 130 dated 3s from t1 on inv => CANCELLED
+         8s  balance of inv                                   => CANCELLED, owed 10, paid 140, refunded 130
+    ",
+    );
+}
+
+#[test]
+fn a_refund_may_have_come_between_the_losses_of_two_disputes() {
+    check(
+        "
+        from release 5
+         0s  op submits inv of 60                             => submitted
+         1s  clerk records transfer t1 of 80 on inv           => REVIEW
+             alarm: inv t1: charged with another sum than invoiced
+         2s  clerk records transfer t2 of 20 on inv           => REVIEW
+             alarm: inv t2: charged a second time
+         5s  clerk records refund re_1 of 50 from t1 on inv   => PAID
+         7s  clerk records dispute du_1 of 30 dated 3s from t1 on inv => REVIEW
+             alarm: inv t2: charged with another sum than invoiced
+         8s  clerk records dispute du_2 of 20 dated 4s from t2 on inv => REVIEW
+         8s  step of inv                                      => ExplainRefund 20, re_1
+         9s  clerk explains re_1 on inv as gift               => REVIEW
+         9s  step of inv                                      => ExplainRefund 10, re_1
+        10s  clerk explains re_1 on inv as gift               => REVIEW
+        11s  clerk explains re_1 on inv as overpayment        => FAILED
+        11s  balance of inv                                   => FAILED, owed 60, paid 50, refunded 50, disputed 50, due 20
+    ",
+    );
+}

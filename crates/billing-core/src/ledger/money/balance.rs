@@ -126,19 +126,19 @@ impl Reading {
 }
 
 /// What the merchant keeps at a cancellation: the payments that the ledger knew then, less what
-/// banks take from them at any time.
+/// banks take from them at any time, and less the overpayments that went back from them by then.
 ///
 /// An invoice of 86 is cancelled with 33 paid, and 53 more arrive. If a bank then takes 11 of the
 /// 33 back, 22 are owed, and all 53 are to be refunded.
 fn kept_by(book: &Book, cancellation: Cancellation, returned: &Returned) -> u64 {
-    let is_earlier = |line: &&Line| line.counts_since < cancellation.position;
-    let kept = book
-        .payments()
-        .filter(|payment| is_earlier(payment) || payment.is_kept);
-    let given_back = book
-        .refunds()
-        .filter(|refund| is_earlier(refund) || cancellation.has_missed(refund));
-    kept.map(Line::worth)
+    let kept = || book.payments().filter(|line| cancellation.keeps(line));
+    let is_earlier =
+        |line: &Line| line.counts_since < cancellation.position || cancellation.has_missed(line);
+    let given_back = kept()
+        .flat_map(|payment| book.returns_of(payment.id()))
+        .filter(|line| line.is_refund() && is_earlier(line));
+    kept()
+        .map(Line::worth)
         .sum::<u64>()
         .saturating_sub(given_back.map(|refund| returned.by(refund)).sum())
 }

@@ -170,9 +170,18 @@ pub(crate) struct Cancellation {
 impl Cancellation {
     /// Whether the entry is dated before this cancellation, and was reported after it.
     pub fn has_missed(&self, line: &Line) -> bool {
-        line.counts_since > self.position
-            && line.at().map(WallTime::second) < self.at.map(WallTime::second)
-            && !self.by_row
+        line.counts_since > self.position && self.is_later_than(line) && !self.by_row
+    }
+
+    /// Whether the merchant keeps this payment: the ledger knew it at the cancellation, or an
+    /// operator has kept it since. A cancellation never keeps a late payment with a later date,
+    /// because the operator has then answered about a later cancellation.
+    pub fn keeps(&self, payment: &Line) -> bool {
+        payment.counts_since < self.position || (payment.is_kept && self.is_later_than(payment))
+    }
+
+    fn is_later_than(&self, line: &Line) -> bool {
+        line.at().map(WallTime::second) < self.at.map(WallTime::second)
     }
 }
 

@@ -35,23 +35,16 @@ enum Vantage {
     /// By their dates. Two kinds of fact have no exact date.
     ByDates {
         /// The provider dates a lost dispute by its opening. It was lost between then and its
-        /// report.
-        is_lost_at_opening: bool,
+        /// report. Each bit says of one of [`Past::undated_losses`] that it came before the refund.
+        earlier_losses: u8,
         /// The merchant may have known of a split, a won dispute or a failed refund before its
         /// date.
         with_hindsight: bool,
     },
 }
 
-/// The first one gives [`Purposes::by_dates`].
-const VANTAGES: [Vantage; 6] = [
-    Vantage::by_dates(false, false),
-    Vantage::by_dates(false, true),
-    Vantage::by_dates(true, false),
-    Vantage::by_dates(true, true),
-    Vantage::WhenMade,
-    Vantage::WhenReported,
-];
+/// Each undated loss doubles the vantages. So the third and all later ones share one bit.
+const UNDATED_LOSSES_MAX: usize = 3;
 
 impl Purposes {
     /// An operator's explanation replaces what the facts say.
@@ -62,12 +55,7 @@ impl Purposes {
         for refund in refunds {
             let mut possible = match refund.explained {
                 Some(returned) => vec![returned],
-                None => Past {
-                    journal,
-                    book,
-                    refund,
-                }
-                .overpayments(&purposes),
+                None => Past::new(journal, book, refund).overpayments(&purposes),
             };
             for amount in &mut possible {
                 *amount = refund.amount.saturating_sub(refund.sure_gift).min(*amount);
@@ -86,20 +74,13 @@ impl Purposes {
     }
 }
 
-impl Vantage {
-    const fn by_dates(is_lost_at_opening: bool, with_hindsight: bool) -> Self {
-        Self::ByDates {
-            is_lost_at_opening,
-            with_hindsight,
-        }
-    }
-}
-
 /// The journal, as it bears on one refund.
 struct Past<'a> {
     journal: &'a [Fact],
     book: &'a Book,
     refund: &'a Line,
+    /// The positions of the lost disputes that began before the refund, and were reported later.
+    undated_losses: Vec<usize>,
 }
 
 /// The facts before a refund, from one vantage.
@@ -114,12 +95,39 @@ struct Selection {
     next_row: Option<usize>,
 }
 
-impl Past<'_> {
+impl<'a> Past<'a> {
+    fn new(journal: &'a [Fact], book: &'a Book, refund: &'a Line) -> Self {
+        let mut past = Self {
+            journal,
+            book,
+            refund,
+            undated_losses: Vec::new(),
+        };
+        past.undated_losses = (book.lines.iter())
+            .filter(|line| line.is_dispute() && order_by_date(line) < order_by_date(refund))
+            .map(|line| line.position)
+            .filter(|position| !past.is_recorded_earlier(*position))
+            .collect();
+        past
+    }
+
+    /// The first one gives [`Purposes::by_dates`].
+    fn vantages(&self) -> impl Iterator<Item = Vantage> {
+        let sets_of_losses = 0..1 << self.undated_losses.len().min(UNDATED_LOSSES_MAX);
+        let by_dates = sets_of_losses.flat_map(|earlier_losses| {
+            [false, true].map(|with_hindsight| Vantage::ByDates {
+                earlier_losses,
+                with_hindsight,
+            })
+        });
+        by_dates.chain([Vantage::WhenMade, Vantage::WhenReported])
+    }
+
     /// Returns the overpayments that there may have been before the refund.
     fn overpayments(&self, earlier: &Purposes) -> Vec<u64> {
         // Most vantages agree, and a reading is costly.
         let mut selections = Vec::new();
-        for selection in VANTAGES.map(|vantage| self.select(vantage)) {
+        for selection in self.vantages().map(|vantage| self.select(vantage)) {
             if !selections.contains(&selection) {
                 selections.push(selection);
             }
@@ -176,18 +184,24 @@ impl Past<'_> {
     fn is_earlier(&self, vantage: Vantage, position: usize) -> bool {
         let is_known = position < self.refund.position;
         let is_recorded_earlier = self.is_recorded_earlier(position);
-        let (is_lost_at_opening, with_hindsight) = match vantage {
+        let (earlier_losses, with_hindsight) = match vantage {
             Vantage::WhenMade => return is_known && is_recorded_earlier,
             Vantage::WhenReported => return is_known,
             Vantage::ByDates {
-                is_lost_at_opening,
+                earlier_losses,
                 with_hindsight,
-            } => (is_lost_at_opening, with_hindsight),
+            } => (earlier_losses, with_hindsight),
         };
+        if let Some(nth) = self
+            .undated_losses
+            .iter()
+            .position(|loss| *loss == position)
+        {
+            return earlier_losses & (1 << nth.min(UNDATED_LOSSES_MAX - 1)) != 0;
+        }
         match &self.journal[position].kind {
             FactKind::Entry(posting) => self.book.line(&posting.id).is_some_and(|line| {
-                let may_be_later = (line.is_dispute() && !is_lost_at_opening)
-                    || (posting.share_of.is_some() && !with_hindsight);
+                let may_be_later = posting.share_of.is_some() && !with_hindsight;
                 order_by_date(line) < order_by_date(self.refund)
                     && (is_recorded_earlier || !may_be_later)
             }),
