@@ -38,6 +38,8 @@ pub struct Outcome {
     pub standings: [Option<Standing>; 2],
     pub questions: Vec<NextStepKind>,
     pub remedy: Option<Remedy>,
+    /// The mistake was a strike, and a later fact has replaced it. So nobody could undo it.
+    pub is_strike_replaced: bool,
     pub checks: usize,
     pub late_reports: usize,
     pub copies: usize,
@@ -370,7 +372,9 @@ impl<'a> Courier<'a> {
                 let before = properties::standings(&self.office);
                 // A later fact may have replaced the mistake, as a won dispute does its strike.
                 // The invoice must be right all the same.
-                if !is_replaced(&self.office, &remedy.action) {
+                if is_replaced(&self.office, &remedy.action) {
+                    self.outcome.is_strike_replaced = remedy.mistake == mistakes::Mistake::Strike;
+                } else {
                     self.office.act(remedy.action)?;
                 }
                 if remedy.kind != RemedyKind::Strike {

@@ -24,6 +24,7 @@ mod story;
 mod tally;
 mod transcript;
 
+use billing_core::InvoiceStatus;
 use delivery::{Courier, Delivery, Outcome};
 use dice::Dice;
 use mistakes::RemedyKind;
@@ -141,6 +142,9 @@ fn play(seed: u64, empty: &Office, tally: &mut Tally) -> Result<(), Box<Failure>
 
 /// Compares a story whose mistake was mended with the same story without it. A strike gives the
 /// sums of an undo, but starts no charge, so its status and schedule may differ.
+///
+/// An invoice that is stated while a lost dispute is struck does not fail by that loss. If a win
+/// then replaces the strike, nothing is left to undo, and the win is no reason to stop workers.
 fn check_no_trace(mended: &Outcome, faultless: &Outcome) -> Result<(), Violation> {
     let Some(remedy) = &mended.remedy else {
         return Ok(());
@@ -148,7 +152,15 @@ fn check_no_trace(mended: &Outcome, faultless: &Outcome) -> Result<(), Violation
     let balances = |outcome: &Outcome| outcome.standings.map(|standing| Some(standing?.balance));
     let is_equal = match remedy.kind {
         RemedyKind::Strike => balances(mended) == balances(faultless),
-        RemedyKind::Undo | RemedyKind::Correction => mended.standings == faultless.standings,
+        RemedyKind::Undo | RemedyKind::Correction => (mended.standings.iter())
+            .zip(&faultless.standings)
+            .all(|pair| match pair {
+                (Some(one), Some(other)) if mended.is_strike_replaced && one != other => {
+                    (one.status, other.status) == (InvoiceStatus::Pending, InvoiceStatus::Failed)
+                        && one.balance == other.balance
+                }
+                (one, other) => one == other,
+            }),
     };
     Property::MistakeLeavesNoTrace.require(is_equal, || {
         format!(

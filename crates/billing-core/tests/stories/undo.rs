@@ -343,3 +343,79 @@ fn a_dispute_is_struck_on_the_invoice_of_its_payment_and_not_on_a_share() {
         "));
     }
 }
+
+#[test]
+fn an_attempt_that_a_cancellation_has_ended_is_no_decline_after_the_undo() {
+    open(
+        "
+         0s  ana acquires inv for 60s                         => token 1
+         0s  ana begins inv with token 1                      => L.1.inv within 3600000 ms
+         1s  clerk revokes inv                                => CHARGING
+         2s  ana settles inv/1 with token 1 declined withdrawn unmade waits never => CANCELLED
+         3s  clerk undoes 1 on inv                            => PENDING
+         4s  clerk marks inv paid by t1                       => PAID
+         5s  clerk undoes 3 on inv                            => PENDING
+    ",
+    );
+}
+
+#[test]
+fn after_an_undone_correction_a_lost_payment_still_waits_for_an_operator() {
+    open(
+        "
+         1s  clerk records credit cn1 of 30 on inv            => PENDING
+         2s  hook records payment pi_1 of 50 on inv           => PAID
+         3s  hook records dispute du_1 of 10 from pi_1 on inv => FAILED
+         4s  clerk amends cn1 on inv to 20                    => PENDING
+         5s  clerk undoes 4 on inv                            => FAILED
+    ",
+    );
+}
+
+#[test]
+fn a_requeue_that_raises_a_question_also_restarts_the_schedule() {
+    open("
+         0s  ana acquires inv for 60s                         => token 1
+         0s  ana begins inv with token 1                      => L.1.inv within 3600000 ms
+         0s  ana settles inv/1 with token 1 declined funds unmade waits 1d => PENDING
+         1s  clerk records transfer t1 of 30 on inv           => PENDING
+         2s  clerk revokes inv                                => CANCELLED
+         3s  clerk records transfer t2 of 50 on inv           => REVIEW
+             alarm: inv t2: charged although cancelled
+         4s  clerk records refund re_1 of 30 from t1 on inv   => REVIEW
+         5s  clerk undoes 3 on inv confirmed                  => CANCELLED
+         6s  op requeues inv                                  => REVIEW
+             alarm: inv t1: charged with another sum than invoiced
+         7s  clerk explains re_1 on inv as gift               => PENDING
+         7s  look at inv                                      => PENDING, next try in 3600000 ms, because the bank said so
+    ");
+}
+
+#[test]
+fn a_kept_payment_that_went_back_as_a_gift_stays_paid_after_a_mistake() {
+    open(
+        "
+         1s  clerk records transfer t1 of 80 on inv           => PAID
+         2s  clerk records credit cn1 of 80 on inv meant      => REVIEW
+             alarm: inv t1: charged although cancelled
+         3s  clerk resolves inv/1 charged t1                  => PAID
+         4s  clerk records transfer t2 of 130 on inv          => REVIEW
+             alarm: inv t2: charged although cancelled
+         5s  clerk records refund re_1 of 80 from t1 on inv   => REVIEW
+         6s  clerk undoes 4 on inv confirmed                  => PAID
+    ",
+    );
+}
+
+#[test]
+fn a_cancellation_keeps_a_share_whose_strike_is_undone() {
+    open(&format!(
+        "{SHARED}
+         2s  clerk splits pi_1 on inv to other giving 40      => PENDING
+         3s  clerk revokes other                              => CANCELLED
+         4s  clerk strikes pi_1 of other                      => CANCELLED
+         5s  clerk undoes 3 on inv                            => REVIEW
+         5s  balance of other                                 => CANCELLED, owed 40, paid 40
+    "
+    ));
+}

@@ -69,6 +69,8 @@ pub(crate) struct Account {
     pub copy: Option<InvoiceId>,
     /// There is an overpayment, and a question about the row may end it.
     is_refund_held: bool,
+    /// [`Sums::covered`] if every date is exact.
+    covered: u64,
 }
 
 impl Account {
@@ -108,10 +110,14 @@ impl Account {
         // 4. The sums that hold for every answer.
         balance.due = balance.due.min(if_gifts.due);
         balance.to_refund = balance.to_refund.min(if_gifts.to_refund);
-        // What a cancellation has kept moves no money, so it is worth no question. The dates decide.
-        let cancellation = reading.book.cancellation;
-        if least != most && cancellation.is_some_and(|cancellation| !cancellation.by_row) {
-            balance.owed = reading.sums(&purposes.by_dates).balance.owed;
+        // What the merchant has kept moves no money, so it is worth no question. The dates decide.
+        let mut covered = sums.covered;
+        if least != most {
+            let by_dates = reading.sums(&purposes.by_dates);
+            covered = by_dates.covered;
+            if (reading.book.cancellation).is_some_and(|cancellation| !cancellation.by_row) {
+                balance.owed = by_dates.balance.owed;
+            }
         }
         let is_debt_unsure = |(_, question): &(Reference, Question)| {
             matches!(
@@ -139,6 +145,7 @@ impl Account {
             rise: None,
             copy: None,
             is_refund_held: false,
+            covered,
         }
     }
 
@@ -184,10 +191,10 @@ impl Account {
 
     /// Whether payments cover the debt. If nothing is due otherwise, the invoice is CANCELLED.
     pub fn is_paid(&self) -> bool {
-        let Sums { whole, covered, .. } = self.sums;
+        let whole = self.sums.whole;
         let owed = self.balance.owed;
         let is_covered = match self.book.accepted {
-            Some(accepted) => covered >= accepted.min(whole.max(1)),
+            Some(accepted) => self.covered >= accepted.min(whole.max(1)),
             None => owed > 0 && (owed + self.sums.shortfall >= whole || self.is_paid_by_row()),
         };
         is_covered && self.balance.due == 0 && self.received().next().is_some()
@@ -302,18 +309,29 @@ fn is_stopped_by_loss(journal: &[Fact], book: &Book, returned: &Returned) -> boo
 
 /// Whether nothing was due when the fact at `position` came. The status of that time tells, unless
 /// it was REVIEW, or an operator has mended an earlier mistake since. Then the sums without the
-/// mistake decide.
+/// mistake decide. A correction that the operator has undone mends nothing.
 fn was_closed_before(journal: &[Fact], book: &Book, returned: &Returned, position: usize) -> bool {
     let is_earlier = |id| book.line(id).is_some_and(|line| line.position < position);
-    let is_remedy = |later: usize| match &journal[later].kind {
+    // A new split brings back the line of an earlier share, but corrects nothing.
+    let is_new_share = |id| {
+        (book.line(id))
+            .is_some_and(|line| line.posting.share_of.is_some() && line.counts_since > position)
+    };
+    let is_undone = |later: usize| {
+        let position = later as u32;
+        (journal[later..].iter()).any(|fact| fact.kind == FactKind::Undone { position })
+    };
+    let mends_earlier = |later: usize| match &journal[later].kind {
         FactKind::Undone { position: undone } => (*undone as usize) < position,
-        FactKind::Retracted { entry } | FactKind::Corrected { entry, .. } => is_earlier(entry),
+        FactKind::Retracted { entry } => is_earlier(entry),
+        FactKind::Corrected { entry, .. } => is_earlier(entry) && !is_new_share(entry),
         FactKind::Split { payment, to, .. } => journal[..position].iter().any(|fact| {
             matches!(&fact.kind, FactKind::Split { payment: split, to: other, amount: 1.. }
                 if split == payment && other == to)
         }),
         _ => false,
     };
+    let is_remedy = |later: usize| mends_earlier(later) && !is_undone(later);
     let status = journal[position].status;
     if status != InvoiceStatus::Review && !(position + 1..journal.len()).any(is_remedy) {
         return matches!(status, InvoiceStatus::Paid | InvoiceStatus::Cancelled);

@@ -207,6 +207,8 @@ impl Ledger {
             self.audit_rise(invoice, rise.open, false);
         }
         if is_unclear {
+            invoice.change().open_journal();
+            invoice.change().restart_collection(self.scalars.now);
             return self.append_facts(invoice, MoneyChangeCause::Other, facts);
         }
         if !facts.is_empty() || invoice.has_balance() {
@@ -521,6 +523,15 @@ impl Invoice {
 
     /// Makes the invoice PENDING and due now, with all its retries.
     fn collect_again(&mut self, now: ClusterTime) {
+        self.restart_collection(now);
+        self.phase = Phase::Ready;
+        if !rule!(RequeueWaitsForAttempt) {
+            self.attempts.retain(|attempt| !attempt.is_unresolved());
+        }
+    }
+
+    /// Drops the waits and failures from before a requeue, also if a REVIEW comes first.
+    fn restart_collection(&mut self, now: ClusterTime) {
         // A worker must see that an operator has overruled its suspicion of a repeat.
         self.extension
             .stop_reason
@@ -532,10 +543,6 @@ impl Invoice {
             && let Some(stated) = &mut self.extension.stated
         {
             stated.owner = Owner::Operator;
-        }
-        self.phase = Phase::Ready;
-        if !rule!(RequeueWaitsForAttempt) {
-            self.attempts.retain(|attempt| !attempt.is_unresolved());
         }
         self.extension.suspended = None;
         self.extension.grace_until = None;

@@ -10,7 +10,7 @@ use super::shares::RecordedPayment;
 use super::status::MoneyChangeCause;
 use crate::command::{RecordEntry, SplitPayment};
 use crate::debt::Awaited;
-use crate::entry::EntryKind;
+use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, FencingToken, InvoiceId, Reference};
 use crate::journal::{FactKind, Origin, Posting};
 use crate::ledger::Ledger;
@@ -260,6 +260,7 @@ impl Ledger {
         let amount = if is_blocked { 0 } else { wanted.amount };
         let wanted = WantedShare { amount, ..*wanted };
         let mut facts = Vec::new();
+        facts.extend(wanted.undo_of_removal(share, cause));
         facts.extend(wanted.change_of_amount(share, cause));
         if amount > 0 {
             facts.extend(self.changes_of_disputes(&account, &wanted));
@@ -393,6 +394,18 @@ struct WantedShare<'a> {
 }
 
 impl WantedShare<'_> {
+    /// Returns the fact that lets a share count as if it had never left, after an operator's undo.
+    /// A payment that was typed again counts from then on, and so does its share.
+    fn undo_of_removal(&self, share: &Line, cause: MoneyChangeCause) -> Option<FactKind> {
+        let is_undo = cause == MoneyChangeCause::Correction
+            && self.payment.counts_since == self.payment.position;
+        let removal = (share.void)
+            .filter(|void| matches!(void.reason, VoidReason::Struck | VoidReason::Undone))?;
+        (is_undo && self.amount > 0).then_some(FactKind::Undone {
+            position: removal.position as u32,
+        })
+    }
+
     /// Returns the fact that gives the share its amount and date, or None if it has them.
     fn change_of_amount(&self, share: &Line, cause: MoneyChangeCause) -> Option<FactKind> {
         let entry = share.id().clone();
