@@ -19,7 +19,7 @@ use futures::future::BoxFuture;
 
 use super::plan::{RowQuestion, RowStep};
 use super::rows::RowPlan;
-use super::void_rows::{VoidRowFinder, question_about};
+use super::void_rows::{VoidRow, VoidRowFinder, question_about};
 use super::{FAILED_PAUSE, Source};
 use crate::admission::barred;
 use crate::check::ChargeCheck;
@@ -228,6 +228,9 @@ impl RowCheck {
                 source.has_changed.store(true, Ordering::Relaxed);
                 return Ok(None);
             }
+        }
+        if let Some(question) = void_rows.iter().find_map(VoidRow::question_about_strike) {
+            return self.hold(lease, &question).await;
         }
         let Some(void) = void_rows.iter().find(|void| void.is_running) else {
             return self.announce_charge(&planned.row, bill, lease).await;

@@ -18,7 +18,7 @@ use anyhow::Result;
 use billing_client::{Failure, Rejection, v1};
 use billing_core::Bill;
 use billing_env::MonoTime;
-use billing_explain::facts::InvoiceFacts;
+use billing_explain::facts::{EntryFacts, InvoiceFacts};
 use billing_source::RowState;
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
@@ -52,6 +52,17 @@ pub struct VoidRow {
     pub is_waiting: bool,
     /// Without the query `state`: what shows that the application may have voided the row.
     pub sign: Option<String>,
+    /// A payment of billingd that an operator has struck. The ledger no longer counts it, but the
+    /// customer has paid it.
+    struck_payment: Option<String>,
+}
+
+impl VoidRow {
+    /// Returns the question that holds a copy back until an operator undoes the strike.
+    pub fn question_about_strike(&self) -> Option<RowQuestion> {
+        let payment = self.struck_payment.clone()?;
+        Some(RowQuestion::MayReplaceStruck(self.id.clone(), payment))
+    }
 }
 
 /// The last search of each large customer.
@@ -127,12 +138,16 @@ pub async fn question_about(
 ) -> Result<Option<RowQuestion>> {
     for row in closed.iter().filter(|row| !row.is_running) {
         if let Some(sign) = &row.sign {
-            return Ok(Some(RowQuestion::MayBeVoid(row.id.clone(), sign.clone())));
+            let question = RowQuestion::MayBeVoid(row.id.clone(), sign.clone());
+            return Ok(Some(row.question_about_strike().unwrap_or(question)));
         }
     }
-    Ok(lookalike(source, closed, copy)
-        .await?
-        .map(RowQuestion::LooksLike))
+    let Some(id) = lookalike(source, closed, copy).await? else {
+        return Ok(None);
+    };
+    let row = closed.iter().find(|row| row.id == id);
+    let about_strike = row.and_then(VoidRow::question_about_strike);
+    Ok(Some(about_strike.unwrap_or(RowQuestion::LooksLike(id))))
 }
 
 /// Returns the id of a closed row that `copy` may replace, although it has no sign of being void.
@@ -235,6 +250,9 @@ async fn void_rows_among(
         is_running: is_running(facts),
         is_waiting: facts.api_status() == v1::InvoiceStatus::Waiting || asks_about_payer(facts),
         sign: signs.get(facts.invoice_id()).cloned(),
+        struck_payment: struck_payments(facts, source.gate.is_live())
+            .next()
+            .map(|payment| payment.id.to_string()),
     };
     Ok(recent.into_iter().map(void_row).collect())
 }
@@ -245,8 +263,24 @@ fn money_time(facts: &InvoiceFacts, live: bool) -> Option<u64> {
     let kept = facts
         .receipts()
         .filter(|receipt| facts.kept_minor(receipt) > 0 && !(live && receipt.test));
-    let times = kept.filter_map(|receipt| Some(receipt.at?.0));
+    let times = kept
+        .chain(struck_payments(facts, live))
+        .filter_map(|receipt| Some(receipt.at?.0));
     times.chain(is_running(facts).then_some(u64::MAX)).max()
+}
+
+/// Returns billingd's own payments that an operator has struck. A program's strike is left out,
+/// because earlier releases strike a payment that the bank has taken back.
+fn struck_payments(facts: &InvoiceFacts, live: bool) -> impl Iterator<Item = &EntryFacts> {
+    (facts.journal.iter())
+        .flat_map(|journal| &journal.undoable)
+        .filter(|action| action.kind == v1::ActionKind::Strike)
+        .filter(|action| action.warning != Some(v1::UndoWarning::NotByOperator))
+        .filter_map(|action| {
+            let is_struck = |entry: &&EntryFacts| Some(&entry.id) == action.entry.as_ref();
+            facts.entries.iter().find(is_struck)
+        })
+        .filter(move |entry| entry.own && !(live && entry.test))
 }
 
 /// The holder of a lease may have read the row before it was voided.

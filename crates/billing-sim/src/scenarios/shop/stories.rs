@@ -11,8 +11,8 @@ use billing_core::AuditEvent;
 
 use self::Step::{
     AcceptSmallFees, Backup, Bill, BillAgain, BillDueIn, BillSilently, BillTooMuch, Charged,
-    Chores, Days, Declines, Do, Expect, Listed, NewCard, Part, Resume, RetryNewMethods, Stall,
-    Stop, TestKey, UseForm, Work,
+    Chores, Days, Declines, Do, DoToEarlier, Expect, Listed, NewCard, Part, Resume,
+    RetryNewMethods, Stall, Stop, TestKey, UseForm, Work,
 };
 use super::acts::{Act, DOLLAR, OutsideActors, pay_in_form};
 use super::methods::{DEBIT, EXPIRED, POOR, STOLEN, VISA};
@@ -45,6 +45,8 @@ enum Step {
     /// From now on, a part is this many dollars.
     Part(u64),
     Do(Act),
+    /// Like `Do`, with the debt before the newest.
+    DoToEarlier(Act),
     /// The workers run for a few seconds.
     Work,
     Days(u32),
@@ -420,6 +422,11 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
         Backup, BillTooMuch, Work, Work, Expect(Failed), Do(Act::RestoreBackup), Work, Work, Expect(Failed),
         Do(Act::Void),
     ]),
+    // 90. The operator strikes the payment of a void row by mistake, while its copy is due.
+    (TableWithPayments, Absent, &[
+        Bill(VISA), Work, Work, Do(Act::Reissue), DoToEarlier(Act::WrongStrike), Work, Work, Expect(Pending),
+        Charged(0),
+    ]),
 ];
 
 /// Runs the story whose number is the seed. Seed 1 is the first story, and the numbers wrap around.
@@ -460,7 +467,8 @@ fn take(shop: &mut Shop, people: &mut OutsideActors, step: Step) -> Result<()> {
             }
         }
         Do(act) if people.act(shop, act, debt)? => {}
-        Do(act) => return Err(failed(shop, format!("{act:?} is impossible"))),
+        DoToEarlier(act) if people.act(shop, act, debt - 1)? => {}
+        Do(act) | DoToEarlier(act) => return Err(failed(shop, format!("{act:?} is impossible"))),
         Part(dollars) => shop.part = Some(dollars * DOLLAR),
         Work => shop.run_for(VISIT)?,
         Days(days) => shop.skip(days * DAY, true)?,

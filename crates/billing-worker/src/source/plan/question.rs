@@ -61,6 +61,11 @@ pub enum RowQuestion {
     /// With the id of the paid row, and the sign that it is void.
     #[error("it may replace the paid row {0:?}, which may be void: {1}")]
     MayBeVoid(String, String),
+    /// With the id of the void row, and that of billingd's payment.
+    #[error(
+        "it may replace the row {0:?}, for which billingd has charged {1}, and an operator has struck that payment"
+    )]
+    MayReplaceStruck(String, String),
     #[error("paid as an invoice of {0}, but the row is void")]
     VoidWithPayment(Debt),
     #[error("its row does not ask for {0}")]
@@ -155,6 +160,10 @@ impl RowQuestion {
             Self::LooksLike(paid) | Self::MayBeVoid(paid, _) => &format!(
                 "add the query `state` to the file, or run billingctl invoice answer {}: with --archived if both rows are owed, with --move-to and this invoice if it replaces that row, or with --refund",
                 quoted(paid)
+            ),
+            Self::MayReplaceStruck(void, _) => &format!(
+                "a strike returns no money, so take it back with billingctl invoice undo {}. billingd then asks what becomes of any money that is left",
+                quoted(void)
             ),
             Self::VoidWithPayment(_) => {
                 "`billingctl invoice answer` says what becomes of its money"
