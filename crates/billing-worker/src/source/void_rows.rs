@@ -257,8 +257,8 @@ async fn void_rows_among(
     Ok(recent.into_iter().map(void_row).collect())
 }
 
-/// Returns the Unix time in milliseconds of the invoice's newest payment that still has money. A
-/// running payment is newer than any other. `None`: the invoice has neither.
+/// Returns the Unix time in milliseconds of the invoice's newest payment that still has money, also
+/// a struck one. A running payment is newer than any other. `None`: the invoice has neither.
 fn money_time(facts: &InvoiceFacts, live: bool) -> Option<u64> {
     let kept = facts
         .receipts()
@@ -269,8 +269,8 @@ fn money_time(facts: &InvoiceFacts, live: bool) -> Option<u64> {
     times.chain(is_running(facts).then_some(u64::MAX)).max()
 }
 
-/// Returns billingd's own payments that an operator has struck. A program's strike is left out,
-/// because earlier releases strike a payment that the bank has taken back.
+/// Returns billingd's own payments that an operator has struck, unless their money has gone back.
+/// A program's strike does not count: earlier releases strike a payment that the bank has taken.
 fn struck_payments(facts: &InvoiceFacts, live: bool) -> impl Iterator<Item = &EntryFacts> {
     (facts.journal.iter())
         .flat_map(|journal| &journal.undoable)
@@ -281,6 +281,7 @@ fn struck_payments(facts: &InvoiceFacts, live: bool) -> impl Iterator<Item = &En
             facts.entries.iter().find(is_struck)
         })
         .filter(move |entry| entry.own && !(live && entry.test))
+        .filter(|payment| facts.kept_minor(payment) > 0)
 }
 
 /// The holder of a lease may have read the row before it was voided.

@@ -162,7 +162,7 @@ impl RowQuestion {
                 quoted(paid)
             ),
             Self::MayReplaceStruck(void, _) => &format!(
-                "a strike returns no money, so take it back with billingctl invoice undo {}. billingd then asks what becomes of any money that is left",
+                "a strike returns no money, so undo it: billingctl invoice undo {} lists it with its --action. billingd then asks what becomes of the money",
                 quoted(void)
             ),
             Self::VoidWithPayment(_) => {
