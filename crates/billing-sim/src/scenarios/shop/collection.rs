@@ -196,8 +196,9 @@ fn has_running_payment(shop: &Shop, debt: &Debt) -> bool {
 pub struct Collector {
     /// When the faults had healed, in unix seconds.
     healed_s: u64,
-    /// The steps so far. One step for a reason must be enough.
-    taken: BTreeSet<(usize, CollectionCase, PersonReason)>,
+    /// The steps so far. One step for a reason must be enough, for each version of the debt: the
+    /// application's call may only find out that its correction has come too late.
+    taken: BTreeSet<(usize, usize, CollectionCase, PersonReason)>,
 }
 
 impl Collector {
@@ -257,8 +258,9 @@ impl Collector {
         let mut steps = Vec::new();
         for (nth, ending) in shop.endings(findings)?.iter().enumerate() {
             ending.check_end()?;
+            let version = ending.debt.wanted;
             let wrong = match summary(&ending.in_ledger) {
-                Some(((case, reason), _)) if self.taken.insert((nth, case, reason)) => {
+                Some(((case, reason), _)) if self.taken.insert((nth, version, case, reason)) => {
                     steps.push((nth, reason));
                     None
                 }
