@@ -116,11 +116,13 @@ impl InvoiceAndRow<'_> {
         let asks_for_loss = has_opened && facts.sums().disputed > 0;
         // A fee of 5 may have come while our 80 were on their way. A row from which a worker
         // has taken them out, as after a strike that is undone by now, only asks for them again.
+        // A row that has risen by the sum of the refunds may only be asking for those.
+        let rise = debt.minor() - self.amount_max();
         let has_risen = row.fence.is_some()
             && row.returns.is_empty()
             && !invoice.has_loss()
-            && facts.sums().refunded == 0
-            && debt.minor() > self.amount_max();
+            && rise > 0
+            && rise != facts.sums().refunded.cast_signed();
         if (asks_for_loss || (is_unbooked && (has_risen || (has_fallen && is_proved))))
             && let Some(step) = self.step_for_changes(debt)?
         {

@@ -78,6 +78,8 @@ const TABLE: &str = "
     paid 80, ours 80                        | paid lists=ours                | Nothing
     paid 80, ours 80                        | open 50                        | open 50
     paid 80 refunded=50, ours 80            | open 50                        | OtherPaidDebt
+    paid 80 refunded=50, ours 80            | open 130                       | OtherPaidDebt
+    paid 80 refunded=80, ours 80            | open 90                        | raised 90
     review 80 row=50 owed=50, ours 80       | open 50                        | Overpaid
     paid 80, ours 80                        | open 80 names=ours reopened    | ReopenedAfterPayment
 
