@@ -258,7 +258,10 @@ impl<'a> InvoiceAndRow<'a> {
             EntryKind::Payment | EntryKind::Transfer if entry.struck => self.may_still_count(entry),
             EntryKind::Payment | EntryKind::Transfer if entry.own => self.shows_our_payment(entry),
             EntryKind::Payment | EntryKind::Transfer => {
-                let is_lost = self.is_gone() && invoice.taken_from(entry, EntryKind::Dispute) > 0;
+                // A dispute does not answer whether the row has taken the payment.
+                let is_lost = self.is_gone()
+                    && !entry.doubtful
+                    && invoice.taken_from(entry, EntryKind::Dispute) > 0;
                 is_listed(row, entry) || entry.counted_by_source || counts_outside || is_lost
             }
             // billingd's tables show a booked return only until the row's next result.

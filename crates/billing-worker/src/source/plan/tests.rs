@@ -115,6 +115,8 @@ const TABLE: &str = "
     review 80, ours 80, lost 30, wire 80    | paid 80 total names=ours unowed | paid ours wire
     failed 80, page 80 struck               | paid                           | paid page
     failed 80, page 80 struck               | gone                           | paid page
+    failed 80, page 80, lost 30             | gone                           | paid page
+    review 80, page 60 asked, lost 30       | gone                           | paid
     failed 80, ours 80 struck               | paid undone=ours               | paid
     paid 80, ours 80                        | paid undone=ours               | ClosedWithoutPayment
     paid 80, ours 80, lost 80 struck        | paid undone=lost               | ClosedWithoutPayment
