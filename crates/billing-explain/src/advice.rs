@@ -134,6 +134,11 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
             "the row is closed: if your books show that {entry} was owed: {confirm}; if not, refund \
              nothing while a dispute is open"
         ),
+        NextStepKind::ListPayment if state.row_closed && state.sums().disputed > 0 => format!(
+            "the row is closed, and a bank has taken money back: to collect that, open the row \
+             again; to give it up, compare {entry} with your books and refund only what was not \
+             owed, then: {confirm}"
+        ),
         NextStepKind::ListPayment if state.row_closed => format!(
             "the row is closed: compare {entry} with your books and refund only what was not owed, \
              then: {confirm}"

@@ -269,8 +269,8 @@ fn money_time(facts: &InvoiceFacts, live: bool) -> Option<u64> {
     times.chain(is_running(facts).then_some(u64::MAX)).max()
 }
 
-/// Returns billingd's own payments that an operator has struck, unless their money has gone back.
-/// A program's strike does not count: earlier releases strike a payment that the bank has taken.
+/// Returns billingd's own payments that an operator has struck, unless all their money has gone
+/// back. A program's strike does not count: that is how earlier releases record a dispute.
 fn struck_payments(facts: &InvoiceFacts, live: bool) -> impl Iterator<Item = &EntryFacts> {
     (facts.journal.iter())
         .flat_map(|journal| &journal.undoable)

@@ -258,7 +258,8 @@ impl<'a> InvoiceAndRow<'a> {
             EntryKind::Payment | EntryKind::Transfer if entry.struck => self.may_still_count(entry),
             EntryKind::Payment | EntryKind::Transfer if entry.own => self.shows_our_payment(entry),
             EntryKind::Payment | EntryKind::Transfer => {
-                // A dispute does not answer whether the row has taken the payment.
+                // A missing row counts a disputed payment, so that its debt stands. A payment in
+                // question is left to the operator.
                 let is_lost = self.is_gone()
                     && !entry.doubtful
                     && invoice.taken_from(entry, EntryKind::Dispute) > 0;

@@ -162,7 +162,7 @@ impl RowQuestion {
                 quoted(paid)
             ),
             Self::MayReplaceStruck(void, _) => &format!(
-                "a strike returns no money, so undo it: billingctl invoice undo {} lists it with its --action. billingd then asks what becomes of the money",
+                "a strike returns no money, so undo it: billingctl invoice undo {} lists the strike, and --action undoes it. billingd then asks what becomes of the money",
                 quoted(void)
             ),
             Self::VoidWithPayment(_) => {
