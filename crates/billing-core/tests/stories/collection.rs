@@ -358,3 +358,19 @@ fn a_finding_needs_a_person_until_its_newest_report_is_ended_on_each_side() {
     ",
     );
 }
+
+#[test]
+fn an_invoice_that_waits_for_a_lost_debit_needs_a_worker() {
+    check(
+        "
+        from release 5
+         0s  op submits inv                        => submitted
+         0s  fix acquires inv for 60s              => token 1
+         0s  fix holds inv with token 1 until 20d  => PENDING
+         0s  case of inv                           => no_worker
+         1s  ana opens for 60s                     => session for 60000 ms
+         1s  ana claims 1 as 1 at psp              => claimed [], next in 1727999000 ms
+         1s  case of inv                           => running
+    ",
+    );
+}

@@ -67,6 +67,11 @@ impl Ledger {
         {
             return Collection::NeedsPerson(reason);
         }
+        // A hold for a debit that a restore has lost lasts until a worker sees the outcome.
+        let is_held = invoice.extension.stop_reason == Some(StopReason::PaymentRunning);
+        if is_held && workers.lack_for(invoice) == Some(PersonReason::NoWorker) {
+            return Collection::NeedsPerson(PersonReason::NoWorker);
+        }
         if invoice.lease.is_some() || attempt.is_some() || invoice.awaits_other_payment() {
             return running_case(invoice, wall);
         }
