@@ -38,7 +38,7 @@ pub struct Outcome {
     pub standings: [Option<Standing>; 2],
     pub questions: Vec<NextStepKind>,
     pub remedy: Option<Remedy>,
-    /// The mistake was a strike, and a later fact has replaced it. So nobody could undo it.
+    /// A later fact has replaced the mistaken strike, so the operator has nothing to undo.
     pub is_strike_replaced: bool,
     pub checks: usize,
     pub late_reports: usize,
