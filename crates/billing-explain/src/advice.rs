@@ -135,9 +135,9 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
              nothing while a dispute is open"
         ),
         NextStepKind::ListPayment if state.row_closed && state.sums().disputed > 0 => format!(
-            "the row is closed, and a bank has taken money back: to collect that, open the row \
-             again; to give it up, compare {entry} with your books and refund only what was not \
-             owed, then: {confirm}"
+            "the row is closed, and a bank has taken money back: if your books show that the \
+             customer still owes it, open the row again; if not, compare {entry} with your books \
+             and refund only what was not owed, then: {confirm}"
         ),
         NextStepKind::ListPayment if state.row_closed => format!(
             "the row is closed: compare {entry} with your books and refund only what was not owed, \
