@@ -144,12 +144,6 @@ impl Cluster {
     pub async fn start(options: ClusterOptions) -> Result<Cluster> {
         let mut cluster = Cluster::spawn(options)?;
         cluster.wait_for_leader().await?;
-        // A new leader writes the bootstrap only after its election.
-        wait_for("the ledger is bootstrapped", TIMEOUT, async || {
-            let leader = cluster.leader().await;
-            Ok(leader.filter(|leader| !leader.ledger_id.is_empty()))
-        })
-        .await?;
         Ok(cluster)
     }
 
@@ -373,10 +367,10 @@ impl Cluster {
             .max_by_key(|view| view.term)
     }
 
-    /// Waits until a node leads, and returns its id.
+    /// Waits until a node leads a bootstrapped ledger, and returns its id.
     pub async fn wait_for_leader(&mut self) -> Result<usize> {
-        let found = wait_for("a node leads", TIMEOUT, async || {
-            let leader = self.leader().await;
+        let found = wait_for("a node leads a ledger", TIMEOUT, async || {
+            let leader = self.leader().await.filter(is_bootstrapped);
             if leader.is_none() {
                 self.all_running()?;
             }
@@ -388,14 +382,16 @@ impl Cluster {
         Ok(usize::try_from(leader.node_id)?)
     }
 
-    /// Waits until all nodes follow one leader. Returns the leader and the term.
+    /// Waits until all nodes follow one leader of a bootstrapped ledger. Returns the leader and the
+    /// term.
     pub async fn wait_for_agreement(&mut self) -> Result<(usize, u64)> {
         wait_for("all nodes follow one leader", TIMEOUT, async || {
             self.all_running()?;
             let views = self.views().await;
             let mut leaders: Vec<_> = views
-                .iter()
-                .map(|view| view.as_ref().map(|view| (view.leader_id, view.term)))
+                .into_iter()
+                .map(|view| view.filter(is_bootstrapped))
+                .map(|view| view.map(|view| (view.leader_id, view.term)))
                 .collect();
             leaders.dedup();
             match leaders[..] {
@@ -480,4 +476,10 @@ impl Cluster {
         }
         Ok(())
     }
+}
+
+/// A new leader writes the bootstrap only after its election. Until then the ledger refuses every
+/// command, and its audit log is empty.
+fn is_bootstrapped(view: &NodeView) -> bool {
+    !view.ledger_id.is_empty()
 }

@@ -256,7 +256,7 @@ async fn last_record_where(
 ) -> anyhow::Result<v1::AuditRecord> {
     let mut last = record_from(client, 0)
         .await?
-        .context("the audit log is empty")?;
+        .context("the audit log is empty: the cluster is not bootstrapped yet")?;
     for bit in (0..KEPT_RECORDS_BITS).rev() {
         let record = record_from(client, last.index.saturating_add(1 << bit)).await?;
         last = record
