@@ -102,6 +102,9 @@ async fn only_the_newest_survivor_of_a_lost_cluster_is_restored() -> Result<()> 
     let (folder, mut lost) = start_cluster(3, &[]).await?;
     let standby = add_standby(&mut lost).await?;
     back_up(&lost).await?;
+    // A killed node may lack its commit position, and then knows no ledger after its restart. So
+    // the node ends cleanly, and `kill` only frees its place.
+    lost.node(standby)?.terminate(&[]).await?;
     lost.kill(standby)?;
     let refused = |lost: &Cluster, id, more, words| {
         restore_alone(lost, id, more)?.expect(EXIT_CONTRADICTED, &[words])?;
@@ -161,14 +164,16 @@ async fn a_restore_keeps_the_entries_that_the_survivor_has_not_applied() -> Resu
     }
     let endpoint = lost.endpoint(leader);
     let pause = "cluster pause-charges --reason unapplied --timeout 1s";
-    let unanswered = run_in(
-        &folder,
-        &format!("billingctl --endpoints {endpoint} {pause}"),
-    )?;
-    ensure!(unanswered.code != Some(0), "{unanswered:?}");
-    let view = lost.view(leader).await?;
-    ensure!(view.last_log_index > view.applied_index, "{view:?}");
-    ensure!(view.paused_providers.is_empty());
+    let pause = format!("billingctl --endpoints {endpoint} {pause}");
+    // On a busy machine, the command may time out before it has reached the leader.
+    wait_until("the leader has an unapplied entry", TIMEOUT, async || {
+        let unanswered = run_in(&folder, &pause)?;
+        ensure!(unanswered.code != Some(0), "{unanswered:?}");
+        let view = lost.view(leader).await?;
+        ensure!(view.paused_providers.is_empty());
+        Ok(view.last_log_index > view.applied_index)
+    })
+    .await?;
     lost.kill(leader)?;
 
     restore_alone(&lost, leader, "")?.expect(0, &[])?;

@@ -260,7 +260,9 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
     prometheus
         .expect("sum(billingd_ready offset 2s) == 4")
         .await?;
-    prometheus.expect("billingd_worker_ready == 1").await?;
+    prometheus
+        .expect("billingd_worker_ready{job='billing-worker'} == 1")
+        .await?;
     cluster
         .submit(invoices(20).chain([invoice("declined", "ben", 100)]))
         .await?;
