@@ -423,3 +423,22 @@ fn a_repeat_counts_for_a_running_debit_and_for_an_invoice_of_an_earlier_release(
     ",
     );
 }
+
+#[test]
+fn another_method_pays_the_rest_after_a_final_decline_and_a_review() {
+    check(
+        "
+        from release 5
+         0s  app requests inv of 80 by pm_1 alone only 80     => submitted
+         0s  ana acquires inv for 60s                         => token 1
+         0s  ana begins inv with token 1 print order: charging 80 => L.1.inv within 3600000 ms
+         0s  ana settles inv/1 with token 1 declined stolen sole waits never => FAILED
+         1s  app requests inv of 50 by pm_1 alone lowering    => unchanged
+         2s  hook records payment pi_a of 30 on inv           => REVIEW
+             alarm: inv pi_a: charged with another sum than invoiced
+         3s  app states inv of 50 replacing 2                 => unchanged
+         4s  app requests inv of 50 by pm_1 alone only 20 after 1 => unchanged
+         4s  app requests inv of 50 by pm_2 alone only 20     => submitted
+    ",
+    );
+}

@@ -242,13 +242,15 @@ pub(super) fn already_paid() -> ApiError {
     ApiError::new(Reason::AlreadyPaid, "the invoice is paid")
 }
 
-/// The refusal of a charge after a bank has taken a payment back, or an operator has struck one.
+/// The refusal of a charge after a bank has taken a payment back, an operator has struck one, or
+/// more has become due after billingd's own payment.
 pub(super) fn payment_returned(id: &InvoiceId) -> ApiError {
     let why = format!(
-        "a payment of the invoice was returned or struck, so no call charges it. The customer can \
-         pay through POST /v1/invoices/{{id}}/pay-now. An operator charges the same payment method \
-         again with `billingctl invoice retry {}`, or the customer's default by adding \
-         --default-method. Once the invoice is paid, this call gets the new payment",
+        "a payment of the invoice was returned or struck, or more has become due since its \
+         charge, so no call charges it. The customer can pay through \
+         POST /v1/invoices/{{id}}/pay-now. An operator charges the same payment method again with \
+         `billingctl invoice retry {}`, or the customer's default by adding --default-method. Once \
+         the invoice is paid, this call gets the new payment",
         quoted(id.as_str())
     );
     ApiError::new(Reason::PaymentReturned, why)

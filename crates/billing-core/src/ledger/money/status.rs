@@ -89,13 +89,10 @@ impl Invoice {
         decline.is_some_and(|decline| !decline.retryable && self.retries > 0)
     }
 
-    /// Whether the last attempt or a loss has left the next charge to an operator. So has a payment
-    /// of ours, because it was for all that was due.
+    /// Whether workers must wait for an operator: the invoice has failed, was charged, or has lost
+    /// money.
     fn needs_operator(&self, account: &Account) -> bool {
-        self.is_declined_for_good()
-            || self.had_failed()
-            || account.has_lost_money()
-            || account.book.lines.iter().any(|line| line.posting.own)
+        self.is_declined_for_good() || self.had_failed() || was_charged_or_lost(account)
     }
 
     /// Brings the fields that older rules and clients read in line with the journal: the row, the
@@ -143,6 +140,12 @@ impl Invoice {
         }
         gone
     }
+}
+
+/// Whether the invoice has had a loss, or a payment of ours, which was for all that was due. After
+/// either, only an operator starts another charge.
+fn was_charged_or_lost(account: &Account) -> bool {
+    account.has_lost_money() || account.book.lines.iter().any(|line| line.posting.own)
 }
 
 /// Returns the payments that a gate must not record again. A failed debit is left out, because
@@ -391,7 +394,7 @@ impl Ledger {
             (Phase::Ready, _) => invoice.extension.suspended.is_some(),
             (_, MoneyChangeCause::Correction) => true,
             (Phase::Review(_), MoneyChangeCause::WaitEnded) => true,
-            (Phase::Review(_), MoneyChangeCause::Answer) => !invoice.needs_operator(account),
+            (Phase::Review(_), MoneyChangeCause::Answer) => !was_charged_or_lost(account),
             _ => false,
         };
         let goes_on = if resumes && invoice.submission.is_some() {
@@ -533,7 +536,7 @@ impl Invoice {
     }
 
     /// Returns to the schedule from before the invoice was closed. Returns whether workers go on:
-    /// they do not if it had failed, or only its application retries.
+    /// they do not if it had failed, is declined for good, or only its application retries.
     fn resume_schedule(&mut self) -> bool {
         let schedule = *self.extension.suspended.take().unwrap_or_default();
         self.next_try = self.next_try.max(schedule.next_try);
@@ -541,8 +544,9 @@ impl Invoice {
             self.notes_mut().reason = schedule.reason;
         }
         let has_lost_money = self.account().has_lost_money();
+        let has_failed = schedule.was_failed || self.is_declined_for_good();
         let Some(order) = &mut self.extension.order else {
-            return !schedule.was_failed;
+            return !has_failed;
         };
         if order.declines.is_empty() {
             order.declines = schedule.declines;
@@ -551,7 +555,7 @@ impl Invoice {
         if order.stage == OrderStage::Closed && !has_lost_money {
             order.stage = OrderStage::Answered;
         }
-        !schedule.was_failed && !order.caller_retries
+        !has_failed && !order.caller_retries
     }
 }
 
