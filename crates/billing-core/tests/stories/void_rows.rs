@@ -120,6 +120,35 @@ fn a_refund_at_the_provider_ends_the_question() {
 }
 
 #[test]
+fn a_loss_of_the_void_rows_money_leaves_the_copy_to_an_operator() {
+    for loss in [
+        "clerk strikes pi_1 of old",
+        "hook records dispute du_1 from pi_1 on old",
+    ] {
+        let story = format!(
+            "
+             2s  {loss}         => FAILED
+             2s  balance of new => FAILED, owed 80, due 80
+             2s  case of new    => failed
+        "
+        );
+        asked(80, &story);
+    }
+}
+
+#[test]
+fn a_refund_after_an_earlier_loss_lets_the_copy_go_on() {
+    asked(
+        80,
+        "
+         2s  hook records dispute du_1 of 30 from pi_1 on old => FAILED
+         3s  hook records refund re_1 of 50 from pi_1 on old  => FAILED
+         3s  balance of new                                   => PENDING, owed 80, due 80
+    ",
+    );
+}
+
+#[test]
 fn the_undo_of_a_move_takes_the_money_back() {
     asked(
         80,

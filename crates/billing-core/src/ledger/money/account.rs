@@ -270,6 +270,14 @@ impl Account {
     pub fn has_lost_money(&self) -> bool {
         self.book.lines.iter().any(is_loss)
     }
+
+    /// Whether the newest change of an entry's sum is such a loss.
+    pub fn ends_with_loss(&self) -> bool {
+        let lines = self.book.lines.iter();
+        lines
+            .max_by_key(|line| line.sum_changed_at)
+            .is_some_and(is_loss)
+    }
 }
 
 fn is_loss(line: &Line) -> bool {

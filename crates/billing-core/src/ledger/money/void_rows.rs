@@ -8,7 +8,7 @@
 use super::account::Account;
 use super::status::MoneyChangeCause;
 use crate::command::ReportVoidRow;
-use crate::ids::{CustomerId, FencingToken, InvoiceId, Reference};
+use crate::ids::{CustomerId, Detail, FencingToken, InvoiceId, Reference};
 use crate::journal::{Fact, FactKind, Origin};
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -196,13 +196,17 @@ impl Ledger {
         }
     }
 
-    /// Carries a change of a void row's money to the invoices that wait for it. They go on as before
-    /// once an operator has answered, or no money is left.
+    /// Carries a change of a void row's money to the invoices that wait for it. They go on as
+    /// before once an operator has answered, or no money is left.
+    ///
+    /// If a loss has taken the last money, they become FAILED instead, because a loss starts no
+    /// charge. For example, a clerk may have struck the void row's transfer of 80 by mistake.
     pub(super) fn follow_void_row(&mut self, id: &InvoiceId) {
         let Some(void) = (self.invoice(id)).filter(|void| void.extension.copy.is_some()) else {
             return;
         };
         let account = void.account();
+        let is_lost = account.book.void_row_answer.is_none() && account.ends_with_loss();
         let copies: Vec<_> = self.copies_of(void).map(|copy| copy.id.clone()).collect();
         for copy in copies {
             self.with_existing_invoice(&copy, |ledger, copy| {
@@ -212,6 +216,9 @@ impl Ledger {
                 } else {
                     ledger.change_money(copy, MoneyChangeCause::WaitEnded, |_, copy| {
                         copy.change().extension.awaited_void_row = None;
+                        if is_lost {
+                            copy.change().fail_after_loss_of(id);
+                        }
                     });
                 }
             });
@@ -242,6 +249,18 @@ impl Invoice {
     fn customer_of_row(&self) -> Option<&CustomerId> {
         self.extension.row.as_ref()?;
         Some(&self.submission.as_ref()?.customer)
+    }
+
+    /// Makes a copy FAILED when its review ends. A new payment method does not restart it.
+    fn fail_after_loss_of(&mut self, void: &InvoiceId) {
+        let reason = format!(
+            "it may replace the void row {void}, whose payment was struck or taken back: retry \
+             only if the customer has really not paid"
+        );
+        let schedule = self.extension.suspended.get_or_insert_default();
+        schedule.was_failed = true;
+        schedule.reason = Detail::new(&reason).ok();
+        self.extension.tried_methods = None;
     }
 }
 
