@@ -141,6 +141,18 @@ impl StatedInvoice {
         (self.facts.sums().owed.cast_signed() - counted).max(0)
     }
 
+    /// Returns the sum of the struck outside payments that the row's last report has counted,
+    /// without what a bank has taken back of them.
+    pub fn struck_and_counted(&self) -> i64 {
+        self.facts
+            .entries
+            .iter()
+            .filter(|entry| entry.is_receipt() && !entry.own && !entry.is_of_other_customer())
+            .filter(|payment| payment.struck && payment.counted_by_source)
+            .map(|payment| (total([payment]) - self.taken_from(payment, EntryKind::Dispute)).max(0))
+            .sum()
+    }
+
     /// Whether a payment that is not struck has a dispute that is not struck. Compares no amounts.
     pub fn is_partly_disputed(&self) -> bool {
         self.facts

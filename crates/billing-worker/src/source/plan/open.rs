@@ -6,7 +6,6 @@ use billing_explain::facts::EntryFacts;
 use billing_source::{Debt, RowState};
 
 use super::{InvoiceAndRow, RowQuestion, RowStep, has_id, is_listed, open_row_report, usable_debt};
-use crate::source::ledger::total;
 
 impl InvoiceAndRow<'_> {
     /// Returns the step for an open row: report its change, book a result, requeue, wait, charge,
@@ -219,15 +218,12 @@ impl InvoiceAndRow<'_> {
     /// Returns the most that the row may ask for once the invoice has an attempt or an entry. More
     /// is a rise: see `rise.rs`.
     ///
-    /// For example, a row that fell from 80 to 50 may ask for 80 again only if 30 has gone back, or
-    /// if it no longer counts a payment of 30.
+    /// For example, a row that fell from 80 to 50 may ask for 80 again only if its 50 counted a
+    /// payment of 30, and that payment has gone back or the row no longer counts it.
     pub(super) fn amount_max(self) -> i64 {
         let invoice = self.invoice;
         let entries = &invoice.facts.entries;
         let counts = |entry: &EntryFacts| self.open_amount_counts(entry);
-        let is_loss = |entry: &&EntryFacts| entry.struck && !entry.is_of_other_customer();
-        let returned =
-            total(entries.iter().filter(is_loss)) + invoice.facts.sums().disputed.cast_signed();
         let dropped = invoice.received(|payment| payment.counted_by_source && !counts(payment));
         // The row may rise above the stated debt by what the bank took back of outside payments.
         // The stated 50 may already have been 80 less a deposit of 30.
@@ -237,16 +233,13 @@ impl InvoiceAndRow<'_> {
             .map(|entry| invoice.taken_from(entry, EntryKind::Dispute))
             .sum();
         let whole = invoice.debt.minor().max(invoice.row_open) + lost;
-        let explained = (invoice.row_open + returned + dropped)
+        let explained = (invoice.row_open + invoice.struck_and_counted() + dropped)
             .min(whole - invoice.received(|payment| payment.own && counts(payment)));
-        // A row that has just begun to count our 80 must have fallen by those 80.
+        // The expected amount includes each dispute that the row has yet to add. But a row that has
+        // just begun to count our 80 must have fallen by those 80.
         let newly_counted = invoice
             .received(|payment| payment.own && !payment.counted_by_source && counts(payment));
-        if newly_counted == 0 {
-            explained.max(invoice.expected_in_row())
-        } else {
-            explained
-        }
+        explained.max(invoice.expected_in_row() - newly_counted)
     }
 
     /// Returns the question for a row that shows `debt`, which does not fit the invoice.

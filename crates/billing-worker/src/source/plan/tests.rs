@@ -108,6 +108,13 @@ const TABLE: &str = "
 
     # Money goes back.
     failed 80, ours 80, lost 30             | paid names=ours                | Book
+    failed 80 row=40 owed=40, ours 80 struck counted | open 80 lists=ours undone=ours | raised 80 ours
+    failed 80 row=40 owed=40, ours 80 struck counted, lost 80 counted | open 80 lists=ours undone=lost | raised 80 ours lost
+    failed 80 row=50 owed=50, page 30 counted struck | open 80               | open 80
+    failed 80 row=50, page 30 counted, lost 10 | open 60 lists=page          | open 60 page
+    failed 20 owed=80, page 60 counted struck, lost 60, ours 20 | open 60 lists=page names=ours | open 60 page ours
+    failed 80 row=60, page 30 counted, lost 10 | open 70 lists=page          | raised 70 page
+    failed 80 row=50 owed=50, page 30 struck | open 80                       | raised 80
     failed 80, ours 80, lost 30             | open 30 lists=ours undone=lost | open 30 ours lost
     failed 80, ours 80, lost 30             | open 40 lists=ours undone=lost | raised 40 ours lost
     pending 80, ours 80, lost 30            | open 80 total                  | Charge(30)
