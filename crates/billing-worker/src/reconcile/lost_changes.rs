@@ -89,6 +89,7 @@ impl UnpaidAttempt<'_> {
         let reference = Reference::new(attempt.id.as_str()).ok()?;
         let mut begun = 0;
         let mut knows_key = false;
+        let mut knows_object = self.is_recorded();
         for record in history {
             let parsed = AuditRecord::from_canonical(&record.canonical, CHAIN_START);
             match parsed.ok().map(|parsed| parsed.what) {
@@ -96,6 +97,15 @@ impl UnpaidAttempt<'_> {
                     return None;
                 }
                 Some(AuditEvent::LostChangeFound(found)) if found.reference == reference => {
+                    return None;
+                }
+                Some(AuditEvent::ObjectAttached { object }) => knows_object |= object == attempt.id,
+                // The gate has cancelled the object itself, because the ledger did not take it.
+                Some(AuditEvent::NotCharged { .. })
+                    if is_cancelled(attempt)
+                        && !knows_object
+                        && record.idempotency_key == attempt.key.to_string() =>
+                {
                     return None;
                 }
                 Some(AuditEvent::Begun | AuditEvent::CustomerAttemptOpened) => {
