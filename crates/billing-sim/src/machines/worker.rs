@@ -56,6 +56,8 @@ pub struct Worker {
     api: Mutex<(bool, Option<Api>)>,
     /// The next process runs with `--retry-new-method`.
     retry_new_method: AtomicBool,
+    /// The next process runs with `--trust-row-ids`.
+    trust_row_ids: AtomicBool,
     /// No next process starts.
     is_disabled: AtomicBool,
 }
@@ -68,6 +70,7 @@ impl Worker {
             source: Mutex::default(),
             api: Mutex::default(),
             retry_new_method: AtomicBool::new(false),
+            trust_row_ids: AtomicBool::new(false),
             is_disabled: AtomicBool::new(false),
             settings,
         }
@@ -86,6 +89,11 @@ impl Worker {
     /// Sets `--retry-new-method` for the next process.
     pub fn set_retry_new_method(&self, is_on: bool) {
         self.retry_new_method.store(is_on, Ordering::Relaxed);
+    }
+
+    /// Sets `--trust-row-ids` for the next process.
+    pub fn set_trust_row_ids(&self, is_on: bool) {
+        self.trust_row_ids.store(is_on, Ordering::Relaxed);
     }
 
     /// Sets whether the machine runs no worker after its next restart.
@@ -143,6 +151,7 @@ impl Worker {
             let confirm = Box::new(|_: &str| Ok(()));
             let mut source = SourceOptions::new(files.config(&env)?, files.state_file, confirm);
             source.poll = SCAN_EVERY;
+            source.trust_row_ids = self.trust_row_ids.load(Ordering::Relaxed);
             config.source = Some(source);
         }
         config.retry_new_method = self.retry_new_method.load(Ordering::Relaxed);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result};
 use billing_client::{AcquireOptions, Client, Failure, Terms};
-use billing_core::{AttemptOutcome, AuditEvent, FencingToken};
+use billing_core::{AttemptOutcome, AuditEvent, FencingToken, WallTime};
 use billing_proto::backup;
 use billing_proto::restore::RestoreId;
 use billing_server::address::Peer;
@@ -79,6 +79,17 @@ pub(super) async fn take_backup(client: Client) -> Result<Vec<u8>, Failure> {
             .map_err(|error| Failure::Unknown(tonic::Status::internal(error.to_string())))?;
     }
     Ok(file)
+}
+
+/// Takes a backup as `billingctl cluster backup --dir` does. `None`: the nodes' clocks have dated
+/// it in the future, so a restore would refuse it.
+pub(super) async fn take_scheduled_backup(client: Client) -> Result<Option<Vec<u8>>, Failure> {
+    let file = take_backup(client.clone()).await?;
+    let now = WallTime(client.env().clock.wall_ms());
+    // A damaged file stays, so that its restore fails the run.
+    let is_ahead = backup::verify(&mut Cursor::new(&file), |_| {})
+        .is_ok_and(|(whole, ledger)| backup::check_clock(&whole, &ledger, now).is_err());
+    Ok((!is_ahead).then_some(file))
 }
 
 /// Verifies the backup, and returns its number of audit records.

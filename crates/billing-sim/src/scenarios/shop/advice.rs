@@ -201,6 +201,10 @@ impl InvoiceReview<'_, '_> {
             }
             NextStepKind::CheckLostChange => self.record_transfers(),
             NextStepKind::SplitPayment | NextStepKind::TakeShare => self.split(step)?,
+            // A restore has brought an old amount back, so the operator corrects the row.
+            NextStepKind::AcceptRise if amount > self.shop.debts[debt].total => {
+                self.shop.publish(debt)?;
+            }
             NextStepKind::AcceptRise => self.ask(Request::AcceptRise(amount)),
             NextStepKind::DecideVoidRow => self.decide_void_row(debt),
             NextStepKind::AwaitVoidRow => {
@@ -247,6 +251,11 @@ impl InvoiceReview<'_, '_> {
                 if !self.book_losses()? {
                     self.record_transfers();
                 }
+            }
+            // The worker's log asks whether the row is the invoice that it has charged. The shop
+            // never gives one id to two debts.
+            OperatorStep::RunWorker if self.in_ledger.awaits_debt => {
+                self.shop.trust_row_ids_once()?;
             }
             // Workers and `--fix` run after each step. A row that is not due is not collected yet.
             OperatorStep::Fix | OperatorStep::RunWorker | OperatorStep::IdentifyPayment { .. } => {}

@@ -319,12 +319,19 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
     let debt = ending.debt;
     let payments = || shop.payments.of(&debt.id);
     let has_loss = payments().any(|payment| payment.lost > 0) || ending.truth.excess_refunded > 0;
+    // A copy fails if its void row loses its money, also by a mistaken strike.
+    let has_void_row_lost = ending.sibling.is_some_and(|void| {
+        let mut of_void = shop.payments.of(&void.id);
+        void.closed_with.is_some() && (void.had_mistake || of_void.any(|payment| payment.lost > 0))
+    });
     match reason {
         // `Ending::check_advice` checks the cause of each question.
         PersonReason::Question => ending.step().is_some(),
         PersonReason::OpenDispute => payments().any(|payment| !payment.open_disputes.is_empty()),
         PersonReason::MoneyReturned => has_loss,
-        PersonReason::Failed => has_loss || payments().any(|payment| payment.was_declined),
+        PersonReason::Failed => {
+            has_loss || has_void_row_lost || payments().any(|payment| payment.was_declined)
+        }
         PersonReason::NoMethod => debt.methods.iter().any(|id| shop.methods.is_removed(id)),
         PersonReason::UnknownCustomer => debt.was_customer_deleted,
         PersonReason::MethodBlocked => (shop.payments.charges())

@@ -427,6 +427,26 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
         Bill(VISA), Work, Work, Do(Act::Reissue), DoToEarlier(Act::WrongStrike), Work, Work, Expect(Pending),
         Charged(0),
     ]),
+    // 91. A restore of the database takes back a discount that followed a lost dispute.
+    (Columns, Prompt, &[
+        Bill(VISA), Work, Work, Backup, Do(Act::LoseDispute), Chores, Work, Work, Expect(Failed), Part(40),
+        Do(Act::Lower), Work, Do(Act::RestoreDatabase), Work, Work, Expect(Review),
+    ]),
+    // 92. Restores of the ledger and of the database leave no proof that the payment is the row's.
+    (TwoSellers, Prompt, &[
+        Backup, Bill(VISA), Bill(VISA), Work, Work, Do(Act::RestoreDatabase), Do(Act::RestoreBackup), Work,
+        Expect(Waiting), Do(Act::FollowAdvice), Expect(Paid), Charged(1),
+    ]),
+    // 93. The gate cancels an object that the ledger has refused. That is no sign of a lost change.
+    (Table, Absent, &[
+        Bill(VISA), Stall("after_begin"), Part(8), Do(Act::WrongAmount), Work, Chores, Work, Expect(Review), Backup,
+        Do(Act::RestoreBackup), Work,
+    ]),
+    // 94. The wrong strike of a void row's payment comes while the copy waits for the answer.
+    (TableWithPayments, Absent, &[
+        Bill(VISA), Work, Work, Do(Act::Reissue), Work, Work, Expect(Review), DoToEarlier(Act::WrongStrike), Work,
+        Expect(Failed), Charged(0),
+    ]),
 ];
 
 /// Runs the story whose number is the seed. Seed 1 is the first story, and the numbers wrap around.

@@ -19,6 +19,8 @@ pub struct WorkerSetup {
     pub stopped: BTreeSet<u64>,
     /// They run with `--retry-new-method`.
     pub retry_new_method: bool,
+    /// They run with `--trust-row-ids`.
+    pub trust_row_ids: bool,
 }
 
 impl WorkerSetup {

@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use super::debt::Way;
-use super::state::Shop;
+use super::state::{Shop, VISIT};
 use super::table::Table;
 use super::worker_setup::SecondWorker;
 
@@ -39,6 +39,16 @@ impl Shop<'_> {
         self.workers.retry_new_method = true;
         self.world
             .note(format_args!("the workers retry new methods"));
+        self.restart_workers()
+    }
+
+    /// Runs the workers once with `--trust-row-ids`, and then without it again.
+    pub fn trust_row_ids_once(&mut self) -> Result<()> {
+        self.world.note(format_args!("the workers trust row ids"));
+        self.workers.trust_row_ids = true;
+        self.mend_workers()?;
+        self.run_for(VISIT)?;
+        self.workers.trust_row_ids = false;
         self.restart_workers()
     }
 
@@ -83,6 +93,7 @@ impl Shop<'_> {
         worker.reconfigure(self.operator.gate(&self.debts, live)?);
         worker.serve_api();
         worker.set_retry_new_method(self.workers.retry_new_method);
+        worker.set_trust_row_ids(self.workers.trust_row_ids);
         worker.set_disabled(self.workers.stopped.contains(&number));
         worker.set_source(match how {
             SecondWorker::LikeTheFirst => self.source(name, number.min(*self.sellers().end())),

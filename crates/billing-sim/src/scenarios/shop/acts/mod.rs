@@ -31,7 +31,7 @@ use super::worker_setup::SecondWorker;
 use crate::machines::webhook_sender::NEEDS_AUTHENTICATION;
 
 use crate::profile::DAY;
-use crate::scenarios::restore::take_backup;
+use crate::scenarios::restore::take_scheduled_backup;
 use crate::scenarios::steps::until_done;
 
 /// What customers enter in a payment form.
@@ -244,7 +244,7 @@ pub struct OutsideActors {
     amounts_change: bool,
     chores: Vec<FollowUp>,
     backup: Option<Backup<Vec<u8>>>,
-    next_backup: Option<Backup<oneshot::Receiver<Vec<u8>>>>,
+    next_backup: Option<Backup<oneshot::Receiver<Option<Vec<u8>>>>>,
     restores: u8,
     /// Numbers the transfers and credit notes.
     papers: u64,
@@ -726,7 +726,8 @@ impl OutsideActors {
         self.fetch_backup();
         if self.next_backup.is_none() {
             self.next_backup = Some(Backup {
-                file: (shop.world).start_as_operator(|client| until_done(client, take_backup))?,
+                file: (shop.world)
+                    .start_as_operator(|client| until_done(client, take_scheduled_backup))?,
                 requests: shop.operator.made.len().saturating_sub(1),
             });
         }
@@ -738,7 +739,9 @@ impl OutsideActors {
             && let Ok(file) = next.file.try_recv()
         {
             let requests = next.requests;
-            self.backup = Some(Backup { file, requests });
+            if let Some(file) = file {
+                self.backup = Some(Backup { file, requests });
+            }
             self.next_backup = None;
         }
     }
