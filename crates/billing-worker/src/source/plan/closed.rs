@@ -223,7 +223,7 @@ impl<'a> InvoiceAndRow<'a> {
     ///
     /// For example, a worker has booked the strike of our 80, and an operator has undone that
     /// strike. `on_paid` runs only once for a payment, so a person books the 80 again. Only the
-    /// query `payments` could tell that from other money.
+    /// query `payments` could tell that from other money, and only for a row that is not void.
     fn may_be_booked_by_hand(self) -> bool {
         let InvoiceAndRow {
             setup,
@@ -240,7 +240,7 @@ impl<'a> InvoiceAndRow<'a> {
             };
             payment.is_some_and(|paid| paid.own && !paid.struck && !self.shows_our_payment(paid))
         };
-        !setup.lists_payments && !row.is_void() && row.returns.keys().any(counts_again)
+        (!setup.lists_payments || row.is_void()) && row.returns.keys().any(counts_again)
     }
 
     /// Returns the report that the row is closed. It counts the entries that have closed the row.

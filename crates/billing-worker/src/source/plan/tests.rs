@@ -126,6 +126,8 @@ const TABLE: &str = "
     review 80, page 60 asked, lost 30       | gone                           | paid
     failed 80, ours 80 struck               | paid undone=ours               | paid
     paid 80, ours 80                        | paid undone=ours               | ClosedWithoutPayment
+    paid 80, ours 80                        | gone undone=ours               | PaidRowGone
+    paid 80, ours 80                        | void lists= undone=ours        | VoidWithoutPayment
     paid 80, ours 80, lost 80 struck        | paid undone=lost               | ClosedWithoutPayment
     failed 80 closed, page 80 struck counted | paid                          | LossNotInRow
 
