@@ -18,12 +18,16 @@ impl Shop<'_> {
         }
     }
 
-    /// Whether each worker that could charge the debt is stopped, or runs without its table.
+    /// Whether each worker that could charge the debt is stopped, runs without its table, or has a
+    /// test key, with which the live ledger refuses it.
     pub fn lacks_worker(&self, debt: usize) -> bool {
-        let second_lacks_table =
-            self.debts[debt].way == Way::Row && self.workers.second == SecondWorker::WithoutSource;
+        let is_second_useless = match self.workers.second {
+            SecondWorker::LikeTheFirst => false,
+            SecondWorker::WithoutSource => self.debts[debt].way == Way::Row,
+            SecondWorker::WithTestKey => true,
+        };
         self.workers_of(debt).iter().all(|number| {
-            self.workers.stopped.contains(number) || (*number == 2 && second_lacks_table)
+            self.workers.stopped.contains(number) || (*number == 2 && is_second_useless)
         })
     }
 
