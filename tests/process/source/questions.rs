@@ -1,7 +1,7 @@
 //! The two questions about a row: it has risen, or it may replace a row that is paid and void.
 
-use anyhow::Result;
-use billing_client::v1::EntryKind;
+use anyhow::{Context, Result};
+use billing_client::v1::{self, EntryKind};
 
 use super::balances::{COLUMNS, DECLINED, JOURNAL, open_shop};
 use super::shop::{Billing, Shop};
@@ -134,6 +134,50 @@ async fn a_copy_waits_for_the_answer_about_its_void_row() -> Result<()> {
         assert_eq!(shop.count(is_booked).await?, 1, "{answer}");
         let code = i32::from(answer == "--refund");
         billing.run(RECONCILE, code, &[]).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_copy_waits_while_the_transfer_of_its_void_row_is_struck() -> Result<()> {
+    const STRIKE: &str = "charge strike 1 --reference wire --evidence slip";
+    for (was_paid, charges) in [(true, ""), (false, "2:8000")] {
+        let shop = Shop::sqlite()?;
+        open_shop(&shop, &[DECLINED]).await?;
+        let billing = Billing::start(&shop).await?;
+        billing.charge_all(0, &["declined=1"]).await?;
+        let transfer = v1::RecordEntryRequest::new("1", "wire", EntryKind::Transfer);
+        billing.cluster.client.record_entry(transfer).await?;
+        billing.charge_all(0, &[]).await?;
+        shop.sql(
+            "UPDATE invoices SET status = 'void', cents = 8000;
+            INSERT INTO invoices (id) VALUES (2)",
+        )
+        .await?;
+        billing.operator(STRIKE).await?;
+        billing
+            .charge_all(1, &["an operator has struck wire"])
+            .await?;
+        assert_eq!(billing.charges().await?, "");
+
+        let actions = billingctl(&billing.cluster, "invoice undo 1 -o name", 0, &[]).await?;
+        let strike = actions.lines().last().context("an action")?;
+        billing
+            .operator(&format!("invoice undo 1 --action {strike}"))
+            .await?;
+        if was_paid {
+            billing.operator("invoice answer 1 --move-to 2").await?;
+        } else {
+            billing.operator("invoice answer 1 --archived").await?;
+            billing.operator(STRIKE).await?;
+            billing.operator("invoice retry 2").await?;
+        }
+        // No worker takes a booking out of a void row.
+        billing
+            .charge_all(1, &["make sure that it shows no such payment"])
+            .await?;
+        assert_eq!(billing.statuses("2").await?, "Paid");
+        assert_eq!(billing.charges().await?, charges);
     }
     Ok(())
 }

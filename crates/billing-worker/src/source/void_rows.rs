@@ -52,8 +52,8 @@ pub struct VoidRow {
     pub is_waiting: bool,
     /// Without the query `state`: what shows that the application may have voided the row.
     pub sign: Option<String>,
-    /// A payment of billingd that an operator has struck. The ledger no longer counts it, but the
-    /// customer has paid it.
+    /// A payment or transfer that an operator has struck. The ledger no longer counts it, but the
+    /// customer may have paid it.
     struck_payment: Option<String>,
 }
 
@@ -269,8 +269,8 @@ fn money_time(facts: &InvoiceFacts, live: bool) -> Option<u64> {
     times.chain(is_running(facts).then_some(u64::MAX)).max()
 }
 
-/// Returns billingd's own payments that an operator has struck, unless all their money has gone
-/// back. A program's strike does not count: that is how earlier releases record a dispute.
+/// Returns the customer's payments and transfers that would pay the invoice if an operator had not
+/// struck them. A program's strike does not count: that is how earlier releases record a dispute.
 fn struck_payments(facts: &InvoiceFacts, live: bool) -> impl Iterator<Item = &EntryFacts> {
     (facts.journal.iter())
         .flat_map(|journal| &journal.undoable)
@@ -280,7 +280,9 @@ fn struck_payments(facts: &InvoiceFacts, live: bool) -> impl Iterator<Item = &En
             let is_struck = |entry: &&EntryFacts| Some(&entry.id) == action.entry.as_ref();
             facts.entries.iter().find(is_struck)
         })
-        .filter(move |entry| entry.own && !(live && entry.test))
+        .filter(|entry| entry.is_receipt() && !entry.is_of_other_customer())
+        .filter(|payment| payment.currency_code() == facts.currency_code())
+        .filter(move |payment| !(live && payment.test))
         .filter(|payment| facts.kept_minor(payment) > 0)
 }
 

@@ -37,11 +37,7 @@ pub enum Mistake {
         most: u64,
     },
     /// Strikes the newest entry of a PAID invoice.
-    Strike {
-        /// The invoice has a copy. Only of its own payment can billingd know that the strike is
-        /// wrong, so any other would tell it to charge that copy.
-        only_own: bool,
-    },
+    Strike,
     Cancel,
     /// Keeps a payment that is to be refunded.
     Keep {
@@ -86,11 +82,10 @@ impl Mistake {
                 };
                 (spare > 0).then_some((split, ActionKind::Split))
             }
-            Mistake::Strike { only_own } => {
+            Mistake::Strike => {
                 // The strike of a share is an action on the invoice of its payment.
                 let entry = entries.rfind(|entry| entry.split_from.is_empty())?;
-                (is_paid && (entry.own || !only_own))
-                    .then(|| (Request::Strike(entry.entry_id.clone()), ActionKind::Strike))
+                is_paid.then(|| (Request::Strike(entry.entry_id.clone()), ActionKind::Strike))
             }
             Mistake::Cancel => Some((Request::CancelByMistake, ActionKind::Cancellation)),
             Mistake::Keep { key } => {

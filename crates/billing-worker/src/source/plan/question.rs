@@ -61,10 +61,8 @@ pub enum RowQuestion {
     /// With the id of the paid row, and the sign that it is void.
     #[error("it may replace the paid row {0:?}, which may be void: {1}")]
     MayBeVoid(String, String),
-    /// With the id of the void row, and that of billingd's payment.
-    #[error(
-        "it may replace the row {0:?}, for which billingd has charged {1}, and an operator has struck that payment"
-    )]
+    /// With the id of the void row, and that of a struck payment or transfer.
+    #[error("it may replace the row {0:?}, on which an operator has struck {1}")]
     MayReplaceStruck(String, String),
     #[error("paid as an invoice of {0}, but the row is void")]
     VoidWithPayment(Debt),
@@ -162,7 +160,7 @@ impl RowQuestion {
                 quoted(paid)
             ),
             Self::MayReplaceStruck(void, _) => &format!(
-                "a strike returns no money, so undo it: billingctl invoice undo {} lists the strike, and --action undoes it. billingd then asks what becomes of the money",
+                "a strike returns no money, so undo each one that was a mistake: billingctl invoice undo {0} lists them, and --action undoes one. Then decide about that row's money: billingctl invoice answer {0} with --move-to, --refund or --archived. If the strikes were right and the answer is refused, undo one, answer, and strike again. With nothing paid, the answer is --archived",
                 quoted(void)
             ),
             Self::VoidWithPayment(_) => {

@@ -63,9 +63,7 @@ impl OutsideActors {
                 let to = shop.debts[other].id.clone();
                 Mistake::Split { to, most }
             }
-            Act::WrongStrike if truth.paid > 0 && unpaid == 0 => Mistake::Strike {
-                only_own: shop.debts[debt].was_reissued,
-            },
+            Act::WrongStrike if truth.paid > 0 && unpaid == 0 => Mistake::Strike,
             Act::WrongCancel if unpaid > 0 => Mistake::Cancel,
             Act::WrongKeep if truth.excess_over(truth.price) > 0 => {
                 return Some(shop.newest_key(debt).map(|key| Mistake::Keep { key }));
