@@ -12,6 +12,7 @@ use billing_client::v1::UnpaidCause;
 use billing_client::v1::report_unpaid_request::Step;
 use billing_client::{AcquireOptions, LeaseGuard, v1};
 use billing_core::ledger::ROW_CLOSED;
+use billing_core::limits::EVIDENCE_BYTES_MAX;
 use billing_core::{Bill, InvoiceId};
 use billing_gate::{Payer, PayerChoice, RowPayers};
 use billing_source::{Error, Row, RowState};
@@ -329,10 +330,15 @@ impl RowCheck {
         why: &str,
         wait: Duration,
     ) -> Result<Choice> {
+        // The ledger refuses a longer reason, and would not learn that a person is needed.
+        let mut reason = why.to_owned();
+        while reason.len() > EVIDENCE_BYTES_MAX {
+            reason.pop();
+        }
         let step = Step::Postpone(v1::PostponeInvoiceRequest {
             invoice_id: lease.invoice_id().to_owned(),
             token: lease.token().0,
-            reason: why.to_owned(),
+            reason,
             retry_in_ms: u64::try_from(wait.as_millis())?,
         });
         let request = v1::ReportUnpaidRequest::new(step, cause);
