@@ -183,6 +183,28 @@ async fn a_copy_waits_while_the_transfer_of_its_void_row_is_struck() -> Result<(
 }
 
 #[tokio::test]
+async fn the_age_of_a_void_rows_payment_counts_from_the_due_date_of_the_copy() -> Result<()> {
+    for (due, code, status) in [("2021-04-14", 1, "Review"), ("2021-04-17", 0, "Paid")] {
+        let shop = Shop::sqlite()?;
+        open_shop(&shop, &[DECLINED]).await?;
+        add_due_dates(&shop).await?;
+        let billing = Billing::start(&shop).await?;
+        billing.charge_all(0, &["declined=1"]).await?;
+        // Its date is 15 January 2021.
+        billing.record("1", EntryKind::Transfer, "wire", 0).await?;
+        billing.charge_all(0, &[]).await?;
+        shop.sql(&format!(
+            "UPDATE invoices SET status = 'void', cents = 8000;
+            INSERT INTO invoices (id, due) VALUES (2, '{due}')"
+        ))
+        .await?;
+        billing.charge_all(code, &[]).await?;
+        assert_eq!(billing.statuses("2").await?, status, "{due}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn an_archived_or_missing_row_asks_nothing() -> Result<()> {
     for has_columns in [false, true] {
         let shop = Shop::sqlite()?;
@@ -206,10 +228,14 @@ async fn an_archived_or_missing_row_asks_nothing() -> Result<()> {
 /// Opens a shop with two equal rows, whose file has due dates and no query `state`.
 async fn open_shop_without_state(shop: &Shop) -> Result<()> {
     open_shop(shop, &[VISA, VISA]).await?;
+    add_due_dates(shop).await?;
+    shop.edit_mapping("state = ", "# state = ")
+}
+
+async fn add_due_dates(shop: &Shop) -> Result<()> {
     shop.sql("ALTER TABLE invoices ADD COLUMN due date DEFAULT '2020-01-01'")
         .await?;
-    shop.edit_mapping("card AS payment_method", "due, card AS payment_method")?;
-    shop.edit_mapping("state = ", "# state = ")
+    shop.edit_mapping("card AS payment_method", "due, card AS payment_method")
 }
 
 #[tokio::test]

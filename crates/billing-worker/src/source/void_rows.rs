@@ -27,7 +27,8 @@ use super::Source;
 use super::ledger::{StatedInvoice, is_payment};
 use super::plan::RowQuestion;
 
-/// A payment is recent for this long.
+/// A payment is recent if it came at most this long before the copy fell due. So a copy that waits
+/// is never freed by the passing of time.
 const RECENT_MS: u64 = 90 * 24 * 60 * 60 * 1_000;
 /// The most rows that one search reads. It takes those with the newest payments.
 const ROWS_MAX: usize = 200;
@@ -73,6 +74,8 @@ type SharedSearch = Arc<tokio::sync::Mutex<Option<Search>>>;
 
 struct Search {
     began: MonoTime,
+    /// It has left out the rows whose payments are older.
+    since_ms: u64,
     /// The ids of the listed invoices.
     listed: BTreeSet<String>,
     void_rows: Vec<VoidRow>,
@@ -100,10 +103,12 @@ impl VoidRowFinder {
         };
         let mut last = shared.lock().await;
         let began = source.client.env().clock.monotonic();
+        let since_ms = recent_since_ms(source, copy);
         // A copy that is newer than the search may be newer than its void row, too.
         let holds = |search: &&Search| {
             let is_listed = search.listed.contains(copy.invoice_id());
             began.since(search.began) < SHARED_FOR
+                && search.since_ms <= since_ms
                 && (is_listed || search.listed.len() == INVOICES_MAX)
         };
         if let Some(search) = last.as_ref().filter(holds) {
@@ -114,6 +119,7 @@ impl VoidRowFinder {
         let listed = invoices.iter().map(|facts| facts.invoice_id().to_owned());
         *last = Some(Search {
             began,
+            since_ms,
             listed: listed.collect(),
             void_rows: void_rows.clone(),
         });
@@ -221,13 +227,13 @@ async fn void_rows_among(
         Some(database.source_name()),
         database.config().former_name(),
     ];
-    let now_ms = source.client.env().clock.wall_ms();
+    let since_ms = recent_since_ms(source, copy);
     let mut recent: Vec<_> = invoices
         .iter()
         .filter(|facts| facts.id != copy.id)
         .filter(|facts| names.contains(&Some(facts.source_id())) && !facts.is_void_row_decided())
         .filter_map(|facts| Some((money_time(facts, source.gate.is_live())?, facts)))
-        .filter(|(at_ms, _)| now_ms.saturating_sub(*at_ms) <= RECENT_MS)
+        .filter(|(at_ms, _)| *at_ms >= since_ms)
         .collect();
     recent.sort_by_key(|(at_ms, _)| Reverse(*at_ms));
     recent.truncate(ROWS_MAX);
@@ -255,6 +261,14 @@ async fn void_rows_among(
             .map(|payment| payment.id.to_string()),
     };
     Ok(recent.into_iter().map(void_row).collect())
+}
+
+/// Returns the Unix time in milliseconds from which a payment is recent for this copy.
+/// A customer may pay in a form before the due date.
+fn recent_since_ms(source: &Source, copy: &InvoiceFacts) -> u64 {
+    let now_ms = source.client.env().clock.wall_ms();
+    let due_ms = copy.bill.as_ref().map_or(0, |bill| bill.due_at.0);
+    due_ms.min(now_ms).saturating_sub(RECENT_MS)
 }
 
 /// Returns the Unix time in milliseconds of the invoice's newest payment that still has money, also
