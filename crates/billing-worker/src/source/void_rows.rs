@@ -27,8 +27,8 @@ use super::Source;
 use super::ledger::{StatedInvoice, is_payment};
 use super::plan::RowQuestion;
 
-/// A payment is recent if it came at most this long before the copy fell due. So a copy that waits
-/// is never freed by the passing of time.
+/// A payment is recent if it came at most this long before the copy fell due. So it stays recent
+/// while the copy waits.
 const RECENT_MS: u64 = 90 * 24 * 60 * 60 * 1_000;
 /// The most rows that one search reads. It takes those with the newest payments.
 const ROWS_MAX: usize = 200;
@@ -47,6 +47,8 @@ const SHARED_MAX: usize = 64;
 pub struct VoidRow {
     pub id: String,
     bill: Option<Bill>,
+    /// See [`money_time`].
+    money_at_ms: u64,
     /// Its invoice has an open attempt, a lease, or another customer's payment in question.
     pub is_running: bool,
     /// The outcome can take days, as that of a debit or an operator's answer does.
@@ -112,7 +114,8 @@ impl VoidRowFinder {
                 && (is_listed || search.listed.len() == INVOICES_MAX)
         };
         if let Some(search) = last.as_ref().filter(holds) {
-            return Ok(search.void_rows.clone());
+            let recent = (search.void_rows.iter()).filter(|row| row.money_at_ms >= since_ms);
+            return Ok(recent.cloned().collect());
         }
         let invoices = list(source, customer, INVOICES_MAX).await?;
         let void_rows = void_rows_among(source, &invoices, copy).await?;
@@ -250,9 +253,10 @@ async fn void_rows_among(
     recent.retain(|(_, facts)| rows.iter().any(|row| row.id == facts.invoice_id()));
     let closed: Vec<_> = recent.iter().map(|(_, facts)| facts.invoice_id()).collect();
     let signs = database.void_signs(&closed, copy.invoice_id()).await?;
-    let void_row = |(_, facts): (u64, &InvoiceFacts)| VoidRow {
+    let void_row = |(money_at_ms, facts): (u64, &InvoiceFacts)| VoidRow {
         id: facts.invoice_id().to_owned(),
         bill: facts.bill.clone(),
+        money_at_ms,
         is_running: is_running(facts),
         is_waiting: facts.api_status() == v1::InvoiceStatus::Waiting || asks_about_payer(facts),
         sign: signs.get(facts.invoice_id()).cloned(),
@@ -264,7 +268,7 @@ async fn void_rows_among(
 }
 
 /// Returns the Unix time in milliseconds from which a payment is recent for this copy.
-/// A customer may pay in a form before the due date.
+/// The ledger's due date may still lie ahead if the row's has changed.
 fn recent_since_ms(source: &Source, copy: &InvoiceFacts) -> u64 {
     let now_ms = source.client.env().clock.wall_ms();
     let due_ms = copy.bill.as_ref().map_or(0, |bill| bill.due_at.0);
