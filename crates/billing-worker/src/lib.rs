@@ -17,6 +17,7 @@ pub mod api;
 mod charger;
 mod check;
 mod closer;
+mod detail;
 #[cfg(feature = "full")]
 mod identity;
 #[cfg(feature = "full")]

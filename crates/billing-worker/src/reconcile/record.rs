@@ -11,7 +11,7 @@ use billing_client::{Client, Failure, Rejection, v1};
 use billing_core::finding::{
     ComparedSide, Finding as StoredFinding, FindingKey, FindingSubject, OpenFinding,
 };
-use billing_core::limits::{EVIDENCE_BYTES_MAX, FINDING_PAYMENTS_MAX, FINDINGS_MAX};
+use billing_core::limits::{FINDING_PAYMENTS_MAX, FINDINGS_MAX};
 use billing_core::{Detail, Reference, SourceId, WallTime};
 use billing_gate::Gate;
 use billing_source::Source;
@@ -21,6 +21,7 @@ use super::compare::recheck::recheck;
 use super::next_step::OperatorStep;
 use super::report::{Finding, FindingKind, Report, Scope};
 use super::rows::recheck_row;
+use crate::detail::fit_detail;
 
 /// How a reconciliation stores its findings in the ledger.
 #[derive(Debug, Default)]
@@ -314,11 +315,8 @@ fn detail(side: &ComparedSide, findings: &[&Finding]) -> Result<Detail> {
         ComparedSide::Source(_) => "in the database",
     };
     let all: Vec<_> = findings.iter().map(words).collect();
-    let mut line = format!("{place}, {}", all.join("; ")).replace(char::is_control, " ");
-    while line.len() > EVIDENCE_BYTES_MAX {
-        line.pop();
-    }
-    Ok(Detail::new(line.trim_end())?)
+    let line = fit_detail(&format!("{place}, {}", all.join("; ")));
+    Ok(Detail::new(&line)?)
 }
 
 /// Names the period in the advice to run `--fix`, which repairs nothing outside of its period.

@@ -12,7 +12,6 @@ use billing_client::v1::UnpaidCause;
 use billing_client::v1::report_unpaid_request::Step;
 use billing_client::{AcquireOptions, LeaseGuard, v1};
 use billing_core::ledger::ROW_CLOSED;
-use billing_core::limits::EVIDENCE_BYTES_MAX;
 use billing_core::{Bill, InvoiceId};
 use billing_gate::{Payer, PayerChoice, RowPayers};
 use billing_source::{Error, Row, RowState};
@@ -24,6 +23,7 @@ use super::void_rows::{VoidRow, VoidRowFinder, question_about};
 use super::{FAILED_PAUSE, Source};
 use crate::admission::barred;
 use crate::check::ChargeCheck;
+use crate::detail::fit_detail;
 use crate::stop::StopSignal;
 
 /// How long an invoice waits whose row needs an operator. Longer than the default of `--patience`,
@@ -330,15 +330,10 @@ impl RowCheck {
         why: &str,
         wait: Duration,
     ) -> Result<Choice> {
-        // The ledger refuses a longer reason, and would not learn that a person is needed.
-        let mut reason = why.to_owned();
-        while reason.len() > EVIDENCE_BYTES_MAX {
-            reason.pop();
-        }
         let step = Step::Postpone(v1::PostponeInvoiceRequest {
             invoice_id: lease.invoice_id().to_owned(),
             token: lease.token().0,
-            reason,
+            reason: fit_detail(why),
             retry_in_ms: u64::try_from(wait.as_millis())?,
         });
         let request = v1::ReportUnpaidRequest::new(step, cause);
