@@ -135,8 +135,6 @@ fn need(invoice: &v1::InvoiceBalance) -> Option<(&str, PersonReason)> {
 pub fn check_stopped_workers(shop: &mut Shop) -> Result<()> {
     const LOOKS_MAX: u32 = 6;
     const LOOK_EVERY: Duration = Duration::from_secs(600);
-    // A new leader counts no time until it serves, so it must answer before the days pass.
-    Overview::read(shop)?;
     shop.skip(4 * DAY, false)?;
     let mut looks = 0;
     loop {
