@@ -84,6 +84,22 @@ fn a_lower_copy_leaves_a_refund() {
 }
 
 #[test]
+fn a_copy_gets_the_most_that_it_may_owe() {
+    asked(
+        80,
+        "
+         2s  hook records payment pi_a of 30 on new => REVIEW
+             alarm: new pi_a: charged with another sum than invoiced
+         3s  db reports new of 50                   => corrected
+         4s  clerk decides move to new on old       => REVIEW
+             alarm: old pi_1: charged although cancelled
+             alarm: new pi_1: charged with another sum than invoiced
+         4s  step of old                            => Refund 30, pi_1
+    ",
+    );
+}
+
+#[test]
 fn after_a_refund_the_copy_is_charged_in_full() {
     asked(
         80,
