@@ -17,6 +17,7 @@ pub mod api;
 mod charger;
 mod check;
 mod closer;
+#[cfg(feature = "full")]
 mod detail;
 #[cfg(feature = "full")]
 mod identity;
