@@ -20,6 +20,7 @@ pub mod links;
 pub mod log;
 pub mod messages;
 pub mod network;
+mod observer;
 pub mod pieces;
 mod progress;
 mod replay;
@@ -41,6 +42,7 @@ use openraft::errors::RaftError;
 use openraft::{Config, ConfigError};
 
 pub use fail_stop::{EndReason, FailStop};
+pub use observer::{ObservedBatch, observe_this_thread};
 pub use pieces::Offload;
 pub use replica::{HASH_EVERY, StateHash};
 pub use runtime::seed_this_thread;

@@ -16,6 +16,7 @@ use super::archivist::Archivist;
 use super::error::SnapshotError;
 use super::expiries;
 use super::fail_stop::FailStop;
+use super::observer;
 use super::pieces::{self, Offload};
 use super::progress::Progress;
 use super::replay;
@@ -186,7 +187,7 @@ impl StateMachine {
                     let batch = proposal.batch();
                     #[cfg(feature = "sabotage")]
                     billing_core::rules::set_replica(self.replica.clock.node);
-                    let applied = state.ledger.apply(batch.stamp, &batch.commands);
+                    let applied = observer::apply(&mut state.ledger, batch);
                     for alarm in &applied.alarms {
                         tracing::error!(
                             invoice = %alarm.invoice,

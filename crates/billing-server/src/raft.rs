@@ -1,6 +1,9 @@
 //! The parts of `billing-raft` that this crate uses.
 
-pub use billing_raft::{HASH_EVERY, Offload, Peer, StateHash, bounds, error, seed_this_thread};
+pub use billing_raft::{
+    HASH_EVERY, ObservedBatch, Offload, Peer, StateHash, bounds, error, observe_this_thread,
+    seed_this_thread,
+};
 
 pub(crate) use billing_raft::{
     Raft, acknowledgements, archivist, build, clock, codec, fail_stop, folders, free_space, links,

@@ -12,6 +12,7 @@ compile_error!(
 mod clock;
 pub mod commands;
 mod faults;
+mod ledger_log;
 mod machines;
 mod net;
 mod pauses;

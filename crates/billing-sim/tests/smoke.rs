@@ -63,6 +63,21 @@ fn the_same_seed_gives_the_same_trace_in_another_process() -> Result<()> {
 }
 
 #[test]
+fn recording_the_log_does_not_change_a_run() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let log = folder.path().join("log");
+    let recorded = Command::new(env!("CARGO_BIN_EXE_billing-sim"))
+        .args(["run", "smoke", "--seed", "7", "--log"])
+        .arg(&log)
+        .output()?;
+    ensure!(recorded.status.success(), "{recorded:?}");
+    ensure!(!std::fs::read(&log)?.is_empty(), "the log is empty");
+    let plain = run("smoke", &[7])?;
+    ensure!(recorded.stdout == plain[0].as_bytes(), "{recorded:?}");
+    Ok(())
+}
+
+#[test]
 fn a_node_whose_disk_fails_ends_and_the_others_continue() -> Result<()> {
     run("broken_disk", &[1, 2, 3, 4]).map(drop)
 }

@@ -3,6 +3,7 @@
 
 #[cfg(feature = "sabotage")]
 mod canary;
+mod shop_logs;
 mod sweep;
 mod timeline;
 
@@ -13,6 +14,7 @@ use anyhow::Context;
 use billing_core::AuditEvent;
 use clap::{Parser, Subcommand};
 
+use crate::ledger_log::LogRecorder;
 use crate::properties::BrokenProperty;
 use crate::random::SeededRandom;
 use crate::scenarios::{self, Scenario};
@@ -48,6 +50,8 @@ enum Command {
     /// Switch off each safety rule in turn, and check that a named property fails.
     #[cfg(feature = "sabotage")]
     Canary(canary::Canary),
+    /// Record the log entries of the simulated shop, for later releases to replay.
+    ShopLogs(shop_logs::ShopLogs),
     /// The names of the scenarios.
     List,
 }
@@ -66,6 +70,9 @@ struct Run {
     /// Write the whole trace there, one event a line.
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
+    /// Write the log entries that the nodes applied there, with their state hashes, as postcard.
+    #[arg(long, value_name = "FILE")]
+    log: Option<PathBuf>,
     /// Ask no property but this one.
     #[arg(long, value_name = "PROPERTY")]
     only: Option<String>,
@@ -82,6 +89,7 @@ pub fn main() -> ExitCode {
         Command::Twice(twice) => twice.run(),
         #[cfg(feature = "sabotage")]
         Command::Canary(canary) => canary.run(),
+        Command::ShopLogs(shop_logs) => shop_logs.run(),
         Command::List => {
             for scenario in &scenarios::ALL {
                 println!("{}", scenario.name);
@@ -154,12 +162,18 @@ fn run_seed(run: &Run) -> anyhow::Result<bool> {
     if run.verbose {
         world.record.set_loud();
     }
+    let recorder = run.log.as_ref().map(|path| (path, LogRecorder::start()));
     let ended = world
         .wait_until_bootstrapped()
         .and_then(|()| (scenario.run)(&mut world));
     if let Some(path) = &run.trace {
         std::fs::write(path, world.record.text())
             .with_context(|| format!("the trace cannot be written to {}", path.display()))?;
+    }
+    if let (Some((path, recorder)), Ok(())) = (recorder, &ended) {
+        let log = recorder.finish(format!("{} {}", scenario.name, run.seed))?;
+        std::fs::write(path, postcard::to_extend(&log, Vec::new())?)
+            .with_context(|| format!("the log cannot be written to {}", path.display()))?;
     }
     if let Err(error) = &ended {
         let broken = error.downcast_ref::<BrokenProperty>();

@@ -86,6 +86,7 @@ pub struct Job {
     /// Check no property but this one.
     pub only: Option<String>,
     pub trace: Option<PathBuf>,
+    pub log: Option<PathBuf>,
 }
 
 impl Job {
@@ -117,6 +118,9 @@ fn start(job: &Job) -> Result<Child> {
     }
     if let Some(path) = &job.trace {
         command.arg("--trace").arg(path);
+    }
+    if let Some(path) = &job.log {
+        command.arg("--log").arg(path);
     }
     command.spawn().context("a process for a seed")
 }

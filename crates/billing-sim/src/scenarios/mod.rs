@@ -51,6 +51,8 @@ use anyhow::Result;
 use crate::random::SeededRandom;
 use crate::world::{World, WorldSettings};
 
+pub use shop::stories::STORY_COUNT;
+
 /// A scenario and its world.
 pub struct Scenario {
     pub name: &'static str,

@@ -449,10 +449,13 @@ const STORIES: &[(InvoiceStorage, Webhooks, &[Step])] = &[
     ]),
 ];
 
+/// The seeds from 1 to this number play each story once.
+pub const STORY_COUNT: u64 = STORIES.len() as u64;
+
 /// Runs the story whose number is the seed. Seed 1 is the first story, and the numbers wrap around.
 /// Then ends the run as `shop` does. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
-    let number = usize::try_from(world.seed.wrapping_sub(1) % STORIES.len() as u64)?;
+    let number = usize::try_from(world.seed.wrapping_sub(1) % STORY_COUNT)?;
     let (keeping, webhooks, steps) = STORIES[number];
     let mut shop = Shop::open(world, keeping, webhooks)?;
     let mut people = OutsideActors::default();

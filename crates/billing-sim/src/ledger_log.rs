@@ -1,0 +1,95 @@
+//! Records the log entries that the nodes apply in one run, with the state hash after each. It only
+//! observes, so the run has the same trace with and without it.
+//!
+//! `tests/released/README.md` describes the format, and billing-core's `tests/old_logs/` reads it.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use anyhow::{Result, bail, ensure};
+use billing_core::{Actor, Command, Config, Ledger, Stamp};
+use billing_server::raft::{ObservedBatch, observe_this_thread};
+use serde::{Deserialize, Serialize};
+
+/// The first bytes of a state hash.
+type ShortHash = [u8; 8];
+
+/// The log of one run. It begins with an empty ledger.
+#[derive(Serialize, Deserialize)]
+pub struct LedgerLog {
+    /// The scenario and the seed.
+    name: String,
+    pub entries: Vec<LogEntry>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct LogEntry {
+    /// Set for the first entry after a restore: the hash of the restored ledger.
+    restored: Option<ShortHash>,
+    stamp: Stamp,
+    batch: Vec<(Actor, Command)>,
+    hash_after: ShortHash,
+}
+
+/// Collects the entries of all nodes on this thread.
+pub struct LogRecorder(Rc<RefCell<Recording>>);
+
+struct Recording {
+    entries: Vec<LogEntry>,
+    /// The hash after each entry. The state counts its entries, so a known hash means that a node
+    /// has applied a recorded entry.
+    hashes: BTreeSet<[u8; 32]>,
+    hash_last: [u8; 32],
+    /// The position of the first entry that follows neither the entry before it nor a restore.
+    first_gap: Option<usize>,
+}
+
+impl LogRecorder {
+    /// Starts to record. Call it before the first step of the simulation.
+    pub fn start() -> LogRecorder {
+        let recording = Rc::new(RefCell::new(Recording {
+            entries: Vec::new(),
+            hashes: BTreeSet::new(),
+            hash_last: Ledger::new(Config::default()).state_hash(),
+            first_gap: None,
+        }));
+        let shared = recording.clone();
+        observe_this_thread(move |observed| shared.borrow_mut().add(&observed));
+        LogRecorder(recording)
+    }
+
+    /// Returns the log. Fails if the entries are not one history, as when two nodes disagree.
+    pub fn finish(self, name: String) -> Result<LedgerLog> {
+        let mut recording = self.0.borrow_mut();
+        ensure!(!recording.entries.is_empty(), "no node applied an entry");
+        if let Some(nth) = recording.first_gap {
+            bail!("entry {nth} of {name} follows neither the entry before nor a restore");
+        }
+        let entries = std::mem::take(&mut recording.entries);
+        Ok(LedgerLog { name, entries })
+    }
+}
+
+impl Recording {
+    fn add(&mut self, observed: &ObservedBatch<'_>) {
+        if !self.hashes.insert(observed.hash_after) {
+            return;
+        }
+        let has_jumped = observed.hash_before != self.hash_last;
+        if has_jumped && !observed.awaited_restore {
+            self.first_gap.get_or_insert(self.entries.len());
+        }
+        self.hash_last = observed.hash_after;
+        self.entries.push(LogEntry {
+            restored: has_jumped.then(|| shorten(&observed.hash_before)),
+            stamp: observed.batch.stamp,
+            batch: observed.batch.commands.clone(),
+            hash_after: shorten(&observed.hash_after),
+        });
+    }
+}
+
+fn shorten(hash: &[u8; 32]) -> ShortHash {
+    std::array::from_fn(|nth| hash[nth])
+}
