@@ -1,8 +1,9 @@
-//! Starts release 5 at every point of the logs where an invoice has changed, and checks what the
-//! upgrade promises for that invoice.
+//! Starts release 5 at every point of release 4's logs where an invoice has changed, and checks
+//! what the upgrade promises for that invoice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use billing_core::release::DEBTS;
 use billing_core::{
     Act, Action, AttemptState, Command, EntryKind, Evidence, InvoiceId, InvoiceStatus, InvoiceView,
     Ledger, NextStepKind, PaymentNews, RecordEntry, Reference, ReportOnPayment, StrikePayment,
@@ -142,7 +143,7 @@ fn check_upgrade(before: &Replica, old: &InvoiceView) -> Outcome {
 
 /// Calls `visit` once for each state of each invoice in the logs.
 fn for_each_invoice(mut visit: impl FnMut(&Replica, &InvoiceView)) {
-    for log in logs::read() {
+    for log in logs::read(DEBTS) {
         let states = log.replay();
         let mut seen = Vec::new();
         for (nth, ids) in changes(&log, &states) {
@@ -219,7 +220,7 @@ fn an_invoice_asks_where_the_rules_differ() {
 /// The ledger checks its invariants after each entry, and when it reads a snapshot.
 #[test]
 fn the_rest_of_a_log_runs_on_an_upgraded_ledger() {
-    for log in logs::read() {
+    for log in logs::read(DEBTS) {
         let states = log.replay();
         let middle = states.len() / 2;
         let mut replica = states[middle].upgraded(u32::MAX);

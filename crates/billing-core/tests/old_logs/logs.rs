@@ -1,17 +1,14 @@
-//! Reads the recorded logs, and replays them to the state hashes of release 4.
+//! Reads the recorded logs, and replays them to the state hashes of their release.
 
 use std::process;
 
-use billing_core::release::DEBTS;
+use billing_core::release::{DEBTS, JOURNAL};
 use billing_core::{Actor, Command, Stamp};
 use serde::Deserialize;
 
 use crate::replica::Replica;
 
-const PATH: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../../tests/released/shop_logs.xz"
-);
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/released");
 
 /// The first bytes of a state hash.
 type ShortHash = [u8; 8];
@@ -33,13 +30,15 @@ pub struct LogEntry {
     hash_after: ShortHash,
 }
 
-pub fn read() -> Vec<Log> {
+/// Returns the logs that were recorded under this release.
+pub fn read(release: u32) -> Vec<Log> {
+    let path = format!("{FOLDER}/shop_logs_{release}.xz");
     let xz = process::Command::new("xz")
-        .args(["--decompress", "--stdout", PATH])
+        .args(["--decompress", "--stdout", &path])
         .output()
         .expect("xz is installed");
     assert!(xz.status.success(), "{xz:?}");
-    postcard::from_bytes(&xz.stdout).expect("today's commands decode those of release 4")
+    postcard::from_bytes(&xz.stdout).expect("today's commands decode the released ones")
 }
 
 impl Log {
@@ -86,14 +85,24 @@ fn restore(earlier: &[Replica], hash: ShortHash) -> Replica {
         .expect("the backup is of an earlier state")
 }
 
-#[test]
-fn the_logs_of_release_4_replay_to_the_same_state_hashes() {
+/// Replays the logs of this release, and returns the number of their entries.
+fn replay_all(release: u32) -> usize {
     let mut entries = 0;
-    for log in read() {
+    for log in read(release) {
         let states = log.replay();
-        let release = states.last().map(|last| last.ledger.release_in_use());
-        assert_eq!(release, Some(DEBTS), "{}", log.name);
+        let in_use = states.last().map(|last| last.ledger.release_in_use());
+        assert_eq!(in_use, Some(release), "{}", log.name);
         entries += states.len();
     }
-    assert_eq!(entries, 29_481);
+    entries
+}
+
+#[test]
+fn the_logs_of_release_4_replay_to_the_same_state_hashes() {
+    assert_eq!(replay_all(DEBTS), 29_481);
+}
+
+#[test]
+fn the_logs_of_release_5_replay_to_the_same_state_hashes() {
+    assert_eq!(replay_all(JOURNAL), 13_249);
 }

@@ -1,4 +1,4 @@
-//! Replays logs that the simulated shop wrote under release 4, and upgrades their ledgers.
+//! Replays logs that the simulated shop wrote under earlier releases, and upgrades their ledgers.
 //! `tests/released/README.md` describes the logs.
 
 #![allow(

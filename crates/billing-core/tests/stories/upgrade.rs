@@ -145,7 +145,7 @@ fn the_undo_of_an_old_transfer_starts_no_charge_after_a_decline() {
     );
 }
 
-/// Stories with the state hashes that the ledgers of 0.3 and 0.4 gave them.
+/// Stories with the state hashes that the ledgers of 0.3, 0.4 and 0.5 gave them.
 #[test]
 fn old_logs_replay_to_the_state_of_their_release() {
     let recorded = std::fs::read_to_string(concat!(
