@@ -7,7 +7,9 @@
 //! if the decline is final: STICKY says that the provider repeats it under the same key, and
 //! SOLE_SEND that no other request was sent under that key.
 
-use crate::config::{KeyRetention, MissingRules, Rule, SearchConfig, SearchResult};
+use crate::config::{
+    KeyRetention, MissingRules, OwnChargeSettings, Rule, SearchConfig, SearchResult,
+};
 
 /// Allows everything that can go wrong with any profile.
 pub const BASE: SearchConfig = SearchConfig {
@@ -15,6 +17,7 @@ pub const BASE: SearchConfig = SearchConfig {
     what: "",
     expected: SearchResult::Safe,
     balance: false,
+    own_charge: None,
     workers: 3,
     abandoned_max: 3,
     keys: KeyRetention::UntilDrained,
@@ -145,6 +148,55 @@ const BALANCE: SearchConfig = SearchConfig {
     balance: true,
     ..BASE
 };
+
+const OWN_SETTINGS: OwnChargeSettings = OwnChargeSettings {
+    instances: 3,
+    keys: false,
+    stalls: true,
+    stalls_outlive_keys: false,
+    lost_begins: true,
+    same_ids: false,
+    at_limit: false,
+};
+
+const OWN_KEYS_SETTINGS: OwnChargeSettings = OwnChargeSettings {
+    keys: true,
+    ..OWN_SETTINGS
+};
+
+const OWN: SearchConfig = own(OWN_SETTINGS);
+const OWN_KEYS: SearchConfig = own(OWN_KEYS_SETTINGS);
+
+const OWN_SAME_IDS: SearchConfig = own(OwnChargeSettings {
+    instances: 2,
+    same_ids: true,
+    lost_begins: false,
+    ..OWN_SETTINGS
+});
+
+const fn own(settings: OwnChargeSettings) -> SearchConfig {
+    SearchConfig {
+        own_charge: Some(settings),
+        ..BASE
+    }
+}
+
+/// No holder sends after its send window, so the wait alone protects "not charged".
+const fn punctual(mut settings: OwnChargeSettings) -> SearchConfig {
+    settings.stalls = false;
+    let config = without(own(settings), Rule::LastHolderStopped);
+    without(config, Rule::EarlierHoldersStopped)
+}
+
+/// A search of own charges in which the ledger's record misleads.
+const fn misleading(name: &'static str, what: &'static str, config: SearchConfig) -> SearchConfig {
+    SearchConfig {
+        name,
+        what,
+        expected: SearchResult::WrongMoney,
+        ..config
+    }
+}
 
 /// The search over amounts without this rule.
 const fn wrong_money(name: &'static str, what: &'static str, rule: Rule) -> SearchConfig {
@@ -695,5 +747,137 @@ pub const SEARCHES: &[SearchConfig] = &[
         "balance/struck-refund-counts",
         "the refund of a struck payment lowers the sum to refund",
         Rule::StrikeTakesRefunds,
+    ),
+    safe(
+        "own",
+        "own charges at a provider without keys; a holder may stall for any time",
+        OWN,
+    ),
+    double(
+        "own/second-holder",
+        "the next lease holder sends the attempt again",
+        without(OWN, Rule::SentOnce),
+    ),
+    double(
+        "own/repeat-any-id",
+        "a repeat with another request id gets the permission",
+        without(OWN, Rule::RepeatNeedsId),
+    ),
+    safe(
+        "own/same-ids",
+        "two instances use one request id and one name, and no Begin is lost",
+        OWN_SAME_IDS,
+    ),
+    double(
+        "own/repeat-unmarked",
+        "the same, but a Begin gets the permission again without the mark",
+        without(OWN_SAME_IDS, Rule::RepeatNeedsMark),
+    ),
+    double(
+        "own/same-ids-repeated",
+        "limit: two instances use one request id and one name, and one repeats its Begin",
+        own(OwnChargeSettings {
+            same_ids: true,
+            ..OWN_SETTINGS
+        }),
+    ),
+    double(
+        "own/decline-after-unknown",
+        "a decline ends the attempt although its holder has reported unknown",
+        without(OWN, Rule::FinalNeedsNoUnknown),
+    ),
+    safe(
+        "own/punctual",
+        "no holder sends after its send window, and no look-up checks that holders have stopped",
+        punctual(OWN_SETTINGS),
+    ),
+    double(
+        "own/not-charged-early",
+        "the same, but not charged does not wait",
+        without(punctual(OWN_SETTINGS), Rule::NotChargedWaits),
+    ),
+    double(
+        "own/holder-runs",
+        "a stalled holder is wrongly said to have stopped",
+        without(OWN, Rule::LastHolderStopped),
+    ),
+    safe(
+        "own/holder-runs-listed",
+        "limit: the same, and the second charge is allowed; once reported, it must be listed",
+        without(
+            own(OwnChargeSettings {
+                at_limit: true,
+                ..OWN_SETTINGS
+            }),
+            Rule::LastHolderStopped,
+        ),
+    ),
+    double(
+        "own/just-stopped",
+        "a stalled holder sends late and stops, and the look-up follows at once",
+        without(OWN, Rule::InFlightCountsFromStop),
+    ),
+    misleading(
+        "own/two-payments",
+        "reports with and without a payment id are two payments",
+        without(OWN, Rule::ReportsAreOnePayment),
+    ),
+    misleading(
+        "own/second-id-refunded",
+        "a second id for an attempt's payment is to be refunded",
+        without(OWN, Rule::SecondIdIsQuestion),
+    ),
+    misleading(
+        "own/not-listed",
+        "an attempt without an outcome does not go to REVIEW",
+        without(OWN, Rule::UnansweredIsListed),
+    ),
+    safe(
+        "own-keys",
+        "own charges at a provider that honours keys for a time; a holder may stall, but not that long",
+        OWN_KEYS,
+    ),
+    safe(
+        "own-keys/punctual",
+        "no holder sends after its send window, and no look-up checks that holders have stopped",
+        punctual(OWN_KEYS_SETTINGS),
+    ),
+    double(
+        "own-keys/decline-of-any-holder",
+        "a decline or not sent ends an attempt that had two holders",
+        without(OWN_KEYS, Rule::FinalNeedsSoleHolder),
+    ),
+    double(
+        "own-keys/old-key",
+        "a holder continues an attempt whose key the provider may forget",
+        without(OWN_KEYS, Rule::KeyLifeBoundsHolders),
+    ),
+    double(
+        "own-keys/earlier-holder-runs",
+        "only the last holder is confirmed as stopped, and an earlier one is stalled",
+        without(OWN_KEYS, Rule::EarlierHoldersStopped),
+    ),
+    double(
+        "own-keys/outdated-look-up",
+        "not charged counts although another holder has followed its look-up",
+        without(OWN_KEYS, Rule::NotChargedNamesHolder),
+    ),
+    double(
+        "own-keys/long-stall",
+        "limit: a holder stalls until the provider has forgotten the key",
+        own(OwnChargeSettings {
+            stalls_outlive_keys: true,
+            ..OWN_KEYS_SETTINGS
+        }),
+    ),
+    misleading(
+        "own-keys/long-stall-hidden",
+        "limit: the same, and a report without a payment id hides the second charge",
+        own(OwnChargeSettings {
+            instances: 2,
+            stalls_outlive_keys: true,
+            at_limit: true,
+            ..OWN_KEYS_SETTINGS
+        }),
     ),
 ];

@@ -122,6 +122,37 @@ pub enum Rule {
     StruckStaysStruck,
     /// The refunds of a struck payment do not count either.
     StrikeTakesRefunds,
+
+    // The rules of `own_charge`.
+    /// Without keys, an attempt has one holder.
+    SentOnce,
+    /// Only a Begin with the holder's request id gets its permission again.
+    RepeatNeedsId,
+    /// Only a Begin that is marked as a repeat gets a permission again.
+    RepeatNeedsMark,
+    /// "Declined" and "not sent" end an attempt only if it had one holder.
+    FinalNeedsSoleHolder,
+    /// "Declined" and "not sent" end no attempt for which "unknown" was reported.
+    FinalNeedsNoUnknown,
+    /// "Not charged" and its look-up wait for the last send window and the time in flight.
+    NotChargedWaits,
+    /// "Not charged" names the last holder, so it is refused if another one has followed.
+    NotChargedNamesHolder,
+    /// The last holder has stopped before the look-up for "not charged".
+    LastHolderStopped,
+    /// All earlier holders of the attempt have stopped before that look-up too.
+    EarlierHoldersStopped,
+    /// That look-up follows the holders' stop by at least the time in flight.
+    InFlightCountsFromStop,
+    /// A holder continues an attempt only while its send window and the time in flight fit into the
+    /// key's life.
+    KeyLifeBoundsHolders,
+    /// A report without a payment id joins the payment that its attempt has.
+    ReportsAreOnePayment,
+    /// A second payment id for one attempt is a question, and no reason for a refund.
+    SecondIdIsQuestion,
+    /// An unresolved attempt that no caller can continue goes to REVIEW when its lease ends.
+    UnansweredIsListed,
 }
 
 /// The rules that a search leaves out, as a bit set.
@@ -156,8 +187,29 @@ pub enum SearchResult {
     Double,
     /// Some reachable state has two open attempts, but none has two successful charges.
     TwoOpen,
-    /// Some reachable state of `balance` has too high a payment, or a status that hides the truth.
+    /// Some reachable state of `balance` has too high a payment, or one of `balance` or
+    /// `own_charge` has a status that hides the truth.
     WrongMoney,
+}
+
+/// The assumptions of a search in [`crate::own_charge`].
+#[derive(Clone, Copy, Debug)]
+pub struct OwnChargeSettings {
+    /// At most three.
+    pub instances: usize,
+    /// The provider honours keys for a limited time, and the callers state that time.
+    pub keys: bool,
+    /// A holder may stall after it has checked the time, and send after its send window.
+    pub stalls: bool,
+    /// Such a stall may last until the provider has forgotten the key.
+    pub stalls_outlive_keys: bool,
+    /// A Begin or its answer may be lost or delayed, so callers repeat it.
+    pub lost_begins: bool,
+    /// All instances use one request id and one name, because they derive both.
+    pub same_ids: bool,
+    /// The search is of a limit that allows a second charge. It checks only what the ledger makes
+    /// of the reports.
+    pub at_limit: bool,
 }
 
 /// One search.
@@ -169,6 +221,8 @@ pub struct SearchConfig {
     pub expected: SearchResult,
     /// Search the model in [`crate::balance`]. Of the settings below, it reads only `missing`.
     pub balance: bool,
+    /// Search the model in [`crate::own_charge`]. Of the settings below, it reads only `missing`.
+    pub own_charge: Option<OwnChargeSettings>,
     /// At most [`crate::state::WORKERS`].
     pub workers: u8,
     /// Requests that may still arrive although their sender has stopped waiting; at most

@@ -5,6 +5,7 @@
 //!
 //! `config` holds what a search assumes and which rules it leaves out, `catalogue` lists the
 //! searches, `search` runs one. `balance` is a second model, of amounts and of the customer.
+//! `own_charge` is a third, of applications that call their provider themselves.
 //! Results: docs/internals/model.md.
 
 pub mod balance;
@@ -16,6 +17,7 @@ mod ledger;
 pub mod model;
 mod normalize;
 mod operators;
+pub mod own_charge;
 mod provider;
 pub mod search;
 pub mod state;

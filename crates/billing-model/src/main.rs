@@ -19,7 +19,8 @@ use clap::{Parser, Subcommand};
 /// restore. A search with all rules in place must find no double charge. A search with a rule
 /// missing must find one, unless the catalogue says that the rule protects something else.
 ///
-/// The searches named `balance` add amounts and the customer, and look for any wrong money.
+/// The searches named `balance` add amounts and the customer, and look for any wrong money. Those
+/// named `own` are of applications that call their provider themselves, between Begin and Finish.
 #[derive(Debug, Parser)]
 #[command(
     name = "billing-model",

@@ -10,6 +10,7 @@ use crate::balance::{BalanceModel, RIGHT_MONEY};
 use crate::config::{SearchConfig, SearchResult};
 use crate::describe::Described;
 use crate::model::{InvoiceModel, ONE_CHARGE, ONE_OPEN_ATTEMPT};
+use crate::own_charge::OwnChargeModel;
 
 /// The result, with one line for each step of the shortest way there. An error: another property
 /// failed, or a state that must be reachable is not, so the model itself has a bug.
@@ -44,6 +45,16 @@ pub fn search(config: &SearchConfig) -> SearchOutcome {
             RIGHT_MONEY,
             SearchResult::WrongMoney,
         );
+    }
+    if let Some(settings) = config.own_charge {
+        let missing = config.missing;
+        let model = OwnChargeModel { settings, missing };
+        let outcome = search_for(model, ONE_CHARGE, SearchResult::Double);
+        if outcome.as_expected(SearchResult::WrongMoney) {
+            // Only the main property of a search gets a shortest path.
+            return search_for(model, RIGHT_MONEY, SearchResult::WrongMoney);
+        }
+        return outcome;
     }
     let model = InvoiceModel {
         config: *config,
@@ -96,7 +107,7 @@ where
     }
 }
 
-/// Checks all other properties of a search that found no wrong money.
+/// Checks all other properties of a search in which the main property holds.
 fn judge<M>(model: &M, checker: &impl Checker<M>) -> Finding
 where
     M: Described<State: Clone + PartialEq, Action: Copy + PartialEq>,
@@ -104,6 +115,9 @@ where
     let found = checker.discoveries();
     if let Some(path) = found.get(ONE_OPEN_ATTEMPT) {
         return Ok((SearchResult::TwoOpen, describe_path(model, path.clone())));
+    }
+    if let Some(path) = found.get(RIGHT_MONEY) {
+        return Ok((SearchResult::WrongMoney, describe_path(model, path.clone())));
     }
     for property in model.properties() {
         let path = found.get(property.name);

@@ -51,6 +51,16 @@ fn a_balance_takes_no_wrong_money_and_needs_each_of_its_rules() {
 }
 
 #[test]
+fn an_own_charge_is_sent_once_and_needs_each_of_its_rules() {
+    check("own");
+}
+
+#[test]
+fn holders_share_a_key_safely_while_the_provider_honours_it() {
+    check("own-keys");
+}
+
+#[test]
 fn names_are_unique_and_slow_ones_exist() {
     let names: BTreeSet<&str> = SEARCHES.iter().map(|config| config.name).collect();
     assert_eq!(names.len(), SEARCHES.len());
