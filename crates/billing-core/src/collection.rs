@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::command::ProviderAccount;
 use crate::currency::Currency;
 use crate::ids::{Detail, InvoiceId, MethodId, SessionId, SourceId, WallTime};
+use crate::own_charge::OwnChargeView;
 pub use crate::unpaid_cause::UnpaidCause;
 
 /// What happens next to an invoice that is not finished. Each such invoice is in exactly one case.
@@ -168,6 +169,8 @@ pub struct CollectionView {
     pub tried_methods: Option<TriedMethods>,
     /// The words of its open findings, one for each side that differs.
     pub findings: Vec<Detail>,
+    /// Set if its application charges it itself.
+    pub own_charge: Option<OwnChargeView>,
 }
 
 /// An invoice that is not finished, as a scan of the ledger finds it.

@@ -8,6 +8,7 @@ pub mod finding;
 mod journal;
 mod older_form;
 mod orders;
+mod own_charge;
 mod rows;
 mod table;
 
@@ -32,6 +33,9 @@ pub use journal::{
 pub use orders::{
     CUSTOMER_FINGERPRINT, ORDER_FINGERPRINT_PREFIX, OpenCustomerAttempt, PaymentDetails,
     ReportRepeat, RequestAmount, RequestCharge, UNKNOWN_CUSTOMER,
+};
+pub use own_charge::{
+    BeginOwnCharge, FinishOwnCharge, OwnLease, OwnOutcome, OwnPayment, OwnRetry, OwnTimes,
 };
 pub use rows::{ReportRise, ReportVoidRow};
 
@@ -120,6 +124,8 @@ pub enum Command {
     ReportFinding(Box<Finding>),
     EndFinding(Box<EndFinding>),
     ReportLostChange(Box<ReportLostChange>),
+    BeginOwnCharge(Box<BeginOwnCharge>),
+    FinishOwnCharge(Box<FinishOwnCharge>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

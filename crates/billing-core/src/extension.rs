@@ -23,6 +23,7 @@ use crate::legacy_entry::{Decision, Entry, KeptPayment};
 use crate::order::{
     BeforeCustomer, EarlyAttempts, Order, RecentDeclines, Repeats, SuspendedSchedule,
 };
+use crate::own_charge::OwnAttempt;
 use crate::row_question::{AwaitedVoidRow, Rise};
 
 /// Declares a struct of optional fields. A line is `name: Type = tag, since release;`.
@@ -145,7 +146,8 @@ extension! {
         tried_methods: Box<TriedMethods> = 25, since 5;
         /// When an operator last retried it after a loss, or with a blocked or condemned method.
         retried_at: WallTime = 26, since 5;
-        /// When its application last stated the debt or got an attempt.
+        /// When its application last stated the debt or got an attempt. With `own_charges`, the end
+        /// of the wait after that attempt.
         called_at: WallTime = 27, since 5;
         /// The need for a person that the audit log has recorded last, unless that need has ended.
         announced: PersonReason = 28, since 5;
@@ -155,6 +157,8 @@ extension! {
         repeats: Box<Repeats> = 30, since 5;
         /// Set while `LedgerExtension::findings` has a finding about the invoice.
         has_finding: () = 31, since 5;
+        /// The invoice's application charges it with Begin and Finish, and no worker may.
+        own_charges: () = 32, since 6;
         #[cfg(test)]
         test_text: String = 1_000_001, since 2;
         #[cfg(test)]
@@ -178,6 +182,8 @@ extension! {
         was_pending: () = 5, since 4;
         /// The type of its decline, if the gate has named one.
         cause: UnpaidCause = 6, since 5;
+        /// Set if an application calls the provider itself.
+        own: Box<OwnAttempt> = 7, since 6;
         #[cfg(test)]
         test_number: u64 = 1_000_000, since 2;
     }

@@ -28,6 +28,20 @@ impl OutOfBounds {
     }
 }
 
+/// Returns the text as one line of at most `bytes_max` bytes. It may be empty.
+#[must_use]
+pub fn fit_line(text: &str, bytes_max: usize) -> String {
+    let mut line = String::new();
+    for letter in text.chars() {
+        let letter = if letter.is_control() { ' ' } else { letter };
+        if line.len() + letter.len_utf8() > bytes_max {
+            break;
+        }
+        line.push(letter);
+    }
+    line.trim_end().to_owned()
+}
+
 fn is_word(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_graphic())
 }
@@ -349,10 +363,19 @@ bounded!(
 impl RetryInMs {
     pub const MINUTE: Self = Self(60_000);
     pub const MAX: Self = Self(RETRY_IN_MS_MAX);
+    /// No wait. Only for the ledger's own use: no request has it.
+    pub(crate) const NOW: Self = Self(0);
+
+    /// Returns the wait within the bounds that is nearest to `ms`.
+    #[must_use]
+    pub fn nearest(ms: u64) -> Self {
+        Self(ms.clamp(RETRY_IN_MS_MIN, RETRY_IN_MS_MAX))
+    }
 }
 
 impl TtlMs {
     pub const MAX: Self = Self(TTL_MS_MAX);
+    pub(crate) const OWN_CHARGE: Self = Self(OWN_TTL_MS);
 }
 
 impl AttemptNumber {

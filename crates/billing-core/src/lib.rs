@@ -27,6 +27,7 @@ pub mod limits;
 pub mod lost_change;
 pub mod money;
 pub mod order;
+pub mod own_charge;
 pub mod rejection;
 pub mod release;
 pub mod reply;
@@ -62,6 +63,7 @@ pub use ledger::{
 pub use lost_change::{LostChange, LostChangeKind};
 pub use money::Money;
 pub use order::OrderView;
+pub use own_charge::{OwnChargeState, OwnChargeView, OwnPermission};
 pub use refusal::{RefusalKind, refusal_kind};
 pub use rejection::{Bound, MembershipReason, Rejection};
 pub use reply::*;

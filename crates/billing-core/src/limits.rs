@@ -52,6 +52,21 @@ pub const IN_FLIGHT_MS_MAX: u64 = 7 * DAY_MS;
 /// How long a provider may need for a payment. A bank debit takes a few days.
 pub const PENDING_MS_MAX: u64 = 30 * DAY_MS;
 
+// Own charges. The times apply if a request names none.
+
+/// The TTL of the lease that Begin takes, unless the cluster's limit is lower.
+pub const OWN_TTL_MS: u64 = 30_000;
+/// How long after its permission a holder may send.
+pub const OWN_SEND_WINDOW_MS: u64 = 60_000;
+/// From sending a request until the provider's records show its charge.
+pub const OWN_IN_FLIGHT_MS: u64 = 300_000;
+/// The wait after an attempt that was not sent.
+pub const OWN_NOT_SENT_WAIT_MS: u64 = 10_000;
+/// The holders of one attempt whose provider honours keys. After that many, it needs a person.
+pub const OWN_HOLDERS_MAX: usize = 7;
+/// The code under which the audit log records an attempt that was not sent.
+pub const NOT_SENT: &str = "not_sent";
+
 // Orders and customer attempts.
 
 /// For the description, the receipt address and the metadata together.
@@ -193,6 +208,10 @@ const _: () = assert!(
 const _: () = assert!(VALID_FOR_MS_MIN < VALID_FOR_MS_MAX && IN_FLIGHT_MS_MAX < VALID_FOR_MS_MAX);
 const _: () = assert!(
     RETRY_BACKOFF_MS_MIN < RETRY_BACKOFF_MS_MAX && DOUBT_BACKOFF_MS_MIN < DOUBT_BACKOFF_MS_MAX
+);
+const _: () = assert!(
+    OWN_HOLDERS_MAX * (TEXT_BYTES_MAX + 2) <= EVIDENCE_BYTES_MAX,
+    "a look-up names all holders in one detail"
 );
 const _: () = assert!(AUDIT_RECORDS_MAX >= 2 * AUDIT_CHUNK_RECORDS);
 const _: () = assert!(

@@ -16,7 +16,7 @@ pub struct Formats {
 }
 
 /// Release 1 first. Lower format numbers were never released. The formats and rules of releases
-/// 1 to 4 are frozen: a change needs a new entry.
+/// 1 to 5 are frozen: a change needs a new entry.
 const RELEASES: &[Formats] = &[
     // 1: version 0.1.
     Formats {
@@ -42,6 +42,11 @@ const RELEASES: &[Formats] = &[
     Formats {
         log_entry: 8,
         ledger: 9,
+    },
+    // 6: version 0.6. Own charges.
+    Formats {
+        log_entry: 9,
+        ledger: 10,
     },
 ];
 

@@ -14,6 +14,7 @@ use crate::extension::{AttemptExtension, InvoiceExtension};
 use crate::ids::*;
 use crate::journal_view::JournalView;
 use crate::order::OrderView;
+use crate::own_charge::{OwnChargeState, OwnPermission};
 use crate::rejection::Rejection;
 pub use crate::status::InvoiceStatus;
 
@@ -70,6 +71,10 @@ pub enum Reply {
     /// Nothing changed: the command names an archived invoice. The leader repeats it as
     /// [`crate::Command::WithRecords`], so no client sees this answer.
     RecordNeeded,
+    /// The sender of BeginOwnCharge may charge.
+    Permitted(Box<OwnPermission>),
+    /// Answers FinishOwnCharge, and a BeginOwnCharge that gets no permission.
+    OwnChargeState(Box<OwnChargeState>),
 }
 
 /// A granted lease.

@@ -110,6 +110,9 @@ mod switch {
         WithdrawnAttemptNeverSent,
         /// After a restore, no lease is granted until the longest TTL has passed.
         RestoreDelaysLeases,
+        /// An own attempt gets a second holder only if its callers state that the provider honours
+        /// keys.
+        OwnAttemptSentOnce,
 
         // The ledger: leases, sessions, waiters and repeated requests.
         /// ReleaseLease ends the lease only if it presents the current token.

@@ -4,11 +4,7 @@ use billing_core::limits::EVIDENCE_BYTES_MAX;
 
 /// Returns the text as one line, cut to the length that the ledger accepts.
 pub fn fit_detail(text: &str) -> String {
-    let mut line = text.replace(char::is_control, " ");
-    while line.len() > EVIDENCE_BYTES_MAX {
-        line.pop();
-    }
-    line.trim_end().to_owned()
+    billing_core::fit_line(text, EVIDENCE_BYTES_MAX)
 }
 
 #[cfg(test)]

@@ -5,7 +5,8 @@
 use super::Command;
 use super::finding::FindingSubject;
 use super::{
-    AcquireLease, Action, ReleaseLease, RenewLease, ReportVoidRow, Requester, SplitPayment,
+    AcquireLease, Action, BeginOwnCharge, ReleaseLease, RenewLease, ReportVoidRow, Requester,
+    SplitPayment,
 };
 use crate::ids::{InvoiceId, RequestId, SessionId};
 
@@ -18,6 +19,8 @@ pub enum Sender {
     /// invoice or a payment outside a charge, as `billing-worker` does for `--source`, webhooks and
     /// `reconcile --fix`.
     NamedGate,
+    /// A client with both roles, because its command takes a lease and charges.
+    WorkerAndGate,
     Operator,
 }
 
@@ -190,6 +193,12 @@ impl NamesSessions for AcquireLease {
                 *request = RequestId::new(rename(*request.as_bytes()));
             }
         }
+    }
+}
+
+impl NamesSessions for BeginOwnCharge {
+    fn rename_sessions(&mut self, rename: &impl Fn([u8; 16]) -> [u8; 16]) {
+        self.request = RequestId::new(rename(*self.request.as_bytes()));
     }
 }
 

@@ -287,4 +287,13 @@ command_table! {
         release: 5, work: Ongoing, calls: ["ReportRepeat" => NamedGate],
         token: NONE, reads: report.invoice, sessions: (),
     }
+    BeginOwnCharge(begin) {
+        release: 6, work: New, calls: ["Begin" => WorkerAndGate],
+        token: begin.token(), reads: begin.invoice, sessions: begin,
+    }
+    // A payment is recorded from every client, also with a wrong token.
+    FinishOwnCharge(finish) {
+        release: 6, work: Ongoing, calls: ["Finish" => WorkerAndGate],
+        token: NONE, reads: finish.key.invoice, sessions: (),
+    }
 }

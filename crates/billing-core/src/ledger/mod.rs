@@ -4,7 +4,8 @@
 //! Start reading at `lease/`, which decides who may work on an invoice. `attempt/` decides when
 //! that holder may charge, and `money/` how much is due. `collection/` says how a debt gets paid, or
 //! why it needs a person. `record/` holds and stores the state, and `query/` answers reads.
-//! `operator.rs` has the operator's commands for the whole ledger.
+//! `own_charge/` has the two commands of an application that calls its provider itself, and
+//! `operator.rs` the operator's commands for the whole ledger.
 //!
 //! A *release* with a number is a version of the cluster's rules and formats: see `release.rs`.
 //! `legacy/` keeps the rules of earlier releases. `rule!(Name)` is `true` in every shipped build:
@@ -16,6 +17,7 @@ mod lease;
 mod legacy;
 mod money;
 mod operator;
+mod own_charge;
 mod query;
 mod record;
 #[cfg(test)]
@@ -443,6 +445,8 @@ impl Ledger {
             }
             Command::BeginCharge(begin) => self.begin(begin, None),
             Command::BeginPayment(payment) => self.begin(&payment.begin, Some(payment.amount)),
+            Command::BeginOwnCharge(begin) => self.begin_own_charge(begin),
+            Command::FinishOwnCharge(finish) => self.finish_own_charge(finish),
             Command::RequestCharge(request) => self.request_charge(request, None),
             Command::RequestAmount(exact) => {
                 self.request_charge(&exact.request, Some(exact.amount))

@@ -75,7 +75,7 @@ impl Ledger {
 
     /// Refuses a TTL above the cluster's limit. After a restore the ledger grants no lease for that
     /// long, and a longer lease of the lost cluster could outlast the pause.
-    pub(super) fn check_ttl(&self, ttl: Option<TtlMs>) -> Result<(), Rejection> {
+    pub(crate) fn check_ttl(&self, ttl: Option<TtlMs>) -> Result<(), Rejection> {
         let max = self.config.ttl_max;
         match ttl {
             Some(ttl) if ttl > max => Err(Rejection::InvalidArgument {

@@ -22,6 +22,8 @@ mod actions;
 mod collection;
 #[path = "check/commands.rs"]
 mod commands;
+#[path = "check/own_charge.rs"]
+mod own_charge;
 #[path = "check/words.rs"]
 mod words;
 

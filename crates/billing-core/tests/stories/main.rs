@@ -26,6 +26,7 @@ mod operators;
 mod order_of_facts;
 mod orders;
 mod other_customers;
+mod own_charges;
 mod restore;
 mod returns;
 mod rises;

@@ -58,7 +58,8 @@ impl Ledger {
         live || !self.is_live() || provider.as_str() == MANUAL || !rule!(LiveLedgerRefusesTests)
     }
 
-    fn check_not_paused(&self, provider: &ProviderId) -> Result<(), Rejection> {
+    /// Refuses a charge at this provider while an operator has paused it, or all charges.
+    pub(crate) fn check_not_paused(&self, provider: &ProviderId) -> Result<(), Rejection> {
         let all = self.charges_paused.as_ref().map(|(all, why)| (all, why));
         match all.or_else(|| self.paused.get_key_value(provider)) {
             Some((provider, reason)) => Err(Rejection::ProviderPaused {
@@ -93,6 +94,7 @@ impl Ledger {
         amount: Option<AmountMinor>,
     ) -> Result<Reply, Rejection> {
         self.check_holder(invoice, begin.token)?;
+        invoice.check_no_own_charges()?;
         let submission = invoice
             .submission
             .as_ref()
@@ -218,7 +220,7 @@ impl Ledger {
     /// Lets the holder continue the unresolved attempt with the same idempotency key, and marks the
     /// attempt as taken over. Requests may have been sent already, even under this token: the gate
     /// may have restarted.
-    fn take_over(
+    pub(crate) fn take_over(
         &mut self,
         invoice: &mut InvoiceHandle,
         begin: &BeginCharge,
@@ -347,6 +349,7 @@ impl Ledger {
         attach: &AttachProviderObject,
     ) -> Result<Reply, Rejection> {
         self.check_holder(invoice, attach.token)?;
+        invoice.check_no_own_charges()?;
         let attempt = invoice.require_unresolved_attempt()?;
         if rule!(FirstObjectStays)
             && let Some(object) = invoice.uncancelled_object()
@@ -406,6 +409,14 @@ impl Ledger {
     /// Returns the invoice's unresolved attempt as clients see it, or None if it has none.
     pub(crate) fn open_attempt_view(&self, invoice: &Invoice) -> Option<ChargeAttempt> {
         let attempt = invoice.unresolved_attempt()?;
+        let (send_within_ms, look_up_in_ms) = match attempt.own() {
+            // Only a permission of Begin lets a client send an own attempt.
+            Some(_) => (0, self.own_look_up_in_ms(invoice, attempt)),
+            None => (
+                attempt.send_within_ms(self.scalars.now, self.wall_latest()),
+                self.look_up_in_ms(attempt),
+            ),
+        };
         Some(ChargeAttempt {
             number: attempt.number,
             idempotency_key: IdempotencyKey {
@@ -415,11 +426,11 @@ impl Ledger {
             },
             token: attempt.token,
             state: attempt.state,
-            send_within_ms: attempt.send_within_ms(self.scalars.now, self.wall_latest()),
+            send_within_ms,
             provider_object: invoice.uncancelled_object().map(|object| object.id.clone()),
             taken_over: attempt.taken_over,
             terms: attempt.terms.clone(),
-            look_up_in_ms: self.look_up_in_ms(attempt),
+            look_up_in_ms,
         })
     }
 }

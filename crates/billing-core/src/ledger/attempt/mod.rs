@@ -18,4 +18,4 @@ mod corrections;
 pub(super) mod invoices;
 pub(super) mod payments;
 mod self_check;
-mod settle;
+pub(super) mod settle;

@@ -22,7 +22,7 @@ struct Beginning<'a> {
 
 impl Beginning<'_> {
     /// None: the command begins no attempt.
-    fn of(command: &Command) -> Option<Beginning<'_>> {
+    fn of<'a>(command: &'a Command, reply: &Reply) -> Option<Beginning<'a>> {
         match command {
             Command::BeginCharge(begin) => Some(Beginning {
                 invoice: &begin.invoice,
@@ -39,7 +39,15 @@ impl Beginning<'_> {
                 token: None,
                 amount: None,
             }),
-            Command::WithRecords(with) => Beginning::of(&with.command),
+            Command::BeginOwnCharge(begin) => match reply {
+                Reply::Permitted(permission) => Some(Beginning {
+                    invoice: &begin.invoice,
+                    token: Some(permission.token),
+                    amount: Some(begin.amount),
+                }),
+                _ => None,
+            },
+            Command::WithRecords(with) => Beginning::of(&with.command, reply),
             _ => None,
         }
     }
@@ -60,7 +68,7 @@ impl Ledger {
         if matches!(reply, Reply::RecordNeeded) {
             return None;
         }
-        let beginning = Beginning::of(command)?;
+        let beginning = Beginning::of(command, reply)?;
         let violation = match self.invoice(beginning.invoice) {
             Some(invoice) => check_attempt(invoice, &beginning).err()?,
             None => AttemptViolation::NotOneOpenAttempt { unresolved: 0 },

@@ -27,7 +27,7 @@ const WITHDRAWN: &str = "withdrawn";
 
 /// The gate's schedule for the attempt that follows a decline.
 #[derive(Clone, Copy)]
-pub(super) struct NextAttempt {
+pub(crate) struct NextAttempt {
     /// The wait before the next attempt. None: there is no further attempt.
     pub retry_in: Option<RetryInMs>,
     /// Whether the ended attempt counts as one of the scheduled attempts.
@@ -106,6 +106,7 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         settle: &SettleCharge,
     ) -> Result<Reply, Rejection> {
+        invoice.check_no_own_charges()?;
         let id = &settle.invoice;
         let now = self.scalars.now;
         let outcome = digest(Tag::Outcome, &settle.outcome, &mut Vec::new());
@@ -269,6 +270,7 @@ impl Ledger {
         settle: &SettleCharge,
         ended: &NotCharged,
     ) -> Result<Reply, Rejection> {
+        invoice.check_no_own_charges()?;
         if invoice
             .attempt_with_key(&settle.key)?
             .extension
@@ -358,7 +360,7 @@ impl Ledger {
     /// a decline that is stored on the attempt overrides both. A customer attempt, or one that was
     /// withdrawn without a decline, uses up no retry. If the invoice has entries, the balance
     /// decides its status first.
-    pub(super) fn end_without_charge(
+    pub(crate) fn end_without_charge(
         &mut self,
         invoice: &mut InvoiceHandle,
         state: AttemptState,
@@ -518,6 +520,9 @@ impl Ledger {
         let id = &resolve.invoice;
         let now = self.scalars.now;
         let attempt = invoice.attempt_with_key(&resolve.key)?;
+        if attempt.own().is_some() {
+            return self.resolve_own_not_charged(invoice, resolve);
+        }
         if invoice.lease.is_some() {
             return Err(self.held_by_other(invoice));
         }
@@ -579,7 +584,7 @@ fn waits_for_object(invoice: &Invoice) -> bool {
 ///
 /// `decline` is None if the provider did not process the request. The attempt then keeps its state,
 /// and the next holder may send the same key. Nothing is stored while the customer can still pay.
-fn record_decline(
+pub(crate) fn record_decline(
     invoice: &mut InvoiceHandle,
     token: FencingToken,
     finality: Finality,
@@ -604,7 +609,7 @@ fn record_decline(
 }
 
 /// Whether the ledger can confirm the gate's reason why the decline is final.
-fn decline_is_final(
+pub(crate) fn decline_is_final(
     attempt: &Attempt,
     finality: Finality,
     token: FencingToken,
@@ -617,6 +622,7 @@ fn decline_is_final(
             attempt.state != AttemptState::Closing
                 && attempt.opened_by == token
                 && !attempt.taken_over
+                && attempt.own().is_none_or(|own| !own.was_unknown)
         }
         // The object can be confirmed again by the next attempt, or by a request that is still in
         // flight. For a withdrawn invoice only its cancellation ends that.

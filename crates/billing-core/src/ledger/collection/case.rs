@@ -34,8 +34,31 @@ impl Ledger {
             Phase::Paid | Phase::Cancelled => None,
             Phase::Review(_) => Some(Collection::NeedsPerson(PersonReason::Question)),
             Phase::Failed => Some(failed_case(invoice, wall)),
+            Phase::Ready if invoice.has_own_charges() => Some(self.own_case(invoice, wall)),
             Phase::Ready => Some(self.open_case(invoice, workers, wall)),
         }
+    }
+
+    /// Returns the case of an open invoice that its application charges itself.
+    fn own_case(&self, invoice: &Invoice, wall: WallTime) -> Collection {
+        if let Some(reason) = invoice
+            .obstacle(wall)
+            .or(running_case(invoice, wall).reason())
+        {
+            return Collection::NeedsPerson(reason);
+        }
+        if invoice.lease.is_some() {
+            return Collection::Running;
+        }
+        let due_at = invoice.submission.as_ref().map(|debt| debt.due_at);
+        if let Some(due_at) = due_at.filter(|due_at| *due_at > wall) {
+            return Collection::NotDue { due_at };
+        }
+        let is_waiting = invoice.chargeable_from() > self.scalars.now;
+        if !is_waiting && self.check_own_charges_allowed().is_err() {
+            return Collection::NeedsPerson(PersonReason::ChargesPaused);
+        }
+        application_case(invoice, wall)
     }
 
     /// Returns the case of an invoice that workers or its application may still charge.

@@ -3,9 +3,12 @@
 
 use super::case::lasting_reason;
 use crate::collection::{Unpaid, UnpaidCause};
-use crate::command::{AttemptOutcome, Command, ReportUnpaid, Retry, SettleCharge, UnpaidStep};
+use crate::command::{
+    AttemptOutcome, Command, FinishOwnCharge, OwnOutcome, ReportUnpaid, Retry, SettleCharge,
+    UnpaidStep,
+};
 use crate::debt::{Owner, StopReason};
-use crate::ids::{InvoiceId, MethodId};
+use crate::ids::{IdempotencyKey, InvoiceId, MethodId};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::causes::cause_of_code;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -53,6 +56,8 @@ impl Ledger {
             Command::RequestCharge(request) | Command::RequestLowerAmount(request) => {
                 self.note_call(&request.submit.invoice);
             }
+            Command::BeginOwnCharge(begin) => self.note_statement(&begin.invoice),
+            Command::FinishOwnCharge(finish) => self.note_own_outcome(finish),
             Command::RequestAmount(exact) => self.note_call(&exact.request.submit.invoice),
             _ => {}
         }
@@ -71,7 +76,7 @@ impl Ledger {
         let method = report.replaceable_method.as_ref();
         self.note_cause(report.step.invoice(), report.cause, method);
         if let UnpaidStep::Settle(settle) = &report.step {
-            self.note_attempt(settle, Some(report.cause));
+            self.note_attempt(&settle.key, Some(report.cause));
         }
     }
 
@@ -98,7 +103,22 @@ impl Ledger {
             | AttemptOutcome::LookedUp(Some(_))
             | AttemptOutcome::Cancelled { .. } => {}
         }
-        self.note_attempt(settle, None);
+        self.note_attempt(&settle.key, None);
+    }
+
+    /// The ledger does not know the codes of an application's provider, so it guesses no cause.
+    fn note_own_outcome(&mut self, finish: &FinishOwnCharge) {
+        let id = &finish.key.invoice;
+        match finish.outcome {
+            OwnOutcome::Declined { .. } => {
+                self.note_cause(id, UnpaidCause::Declined, None);
+                self.note_attempt(&finish.key, Some(UnpaidCause::Declined));
+            }
+            OwnOutcome::NotSent { .. }
+            | OwnOutcome::Unknown { .. }
+            | OwnOutcome::NotCharged { .. } => self.note_cause(id, UnpaidCause::Temporary, None),
+            OwnOutcome::Charged(_) => {}
+        }
     }
 
     fn note_cause(&mut self, id: &InvoiceId, cause: UnpaidCause, method: Option<&MethodId>) {
@@ -120,11 +140,11 @@ impl Ledger {
 
     /// Stores the cause of a settled attempt's decline. If the attempt was for another amount than
     /// is due by now, a refusal of that amount is obsolete at once.
-    fn note_attempt(&mut self, settle: &SettleCharge, cause: Option<UnpaidCause>) {
-        self.on_open_debt(&settle.invoice, |ledger, invoice| {
+    fn note_attempt(&mut self, key: &IdempotencyKey, cause: Option<UnpaidCause>) {
+        self.on_open_debt(&key.invoice, |ledger, invoice| {
             let attempts = &mut invoice.change().attempts;
             let Some(attempt) = (attempts.iter_mut())
-                .find(|attempt| attempt.number == settle.key.number && attempt.decline.is_some())
+                .find(|attempt| attempt.number == key.number && attempt.decline.is_some())
             else {
                 return;
             };
@@ -157,6 +177,10 @@ impl Ledger {
             );
             if is_about_method || changed.has_lost_money() {
                 changed.extension.retried_at = Some(wall);
+            }
+            // Until now, Begin has refused the application's calls.
+            if changed.has_own_charges() {
+                changed.extension.called_at = Some(wall);
             }
         });
     }

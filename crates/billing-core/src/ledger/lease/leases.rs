@@ -274,7 +274,7 @@ impl Ledger {
     }
 
     /// Refuses a new lease while leases from before a bootstrap or restore may still be in use.
-    pub(super) fn check_grants_allowed(&self) -> Result<(), Rejection> {
+    pub(crate) fn check_grants_allowed(&self) -> Result<(), Rejection> {
         match self.scalars.now.ms_until(self.scalars.grants_from) {
             0 => Ok(()),
             _ if !rule!(RestoreDelaysLeases) => Ok(()),
@@ -577,6 +577,11 @@ impl Ledger {
         invoice.waiting_until = invoice.waiting_until.filter(|until| *until > now);
         if !rule!(OpenAttemptSurvivesLease) {
             invoice.attempts.retain(|attempt| !attempt.is_unresolved());
+        }
+        if let Some(attempt) = invoice.unresolved_attempt_mut()
+            && attempt.token == lease.token
+        {
+            attempt.note_holder_ran_until(now);
         }
         let number = invoice.unresolved_attempt().map(|attempt| attempt.number);
         if number.is_some() && invoice.phase == Phase::Ready && invoice.waiting_until.is_none() {

@@ -50,7 +50,7 @@ impl Ledger {
     }
 
     /// Refuses one more session if the maximum is open.
-    pub(super) fn check_session_bound(&self) -> Result<(), Rejection> {
+    pub(crate) fn check_session_bound(&self) -> Result<(), Rejection> {
         Bound::SessionsOpen.check(self.sessions.len(), self.config.sessions_open_max)
     }
 

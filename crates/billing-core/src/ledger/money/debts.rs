@@ -36,8 +36,7 @@ impl Ledger {
                 invoice.change().extension.stated_by_request = None;
             }
             ledger.admit_early_entries(invoice);
-            if invoice.has_journal() && invoice.stated().is_some_and(|stated| debt.replaces(stated))
-            {
+            if invoice.has_journal() && invoice.is_corrected_by(debt) {
                 ledger.confirm_debt(invoice);
             }
             if debt.owner == Owner::Api && !invoice.is_settled() {
@@ -107,7 +106,7 @@ impl Ledger {
         invoice.check_owner(debt.owner)?;
         let is_free =
             invoice.is_untouched() && stated.owner != Owner::Api && debt.owner != Owner::Api;
-        let may_correct = debt.replaces(stated) || is_free;
+        let may_correct = invoice.is_corrected_by(debt) || is_free;
         // The same id for another customer is often a mistake: two systems use the same numbers.
         let has_payer = known.customer == submit.customer
             || debt.former_customer.as_ref() == Some(&known.customer);
@@ -307,6 +306,14 @@ impl Invoice {
     /// Returns the owner and the revision of the debt, or None if it was never submitted.
     pub fn stated(&self) -> Option<Stated> {
         self.extension.stated.or_else(|| self.stated_by_release_3())
+    }
+
+    /// Whether the statement is a deliberate correction by a sender who may make one. An operator
+    /// also corrects the total of own charges, because their application may run no worker.
+    fn is_corrected_by(&self, debt: &StateDebt) -> bool {
+        let is_by_operator = debt.owner == Owner::Operator && debt.correct_attempted;
+        self.stated().is_some_and(|stated| debt.replaces(stated))
+            || (is_by_operator && self.has_own_charges())
     }
 
     /// Returns who may correct the debt, or None if it was never submitted.

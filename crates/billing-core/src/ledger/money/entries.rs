@@ -73,9 +73,12 @@ impl Invoice {
         let awaits_operator =
             matches!(self.phase, Phase::Review(_)) && self.unresolved_attempt().is_none();
         let is_expected = made_by.is_some() || awaits_operator || self.is_object(&payment.id);
+        let is_unasked =
+            as_outcome && !is_expected && self.charges.is_empty() && !account.is_given_up();
+        let has_second_id = keyed.is_some_and(|keyed| self.has_own_payment(keyed.number));
         if !has_currency || (is_outcome && !is_as_asked) {
             Some(Doubt::OtherSum)
-        } else if as_outcome && !is_expected && self.charges.is_empty() && !account.is_given_up() {
+        } else if is_unasked || has_second_id {
             Some(Doubt::AttemptNotOpen)
         } else if !payment.own {
             self.doubt_after_lowering(account)
@@ -114,7 +117,7 @@ impl Ledger {
     }
 
     /// Builds the entry of a command. Without a date, the money has moved now.
-    pub(super) fn posting(&self, record: &RecordEntry) -> Posting {
+    pub(crate) fn posting(&self, record: &RecordEntry) -> Posting {
         Posting {
             id: record.id.clone(),
             kind: record.kind.clone(),
@@ -169,12 +172,15 @@ impl Ledger {
     }
 
     /// Records a payment or a transfer. It settles the unresolved attempt if that has made it.
-    pub(super) fn record_money_in(
+    pub(crate) fn record_money_in(
         &mut self,
         invoice: &mut InvoiceHandle,
         mut payment: Posting,
         keyed: Option<ReportedAttempt>,
     ) -> Result<Reply, Rejection> {
+        if let Some(keyed) = keyed {
+            payment.id = self.id_of_own_payment(invoice, keyed.number, payment.id);
+        }
         let account = invoice.account();
         let made_by = invoice.attempt_paid_by(&payment.id, keyed);
         if account.book.line(&payment.id).is_some() || account.book.is_void(&payment.id) {

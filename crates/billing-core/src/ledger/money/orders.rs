@@ -179,6 +179,7 @@ impl Ledger {
             return Ok(false);
         }
         invoice.check_owner(Owner::Api)?;
+        invoice.check_no_own_charges()?;
         self.check_no_running_payment(invoice)?;
         invoice.check_order_account(&request.account)?;
         if invoice.lease.is_some()
@@ -357,6 +358,7 @@ impl Ledger {
                 wanted: "open for a payment".into(),
             });
         };
+        invoice.check_no_own_charges()?;
         self.check_may_charge(id, &account)?;
         self.check_no_running_payment(invoice)?;
         invoice.check_order_account(&account)?;

@@ -183,7 +183,7 @@ impl Ledger {
 
     /// Appends a fact that the sender of the current command has told. Unless the fact can change
     /// no sum, the caller must be inside of [`Ledger::change_money`].
-    pub(super) fn append_fact(&self, invoice: &mut InvoiceHandle, kind: FactKind) {
+    pub(crate) fn append_fact(&self, invoice: &mut InvoiceHandle, kind: FactKind) {
         self.append_from(self.context.origin, invoice, kind);
     }
 

@@ -248,7 +248,11 @@ impl Invoice {
             .sum::<usize>();
         let declines =
             (self.extension.suspended.as_ref()).map_or(0, |before| before.declines.len());
-        self.attempts.len() + declines + facts / FACTS_PER_ATTEMPT <= ARCHIVED_ATTEMPTS_MAX
+        // The holders' names can double the size of an own attempt.
+        let continued = (self.attempts.iter())
+            .filter(|attempt| attempt.own().is_some() && attempt.taken_over)
+            .count();
+        self.attempts.len() + continued + declines + facts / FACTS_PER_ATTEMPT <= ARCHIVED_ATTEMPTS_MAX
             && facts <= ARCHIVED_FACTS_MAX
             && entries + counted + raised + payers + kept <= ARCHIVED_ATTEMPTS_MAX
             && self.charges.len() + struck <= ARCHIVED_ATTEMPTS_MAX
@@ -281,12 +285,14 @@ impl Invoice {
         }
     }
 
-    /// Returns when a worker may claim this IN_DOUBT invoice, or None if only an operator or a
-    /// webhook can end the attempt.
+    /// Returns when a worker may claim this IN_DOUBT invoice, or None if only an operator, a
+    /// webhook or its application can end the attempt.
     fn in_doubt_claimable_at(&self, attempt: &Attempt) -> Option<ClusterTime> {
         let sendable = attempt.state == AttemptState::Open && self.next_try < attempt.not_after;
-        // A payment can be cancelled at the provider at any time.
-        if sendable || attempt.state == AttemptState::Withdrawn || attempt.is_by_customer() {
+        if attempt.own().is_some() {
+            None
+        } else if sendable || attempt.state == AttemptState::Withdrawn || attempt.is_by_customer() {
+            // A payment can be cancelled at the provider at any time.
             Some(self.next_try)
         } else if attempt.can_look_up() {
             // One millisecond later, so that a look-up under the new lease counts.

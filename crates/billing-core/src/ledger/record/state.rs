@@ -444,7 +444,8 @@ impl Attempt {
         }
     }
 
-    fn in_flight_ms(&self) -> u64 {
+    /// Returns the longest time from sending a request until the provider shows its effect.
+    pub fn in_flight_ms(&self) -> u64 {
         self.terms
             .as_ref()
             .map_or(0, |terms| terms.in_flight_max.get())
@@ -785,8 +786,10 @@ impl Invoice {
 
     /// Returns when the unresolved attempt goes to REVIEW if it stays unanswered: once it cannot
     /// charge any more. Returns None if there is no such attempt, or if a look-up can resolve it.
+    /// An own attempt goes there as soon as no holder can continue it.
     pub fn review_at(&self) -> Option<ClusterTime> {
-        self.may_charge_until()
-            .filter(|_| !self.unresolved_attempt().is_some_and(Attempt::can_look_up))
+        let attempt = self.unresolved_attempt()?;
+        (attempt.own_review_at())
+            .or_else(|| self.may_charge_until().filter(|_| !attempt.can_look_up()))
     }
 }

@@ -48,6 +48,8 @@ impl Play {
             "hears" => actions::report(rest),
             "sees" => actions::lost_change(rest),
             "tick" => Command::Tick,
+            "asks" => self.begin_own(who, rest, token),
+            "finishes" => own_charge::finish(rest, token),
             "announces" => Command::AnnounceNeeds(vec![invoice(second)]),
             "flags" | "clears" => collection::finding(rest),
             "tries" => collection::new_method(rest),
@@ -367,7 +369,7 @@ impl Play {
     }
 
     /// The request id of a client without a session. `fresh`: a new one, not the last one.
-    fn request_of(&mut self, who: &str, fresh: bool) -> SessionId {
+    pub(super) fn request_of(&mut self, who: &str, fresh: bool) -> SessionId {
         let mine = self
             .requests
             .keys()
@@ -406,7 +408,7 @@ pub(super) fn amount(text: &str) -> AmountMinor {
     AmountMinor::new(text.parse().unwrap()).unwrap()
 }
 
-fn submission(words: &[&str]) -> SubmitInvoice {
+pub(super) fn submission(words: &[&str]) -> SubmitInvoice {
     let after = |word: &str| after(words, word);
     SubmitInvoice {
         invoice: invoice(words[1]),
@@ -552,7 +554,7 @@ fn charged(reference: &str, words: &[&str]) -> Charged {
 }
 
 /// Reads `inv-7/2` as the key of attempt 2.
-fn key(text: &str, ledger: &str) -> IdempotencyKey {
+pub(super) fn key(text: &str, ledger: &str) -> IdempotencyKey {
     let (id, number) = text.rsplit_once('/').expect("invoice/attempt");
     IdempotencyKey::parse(&format!("{ledger}.{number}.{id}")).unwrap()
 }

@@ -273,6 +273,10 @@ impl Play {
                 }
                 Reply::Corrected => "corrected".into(),
                 Reply::RecordNeeded => "record needed".into(),
+                Reply::Permitted(permission) => {
+                    own_charge::permission_in_words(permission, token(permission.token))
+                }
+                Reply::OwnChargeState(state) => own_charge::state_in_words(state),
                 Reply::Done => "done".into(),
                 Reply::Each(results) => {
                     let each: Vec<String> =

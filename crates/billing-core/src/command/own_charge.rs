@@ -1,0 +1,113 @@
+//! The two commands of an application that calls its payment provider itself. See
+//! docs/internals/own-charge.md.
+
+use serde::{Deserialize, Serialize};
+
+use crate::currency::Currency;
+use crate::ids::{
+    AmountMinor, CustomerId, DeclineCode, Detail, Evidence, FencingToken, HolderId, IdempotencyKey,
+    InFlightMs, InvoiceId, Reference, RequestId, RetryInMs, TtlMs, ValidForMs,
+};
+
+/// States an invoice if it is new, takes or checks its lease, and permits one request to the
+/// provider.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BeginOwnCharge {
+    pub invoice: InvoiceId,
+    pub customer: CustomerId,
+    pub total: AmountMinor,
+    pub currency: Currency,
+    /// What the caller will charge.
+    pub amount: AmountMinor,
+    /// Drawn at random for each Begin. It is also the id of the lease's implicit session.
+    pub request: RequestId,
+    /// The client has sent this request before, and has got no answer.
+    pub is_repeat: bool,
+    pub lease: OwnLease,
+    pub times: OwnTimes,
+}
+
+/// The lease under which an own charge runs. The log stores a variant by its position.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OwnLease {
+    /// The command takes the lease. Without `ttl`, the ledger chooses one.
+    New {
+        holder: HolderId,
+        ttl: Option<TtlMs>,
+    },
+    /// The caller has acquired the lease before.
+    Held(FencingToken),
+}
+
+/// The times of an own attempt. Its first Begin fixes them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnTimes {
+    /// How long after its permission a holder may send.
+    pub send_window: ValidForMs,
+    pub in_flight: InFlightMs,
+    /// How long the provider honours an idempotency key. None: the attempt is sent once.
+    pub keys_honoured: Option<ValidForMs>,
+}
+
+/// Reports the outcome of an own attempt. Safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FinishOwnCharge {
+    pub key: IdempotencyKey,
+    /// The token of the sender's permission. NONE: the sender has looked the attempt up.
+    pub token: FencingToken,
+    pub outcome: OwnOutcome,
+}
+
+/// The outcome of an own attempt. The log stores a variant by its position.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OwnOutcome {
+    Charged(OwnPayment),
+    Declined {
+        code: DeclineCode,
+        retry: OwnRetry,
+    },
+    /// No request has left the holder.
+    NotSent {
+        detail: Option<Detail>,
+        retry_in: RetryInMs,
+    },
+    Unknown {
+        detail: Option<Detail>,
+    },
+    /// A look-up has found no payment, and the sender confirms that this holder has stopped.
+    NotCharged {
+        stopped_holder: Detail,
+        evidence: Evidence,
+    },
+}
+
+/// The payment of an own attempt.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnPayment {
+    /// None: the ledger derives an id from the attempt's key.
+    pub id: Option<Reference>,
+    /// None: the amount of the attempt.
+    pub amount: Option<AmountMinor>,
+    /// None: the currency of the invoice.
+    pub currency: Option<Currency>,
+}
+
+/// When an attempt may follow a decline. The log stores a variant by its position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OwnRetry {
+    /// After the ledger's back-off.
+    BackOff,
+    After(RetryInMs),
+    Never,
+}
+
+impl BeginOwnCharge {
+    /// Returns the token of the lease that the caller has acquired before, or NONE.
+    #[must_use]
+    pub fn token(&self) -> FencingToken {
+        match self.lease {
+            OwnLease::New { .. } => FencingToken::NONE,
+            OwnLease::Held(token) => token,
+        }
+    }
+}

@@ -1,0 +1,316 @@
+//! Gives an application the permission to send one request to its provider. Ends no attempt.
+
+use std::sync::Arc;
+
+use crate::command::{
+    AcquireLease, BeginCharge, BeginOwnCharge, OwnLease, OwnTimes, Requester, StateDebt,
+    SubmitInvoice, Terms,
+};
+use crate::debt::{Owner, StopReason};
+use crate::ids::{
+    AccountId, ClusterTime, FencingToken, Priority, TtlMs, ValidForMs, WaitMs, WallTime,
+};
+use crate::ledger::Ledger;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Attempt, Invoice, Phase, Submission};
+use crate::own_charge::{OwnAttempt, OwnChargeState, OwnPermission};
+use crate::rejection::{Rejection, invalid};
+use crate::reply::{AttemptState, Reply, ReviewReason};
+use crate::rule;
+
+/// The account in the terms of an own attempt. Its provider is `manual`, because the ledger cannot
+/// know whether the application charges in live or test mode.
+const APPLICATION: &str = "application";
+
+impl Ledger {
+    /// States the invoice if it is new, and replies with a permission or with the reason why the
+    /// caller gets none. A permission comes with the lease and an open attempt.
+    ///
+    /// Refuses an invoice that workers charge, another total, currency or customer than the recorded
+    /// one, a stale token, and a request id whose lease has ended.
+    pub(crate) fn begin_own_charge(&mut self, begin: &BeginOwnCharge) -> Result<Reply, Rejection> {
+        let id = &begin.invoice;
+        let known = self.invoice(id);
+        if let Some(invoice) = known {
+            invoice.check_not_for_workers()?;
+        }
+        if let Some(invoice) = known
+            && let Some(debt) = &invoice.submission
+        {
+            check_same_debt(invoice, debt, begin)?;
+        } else {
+            self.check_own_lease(begin)?;
+            self.state_own_debt(begin)?;
+        }
+        let answer = self.with_existing_invoice(id, |ledger, invoice| {
+            ledger.answer_without_new_permission(invoice, begin)
+        });
+        if let Some(answer) = answer {
+            return Ok(answer);
+        }
+        self.check_own_lease(begin)?;
+        if let OwnLease::New { holder, ttl } = &begin.lease {
+            let requester = Requester::Implicit {
+                request: begin.request,
+                holder: holder.clone(),
+                ttl: ttl.unwrap_or(TtlMs::OWN_CHARGE.min(self.config.ttl_max)),
+            };
+            self.acquire(&AcquireLease {
+                invoice: id.clone(),
+                requester,
+                wait: WaitMs::new(0)?,
+            })?;
+        }
+        self.with_existing_invoice(id, |ledger, invoice| ledger.permit(invoice, begin))
+    }
+
+    /// Refuses a token that does not hold the lease, and a request that cannot get a new lease.
+    ///
+    /// A request id is good for one lease. A delayed copy of a Begin would otherwise open an attempt
+    /// that no client waits for.
+    fn check_own_lease(&self, begin: &BeginOwnCharge) -> Result<(), Rejection> {
+        let invoice = &begin.invoice;
+        match &begin.lease {
+            OwnLease::Held(token) => match self.invoice(invoice) {
+                Some(known) => self.check_token(known, *token),
+                None => Err(Rejection::LeaseEnded {
+                    invoice: invoice.clone(),
+                    token: *token,
+                }),
+            },
+            OwnLease::New { ttl, .. } => {
+                let session = begin.request.session();
+                if self.ended.contains(&session) {
+                    return Err(Rejection::LeaseEnded {
+                        invoice: invoice.clone(),
+                        token: FencingToken::NONE,
+                    });
+                }
+                if self.session(session).is_some() {
+                    return Err(invalid("request_id", "drawn at random for each Begin"));
+                }
+                self.check_ttl(*ttl)?;
+                self.check_session_bound()
+            }
+        }
+    }
+
+    /// Creates the invoice for its application. Money that has waited for the debt counts at once,
+    /// and so does another invoice's payment that names it.
+    fn state_own_debt(&mut self, begin: &BeginOwnCharge) -> Result<(), Rejection> {
+        let submit = SubmitInvoice {
+            invoice: begin.invoice.clone(),
+            customer: begin.customer.clone(),
+            amount: begin.total,
+            currency: begin.currency,
+            due_at: None,
+            priority: Priority::default(),
+        };
+        self.state_debt(&StateDebt::new(submit, Owner::Api))?;
+        self.with_existing_invoice(&begin.invoice, |_, invoice| {
+            invoice.change().extension.own_charges = Some(());
+        });
+        self.follow_shared_payments();
+        Ok(())
+    }
+
+    /// Returns the permission that a repeat has got before, or the reason for a refusal. Returns
+    /// None if the caller gets a new permission.
+    fn answer_without_new_permission(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        begin: &BeginOwnCharge,
+    ) -> Option<Reply> {
+        if invoice.is_repeated_by(begin)
+            && let Some(permission) = self.own_permission(invoice)
+        {
+            return Some(Reply::Permitted(Box::new(permission)));
+        }
+        // After an outage, the wall clock ends a key's life before the cluster time does.
+        let is_free = invoice.phase == Phase::Ready && invoice.lease.is_none();
+        let attempt = invoice.unresolved_attempt();
+        if is_free && attempt.is_some_and(|attempt| !self.may_continue(attempt)) {
+            self.put_in_review(invoice, ReviewReason::Unanswered);
+        }
+        let has_keys = keys_honoured(&begin.times).is_some();
+        let refusal = self
+            .own_refusal(invoice, begin.token(), has_keys)
+            .or_else(|| self.refusal_of_terms(invoice, begin))?;
+        Some(Reply::OwnChargeState(Box::new(refusal)))
+    }
+
+    /// Refuses a send window that is over at once by one of the nodes' clocks, and another amount
+    /// than is due.
+    fn refusal_of_terms(
+        &self,
+        invoice: &Invoice,
+        begin: &BeginOwnCharge,
+    ) -> Option<OwnChargeState> {
+        let apart_ms = self.wall_earliest().ms_until(self.wall_latest());
+        let fixed = invoice.unresolved_attempt().and_then(send_window_ms);
+        if apart_ms >= fixed.unwrap_or(begin.times.send_window.get()) {
+            let why = Rejection::ClocksDisagree { apart_ms };
+            return Some(OwnChargeState::Paused(why));
+        }
+        let due = invoice.balance().due;
+        (begin.amount.get() != due).then_some(OwnChargeState::OtherAmount { due })
+    }
+
+    /// Opens an attempt for the holder of the invoice's lease, or lets it continue the open one
+    /// with a new send window.
+    fn permit(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        begin: &BeginOwnCharge,
+    ) -> Result<Reply, Rejection> {
+        let lease = (self.lease_view(invoice)).ok_or_else(|| self.held_by_other(invoice))?;
+        let charge = BeginCharge {
+            invoice: begin.invoice.clone(),
+            token: lease.token,
+            terms: Arc::new(Terms {
+                account: AccountId::new(APPLICATION)?,
+                valid_for: begin.times.send_window,
+                in_flight_max: begin.times.in_flight,
+                ..Terms::manual()
+            }),
+        };
+        if invoice.unresolved_attempt().is_some() {
+            self.take_over(invoice, &charge)?;
+            let attempt = invoice.change_attempt();
+            let window_ms = send_window_ms(attempt).unwrap_or_default();
+            attempt.not_after = self.scalars.now.plus(window_ms);
+            attempt.not_after_wall = self.wall_earliest().plus(window_ms);
+        } else {
+            self.open_attempt(invoice, &charge, begin.amount)?;
+            invoice.adopt(Owner::Api);
+            invoice.change().extension.own_charges = Some(());
+        }
+        let extension = &mut invoice.change_attempt().extension;
+        let own = extension.own.get_or_insert_with(|| {
+            Box::new(OwnAttempt {
+                holders: Vec::with_capacity(1),
+                request: begin.request,
+                continued_until: self.continued_until(&begin.times),
+                was_unknown: false,
+                payment_id: None,
+            })
+        });
+        own.request = begin.request;
+        own.holders.retain(|earlier| *earlier != lease.holder);
+        own.holders.push(lease.holder);
+        let permission = self.own_permission(invoice);
+        permission
+            .map(|permission| Reply::Permitted(Box::new(permission)))
+            .ok_or_else(|| self.held_by_other(invoice))
+    }
+
+    /// Returns until when a further holder may be permitted: its send window and the time in flight
+    /// must end while the provider honours the key. Returns None without keys.
+    fn continued_until(&self, times: &OwnTimes) -> Option<(ClusterTime, WallTime)> {
+        let needed_ms = times.send_window.get() + times.in_flight.get();
+        let left_ms = keys_honoured(times)?.get().saturating_sub(needed_ms);
+        Some((
+            self.scalars.now.plus(left_ms),
+            self.wall_earliest().plus(left_ms),
+        ))
+    }
+
+    /// Returns the permission of the lease holder, or None if it may send nothing any more.
+    fn own_permission(&self, invoice: &Invoice) -> Option<OwnPermission> {
+        let lease = self.lease_view(invoice)?;
+        let attempt = invoice.unresolved_attempt()?;
+        let send_within_ms = attempt.send_within_ms(self.scalars.now, self.wall_latest());
+        let may_send = attempt.token == lease.token
+            && attempt.state == AttemptState::Open
+            && send_within_ms > 0;
+        may_send.then_some(OwnPermission {
+            key: self.own_key(invoice, attempt.number),
+            token: lease.token,
+            amount: invoice.amount_of_attempt(attempt)?,
+            send_within_ms,
+            expires_in_ms: lease.expires_in_ms,
+            is_continued: attempt.taken_over,
+        })
+    }
+}
+
+/// Returns how long the provider honours keys. Only the caller's statement allows a second holder.
+fn keys_honoured(times: &OwnTimes) -> Option<ValidForMs> {
+    if rule!(OwnAttemptSentOnce) {
+        times.keys_honoured
+    } else {
+        Some(ValidForMs::MANUAL)
+    }
+}
+
+fn send_window_ms(attempt: &Attempt) -> Option<u64> {
+    attempt.terms.as_ref().map(|terms| terms.valid_for.get())
+}
+
+/// Refuses another total, currency or customer than the recorded one, and names the way to correct
+/// it. Begin corrects nothing, because an instance with old data would restore an old total.
+fn check_same_debt(
+    invoice: &Invoice,
+    debt: &Submission,
+    begin: &BeginOwnCharge,
+) -> Result<(), Rejection> {
+    let (field, recorded) = if debt.amount != begin.total {
+        ("total_minor", debt.amount.to_string())
+    } else if debt.currency != begin.currency {
+        ("currency", debt.currency.to_string())
+    } else if debt.customer != begin.customer {
+        ("customer_id", debt.customer.to_string())
+    } else {
+        return Ok(());
+    };
+    let way = match invoice.phase {
+        Phase::Paid => "It is paid, so charge only a further debt, under an id of its own",
+        Phase::Cancelled => "It is cancelled",
+        Phase::Ready | Phase::Failed | Phase::Review(_) => {
+            "If the invoice has changed, correct it under the same id with `billingctl invoice \
+             submit --correct-attempted` or StateDebts"
+        }
+    };
+    let bound = format!("{recorded}, as recorded for invoice {}. {way}", invoice.id);
+    Err(invalid(field, bound))
+}
+
+impl Invoice {
+    /// Refuses an invoice that a worker charges, or on which a payment may run that Begin cannot
+    /// see.
+    fn check_not_for_workers(&self) -> Result<(), Rejection> {
+        let attempt = self.unresolved_attempt();
+        let why = if self.extension.row.is_some() || self.owner() == Some(Owner::Source) {
+            "it comes from a table"
+        } else if self.extension.order.is_some() {
+            "its charge was requested from a worker"
+        } else if attempt.is_some_and(|attempt| attempt.own().is_none()) {
+            "it has an open attempt of BeginCharge"
+        } else if self.payable_object().is_some()
+            || self.extension.stop_reason == Some(StopReason::PaymentRunning)
+        {
+            "it has a payment at the provider that can still succeed"
+        } else {
+            return Ok(());
+        };
+        let bound = format!("that of an invoice which no worker charges: {why}");
+        Err(invalid("invoice_id", bound))
+    }
+
+    /// Whether this request repeats the Begin that has got the newest permission.
+    fn is_repeated_by(&self, begin: &BeginOwnCharge) -> bool {
+        let Some(attempt) = self.unresolved_attempt() else {
+            return false;
+        };
+        attempt.own().is_some_and(|own| {
+            let is_same_caller = match &begin.lease {
+                OwnLease::New { holder, .. } => own.holders.last() == Some(holder),
+                OwnLease::Held(token) => *token == attempt.token,
+            };
+            begin.is_repeat
+                && begin.request == own.request
+                && is_same_caller
+                && self.amount_of_attempt(attempt) == Some(begin.amount)
+        })
+    }
+}

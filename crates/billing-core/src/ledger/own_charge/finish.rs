@@ -1,0 +1,306 @@
+//! Records the outcome of an own attempt, and ends the attempt if it has not charged. Opens none.
+
+use crate::command::{Finality, FinishOwnCharge, OwnOutcome, OwnRetry, Resolution, ResolveCharge};
+use crate::digest::{Tag, digest};
+use crate::ids::{DeclineCode, Detail, Evidence, FencingToken, RetryInMs};
+use crate::ledger::Ledger;
+use crate::ledger::attempt::settle::{NextAttempt, decline_is_final, record_decline};
+use crate::ledger::lease::leases::backoff_ms;
+use crate::ledger::record::audit::AuditEvent;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Attempt, Decline, Invoice, LastSettlement, Phase, Proof};
+use crate::limits::NOT_SENT;
+use crate::own_charge::{OwnAttempt, OwnChargeState};
+use crate::rejection::{Rejection, invalid};
+use crate::reply::{AttemptState, Reply, ReviewReason};
+
+impl Ledger {
+    /// Records the outcome of an own attempt, and ends the sender's lease if that still stands.
+    /// Replies with what Begin would answer now.
+    ///
+    /// A payment is recorded even for an unknown invoice, because a restore may have lost its
+    /// attempt. Refuses the key of an attempt that a gate has begun.
+    pub(crate) fn finish_own_charge(
+        &mut self,
+        finish: &FinishOwnCharge,
+    ) -> Result<Reply, Rejection> {
+        let id = &finish.key.invoice;
+        self.check_key(id, &finish.key)?;
+        let attempt = (self.invoice(id)).and_then(|invoice| invoice.attempt(finish.key.number));
+        if attempt.is_some_and(|attempt| attempt.terms.is_some() && attempt.own().is_none()) {
+            return Err(invalid("key", "one that Begin has returned"));
+        }
+        if matches!(finish.outcome, OwnOutcome::Charged(_)) {
+            self.on_invoice_or_new(id, finish, Self::finish_attempt)
+        } else {
+            self.on_record(id, finish, Self::finish_attempt)
+        }
+    }
+
+    fn finish_attempt(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        finish: &FinishOwnCharge,
+    ) -> Result<Reply, Rejection> {
+        let report = LastSettlement {
+            token: finish.token,
+            number: finish.key.number,
+            outcome: digest(Tag::Outcome, &finish.outcome, &mut self.context.scratch),
+        };
+        if invoice.last_settlement.as_deref() != Some(&report) {
+            self.record_own_outcome(invoice, finish)?;
+            // A repeat changes no PAID invoice, so most records need not keep the report.
+            if invoice.phase != Phase::Paid {
+                invoice.change().last_settlement = Some(Box::new(report));
+            }
+        }
+        let attempt = invoice.attempt(finish.key.number);
+        let is_holder = attempt.is_some_and(|attempt| attempt.token == finish.token);
+        if is_holder && invoice.lease.is_some() && invoice.lease_token() == finish.token {
+            self.end_lease_by_command(invoice);
+        }
+        self.review_if_unanswered(invoice);
+        let state = self.own_refusal(invoice, FencingToken::NONE, true);
+        let state = state.unwrap_or(OwnChargeState::NotBefore { wait_ms: 0 });
+        Ok(Reply::OwnChargeState(Box::new(state)))
+    }
+
+    fn record_own_outcome(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        finish: &FinishOwnCharge,
+    ) -> Result<(), Rejection> {
+        match &finish.outcome {
+            OwnOutcome::Charged(payment) => self.record_own_payment(invoice, finish, payment),
+            OwnOutcome::Declined { code, retry } => {
+                let next = NextAttempt {
+                    retry_in: self.wait_after_own_decline(invoice, *retry),
+                    counted: true,
+                };
+                self.record_no_charge(invoice, finish, code, None, next)
+            }
+            OwnOutcome::NotSent { detail, retry_in } => {
+                let next = NextAttempt {
+                    retry_in: Some(*retry_in),
+                    counted: false,
+                };
+                let code = DeclineCode::new(NOT_SENT)?;
+                self.record_no_charge(invoice, finish, &code, detail.clone(), next)
+            }
+            OwnOutcome::Unknown { detail } => self.record_unknown(invoice, finish, detail.clone()),
+            OwnOutcome::NotCharged {
+                stopped_holder,
+                evidence,
+            } => self.record_look_up(invoice, finish, stopped_holder, evidence),
+        }
+    }
+
+    /// Returns the wait after a decline, or None if no attempt follows. The ledger's limit on
+    /// retries also holds for a caller that names its waits, so that a person is told in the end.
+    fn wait_after_own_decline(&self, invoice: &Invoice, retry: OwnRetry) -> Option<RetryInMs> {
+        let config = &self.config;
+        match retry {
+            _ if invoice.retries + 1 >= config.retries_max => None,
+            OwnRetry::Never => None,
+            OwnRetry::After(wait) => Some(wait),
+            OwnRetry::BackOff => Some(RetryInMs::nearest(backoff_ms(
+                config.retry_backoff_ms_min,
+                config.retry_backoff_ms_max,
+                invoice.retries,
+            ))),
+        }
+    }
+
+    /// Records a holder's word that its request was declined or not sent. That ends the attempt only
+    /// if no other request with the key can exist. `next.counted` is false for "not sent".
+    fn record_no_charge(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        finish: &FinishOwnCharge,
+        code: &DeclineCode,
+        reason: Option<Detail>,
+        next: NextAttempt,
+    ) -> Result<(), Rejection> {
+        let token = finish.token;
+        let attempt = invoice.attempt_of_holder(finish)?;
+        if !attempt.is_unresolved() {
+            // A look-up has found a payment, and the only holder denies it.
+            if decline_is_final(attempt, Finality::SoleSend, token, false)
+                && let Some(payment) = invoice.payment_of_attempt(attempt.number).cloned()
+            {
+                self.question_payment(invoice, payment);
+            }
+            return Ok(());
+        }
+        let decline = next.counted.then(|| Decline {
+            code: code.clone(),
+            retryable: next.retry_in.is_some(),
+        });
+        let proof = record_decline(invoice, token, Finality::SoleSend, decline);
+        if next.counted {
+            // The wait also holds if a look-up ends the attempt, or its amount has changed.
+            invoice.change_attempt().extension.wait_after_decline = Some(next.retry_in);
+        }
+        if reason.is_some() || invoice.notes.is_some() {
+            invoice.change().notes_mut().reason = reason.clone();
+        }
+        let what = AuditEvent::NotCharged {
+            code: code.clone(),
+            reason,
+            finality: Finality::SoleSend,
+            proven: proof.is_some(),
+            retry_in: next.retry_in,
+            counted: next.counted,
+        };
+        self.append_audit(what, Some(&invoice.id), token, Some(finish.key.number));
+        if let Some(proof) = proof {
+            self.end_own_attempt(invoice, AttemptState::Declined, proof, next);
+        }
+        Ok(())
+    }
+
+    /// Notes that a holder does not know the outcome. From then on, no holder's word ends the
+    /// attempt without a charge.
+    fn record_unknown(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        finish: &FinishOwnCharge,
+        detail: Option<Detail>,
+    ) -> Result<(), Rejection> {
+        if invoice.attempt_of_holder(finish)?.is_unresolved() {
+            let attempt = invoice.change_attempt();
+            attempt.note_holder_ran_until(self.scalars.now);
+            if let Some(own) = &mut attempt.extension.own {
+                own.was_unknown = true;
+            }
+            let what = AuditEvent::Unknown { detail };
+            let number = Some(finish.key.number);
+            self.append_audit(what, Some(&invoice.id), finish.token, number);
+        }
+        Ok(())
+    }
+
+    /// Ends the attempt because the application has found no payment, and confirms that the
+    /// holders have stopped. Changes nothing if the attempt has ended before.
+    fn record_look_up(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        finish: &FinishOwnCharge,
+        stopped_holder: &Detail,
+        evidence: &Evidence,
+    ) -> Result<(), Rejection> {
+        let attempt = invoice.own_attempt(finish)?;
+        if !attempt.is_unresolved() {
+            return Ok(());
+        }
+        let (holder, seconds) = self.check_no_request_runs(invoice)?;
+        if holder != stopped_holder.as_str() {
+            let bound = format!(
+                "{holder}, once you know that no such process has run for the last {seconds} s"
+            );
+            return Err(invalid("stopped_holder", bound));
+        }
+        self.end_by_look_up(invoice, evidence);
+        Ok(())
+    }
+
+    /// Ends the unresolved own attempt because an operator has found no payment. The operator must
+    /// confirm that the holders have stopped.
+    pub(crate) fn resolve_own_not_charged(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        resolve: &ResolveCharge,
+    ) -> Result<Reply, Rejection> {
+        let (holder, seconds) = self.check_no_request_runs(invoice)?;
+        if !self.context.act.confirmed {
+            let bound = format!(
+                "set: {holder} was permitted to charge, and must have stopped {seconds} s before \
+                 your look-up. If it can still send its request, the customer pays twice"
+            );
+            return Err(invalid("confirmed", bound));
+        }
+        self.end_by_look_up(invoice, &resolve.evidence);
+        invoice.status_reply()
+    }
+
+    /// Refuses a look-up without a payment while the invoice is leased, or a request may still
+    /// succeed. Returns what the sender must confirm: the names of the attempt's holders, and for how
+    /// many seconds they must have been stopped.
+    fn check_no_request_runs(&self, invoice: &Invoice) -> Result<(String, u64), Rejection> {
+        let attempt = invoice.require_unresolved_attempt()?;
+        if invoice.lease.is_some() {
+            return Err(self.held_by_other(invoice));
+        }
+        let in_ms = self.own_look_up_in_ms(invoice, attempt);
+        if in_ms > 0 {
+            let invoice = invoice.id.clone();
+            return Err(Rejection::TooEarly { invoice, in_ms });
+        }
+        let holders = attempt.own().map(OwnAttempt::holder_names);
+        Ok((
+            holders.unwrap_or_default(),
+            attempt.in_flight_ms().div_ceil(1_000),
+        ))
+    }
+
+    fn end_by_look_up(&mut self, invoice: &mut InvoiceHandle, evidence: &Evidence) {
+        let what = AuditEvent::Resolved {
+            verdict: Resolution::NotCharged,
+            evidence: evidence.clone(),
+        };
+        let number = invoice.unresolved_attempt().map(|attempt| attempt.number);
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, number);
+        let proof = Proof::Person {
+            at: self.scalars.now,
+            evidence: evidence.clone(),
+        };
+        let next = NextAttempt {
+            retry_in: Some(RetryInMs::NOW),
+            counted: false,
+        };
+        self.end_own_attempt(invoice, AttemptState::Cancelled, proof, next);
+    }
+
+    /// Ends the unresolved attempt without a charge, and the review that has only asked for its
+    /// outcome. The application's time for its next call counts from the end of the wait.
+    fn end_own_attempt(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        state: AttemptState,
+        proof: Proof,
+        next: NextAttempt,
+    ) {
+        if invoice.phase == Phase::Review(ReviewReason::Unanswered) {
+            self.close_invoice(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
+        }
+        self.end_without_charge(invoice, state, proof, Some(next));
+        if !invoice.is_settled() {
+            let wait_ms = self.scalars.now.ms_until(invoice.chargeable_from());
+            invoice.change().extension.called_at = Some(self.wall_earliest().plus(wait_ms));
+        }
+    }
+}
+
+impl Invoice {
+    /// Returns the own attempt that the report names, whether or not it has ended.
+    fn own_attempt(&self, finish: &FinishOwnCharge) -> Result<&Attempt, Rejection> {
+        self.attempt(finish.key.number)
+            .filter(|attempt| attempt.own().is_some())
+            .ok_or_else(|| Rejection::WrongKey {
+                invoice: self.id.clone(),
+                presented: finish.key.clone(),
+            })
+    }
+
+    /// Like `own_attempt`, and refuses a token that cannot be one of its holders'.
+    fn attempt_of_holder(&self, finish: &FinishOwnCharge) -> Result<&Attempt, Rejection> {
+        let attempt = self.own_attempt(finish)?;
+        if (attempt.opened_by..=attempt.token).contains(&finish.token) {
+            Ok(attempt)
+        } else {
+            let bound = "that of the permission, with all of its digits. Without a permission, \
+                         report charged or not_charged";
+            Err(invalid("token", bound))
+        }
+    }
+}

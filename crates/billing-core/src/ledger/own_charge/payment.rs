@@ -1,0 +1,164 @@
+//! Makes one payment of all reports that an own attempt has charged the customer, and asks an
+//! operator where those reports contradict each other.
+
+use crate::command::{Charged, FinishOwnCharge, OwnPayment, RecordEntry};
+use crate::entry::EntryKind;
+use crate::ids::{AttemptNumber, FencingToken, IdempotencyKey, Reference};
+use crate::journal::{Doubt, FactKind};
+use crate::ledger::Ledger;
+use crate::ledger::attempt::payments::ReportedAttempt;
+use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Attempt, Invoice};
+use crate::rejection::Rejection;
+use crate::reply::AttemptState;
+
+impl Ledger {
+    /// Records that an own attempt has charged the customer.
+    pub(super) fn record_own_payment(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        finish: &FinishOwnCharge,
+        payment: &OwnPayment,
+    ) -> Result<(), Rejection> {
+        let number = finish.key.number;
+        if self.is_from_lost_log(invoice, finish) {
+            return self.record_lost_payment(invoice, finish, payment);
+        }
+        let charged = Charged {
+            reference: (payment.id.clone()).unwrap_or_else(|| derived_id(&finish.key)),
+            amount: payment.amount,
+            currency: payment.currency,
+        };
+        let keyed = ReportedAttempt {
+            number,
+            token: finish.token,
+            as_outcome: true,
+        };
+        self.record_outcome(invoice, keyed, &charged)?;
+        if let Some(contradicted) = invoice.payment_contradicted_by(number, &charged) {
+            self.question_payment(invoice, contradicted);
+        }
+        Ok(())
+    }
+
+    /// Whether the sender's permission is older than the attempt with its key. A restore has then
+    /// lost the sender's attempt, and the ledger has used the number again.
+    fn is_from_lost_log(&self, invoice: &Invoice, finish: &FinishOwnCharge) -> bool {
+        let attempt = invoice.attempt(finish.key.number);
+        self.scalars.now < self.scalars.old_keys_until
+            && finish.token != FencingToken::NONE
+            && attempt.is_some_and(|attempt| finish.token < attempt.opened_by)
+    }
+
+    /// Records a payment that no known attempt has made. Its derived id includes the token, because
+    /// the key alone names the other attempt's payment.
+    fn record_lost_payment(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        finish: &FinishOwnCharge,
+        payment: &OwnPayment,
+    ) -> Result<(), Rejection> {
+        let derived = || usable_id(&format!("{}.{}", finish.key, finish.token));
+        let id = payment.id.clone().unwrap_or_else(derived);
+        let mut record = RecordEntry::new(&invoice.id, &id, EntryKind::Payment);
+        record.amount = payment.amount;
+        record.currency = payment.currency;
+        self.record_money_in(invoice, self.posting(&record), None)?;
+        Ok(())
+    }
+
+    /// Returns the id under which to record a payment of attempt `number`. That is the id of an own
+    /// attempt's first payment, unless both reports have named different ids of the provider.
+    ///
+    /// For example, the holder reports 80 without an id, and a look-up reports `pay_7`. The
+    /// customer has paid 80, and not 160.
+    pub(crate) fn id_of_own_payment(
+        &self,
+        invoice: &mut InvoiceHandle,
+        number: AttemptNumber,
+        reported: Reference,
+    ) -> Reference {
+        let own = invoice.attempt(number).and_then(Attempt::own);
+        let (Some(own), Some(first)) = (own, invoice.payment_of_attempt(number).cloned()) else {
+            return reported;
+        };
+        let derived = derived_id(&self.own_key(invoice, number));
+        if reported == derived || own.payment_id.as_ref() == Some(&reported) {
+            return first;
+        }
+        if first != derived || own.payment_id.is_some() {
+            return reported;
+        }
+        let attempts = &mut invoice.change().attempts;
+        let attempt = attempts.iter_mut().find(|known| known.number == number);
+        if let Some(own) = attempt.and_then(|attempt| attempt.extension.own.as_mut()) {
+            own.payment_id = Some(reported);
+        }
+        first
+    }
+
+    /// Puts the invoice into REVIEW, until an operator has confirmed or struck this payment.
+    pub(super) fn question_payment(&mut self, invoice: &mut InvoiceHandle, entry: Reference) {
+        if invoice.account().question_about(&entry).is_none() {
+            let doubt = Doubt::AttemptNotOpen;
+            self.change_money(
+                invoice,
+                MoneyChangeCause::Contradiction,
+                |ledger, invoice| {
+                    ledger.append_fact(invoice, FactKind::Doubted { entry, doubt });
+                },
+            );
+        }
+    }
+}
+
+impl Invoice {
+    /// Returns the first payment of this attempt that still counts.
+    pub(super) fn payment_of_attempt(&self, number: AttemptNumber) -> Option<&Reference> {
+        let charge = self.charges.iter().find(|charge| charge.number == number);
+        charge.map(|charge| &charge.reference)
+    }
+
+    /// Whether this is an own attempt that has a payment already. A payment with another id may be
+    /// a second charge, or the same payment under another name.
+    pub(crate) fn has_own_payment(&self, number: AttemptNumber) -> bool {
+        self.attempt(number).and_then(Attempt::own).is_some()
+            && self.payment_of_attempt(number).is_some()
+    }
+
+    /// Returns the recorded payment that this report of attempt `number` does not fit: the payment
+    /// has another sum, or belongs to another attempt although this one has ended without a charge.
+    fn payment_contradicted_by(
+        &self,
+        number: AttemptNumber,
+        report: &Charged,
+    ) -> Option<Reference> {
+        let recorded = (self.charges.iter())
+            .find(|charge| charge.reference == report.reference)
+            .or_else(|| self.charges.iter().find(|charge| charge.number == number))?;
+        let currency = recorded.currency.or(self.currency());
+        let is_other_sum = (report.amount.is_some() && report.amount != recorded.amount)
+            || (report.currency.is_some() && report.currency != currency);
+        let is_other_attempt = self.attempt(number).is_some_and(|attempt| {
+            matches!(
+                attempt.state,
+                AttemptState::Declined | AttemptState::Cancelled
+            )
+        });
+        (is_other_sum || is_other_attempt).then(|| recorded.reference.clone())
+    }
+}
+
+/// Returns the id of a payment that was reported without one.
+fn derived_id(key: &IdempotencyKey) -> Reference {
+    usable_id(&key.to_string())
+}
+
+/// Returns the text as an id, or its hash if the text is too long.
+fn usable_id(text: &str) -> Reference {
+    Reference::new(text).unwrap_or_else(|_| {
+        let hash = blake3::hash(text.as_bytes()).to_hex();
+        Reference::new(&hash).expect("64 hexadecimal digits")
+    })
+}

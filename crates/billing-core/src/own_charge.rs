@@ -1,0 +1,124 @@
+//! What the ledger stores and answers about an *own charge*: one that an application makes with its
+//! own call to the provider. The rules are in `ledger/own_charge/`.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{
+    AmountMinor, ClusterTime, FencingToken, HolderId, IdempotencyKey, Reference, RequestId,
+    WallTime,
+};
+use crate::rejection::Rejection;
+use crate::status::InvoiceStatus;
+
+/// What an own attempt stores beside the fields of every attempt.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnAttempt {
+    /// The names of its holders, each once, the newest last.
+    pub(crate) holders: Vec<HolderId>,
+    /// The Begin that has got the newest permission.
+    pub(crate) request: RequestId,
+    /// Set if the provider honours keys: from this time on, by either clock, no holder continues
+    /// the attempt.
+    pub(crate) continued_until: Option<(ClusterTime, WallTime)>,
+    /// A holder has reported that it does not know the outcome.
+    pub(crate) was_unknown: bool,
+    /// The provider's id of a payment that was first recorded under the id derived from the key.
+    pub(crate) payment_id: Option<Reference>,
+}
+
+impl OwnAttempt {
+    /// Names the processes that may have sent the key, separated by commas.
+    pub(crate) fn holder_names(&self) -> String {
+        let names: Vec<&str> = self.holders.iter().map(HolderId::as_str).collect();
+        names.join(", ")
+    }
+}
+
+/// The right to send one request to the provider.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnPermission {
+    pub key: IdempotencyKey,
+    pub token: FencingToken,
+    pub amount: AmountMinor,
+    pub send_within_ms: u64,
+    /// The time left of the lease.
+    pub expires_in_ms: u64,
+    /// An earlier holder may have sent the same key.
+    pub is_continued: bool,
+}
+
+/// Why an application may not charge an invoice now. Nodes send a variant by its position.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OwnChargeState {
+    Paid {
+        payment: Option<Reference>,
+    },
+    Held {
+        holder: HolderId,
+        expires_in_ms: u64,
+    },
+    NotBefore {
+        wait_ms: u64,
+    },
+    OutcomeUnknown {
+        key: IdempotencyKey,
+        /// All holders of the attempt, separated by commas.
+        holder: String,
+        /// Until a look-up can show that the attempt has not charged.
+        look_up_in_ms: u64,
+    },
+    NeedsPerson {
+        status: InvoiceStatus,
+    },
+    Cancelled,
+    /// With the rejection that `BeginCharge` would get.
+    Paused(Rejection),
+    OtherAmount {
+        due: u64,
+    },
+}
+
+impl fmt::Display for OwnChargeState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Paid { .. } => f.write_str("the invoice is paid"),
+            Self::Held {
+                holder,
+                expires_in_ms,
+            } => write!(f, "{holder} holds the lease for another {expires_in_ms} ms"),
+            Self::NotBefore { wait_ms: 0 } => f.write_str("the next attempt may begin now"),
+            Self::NotBefore { wait_ms } => write!(f, "the next attempt may begin in {wait_ms} ms"),
+            Self::OutcomeUnknown { key, holder, .. } => write!(
+                f,
+                "{holder} may have charged the customer under the key {key}: look the payment up \
+                 at the provider, and report what you find"
+            ),
+            Self::NeedsPerson { status } => write!(
+                f,
+                "the invoice is {status} and needs a person: `billingctl invoice get` shows the \
+                 next step"
+            ),
+            Self::Cancelled => f.write_str("the invoice is cancelled"),
+            Self::Paused(why) => why.fmt(f),
+            Self::OtherAmount { due } => write!(
+                f,
+                "{due} minor units are due: name that amount if your books agree, or else record \
+                 the payment or credit note that the ledger lacks"
+            ),
+        }
+    }
+}
+
+/// What clients see of an invoice that its application charges itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OwnChargeView {
+    /// All holders of the newest attempt, separated by commas. Empty: no attempt has begun.
+    pub holder: String,
+    /// The provider honours the key of the newest attempt.
+    pub has_keys: bool,
+    /// The provider's id of that attempt's payment, if the payment is recorded under its key.
+    pub payment_id: Option<Reference>,
+}

@@ -1,0 +1,105 @@
+//! Reads the commands of a story about own charges, and puts their answers into words.
+
+use super::commands::{amount, key, submission};
+use super::*;
+
+impl Play {
+    /// Reads `asks inv-7 of 80 charging 50 keys 1h`. `again` repeats the caller's last request id
+    /// and says so, and `unmarked` does not say so.
+    pub(super) fn begin_own(&mut self, who: &str, words: &[&str], token: FencingToken) -> Command {
+        let debt = submission(words);
+        let time = |word: &str, default_ms: u64| after(words, word).map_or(default_ms, ms);
+        let is_repeat = words.contains(&"again");
+        let is_new = !is_repeat && !words.contains(&"unmarked");
+        let lease = if token == FencingToken::NONE {
+            OwnLease::New {
+                holder: HolderId::new(after(words, "as").unwrap_or(who)).unwrap(),
+                ttl: after(words, "for").map(|ttl| TtlMs::new(ms(ttl)).unwrap()),
+            }
+        } else {
+            OwnLease::Held(token)
+        };
+        Command::BeginOwnCharge(Box::new(BeginOwnCharge {
+            invoice: debt.invoice,
+            customer: debt.customer,
+            total: debt.amount,
+            currency: debt.currency,
+            amount: after(words, "charging").map_or(debt.amount, amount),
+            request: RequestId::new(*self.request_of(who, is_new).as_bytes()),
+            is_repeat,
+            lease,
+            times: OwnTimes {
+                send_window: ValidForMs::new(time("window", limits::OWN_SEND_WINDOW_MS)).unwrap(),
+                in_flight: InFlightMs::new(time("flight", limits::OWN_IN_FLIGHT_MS)).unwrap(),
+                keys_honoured: after(words, "keys").map(|life| ValidForMs::new(ms(life)).unwrap()),
+            },
+        }))
+    }
+}
+
+/// Reads `finishes inv-7/1` with `charged id pay_1 of 80`, `declined wait 1h`, `declined never`,
+/// `unsent`, `unknown`, or `none stopped ana`.
+pub(super) fn finish(words: &[&str], token: FencingToken) -> Command {
+    let wait = after(words, "wait").map(|time| RetryInMs::new(ms(time)).unwrap());
+    let outcome = match words[2] {
+        "charged" => OwnOutcome::Charged(OwnPayment {
+            id: after(words, "id").map(|id| Reference::new(id).unwrap()),
+            amount: after(words, "of").map(amount),
+            currency: after(words, "in").map(|code| Currency::new(code).unwrap()),
+        }),
+        "declined" => OwnOutcome::Declined {
+            code: DeclineCode::new("no_funds").unwrap(),
+            retry: match wait {
+                _ if words.contains(&"never") => OwnRetry::Never,
+                Some(wait) => OwnRetry::After(wait),
+                None => OwnRetry::BackOff,
+            },
+        },
+        "unsent" => OwnOutcome::NotSent {
+            detail: None,
+            retry_in: RetryInMs::nearest(limits::OWN_NOT_SENT_WAIT_MS),
+        },
+        "unknown" => OwnOutcome::Unknown { detail: None },
+        "none" => OwnOutcome::NotCharged {
+            stopped_holder: Detail::new(&after(words, "stopped").unwrap().replace('/', ", "))
+                .unwrap(),
+            evidence: Evidence::new("seen in the books").unwrap(),
+        },
+        other => panic!("unknown outcome: {other}"),
+    };
+    Command::FinishOwnCharge(Box::new(FinishOwnCharge {
+        key: key(words[1], "L"),
+        token,
+        outcome,
+    }))
+}
+
+/// `token` is the permission's token, counted from the bootstrap.
+pub(super) fn permission_in_words(permission: &OwnPermission, token: u64) -> String {
+    let continued = if permission.is_continued {
+        ", continued"
+    } else {
+        ""
+    };
+    format!(
+        "{} of {} within {} ms, token {token}{continued}",
+        permission.key, permission.amount, permission.send_within_ms
+    )
+}
+
+pub(super) fn state_in_words(state: &OwnChargeState) -> String {
+    match state {
+        OwnChargeState::Paid { payment } => format!("paid by {}", payment.as_ref().unwrap()),
+        OwnChargeState::Held { holder, .. } => format!("held by {holder}"),
+        OwnChargeState::NotBefore { wait_ms } => format!("not before {wait_ms} ms"),
+        OwnChargeState::OutcomeUnknown {
+            key,
+            holder,
+            look_up_in_ms,
+        } => format!("unknown: {key} of {holder}, look up in {look_up_in_ms} ms"),
+        OwnChargeState::NeedsPerson { status } => format!("needs a person: {status}"),
+        OwnChargeState::Cancelled => "cancelled".into(),
+        OwnChargeState::Paused(why) => format!("paused: {}", why.reason()),
+        OwnChargeState::OtherAmount { due } => format!("other amount: {due} due"),
+    }
+}
