@@ -21,6 +21,7 @@ const GROWING: &[&str] = &[
     "billing/v1/journal.proto",
     "billing/v1/collection.proto",
     "billing/v1/node.proto",
+    "billing/v1/own_charge.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

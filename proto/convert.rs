@@ -326,7 +326,7 @@ fn texts(references: &[Reference]) -> Vec<String> {
     references.iter().map(ToString::to_string).collect()
 }
 
-fn amount_to_wire(amount: AmountMinor) -> i64 {
+pub(crate) fn amount_to_wire(amount: AmountMinor) -> i64 {
     // An amount is at most 10^12.
     amount.get() as i64
 }

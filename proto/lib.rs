@@ -16,6 +16,7 @@ pub mod gzip;
 pub mod journal;
 pub mod note;
 mod order;
+mod own_charge;
 mod rejection;
 pub mod request;
 pub mod restore;

@@ -33,8 +33,8 @@ const CLERK_METHODS: [&str; 17] = [
 const NEW_PAYMENT: &str = "RecordEntry of a payment";
 const REPLACED_PAYMENT: &str = "Act that replaces a payment";
 
-/// The roles that may call a method: any one of them is enough. Empty: every caller may. Method
-/// names are unique among the services of the client port.
+/// The roles that may call a method. One of them is enough, except for [`Sender::WorkerAndGate`].
+/// Empty: every caller may. Method names are unique among the services of the client port.
 fn roles_for(method: &str) -> Option<&'static [Role]> {
     Some(match method {
         "GetIdentity" => &[],
@@ -72,6 +72,7 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
         "Backup" => &[Operator, Backup],
         _ => match Command::sender_of(method)? {
             Sender::Worker => &[Worker],
+            Sender::WorkerAndGate => &[Worker, Gate],
             Sender::Gate | Sender::NamedGate if CLERK_METHODS.contains(&method) => &[Gate, Clerk],
             Sender::Gate | Sender::NamedGate => &[Gate],
             Sender::Operator if CLERK_METHODS.contains(&method) => &[Operator, Clerk],
@@ -135,8 +136,16 @@ pub fn permit(caller: &Principal, method: &str) -> Result<(), Status> {
     let Some(needed) = roles_for(method) else {
         return Err(Status::unimplemented("this node does not know the method"));
     };
-    if needed.is_empty() || needed.iter().any(|role| caller.roles().contains(role)) {
-        if caller.identity().is_none() && Command::sender_of(method) == Some(Sender::NamedGate) {
+    let sender = Command::sender_of(method);
+    let needs_all = sender == Some(Sender::WorkerAndGate);
+    let has = |role: &Role| caller.roles().contains(role);
+    let is_permitted = if needs_all {
+        needed.iter().all(has)
+    } else {
+        needed.is_empty() || needed.iter().any(has)
+    };
+    if is_permitted {
+        if caller.identity().is_none() && sender == Some(Sender::NamedGate) {
             return Err(Status::unauthenticated(format!(
                 "{method} needs a token. Run billingctl as root or as the node's Unix user. Give \
                  another program --token-file with a token from `billingctl token create`, and \
@@ -149,6 +158,7 @@ pub fn permit(caller: &Principal, method: &str) -> Result<(), Status> {
     let needs = match method {
         // The requests that would follow may need more than the stream does.
         "Pipeline" => "every request needs a role".to_owned(),
+        _ if needs_all => format!("{method} needs the roles {}", needed.join(" and ")),
         _ => format!("{method} needs the role {}", needed.join(" or ")),
     };
     let roles = Role::list(caller.roles());

@@ -12,7 +12,7 @@ use billing_proto::v1::{
     cluster_service_server as cluster, collection_service_server as collection,
     debt_service_server as debt, invoice_service_server as invoice,
     journal_service_server as journal, lease_service_server as lease, node_service_server as node,
-    report_service_server as report,
+    own_charge_service_server as own_charge, report_service_server as report,
 };
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
@@ -69,6 +69,7 @@ pub struct ClientServices {
     pub leases: LeaseHandler,
     pub invoices: Arc<dyn invoice::InvoiceService>,
     pub charges: Arc<dyn charge::ChargeService>,
+    pub own_charges: Arc<dyn own_charge::OwnChargeService>,
     pub balances: Arc<dyn balance::BalanceService>,
     pub debts: Arc<dyn debt::DebtService>,
     pub journals: Arc<dyn journal::JournalService>,
@@ -94,6 +95,9 @@ pub fn client_routes(services: ClientServices) -> RoutesBuilder {
     add!(lease::LeaseServiceServer::new(services.leases));
     add!(invoice::InvoiceServiceServer::new(services.invoices));
     add!(charge::ChargeServiceServer::new(services.charges));
+    add!(own_charge::OwnChargeServiceServer::new(
+        services.own_charges
+    ));
     add!(balance::BalanceServiceServer::new(services.balances));
     add!(debt::DebtServiceServer::new(services.debts));
     add!(journal::JournalServiceServer::new(services.journals));

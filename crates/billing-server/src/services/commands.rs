@@ -6,12 +6,12 @@
 use billing_core::finding::{EndFinding, Finding};
 use billing_core::limits::ALL_PROVIDERS;
 use billing_core::{
-    Act, AllowCharges, AttachProviderObject, BeginCharge, BeginPayment, CancelDebt, CancelInvoice,
-    ClaimInvoices, ClaimWork, CloseSession, Command, ForceRelease, ForgetObject, HoldInvoice,
-    InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt, OutOfBounds, PauseProvider,
-    PostponeInvoice, RegisterSource, ReleaseLease, RenewLease, Reply, ReportLostChange,
-    ReportOnPayment, ReportRepeat, ReportUnpaid, RequeueInvoice, ResolveCharge, RetryInvoice,
-    RetryWithNewMethod, SettleCharge, SplitPayment, StrikePayment,
+    Act, AllowCharges, AttachProviderObject, BeginCharge, BeginOwnCharge, BeginPayment, CancelDebt,
+    CancelInvoice, ClaimInvoices, ClaimWork, CloseSession, Command, FinishOwnCharge, ForceRelease,
+    ForgetObject, HoldInvoice, InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt,
+    OutOfBounds, PauseProvider, PostponeInvoice, RegisterSource, ReleaseLease, RenewLease, Reply,
+    ReportLostChange, ReportOnPayment, ReportRepeat, ReportUnpaid, RequeueInvoice, ResolveCharge,
+    RetryInvoice, RetryWithNewMethod, SettleCharge, SplitPayment, StrikePayment,
 };
 use billing_proto::{debt, request, v1};
 use futures::future::BoxFuture;
@@ -200,6 +200,10 @@ ledger_requests! {
         |request, _| BeginPayment::try_from(request).map(Command::BeginPayment),
         Reply::Begun(attempt) => v1::BeginChargeResponse { attempt: Some((*attempt).into()) };
 
+    FinishRequest => FinishResponse, |_| CLIENT,
+        |request, _| FinishOwnCharge::try_from(&request).map(|finish| Command::FinishOwnCharge(Box::new(finish))),
+        Reply::OwnChargeState(state) => (*state).into();
+
     RequestChargeRequest => RequestChargeResponse, |_| CLIENT,
         |request, _| Command::try_from(request),
         Reply::Submitted { unchanged } => v1::RequestChargeResponse::new(!unchanged);
@@ -250,6 +254,31 @@ ledger_requests! {
     AllowChargesRequest => AllowChargesResponse, |_| OPERATOR,
         |request, _| AllowCharges::try_from(&request).map(Command::AllowCharges),
         Reply::Done => v1::AllowChargesResponse {};
+}
+
+/// Not in the table, because two kinds of reply answer it.
+impl LedgerRequest for v1::BeginRequest {
+    type Response = v1::BeginResponse;
+
+    fn caller_name(&self) -> &str {
+        if self.token == 0 {
+            &self.holder
+        } else {
+            CLIENT
+        }
+    }
+
+    fn command(self, _: &dyn Fn() -> [u8; 16]) -> Result<Command, OutOfBounds> {
+        BeginOwnCharge::try_from(&self).map(|begin| Command::BeginOwnCharge(Box::new(begin)))
+    }
+
+    fn response(reply: Reply) -> Result<Self::Response, Status> {
+        match reply {
+            Reply::Permitted(permission) => Ok((*permission).into()),
+            Reply::OwnChargeState(refusal) => Ok((*refusal).into()),
+            other => Err(wrong_reply(&other)),
+        }
+    }
 }
 
 fn on_the_wire(status: InvoiceStatus) -> i32 {

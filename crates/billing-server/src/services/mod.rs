@@ -23,6 +23,7 @@ mod lease;
 mod list_filter;
 mod membership;
 mod node;
+mod own_charge;
 mod ownership;
 pub(crate) mod page;
 mod pipeline;
@@ -62,6 +63,7 @@ pub fn routes(
         leases: Arc::new(lease::Leases(backend.clone())),
         invoices: Arc::new(invoice::Invoices(backend.clone(), searches.clone())),
         charges: Arc::new(charge::Charges(backend.clone())),
+        own_charges: Arc::new(own_charge::OwnCharges(backend.clone())),
         balances: Arc::new(balance::Balances(backend.clone(), searches.clone())),
         debts: Arc::new(debt::Debts(backend.clone())),
         journals: Arc::new(journal::Journals(backend.clone(), searches.clone())),
