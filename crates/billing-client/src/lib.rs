@@ -1,14 +1,20 @@
 //! The Rust client of billingd, a cluster that makes sure an invoice is charged once.
 //!
 //! ```no_run
-//! use billing_client::{Client, AttemptOutcome, Terms};
+//! use billing_client::{ChargeOutcome, Client, OwnCharge};
 //!
+//! # async fn pay(_: i64, _: &str) -> std::io::Result<String> { Ok(String::new()) }
 //! # async fn charge() -> Result<(), Box<dyn std::error::Error>> {
 //! let client = Client::connect(["127.0.0.1:7101"]).await?;
-//! let lease = client.session("worker-1").await?.acquire("inv-7").await?;
-//! let attempt = lease.begin_charge(Terms::default()).await?;
-//! // Charge the customer here, with attempt.idempotency_key(), before attempt.send_until().
-//! attempt.settle(AttemptOutcome::charged("ch_1")?).await?;
+//! let invoice = OwnCharge::new("inv-7", 4900, "EUR", "cus_42");
+//! let result = client
+//!     .charge_once(&invoice, "worker-1", |permission| async move {
+//!         // Your one request to the provider. An error means that the outcome is unknown.
+//!         let payment_id = pay(permission.amount_minor(), permission.key()).await?;
+//!         Ok(ChargeOutcome::charged(&payment_id))
+//!     })
+//!     .await?;
+//! println!("{}", result.state.message);
 //! # Ok(())
 //! # }
 //! ```
@@ -24,8 +30,8 @@
 //! A lease does not stop a worker that hangs between its last check and its next request. So a
 //! write that must not be done twice needs more than a lease:
 //!
-//! - For a charge, [`LeaseGuard::begin_charge`] records an attempt first. Every later holder
-//!   continues it with the same idempotency key, and the provider charges once for each key.
+//! - For a charge, [`Client::charge_once`] records an attempt first. No other process charges the
+//!   invoice until the outcome of that attempt is known.
 //! - Other writes carry [`LeaseGuard::token`]. The system that receives them refuses a token that
 //!   is lower than the highest it has seen.
 //!
@@ -79,6 +85,7 @@ mod leases;
 mod node_state;
 mod nodes;
 mod overdue;
+mod own_charge;
 mod pages;
 mod pipe;
 mod pipelined;
@@ -105,6 +112,7 @@ pub use client::{BuildError, Client, ClientBuilder};
 pub use deadline::Loss;
 pub use guard::{AcquireOptions, LeaseGuard};
 pub use invoices::Submitted;
+pub use own_charge::{ChargeError, ChargeOutcome, ChargeResult, OwnCharge, Permission};
 pub use session::{Claimed, ClaimedInvoice, Session, SessionOptions, WorkerSession};
 pub use watch::{WatchOptions, Watched};
 

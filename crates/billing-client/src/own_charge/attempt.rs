@@ -1,0 +1,128 @@
+//! Keeps the lease of a permitted attempt, and reports its outcome even if the caller is gone.
+//!
+//! A lost lease does not stop the caller's function: its request may be on its way, and its outcome
+//! still counts.
+
+use std::time::Duration;
+
+use billing_core::FencingToken;
+use billing_proto::v1::finish_request::Outcome;
+use billing_proto::{Failure, v1};
+use tokio::runtime::Handle;
+use tokio::task::AbortHandle;
+
+use super::types::{ChargeError, ChargeOutcome, ChargeResult, OwnCharge, Permission};
+use crate::calls::{Repeat, TimeLimits};
+use crate::client::Client;
+use crate::unary::missing;
+
+const RENEWALS_PER_TTL: u32 = 3;
+/// The shortest pause between two renewals, also after a failed one.
+const RENEWAL_PAUSE_MIN: Duration = Duration::from_millis(100);
+
+/// An attempt for which this process has a permission.
+pub(super) struct OwnAttempt {
+    client: Client,
+    runtime: Handle,
+    renewals: AbortHandle,
+    report_for: Duration,
+    key: String,
+    token: FencingToken,
+    /// What is reported in the background if this is dropped. None: nothing is left to report.
+    unreported: Option<Outcome>,
+}
+
+impl OwnAttempt {
+    /// Starts to renew the lease, in a task of its own because the caller's function may block.
+    pub fn start(client: &Client, charge: &OwnCharge, permission: &Permission) -> Self {
+        let runtime = Handle::current();
+        let renewing = client.clone().keep_renewing(
+            charge.request.invoice_id.clone(),
+            permission.token(),
+            Duration::from_millis(permission.granted.expires_in_ms),
+        );
+        let interrupted = "the application's function has panicked, or was cancelled";
+        Self {
+            client: client.clone(),
+            renewals: runtime.spawn(renewing).abort_handle(),
+            runtime,
+            report_for: charge.report_for,
+            key: permission.key().to_owned(),
+            token: permission.token(),
+            unreported: Some(ChargeOutcome::Unknown(interrupted.to_owned()).to_wire()),
+        }
+    }
+
+    /// Reports the outcome. If this future is dropped, the report goes on in the background.
+    pub async fn finish(mut self, outcome: ChargeOutcome) -> Result<ChargeResult, ChargeError> {
+        self.unreported = Some(outcome.to_wire());
+        let request = report(&self.key, self.token, outcome.to_wire());
+        let reported = self
+            .client
+            .finish_own_charge(request, self.report_for)
+            .await;
+        self.unreported = None;
+        match reported {
+            Ok(state) => Ok(ChargeResult {
+                outcome: Some(outcome),
+                state,
+            }),
+            Err(failure) => Err(ChargeError::NotReported {
+                key: self.key.clone(),
+                outcome: Box::new(outcome),
+                failure,
+            }),
+        }
+    }
+}
+
+impl Drop for OwnAttempt {
+    fn drop(&mut self) {
+        self.renewals.abort();
+        if let Some(outcome) = self.unreported.take() {
+            let client = self.client.clone();
+            let request = report(&self.key, self.token, outcome);
+            let limit = self.report_for;
+            let reporting = async move { client.finish_own_charge(request, limit).await.is_ok() };
+            self.client.inner.background.spawn(&self.runtime, reporting);
+        }
+    }
+}
+
+/// Builds the request for Finish.
+pub(super) fn report(key: &str, token: FencingToken, outcome: Outcome) -> v1::FinishRequest {
+    let mut request = v1::FinishRequest::default();
+    request.key = key.to_owned();
+    request.token = token.0;
+    request.outcome = Some(outcome);
+    request
+}
+
+impl Client {
+    /// Calls Finish until it is answered or `limit` is over.
+    pub(super) async fn finish_own_charge(
+        &self,
+        request: v1::FinishRequest,
+        limit: Duration,
+    ) -> Result<v1::ChargeState, Failure> {
+        let limits = TimeLimits {
+            call: limit,
+            ..self.time_limits()
+        };
+        let reply = self.call(Repeat::Freely, limits, request).await?;
+        reply.value.state.ok_or_else(|| missing("state"))
+    }
+
+    /// Renews the lease with the TTL that it has, until the cluster refuses. `left` is its time left.
+    async fn keep_renewing(self, invoice_id: String, token: FencingToken, mut left: Duration) {
+        loop {
+            let pause = (left / RENEWALS_PER_TTL).max(RENEWAL_PAUSE_MIN);
+            self.inner.env.clock.sleep(pause).await;
+            left = match self.renew(&invoice_id, token, Duration::ZERO).await {
+                Ok(renewed) => Duration::from_millis(renewed.value.expires_in_ms),
+                Err(Failure::Rejected(_)) => return,
+                Err(Failure::NotApplied(_) | Failure::Unknown(_)) => Duration::ZERO,
+            };
+        }
+    }
+}

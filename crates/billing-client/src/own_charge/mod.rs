@@ -1,0 +1,98 @@
+//! Runs the application's own call to a payment provider so that an invoice is charged once.
+//!
+//! - `types.rs` has what the caller passes and gets.
+//! - `begin.rs` gets the permission.
+//! - `attempt.rs` keeps its lease, and reports its outcome.
+
+mod attempt;
+mod begin;
+mod types;
+
+use std::error::Error;
+use std::future::Future;
+
+use billing_core::FencingToken;
+use billing_proto::v1::finish_request::{NotCharged, Outcome};
+use billing_proto::{Failure, v1};
+
+use crate::client::Client;
+use attempt::OwnAttempt;
+use begin::Answer;
+pub use types::{ChargeError, ChargeOutcome, ChargeResult, OwnCharge, Permission};
+
+crate::unary::unary! {
+    OwnChargeService {
+        Begin(BeginRequest) -> BeginResponse,
+        Finish(FinishRequest) -> FinishResponse,
+    }
+}
+
+impl Client {
+    /// Calls `send` if this process may charge the invoice now, and records what it returns. Any
+    /// number of processes may call this for the same invoice. `holder` names this one for people.
+    ///
+    /// `send` must send one request to the provider, with its library's retries off. If it returns
+    /// an error, panics, or is cancelled with this future, the outcome is unknown. No process then
+    /// charges the invoice until a person or [`Client::report_charged`] has said what happened.
+    ///
+    /// The client renews the lease while `send` runs, and repeats its report until a node takes it.
+    /// After a panic or a cancellation it reports in the background: await [`Client::given_back`]
+    /// before the process exits.
+    pub async fn charge_once<Sent>(
+        &self,
+        charge: &OwnCharge,
+        holder: &str,
+        send: impl FnOnce(Permission) -> Sent,
+    ) -> Result<ChargeResult, ChargeError>
+    where
+        Sent: Future<Output = Result<ChargeOutcome, Box<dyn Error + Send + Sync>>>,
+    {
+        let answer = self.begin_own_charge(charge, holder).await;
+        let permission = match answer.map_err(ChargeError::NotBegun)? {
+            Answer::Permitted(permission) => permission,
+            Answer::Refused(state) => {
+                let outcome = None;
+                return Ok(ChargeResult { outcome, state });
+            }
+        };
+        let attempt = OwnAttempt::start(self, charge, &permission);
+        let outcome = if permission.is_fresh() {
+            let returned = send(permission).await;
+            returned.unwrap_or_else(|error| ChargeOutcome::Failed(error.to_string()))
+        } else {
+            ChargeOutcome::too_late()
+        };
+        attempt.finish(outcome).await
+    }
+
+    /// Records a payment that you have found at the provider for the attempt with this `key`, and
+    /// returns the invoice's new state. Safe to repeat.
+    pub async fn report_charged(
+        &self,
+        key: &str,
+        payment_id: &str,
+    ) -> Result<v1::ChargeState, Failure> {
+        let outcome = ChargeOutcome::charged(payment_id).to_wire();
+        let request = attempt::report(key, FencingToken::NONE, outcome);
+        self.finish_own_charge(request, self.inner.deadline).await
+    }
+
+    /// Records that the provider has no payment for the attempt with this `key`, so that the next
+    /// [`Client::charge_once`] charges. `evidence` says where you have looked. Safe to repeat.
+    ///
+    /// Look only after the state `OutcomeUnknown` has come with a `wait_ms` of zero. Pass that
+    /// state's `holder` as `stopped_holder` only if you know that it has stopped, at least the time
+    /// in flight before you looked. If it can still send, the customer pays twice.
+    pub async fn report_not_charged(
+        &self,
+        key: &str,
+        stopped_holder: &str,
+        evidence: &str,
+    ) -> Result<v1::ChargeState, Failure> {
+        let mut found = NotCharged::default();
+        found.stopped_holder = stopped_holder.to_owned();
+        found.evidence = evidence.to_owned();
+        let request = attempt::report(key, FencingToken::NONE, Outcome::NotCharged(found));
+        self.finish_own_charge(request, self.inner.deadline).await
+    }
+}

@@ -1,0 +1,296 @@
+//! What the caller of [`Client::charge_once`] passes and gets.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use billing_core::FencingToken;
+use billing_core::limits::RETRY_IN_MS_MIN;
+use billing_env::{BootTime, Clock};
+use billing_proto::v1::finish_request::{Charged, Declined, NotSent, Outcome, Unknown};
+use billing_proto::{Failure, v1};
+
+#[cfg(doc)]
+use crate::Client;
+use crate::leases::millis;
+
+/// How long a report is repeated by default. It covers the restart of a whole cluster.
+const REPORT_FOR: Duration = Duration::from_secs(300);
+
+/// An invoice that the application charges with its own call to the provider.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct OwnCharge {
+    /// Without the holder and the request id.
+    pub(super) request: v1::BeginRequest,
+    pub(super) report_for: Duration,
+}
+
+impl OwnCharge {
+    /// `total_minor` is the whole invoice in the currency's minor unit, such as cents. The cluster
+    /// refuses another total, currency or customer than it has recorded for this id.
+    pub fn new(invoice_id: &str, total_minor: i64, currency: &str, customer_id: &str) -> Self {
+        let mut request = v1::BeginRequest::default();
+        request.invoice_id = invoice_id.to_owned();
+        request.total_minor = total_minor;
+        request.currency = currency.to_owned();
+        request.customer_id = customer_id.to_owned();
+        Self {
+            request,
+            report_for: REPORT_FOR,
+        }
+    }
+
+    /// Names the amount to charge, if less than the total is due. It must be exactly what is due.
+    pub fn amount_minor(mut self, amount_minor: i64) -> Self {
+        self.request.amount_minor = amount_minor;
+        self
+    }
+
+    /// States that you send [`Permission::key`] as an idempotency key, and how long the provider
+    /// promises to honour it. The next caller then continues an attempt whose outcome is unknown.
+    pub fn keys_honoured(mut self, honoured: Duration) -> Self {
+        self.request.keys_honoured_ms = millis(honoured);
+        self
+    }
+
+    /// Sets how long after this process's death the invoice needs a person. Default: 30 s.
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.request.ttl_ms = millis(ttl);
+        self
+    }
+
+    /// Sets how long after the permission the request may be sent. Default: one minute.
+    pub fn send_window(mut self, window: Duration) -> Self {
+        self.request.send_window_ms = millis(window);
+        self
+    }
+
+    /// Sets the longest time from sending until the provider's records show the charge. Default:
+    /// five minutes.
+    pub fn in_flight(mut self, in_flight: Duration) -> Self {
+        self.request.in_flight_ms = millis(in_flight);
+        self
+    }
+
+    /// Charges under a lease that you hold already. The report of the outcome ends that lease.
+    pub fn under_lease(mut self, token: FencingToken) -> Self {
+        self.request.token = token.0;
+        self
+    }
+
+    /// Sets how long the report of the outcome is repeated while no node takes it. Default: five
+    /// minutes.
+    pub fn report_for(mut self, limit: Duration) -> Self {
+        self.report_for = limit;
+        self
+    }
+}
+
+/// The right to send one request to the provider.
+pub struct Permission {
+    pub(super) granted: v1::Permission,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) send_until: BootTime,
+    /// The end of the lease without a renewal.
+    pub(super) lease_until: BootTime,
+}
+
+impl Permission {
+    /// Names the attempt. Give it to the provider, so that you can find the payment by it.
+    #[must_use]
+    pub fn key(&self) -> &str {
+        &self.granted.key
+    }
+
+    /// The amount to charge, in the currency's minor unit.
+    #[must_use]
+    pub fn amount_minor(&self) -> i64 {
+        self.granted.amount_minor
+    }
+
+    /// The fencing token of the lease.
+    #[must_use]
+    pub fn token(&self) -> FencingToken {
+        FencingToken(self.granted.token)
+    }
+
+    /// Whether an earlier holder may have sent the same key: see [`OwnCharge::keys_honoured`].
+    #[must_use]
+    pub fn is_continued(&self) -> bool {
+        self.granted.continued
+    }
+
+    /// The time left to send the request. It counts while the machine is suspended.
+    #[must_use]
+    pub fn time_left(&self) -> Duration {
+        self.send_until.since(self.clock.boottime())
+    }
+
+    /// Whether the request may still be sent. It is true when your function starts. Check it again
+    /// after slow preparations, and return [`ChargeOutcome::not_sent`] if it is false.
+    #[must_use]
+    pub fn may_send(&self) -> bool {
+        !self.time_left().is_zero()
+    }
+
+    /// Whether the caller's function may start: the window is open, and the new lease still stands.
+    pub(super) fn is_fresh(&self) -> bool {
+        self.may_send() && self.clock.boottime() < self.lease_until
+    }
+}
+
+impl std::fmt::Debug for Permission {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.granted.fmt(f)
+    }
+}
+
+/// What became of the request to the provider.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ChargeOutcome {
+    /// The customer was charged.
+    Charged {
+        /// The provider's id of the payment. Empty: the cluster derives one from the key.
+        payment_id: String,
+        /// What was taken. None: the amount of the permission.
+        amount_minor: Option<i64>,
+    },
+    /// The provider has answered that it has not charged the customer.
+    Declined {
+        /// The provider's code, such as `insufficient_funds`.
+        code: String,
+        /// The wait before the next attempt. None: a minute, doubled with each decline.
+        retry_in: Option<Duration>,
+    },
+    /// Like `Declined`, and no further attempt follows. The invoice needs a person.
+    DeclinedForGood {
+        /// The provider's code, such as `stolen_card`.
+        code: String,
+    },
+    /// No request has left this process.
+    NotSent {
+        /// Why. The audit log keeps it.
+        detail: String,
+        /// The wait before the next attempt. None: ten seconds.
+        retry_in: Option<Duration>,
+    },
+    /// The request may have charged the customer. The audit log keeps the text.
+    Unknown(String),
+    /// The function has returned this error, so the outcome is unknown. The text stays in this
+    /// process, because an error can contain a secret.
+    Failed(String),
+}
+
+impl ChargeOutcome {
+    /// The customer has paid the amount of the permission. `payment_id` may be empty.
+    #[must_use]
+    pub fn charged(payment_id: &str) -> Self {
+        Self::Charged {
+            payment_id: payment_id.to_owned(),
+            amount_minor: None,
+        }
+    }
+
+    /// The provider has declined, and the cluster chooses the wait before the next attempt.
+    #[must_use]
+    pub fn declined(code: &str) -> Self {
+        Self::Declined {
+            code: code.to_owned(),
+            retry_in: None,
+        }
+    }
+
+    /// No request has left this process. A time-out or a lost connection does not prove that.
+    #[must_use]
+    pub fn not_sent(detail: &str) -> Self {
+        Self::NotSent {
+            detail: detail.to_owned(),
+            retry_in: None,
+        }
+    }
+
+    /// The client has not started the function, so the next attempt need not wait.
+    pub(super) fn too_late() -> Self {
+        Self::NotSent {
+            detail: "the permission came too late".to_owned(),
+            retry_in: Some(Duration::from_millis(RETRY_IN_MS_MIN)),
+        }
+    }
+
+    pub(super) fn to_wire(&self) -> Outcome {
+        // On the wire, zero stands for the default.
+        let wait_ms = |wait: &Option<Duration>| wait.map_or(0, |wait| millis(wait).max(1));
+        let unknown = |detail: &str| {
+            let mut unknown = Unknown::default();
+            unknown.detail = detail.to_owned();
+            Outcome::Unknown(unknown)
+        };
+        match self {
+            // Zero would record the permission's amount, although the caller has said otherwise.
+            Self::Charged {
+                amount_minor: Some(..=0),
+                ..
+            } => unknown("the application has reported a charge of no positive amount"),
+            Self::Charged {
+                payment_id,
+                amount_minor,
+            } => {
+                let mut charged = Charged::default();
+                charged.payment_id = payment_id.clone();
+                charged.amount_minor = amount_minor.unwrap_or(0);
+                Outcome::Charged(charged)
+            }
+            Self::Declined { code, retry_in } => {
+                let mut declined = Declined::default();
+                declined.code = code.clone();
+                declined.retry_in_ms = wait_ms(retry_in);
+                Outcome::Declined(declined)
+            }
+            Self::DeclinedForGood { code } => {
+                let mut declined = Declined::default();
+                declined.code = code.clone();
+                declined.never = true;
+                Outcome::Declined(declined)
+            }
+            Self::NotSent { detail, retry_in } => {
+                let mut not_sent = NotSent::default();
+                not_sent.detail = detail.clone();
+                not_sent.retry_in_ms = wait_ms(retry_in);
+                Outcome::NotSent(not_sent)
+            }
+            Self::Unknown(detail) => unknown(detail),
+            Self::Failed(_) => unknown("the application's function has returned an error"),
+        }
+    }
+}
+
+/// How a call of [`Client::charge_once`] has ended.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ChargeResult {
+    /// The recorded outcome of this call's attempt. None: the call has got no permission.
+    pub outcome: Option<ChargeOutcome>,
+    /// Why the invoice may not be charged now: it is paid, held, needs a person, and so on.
+    pub state: v1::ChargeState,
+}
+
+/// Why [`Client::charge_once`] has failed. It is safe to call again after either.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ChargeError {
+    /// The function has not run. The cluster has refused the invoice, or could not be reached.
+    #[error("nothing was charged: {0}")]
+    NotBegun(Failure),
+    /// The cluster has not confirmed the report, so the invoice needs a person. Keep the key and the
+    /// outcome: [`Client::report_charged`] takes a payment at any time.
+    #[error("the outcome {outcome:?} of attempt {key} is not recorded: {failure}")]
+    NotReported {
+        /// The key of the attempt.
+        key: String,
+        /// What the function has returned.
+        outcome: Box<ChargeOutcome>,
+        /// Why the last report has failed.
+        failure: Failure,
+    },
+}
