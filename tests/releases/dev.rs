@@ -4,10 +4,11 @@
 use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
 use anyhow::{Context, Result, ensure};
+use billing_core::release::JOURNAL;
 use billing_source::Database;
 use billing_testkit::{
     books,
-    harness::{Output, Process, Signal, TIMEOUT, binary, is_free, wait_until},
+    harness::{Cluster, Output, Process, Signal, TIMEOUT, binary, is_free, wait_until},
     http,
 };
 use serde_json::Value;
@@ -198,6 +199,19 @@ async fn the_folder_of_billingctl_dev_gives_the_same_answers_and_charges_on() ->
     Ok(())
 }
 
+/// Fails unless `billingctl invoice SUBCOMMAND` prints the rows and columns of the recorded file.
+async fn check_csv(cluster: &Cluster, subcommand: &str, recorded: &Path) -> Result<()> {
+    let listed = cluster
+        .billingctl(&["invoice", subcommand, "-o", "csv"])
+        .await?;
+    let [released, today] = [fs::read_to_string(recorded)?, listed.expect(0, &[])?].map(|csv| {
+        let mut facts = Facts::default();
+        add_csv(&mut facts, subcommand, &csv, Compare::Values);
+        facts
+    });
+    today.check_includes(&released)
+}
+
 #[tokio::test]
 async fn the_backup_of_billingctl_dev_keeps_every_balance() -> Result<()> {
     for release in since(HTTP_API) {
@@ -205,16 +219,22 @@ async fn the_backup_of_billingctl_dev_keeps_every_balance() -> Result<()> {
         let files = folder.path();
         unpack(&release.folder().join("api.tar.xz"), files)?;
         let mut cluster = restore(&files.join("ledger.backup"), &files.join("restored")).await?;
-        let listed = cluster
-            .billingctl(&["invoice", "list", "-o", "csv"])
-            .await?;
-        let recorded = fs::read_to_string(files.join("invoices.csv"))?;
-        let [released, today] = [recorded, listed.expect(0, &[])?].map(|csv| {
-            let mut facts = Facts::default();
-            add_csv(&mut facts, "invoices.csv", &csv, Compare::Values);
-            facts
-        });
-        today.check_includes(&released).context(release.version)?;
+        let compared = check_csv(&cluster, "list", &files.join("invoices.csv")).await;
+        compared.context(release.version)?;
+        cluster.stop().await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_compressed_backup_of_billingctl_dev_keeps_every_movement() -> Result<()> {
+    for release in since(JOURNAL) {
+        let folder = tempfile::tempdir()?;
+        let files = folder.path();
+        unpack(&release.folder().join("api.tar.xz"), files)?;
+        let mut cluster = restore(&files.join("ledger.backup.gz"), &files.join("restored")).await?;
+        let compared = check_csv(&cluster, "movements", &files.join("movements.csv")).await;
+        compared.context(release.version)?;
         cluster.stop().await?;
     }
     Ok(())

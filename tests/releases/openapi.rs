@@ -8,10 +8,11 @@ use serde_json::{Value, json};
 
 use crate::{
     facts::Facts,
-    table::{HTTP_API, since},
+    table::{HTTP_API, HTTP_LEASES, since},
 };
 
 const TODAY: &str = include_str!("../../docs/reference/openapi.json");
+const LEASES_TODAY: &str = include_str!("../../docs/reference/openapi-leases.json");
 
 /// Adds what `node` and the nodes below it say. Follows references within `file`.
 fn add_node(api: &mut Facts, file: &Value, subject: &str, node: &Value) {
@@ -83,14 +84,24 @@ fn breaking_changes(released: &Value, today: &Value) -> Vec<String> {
         .collect()
 }
 
-#[test]
-fn the_http_api_of_every_release_is_still_there() -> Result<()> {
-    for release in since(HTTP_API) {
-        let released = serde_json::from_slice(&fs::read(release.folder().join("openapi.json"))?)?;
-        let broken = breaking_changes(&released, &serde_json::from_str(TODAY)?);
+/// Compares `today` with the file `name` of each release from the number `first` on.
+fn check_releases(first: u32, name: &str, today: &str) -> Result<()> {
+    for release in since(first) {
+        let released = serde_json::from_slice(&fs::read(release.folder().join(name))?)?;
+        let broken = breaking_changes(&released, &serde_json::from_str(today)?);
         assert!(broken.is_empty(), "{}: {broken:#?}", release.version);
     }
     Ok(())
+}
+
+#[test]
+fn the_http_api_of_every_release_is_still_there() -> Result<()> {
+    check_releases(HTTP_API, "openapi.json", TODAY)
+}
+
+#[test]
+fn the_lease_routes_of_every_release_are_still_there() -> Result<()> {
+    check_releases(HTTP_LEASES, "openapi-leases.json", LEASES_TODAY)
 }
 
 #[test]

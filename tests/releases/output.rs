@@ -241,6 +241,13 @@ async fn outputs(release: &Path) -> Result<Facts> {
     {
         facts.retain(|fact| !fact.starts_with(".at="));
     }
+    // The run has recorded these actions, and an action's id contains its time.
+    for (subject, facts) in &mut facts.0 {
+        if subject.contains("get inv-050") && subject.contains(".journal.undoable[") {
+            facts
+                .retain(|fact| !fact.starts_with(".action=") && !fact.starts_with(".recorded_at="));
+        }
+    }
     cluster.stop().await?;
     Ok(facts)
 }

@@ -12,9 +12,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
+use billing_client::v1::act_request::Action;
 use billing_client::v1::{self, EntryKind, InvoiceStatus, RecordEntryRequest};
 use billing_client::{Client, Failure, FencingToken, Rejection};
-use billing_core::release::{BALANCES, DEBTS, Formats, RELEASE};
+use billing_core::release::{BALANCES, DEBTS, Formats, JOURNAL, RELEASE};
 use billing_env::VERSION;
 use billing_testkit::{
     books,
@@ -187,6 +188,26 @@ impl Upgrade {
                 .await?
                 .balance
                 .context("a balance")?;
+            ensure!(balance.due_minor == due_minor, "{balance:?}");
+        }
+        Ok(())
+    }
+
+    /// Node 1 is new, and node 3 is old and has journals. Each leads in turn, and the other one
+    /// forwards to it the undo of a note from [`Self::record_credit_notes`].
+    async fn undo_credit_notes(&self) -> Result<()> {
+        for (leader, follower, note, due_minor) in
+            [(1, 3, "note-3", 7_000), (3, 1, "note-1", 8_000)]
+        {
+            make_leader(&self.cluster, leader).await?;
+            let client = self.client_of(follower, TIMEOUT)?;
+            let journal = client.get_balance(NOT_DUE, false).await?.journal;
+            let undoable = journal.context("a journal")?.undoable;
+            let action = undoable.iter().find(|action| action.entry_id == note);
+            let undo = v1::UndoAction::new(NOT_DUE, action.context("the credit note")?, "");
+            client.act(v1::ActRequest::new(Action::Undo(undo))).await?;
+            let balance = client.get_balance(NOT_DUE, false).await?.balance;
+            let balance = balance.context("a balance")?;
             ensure!(balance.due_minor == due_minor, "{balance:?}");
         }
         Ok(())
@@ -581,6 +602,9 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
         test.check_balances_wait(3).await?;
     } else {
         test.record_credit_notes().await?;
+    }
+    if release.number >= JOURNAL {
+        test.undo_credit_notes().await?;
     }
 
     // Node 3 leads, so a new node forwards to an old leader.

@@ -583,6 +583,110 @@ functions! {
     }
 }
 
+// Since version 0.5.
+functions! {
+    Client: {
+        async fn collection_report(
+            this: &This, stale_ok: bool,
+        ) -> Result<Option<v1::GetCollectionReportResponse>, Failure>;
+        async fn list_collection(
+            this: &This, request: v1::ListCollectionRequest,
+        ) -> Result<v1::ListBalancesResponse, Failure>;
+        async fn peek_work(
+            this: &This, session: SessionId, account: &v1::ProviderAccount, source: Option<&str>,
+        ) -> Result<Option<v1::PeekWorkResponse>, Failure>;
+        async fn report_unpaid(
+            this: &This, request: v1::ReportUnpaidRequest,
+        ) -> Result<v1::InvoiceStatus, Failure>;
+        async fn report_repeat(
+            this: &This, request: v1::ReportRepeatRequest,
+        ) -> Result<(), Failure>;
+        async fn report_finding(
+            this: &This, request: v1::ReportFindingRequest,
+        ) -> Result<(), Failure>;
+        async fn end_finding(this: &This, request: v1::EndFindingRequest) -> Result<(), Failure>;
+        async fn retry_with_new_method(
+            this: &This, invoice_id: &str, method: &str,
+        ) -> Result<v1::InvoiceStatus, Failure>;
+        async fn preview_change(
+            this: &This, request: v1::PreviewChangeRequest,
+        ) -> Result<v1::PreviewChangeResponse, Failure>;
+        async fn act(this: &This, request: v1::ActRequest) -> Result<v1::InvoiceStatus, Failure>;
+        async fn report_on_payment(
+            this: &This, request: v1::ReportOnPaymentRequest,
+        ) -> Result<v1::InvoiceStatus, Failure>;
+        async fn report_lost_change(
+            this: &This, request: v1::ReportLostChangeRequest,
+        ) -> Result<v1::InvoiceStatus, Failure>;
+        async fn list_movements(
+            this: &This, request: v1::ListMovementsRequest,
+        ) -> Result<v1::ListMovementsResponse, Failure>;
+        async fn replication_of(
+            this: &This, address: &str,
+        ) -> Result<v1::GetReplicationResponse, Failure>;
+        async fn access_of(this: &This, address: &str) -> Result<v1::GetAccessResponse, Failure>;
+    }
+    LeaseGuard: {
+        async fn confirm(this: &This) -> Result<(), Loss>;
+    }
+    Session: {
+        fn rest(this: &This);
+    }
+    Tls: {
+        fn authorities(this: &This) -> Vec<Vec<u8>>;
+    }
+    WallTime: {
+        fn second(this: This) -> u64;
+    }
+    v1::AcceptNewRulesAction, v1::AcceptRepeatsAction: {
+        fn new(invoice_id: &str) -> This;
+    }
+    v1::AcceptRiseAction, v1::ConfirmDueAction: {
+        fn new(invoice_id: &str, amount_minor: i64) -> This;
+    }
+    v1::ActRequest: {
+        fn new(action: v1::act_request::Action) -> This;
+    }
+    v1::CancelAction: {
+        fn new(invoice_id: &str, reason: &str) -> This;
+    }
+    v1::CorrectAction: {
+        fn new(invoice_id: &str, entry_id: &str) -> This;
+    }
+    v1::DecideVoidRowAction: {
+        fn new(invoice_id: &str, answer: v1::VoidRowAnswer) -> This;
+    }
+    v1::ExplainRefundAction: {
+        fn new(invoice_id: &str, entry_id: &str, was_gift: bool) -> This;
+    }
+    v1::InvoiceBalance: {
+        fn person_reason(this: &This) -> Option<v1::PersonReason>;
+    }
+    v1::OpenFinding: {
+        fn new(open: &billing_core::finding::OpenFinding, on_invoice: bool) -> This;
+    }
+    v1::RecordAction: {
+        fn new(entry: v1::RecordEntryRequest) -> This;
+    }
+    v1::ReportLostChangeRequest: {
+        fn new(invoice_id: &str, change: &billing_core::LostChange) -> This;
+    }
+    v1::ReportOnPaymentRequest: {
+        fn new(invoice_id: &str, payment_id: &str, news: v1::PaymentNews) -> This;
+    }
+    v1::ReportUnpaidRequest: {
+        fn new(step: v1::report_unpaid_request::Step, cause: v1::UnpaidCause) -> This;
+    }
+    v1::SplitAction: {
+        fn new(invoice_id: &str, entry_id: &str, to_invoice_id: &str, amount_minor: i64) -> This;
+    }
+    v1::UndoAction: {
+        fn new(invoice_id: &str, action: &v1::UndoableAction, reason: &str) -> This;
+    }
+}
+
+const _: fn(Outcome) -> AttemptOutcome = |outcome| outcome;
+
 // Each of these types is also `Send` and `Sync`.
 traits! {
     AccountId, DeclineCode, Detail, Evidence, HolderId, IdempotencyKey, InvoiceId, LedgerId,

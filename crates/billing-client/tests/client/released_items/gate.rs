@@ -1,7 +1,7 @@
 //! What `billing-gate` exports: `Gate`, and the types and traits that its callers need.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     error::Error,
     fmt::{Debug, Display},
     io,
@@ -16,8 +16,9 @@ use billing_client::{Client, Failure, v1};
 use billing_core::{
     AccountId, AmountMinor, AuditRecord, Bill, ChargeAttempt, Charged, Currency, CustomerId,
     DeclineCode, Detail, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId,
-    InvoiceStatus, ObjectId, OutOfBounds, ProviderId, RecordEntry, RecordMoney, Reference,
-    Rejection, Terms,
+    InvoiceStatus, MethodId, ObjectId, OutOfBounds, PayingCustomer, ProviderId,
+    RecordCustomerPayment, RecordEntry, RecordMoney, Reference, Rejection, ReportOnPayment,
+    ReportUnpaid, Terms,
 };
 use billing_env::{BootTime, BoxFuture, Env};
 use billing_gate::*;
@@ -542,3 +543,145 @@ impl RowPayers for Program {
         any()
     }
 }
+
+// Since version 0.5.
+
+const _: fn(&'static str) -> StatedPayer<'static> = |customer| StatedPayer {
+    customer,
+    provider_id: any::<Option<&str>>(),
+};
+
+growing_structs! {
+    LookSettings { instalment_keys: BTreeSet<MetadataKey> }
+    MetadataKeys { invoice: Option<MetadataKey>, instalment: BTreeSet<MetadataKey> }
+    NamedCharge { is_debit: bool }
+    ProviderAttempt {
+        id: ObjectId, is_object: bool, key: IdempotencyKey, created: u64,
+        customer: Option<CustomerId>, amount_minor: u64, currency: Currency, result: AttemptResult,
+    }
+}
+
+growing_enums! {
+    AttemptResult { Charged, Unpaid, Cancelled { at: Option<u64> }, }
+    InstalmentError {
+        Invalid { 0: String }, Unassigned { 0: String }, Ledger { 0: Failure },
+        Provider { 0: BooksError },
+    }
+    KeyChangeError {
+        Unusable { 0: GateError }, Refused { 0: String }, OtherAccount { 0: String },
+        Unchecked { 0: String }, Unsupported,
+    }
+    PayerMatch {
+        NotCompared, Payer { 0: PayingCustomer }, OtherCustomer { 0: PayingCustomer },
+        PayerUnknown { 0: PayingCustomer }, NamesOtherCustomer,
+    }
+    ReturnState { Inquiry, }
+}
+
+functions! {
+    Gate: {
+        fn payer(this: &This, customer: &CustomerId) -> Option<Payer>;
+        fn has_key(this: &This, key: &SecretKey) -> bool;
+        fn hold_requests(this: &This, is_held: bool);
+        fn retrying_new_methods(this: This) -> Gate;
+        fn take_updated_customers(this: &This) -> BTreeSet<String>;
+        fn checks_earlier_payments(this: &This) -> bool;
+        async fn record_compared_charge(
+            this: &This, ledger: &impl LedgerPort, invoice: &InvoiceId, charge: &ProviderCharge,
+            returns: &[ProviderReturn], payer: PayerMatch,
+        ) -> Result<Receipt, EventError>;
+        async fn invoice_of_call(
+            this: &This, ledger: &impl LedgerPort, invoice: &InvoiceId, details: &mut ChargeDetails,
+        ) -> Result<InvoiceId, InstalmentError>;
+        async fn refresh_payments(
+            this: &This, ledger: &impl LedgerPort, invoice: &InvoiceId,
+            recorded: &v1::InvoiceBalance,
+        ) -> Result<(), String>;
+        async fn end_debit(
+            this: &This, ledger: &impl LedgerPort, lease: &impl HeldLease, bill: &Bill,
+            attempt: &Attempt,
+        ) -> Option<ChargeOutcome>;
+        async fn account_evidence(this: &This) -> Result<AccountEvidence, KeyChangeError>;
+        async fn change_key(
+            this: &This, key: SecretKey, earlier: &AccountEvidence,
+            recorded_payment: impl Future<Output = Result<Option<ObjectId>, String>> + Send,
+        ) -> Result<AccountEvidence, KeyChangeError>;
+        async fn check_sees_any(this: &This, payments: &[ObjectId]) -> Result<(), KeyChangeError>;
+        async fn compare_payer(
+            this: &This, charge: &ProviderCharge, paid_by: &PaidBy, recorded: &v1::InvoiceBalance,
+            stated: Option<StatedPayer<'_>>,
+        ) -> Result<PayerMatch, BooksError>;
+        async fn record_failures(
+            this: &This, ledger: &impl LedgerPort, invoice: &InvoiceId,
+            recorded: &v1::InvoiceBalance,
+        ) -> Result<Receipt, EventError>;
+        async fn has_failed(this: &This, reference: &str) -> Result<bool, BooksError>;
+        async fn returns_of_named(
+            this: &This, named: &NamedCharge,
+        ) -> Result<Vec<ProviderReturn>, BooksError>;
+        async fn list_charges_and_failures(
+            this: &This, created: Range<u64>, found: impl FnMut(NamedCharge) + Send,
+            failed: impl FnMut(InvoiceId) + Send, attempted: impl FnMut(ProviderAttempt) + Send,
+        ) -> Result<(), BooksError>;
+        async fn list_objects(
+            this: &This, created: Range<u64>, found: impl FnMut(OpenObject) + Send,
+            attempted: impl FnMut(ProviderAttempt) + Send,
+        ) -> Result<(), BooksError>;
+    }
+    // The provided methods of `RowPayers` and `LedgerPort`.
+    Program: {
+        fn reads(this: &This, source: &str) -> bool;
+        async fn record_customer_payment(
+            this: &This, report: RecordCustomerPayment,
+        ) -> Result<InvoiceStatus, Failure>;
+        async fn report(this: &This, report: ReportOnPayment) -> Result<(), Failure>;
+        async fn report_unpaid(this: &This, report: ReportUnpaid) -> Result<InvoiceStatus, Failure>;
+    }
+    ChargeDetails: {
+        fn metadata_digest(this: &This, payment: &str) -> u64;
+    }
+    PaidBy: {
+        fn may_be_other_than(this: &This, payer_ids: &[impl AsRef<str>]) -> bool;
+    }
+    Payer: {
+        fn uses_default_method(this: &This) -> bool;
+        fn or_default_method(this: This, default: &str) -> Payer;
+        fn untried_method(this: &This, tried: &[String]) -> Option<MethodId>;
+    }
+    PayerMatch: {
+        fn news(
+            this: &'static This, recorded: &v1::InvoiceBalance, charge: &ProviderCharge,
+        ) -> Option<&'static PayingCustomer>;
+        fn is_in_doubt(this: &This) -> bool;
+    }
+    ProviderReturn: {
+        fn is_open_dispute(this: &This) -> bool;
+    }
+    ReadQuery: {
+        fn in_version(this: This, version: Option<HeaderValue>) -> This;
+        fn expanding(this: This, paths: &[impl AsRef<str>]) -> This;
+    }
+    WebhookSecrets: {
+        fn replace(this: &This, new: &WebhookSecrets);
+    }
+}
+
+traits! {
+    AccountEvidence: [Clone + Debug + Default];
+    AttemptResult: [Copy + Debug + Eq];
+    InstalmentError: [Error + From<BooksError> + From<Failure>];
+    KeyChangeError: [Error + From<GateError>];
+    MetadataKey: [Ord];
+    MetadataKeys: [Clone + Debug + Eq + FromStr<Err = String>];
+    PayerMatch: [Clone + Debug + Default + Eq];
+    ProviderAttempt: [Clone + Debug + Eq];
+    StatedPayer<'static>: [Copy + Debug];
+}
+
+const _: [&str; 2] = ATTEMPT_METADATA_KEYS;
+const _: &str = METHOD_BLOCKED;
+const _: fn(Outcome) -> ChargeOutcome = |outcome| outcome;
+const _: fn(Verdict) -> AssumptionVerdict = |verdict| verdict;
+const _: for<'a> fn(&'a v1::InvoiceBalance, &ProviderCharge) -> Option<&'a str> = struck_id;
+// The payment is a `serde_json::Value`, which this crate does not depend on.
+const _: fn(&ChargeDetails) -> BTreeSet<String> = |details| details.differing_metadata(any());

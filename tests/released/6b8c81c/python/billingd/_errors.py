@@ -1,0 +1,31 @@
+"""The exceptions of this package."""
+
+
+class Error(Exception):
+    """The base of all exceptions that concern the cluster or a lease."""
+
+
+class Refused(Error):
+    """The cluster refused the request. Nothing changed."""
+
+    reason: str
+    """As in docs/reference/errors.md, such as `ALREADY_PAID`, or else the gRPC status."""
+
+    def __init__(self, reason: str, message: str) -> None:
+        super().__init__(reason, message)
+        self.reason = reason
+
+    def __str__(self) -> str:
+        return ": ".join(self.args)
+
+
+class HeldByOther(Refused):
+    """Another client holds the lease, and still did at the end of the wait."""
+
+
+class Unavailable(Error):
+    """No node answered in time. A lease that was granted unseen ends with its TTL."""
+
+
+class LeaseLost(Error):
+    """The lease has ended, or was not renewed in time. Another client may hold it by now."""
