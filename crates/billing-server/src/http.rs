@@ -34,7 +34,7 @@ const PORT_OFFSET: u16 = 1_000;
 /// A node whose runtime runs no task for this long is not ready.
 const STALL_MAX: Duration = Duration::from_secs(2);
 const PAGE_IS_OFF: &str = "This node runs with --insecure, so it serves only /livez, /readyz and /metrics.\n\
-    To get the page and leases over HTTP, start it with --http-listen HOST:PORT. \
+    To get the page, and leases and charges over HTTP, start it with --http-listen HOST:PORT. \
     Without roles, every visitor can then read and change invoices.\n";
 
 /// The HTTP port of a node, if it has one.

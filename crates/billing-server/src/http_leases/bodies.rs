@@ -1,5 +1,5 @@
-//! The JSON of the requests and responses, and its translation to and from gRPC messages. The doc
-//! comments of the types and their fields are text of the OpenAPI file.
+//! The JSON of the lease routes, and its translation to and from gRPC messages. The doc comments
+//! of the types and their fields are text of the OpenAPI file.
 
 use std::ops::RangeInclusive;
 
@@ -85,6 +85,20 @@ pub struct Lease {
     token: String,
     /// The time left. Count it from before you sent the request.
     expires_in_ms: u64,
+    /// Only from `acquire`, and only if the id is an invoice with a charge attempt that has no
+    /// outcome. The customer may have paid.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub open_attempt: Option<OpenAttempt>,
+}
+
+/// A charge attempt without an outcome. A lease gives no right to send it again.
+#[derive(Serialize, ToSchema)]
+pub struct OpenAttempt {
+    /// Counts the attempts of the invoice from 1.
+    number: u32,
+    /// Names the attempt, here and at the provider.
+    key: String,
 }
 
 /// The lease has ended.
@@ -108,17 +122,24 @@ pub fn invalid_field(field: &str) -> Problem {
     let rule = match field {
         "ttl_ms" => format!("a whole number from {TTL_MS_MIN} to {TTL_MS_MAX}"),
         "wait_ms" => format!("a whole number from 0 to {WAIT_MS_MAX}"),
-        "token" => "a string with the digits that acquire returned, in quotes".to_owned(),
+        "token" => "a string with the digits that you were given, in quotes".to_owned(),
         "request_id" => {
             let (min, max) = REQUEST_ID_BYTES.into_inner();
             format!("a random string of {min} to {max} bytes, such as a UUID")
         }
+        "total_minor" | "amount_minor" => {
+            "a whole number above 0, in the currency's minor unit, such as cents".to_owned()
+        }
+        "send_window_ms" | "in_flight_ms" => "a whole number above 0".to_owned(),
+        "keys_honoured_ms" | "retry_in_ms" => "a whole number that is not negative".to_owned(),
+        "repeat" | "never" => "true or false".to_owned(),
         _ => "a string".to_owned(),
     };
     Problem::invalid(format!("{field} must be {rule}"))
 }
 
-fn check_ttl(ttl_ms: u64) -> Result<u64, Problem> {
+/// Refuses a TTL that no cluster grants.
+pub fn check_ttl(ttl_ms: u64) -> Result<u64, Problem> {
     if (TTL_MS_MIN..=TTL_MS_MAX).contains(&ttl_ms) {
         Ok(ttl_ms)
     } else {
@@ -126,7 +147,8 @@ fn check_ttl(ttl_ms: u64) -> Result<u64, Problem> {
     }
 }
 
-fn parse_token(text: &str) -> Result<u64, Problem> {
+/// Reads a fencing token, which is never zero.
+pub fn parse_token(text: &str) -> Result<u64, Problem> {
     // `parse` would also accept a plus sign and leading zeros.
     text.parse()
         .ok()
@@ -211,6 +233,16 @@ impl From<v1::Lease> for Lease {
             holder: lease.holder,
             token: lease.token.to_string(),
             expires_in_ms: lease.expires_in_ms,
+            open_attempt: None,
+        }
+    }
+}
+
+impl From<v1::ChargeAttempt> for OpenAttempt {
+    fn from(attempt: v1::ChargeAttempt) -> OpenAttempt {
+        OpenAttempt {
+            number: attempt.number,
+            key: attempt.idempotency_key,
         }
     }
 }

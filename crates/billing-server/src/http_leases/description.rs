@@ -6,7 +6,8 @@ use utoipa::openapi::{Content, InfoBuilder, OpenApi, Ref, ResponseBuilder};
 
 use super::problem;
 
-const ABOUT: &str = "Leases: locks that expire. Every node of a cluster answers every request.";
+const ABOUT: &str = "Leases, which are locks that expire, and the permission to charge an invoice \
+    once. Every node of a cluster answers every request.";
 const COMMON_ERRORS: [(&str, &str); 6] = [
     ("400", "The request is invalid."),
     (
@@ -14,7 +15,10 @@ const COMMON_ERRORS: [(&str, &str); 6] = [
         "The node checks roles, and does not know the caller.",
     ),
     ("403", "The caller lacks the role, or may be a web page."),
-    ("413", "The body has more than 4 KiB."),
+    (
+        "413",
+        "The body has more than 4 KiB, or 256 KiB for `finish`.",
+    ),
     ("415", "The body is not JSON."),
     ("503", "Repeat the request at another node."),
 ];

@@ -1,5 +1,5 @@
-//! Keeps web pages from using leases through a visitor's browser, which can reach a loopback port
-//! and sends its client certificate without being asked. No route reads the web UI's cookie.
+//! Keeps web pages from using the routes through a visitor's browser, which can reach a loopback
+//! port and sends its client certificate without being asked. No route reads the web UI's cookie.
 
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -17,7 +17,7 @@ pub async fn only_programs(
     next: Next,
 ) -> Result<Response, Problem> {
     if request.headers().contains_key(ORIGIN) {
-        let why = "leases are for programs, not for web pages: send no Origin header";
+        let why = "these routes are for programs, not for web pages: send no Origin header";
         return Err(Problem::new(Code::Forbidden, why));
     }
     billing_page::check_host(&options, request.headers())

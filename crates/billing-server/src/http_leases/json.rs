@@ -14,6 +14,10 @@ use super::problem::{Code, Problem};
 const MEDIA_TYPE: &str = "application/json";
 /// The largest request fits even if each of its characters is written as an escape.
 const BODY_BYTES_MAX: usize = 4 * 1024;
+/// A report may contain a stack trace, or a provider's error page.
+const REPORT_BYTES_MAX: usize = 256 * 1024;
+/// The lengths of the escapes in a JSON string: `\n`, `\u00e9`, and a surrogate pair.
+const ESCAPE_BYTES: [usize; 3] = [2, 6, 12];
 
 /// Returns a response with status 200 that no cache may keep.
 pub fn response(body: &impl Serialize) -> Response {
@@ -31,16 +35,50 @@ impl<T: DeserializeOwned, S: Sync> FromRequest<S> for JsonBody<T> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, _: &S) -> Result<JsonBody<T>, Problem> {
-        // A caller that sends `?wait=10s` would otherwise not learn that it has no effect.
-        if request.uri().query().is_some() {
-            return Err(Problem::invalid("send the fields in the body, not a query"));
-        }
-        parse(&read(request).await?).map(JsonBody)
+        parse(&read(request, BODY_BYTES_MAX).await?).map(JsonBody)
     }
 }
 
-async fn read(request: Request) -> Result<Vec<u8>, Problem> {
-    let body = read_body(request, MEDIA_TYPE, BODY_BYTES_MAX).await;
+/// Like [`JsonBody`], for a report that comes after money may have moved. Its strings may be long
+/// or damaged.
+pub struct ReportBody<T>(pub T);
+
+impl<T: DeserializeOwned, S: Sync> FromRequest<S> for ReportBody<T> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, _: &S) -> Result<ReportBody<T>, Problem> {
+        let body = read(request, REPORT_BYTES_MAX).await?;
+        parse(with_valid_strings(&body).as_bytes()).map(ReportBody)
+    }
+}
+
+/// Replaces what serde refuses in a string. A control character becomes a space. A byte that is not
+/// UTF-8, and the backslash of an invalid escape, become U+FFFD. For example, JavaScript writes half
+/// a surrogate pair if a program has cut a text inside an emoji.
+fn with_valid_strings(body: &[u8]) -> String {
+    let text = String::from_utf8_lossy(body).replace(|c: char| c.is_ascii_control(), " ");
+    let is_valid = |escape: &&str| serde_json::from_str::<char>(&format!("\"{escape}\"")).is_ok();
+    let mut valid = String::with_capacity(text.len());
+    let mut rest = text.as_str();
+    while let Some(backslash) = rest.find('\\') {
+        valid.push_str(&rest[..backslash]);
+        rest = &rest[backslash..];
+        let escape = ESCAPE_BYTES
+            .into_iter()
+            .filter_map(|length| rest.get(..length))
+            .find(is_valid);
+        valid.push_str(escape.unwrap_or("\u{fffd}"));
+        rest = &rest[escape.map_or(1, str::len)..];
+    }
+    valid + rest
+}
+
+async fn read(request: Request, bytes_max: usize) -> Result<Vec<u8>, Problem> {
+    // A caller that sends `?wait=10s` would otherwise not learn that it has no effect.
+    if request.uri().query().is_some() {
+        return Err(Problem::invalid("send the fields in the body, not a query"));
+    }
+    let body = read_body(request, MEDIA_TYPE, bytes_max).await;
     body.map_err(|error| match error {
         BodyError::OtherMediaType(why) => Problem::new(Code::UnsupportedMediaType, why),
         BodyError::TooLarge(why) => Problem::new(Code::TooLarge, why),

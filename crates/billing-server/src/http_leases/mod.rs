@@ -1,7 +1,11 @@
-//! Leases over HTTP and JSON. Each route calls the node's gRPC services in the caller's name, so
-//! their roles and limits apply. Decides nothing about a lease. See docs/reference/http-leases.md.
+//! Leases and own charges over HTTP and JSON. Each route calls the node's gRPC services in the
+//! caller's name, so their roles and limits apply. Decides nothing about a lease or a charge. See
+//! docs/reference/http-leases.md.
 
 mod bodies;
+mod charge_bodies;
+mod charge_routes;
+mod charge_state;
 mod description;
 mod guard;
 mod json;
@@ -18,10 +22,10 @@ use crate::server::Serving;
 use problem::{Code, Problem};
 use services::Services;
 
-/// Serves `/v1/leases/` and `/openapi.json`. At most `waits_max` requests wait for a lease at the
-/// same time. `options` has the host names under which the web UI answers.
+/// Serves `/v1/leases/`, `/v1/charges/` and `/openapi.json`. At most `waits_max` requests wait for
+/// a lease at the same time. `options` has the host names under which the web UI answers.
 pub(crate) fn router(serving: &Serving, options: Options, waits_max: usize) -> Router {
-    let (routes, description) = routes::all().split_for_parts();
+    let (routes, description) = routes::all().merge(charge_routes::all()).split_for_parts();
     let description = description::with_common_parts(description);
     let describe = move || async move { json::response(&description) };
     let unknown_path = async || Problem::new(Code::NotFound, "/openapi.json lists the routes");
@@ -34,6 +38,8 @@ pub(crate) fn router(serving: &Serving, options: Options, waits_max: usize) -> R
         .method_not_allowed_fallback(unknown_method)
         .route("/v1/leases", any(unknown_path))
         .route("/v1/leases/{*rest}", any(unknown_path))
+        .route("/v1/charges", any(unknown_path))
+        .route("/v1/charges/{*rest}", any(unknown_path))
         .layer(from_fn_with_state(options, guard::only_programs))
         .with_state(Services::new(serving, waits_max))
 }

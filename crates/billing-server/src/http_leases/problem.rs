@@ -13,6 +13,8 @@ use http::{HeaderValue, StatusCode};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::charge_state::ChargeState;
+
 pub const MEDIA_TYPE: &str = "application/problem+json";
 
 /// Why a request has not succeeded. Programs decide by `status` and `code`.
@@ -32,10 +34,15 @@ pub struct Problem {
     #[schema(nullable = false)]
     holder: Option<String>,
     /// With `held_by_other`: the time until the lease expires, unless its holder renews it. With
-    /// `grants_not_yet`: the time until the cluster grants leases.
+    /// `grants_not_yet`: the time until the cluster grants leases. With `too_early`: the time until
+    /// a new look-up can count.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     retry_in_ms: Option<u64>,
+    /// With `no_permission`: why the invoice may not be charged now.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    state: Option<Box<ChargeState>>,
 }
 
 /// What went wrong. Programs depend on the names, and docs/reference/http-leases.md explains them.
@@ -50,6 +57,8 @@ pub enum Code {
     HeldByOther,
     GrantsNotYet,
     NotLeasable,
+    NoPermission,
+    TooEarly,
     RequestIdReused,
     Refused,
     LeaseEnded,
@@ -71,6 +80,8 @@ impl Code {
             Self::HeldByOther
             | Self::GrantsNotYet
             | Self::NotLeasable
+            | Self::NoPermission
+            | Self::TooEarly
             | Self::RequestIdReused
             | Self::Refused => StatusCode::CONFLICT,
             Self::LeaseEnded => StatusCode::GONE,
@@ -93,12 +104,31 @@ impl Problem {
             detail: detail.into(),
             holder: None,
             retry_in_ms: None,
+            state: None,
         }
     }
 
     /// Returns the problem `invalid_request`, with status 400.
     pub fn invalid(detail: impl Into<String>) -> Problem {
         Problem::new(Code::InvalidRequest, detail)
+    }
+
+    /// Returns the refusal of Begin, with status 409. The state is an object of its own, so that
+    /// no caller takes its `key` for that of a permission.
+    pub fn no_permission(state: ChargeState) -> Problem {
+        let mut problem = Problem::new(Code::NoPermission, &state.message);
+        problem.state = Some(Box::new(state));
+        problem
+    }
+
+    /// Like `From<Failure>`, for Begin and Finish, whose fields have the names of gRPC.
+    pub fn of_charge(failure: Failure) -> Problem {
+        match failure {
+            Failure::Rejected(rejection @ Rejection::InvalidArgument { .. }) => {
+                Problem::invalid(rejection.to_string().replace("..=", " to "))
+            }
+            other => other.into(),
+        }
     }
 }
 
@@ -138,6 +168,10 @@ impl From<Rejection> for Problem {
             Rejection::GrantsNotYet { in_ms } => Problem {
                 retry_in_ms: Some(in_ms),
                 ..Problem::new(Code::GrantsNotYet, detail)
+            },
+            Rejection::TooEarly { in_ms, .. } => Problem {
+                retry_in_ms: Some(in_ms),
+                ..Problem::new(Code::TooEarly, detail)
             },
             Rejection::NotLeasable { .. } | Rejection::AlreadyPaid { .. } => {
                 Problem::new(Code::NotLeasable, detail)

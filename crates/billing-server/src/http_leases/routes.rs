@@ -1,6 +1,6 @@
-//! The four routes. Each is a POST with the lease's id in its body, because clients and proxies
-//! rewrite slashes and dots in a path. The doc comments of the handlers are text of the OpenAPI
-//! file.
+//! The four lease routes. Each is a POST with the lease's id in its body, because clients and
+//! proxies rewrite slashes and dots in a path. The doc comments of the handlers are text of the
+//! OpenAPI file.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub fn all() -> OpenApiRouter<Services> {
 ///
 /// Needs the role `worker`. Safe to repeat with a `request_id`. If you hang up while you wait, you
 /// leave the queue. After a wait, renew the lease before you work, and count its time from that
-/// request.
+/// request. A lease is no permission to charge: `/v1/charges/begin` gives that.
 #[utoipa::path(post, path = "/v1/leases/acquire", request_body = AcquireRequest, responses(
     (status = 200, description = "You hold the lease.", body = Lease),
     (status = 409, description = "The cluster has refused. A later try needs a new `request_id`.", body = Problem, content_type = "application/problem+json"),
@@ -52,7 +52,10 @@ async fn acquire(
     // The listener drops this future when the client hangs up, which withdraws the waiter.
     let mut leases = caller.leases();
     let call = leases.acquire_lease(caller.request(request));
-    lease_response(caller.response(call).await?.lease)
+    let granted = caller.response(call).await?;
+    let mut lease = required(granted.lease)?;
+    lease.open_attempt = granted.open_attempt.map(|attempt| (*attempt).into());
+    Ok(json::response(&lease))
 }
 
 /// Extends a lease by its TTL, counted from now.
@@ -69,7 +72,8 @@ async fn renew(
     let request = v1::RenewLeaseRequest::try_from(request)?;
     let mut leases = caller.leases();
     let call = leases.renew_lease(caller.request(request));
-    lease_response(caller.response(call).await?.lease)
+    let lease = required(caller.response(call).await?.lease)?;
+    Ok(json::response(&lease))
 }
 
 /// Ends a lease, and says whether you had lost it.
@@ -117,7 +121,7 @@ async fn get(
     Ok(json::response(&GetResponse { lease }))
 }
 
-fn lease_response(lease: Option<v1::Lease>) -> Result<Response, Problem> {
+fn required(lease: Option<v1::Lease>) -> Result<Lease, Problem> {
     let missing = || Problem::new(Code::OutcomeUnknown, "the node's answer has no lease");
-    Ok(json::response(&Lease::from(lease.ok_or_else(missing)?)))
+    lease.map(Lease::from).ok_or_else(missing)
 }

@@ -7,6 +7,7 @@ use axum::extract::FromRequestParts;
 use billing_access::Origin;
 use billing_proto::v1::invoice_service_client::InvoiceServiceClient;
 use billing_proto::v1::lease_service_client::LeaseServiceClient;
+use billing_proto::v1::own_charge_service_client::OwnChargeServiceClient;
 use billing_proto::{Failure, status};
 use billing_rpc::ClientApi;
 use http::HeaderValue;
@@ -69,6 +70,11 @@ impl HttpCaller {
     /// A client for requests from [`HttpCaller::request`].
     pub fn invoices(&self) -> InvoiceServiceClient<ClientApi> {
         InvoiceServiceClient::new(self.services.api.clone())
+    }
+
+    /// A client for requests from [`HttpCaller::request`].
+    pub fn own_charges(&self) -> OwnChargeServiceClient<ClientApi> {
+        OwnChargeServiceClient::new(self.services.api.clone())
     }
 
     /// Adds the caller's identity to a message.

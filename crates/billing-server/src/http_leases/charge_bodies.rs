@@ -1,0 +1,282 @@
+//! The JSON of Begin and Finish, and its translation to and from gRPC messages. The doc comments of
+//! the types and their fields are text of the OpenAPI file.
+
+use billing_proto::v1;
+use billing_proto::v1::finish_request::{self, Charged, Declined, NotCharged, NotSent, Unknown};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use super::bodies::{check_ttl, invalid_field, parse_token};
+use super::charge_state::ChargeState;
+use super::problem::Problem;
+
+/// Asks for the permission to charge an invoice.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BeginRequest {
+    /// 1 to 128 bytes of visible text. One debt must always have the same id.
+    #[schema(min_length = 1, max_length = 128, example = "inv-7")]
+    invoice_id: String,
+    /// The whole invoice, in the currency's minor unit, such as cents.
+    #[schema(minimum = 1, example = 4_900)]
+    total_minor: i64,
+    /// The ISO 4217 code.
+    #[schema(min_length = 3, max_length = 3, example = "EUR")]
+    currency: String,
+    /// Your id of the customer: 1 to 128 printable ASCII characters without spaces.
+    #[schema(min_length = 1, max_length = 128, example = "cus_42")]
+    customer_id: String,
+    /// What you will charge. It must be what is due. Default: the total.
+    #[schema(minimum = 1)]
+    amount_minor: Option<i64>,
+    /// Names this process for people, who may have to check that it has stopped.
+    #[schema(min_length = 1, max_length = 128, example = "host-3/4711")]
+    holder: String,
+    /// A random UUID (version 4). Draw it just before the request, and never store it or derive it
+    /// from the invoice.
+    #[schema(
+        pattern = "^[0-9a-fA-F]{8}-[0-9a-fA-F]{4}-4[0-9a-fA-F]{3}-[89abAB][0-9a-fA-F]{3}-[0-9a-fA-F]{12}$"
+    )]
+    request_id: String,
+    /// True only if you have sent this `request_id` before, and have got no answer or status 503.
+    /// Only such a request gets the same permission again, and only while its lease stands.
+    repeat: Option<bool>,
+    /// How long the lease lasts without a renewal. Default: 30 seconds.
+    #[schema(minimum = 1_000, maximum = 300_000)]
+    ttl_ms: Option<u64>,
+    /// The token of a lease that you hold on the invoice. Default: the request takes the lease.
+    #[schema(pattern = "^[1-9][0-9]{0,19}$")]
+    token: Option<String>,
+    /// How long a holder may wait before it sends its request. Default: one minute.
+    #[schema(minimum = 1_000)]
+    send_window_ms: Option<u64>,
+    /// The longest time from sending until the provider's records show the charge. Default: five
+    /// minutes.
+    #[schema(minimum = 1)]
+    in_flight_ms: Option<u64>,
+    /// Set it only if you send the permission's `key` as an idempotency key: how long the provider
+    /// promises to honour it. The next holder then continues an attempt whose outcome is unknown.
+    /// Default: an attempt is sent once.
+    keys_honoured_ms: Option<u64>,
+}
+
+/// The right to send one request to the provider.
+#[derive(Serialize, ToSchema)]
+pub struct Permission {
+    /// Names the attempt. Give it to the provider too, so that you can find the payment by it.
+    key: String,
+    /// The fencing token of the lease, for `finish` and `renew`.
+    #[schema(pattern = "^[1-9][0-9]{0,19}$")]
+    token: String,
+    /// The amount to charge.
+    amount_minor: i64,
+    /// The time left to send, counted from before you sent the request. After it, report
+    /// `not_sent`.
+    send_within_ms: u64,
+    /// The time left of the lease, counted likewise.
+    expires_in_ms: u64,
+    /// An earlier holder may have sent the same key. Only with `keys_honoured_ms`.
+    continued: bool,
+}
+
+/// Reports the outcome of an attempt. Fields of another outcome are ignored. Texts may have any
+/// form, and are shortened where they must be.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FinishRequest {
+    /// The key of the attempt.
+    key: String,
+    /// The token of your permission. Only the report of a look-up has none.
+    #[schema(pattern = "^[1-9][0-9]{0,19}$")]
+    token: Option<String>,
+    #[schema(inline)]
+    outcome: Option<Outcome>,
+    /// With `charged`: the provider's id of the payment. Default: one derived from the key.
+    #[schema(value_type = Option<String>)]
+    payment_id: Option<Value>,
+    /// With `charged`: what was taken. Default: the amount of the permission.
+    #[schema(minimum = 1)]
+    amount_minor: Option<i64>,
+    /// With `charged`: an ISO 4217 code. Default: the currency of the invoice.
+    currency: Option<String>,
+    /// With `declined`: the provider's code, such as `insufficient_funds`.
+    #[schema(value_type = Option<String>)]
+    code: Option<Value>,
+    /// With `declined` and `not_sent`: the wait before the next attempt. Default: a minute that
+    /// doubles with each decline, or ten seconds after `not_sent`.
+    retry_in_ms: Option<u64>,
+    /// With `declined`: no further attempt follows, and the invoice needs a person.
+    never: Option<bool>,
+    /// With `not_sent` and `unknown`: why. The audit log keeps it, so send no personal data and no
+    /// secret.
+    #[schema(value_type = Option<String>)]
+    detail: Option<Value>,
+    /// Required with `not_charged`: the `holder` of the state `outcome_unknown`. It confirms that
+    /// this holder can send nothing any more, and had stopped at least the time in flight before
+    /// your look-up.
+    stopped_holder: Option<String>,
+    /// Required with `not_charged`: where you have looked, for the audit log.
+    #[schema(value_type = Option<String>)]
+    evidence: Option<Value>,
+}
+
+/// `declined`: the provider has answered that it has not charged. `not_sent`: no request has left
+/// your process. `not_charged`: a look-up has found no payment, after the state `outcome_unknown`
+/// had come with a `wait_ms` of 0. `unknown`, the default: a time-out, a lost connection, a server
+/// error, an exception.
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum Outcome {
+    Charged,
+    Declined,
+    NotSent,
+    Unknown,
+    NotCharged,
+}
+
+/// The report is recorded.
+#[derive(Serialize, ToSchema)]
+pub struct FinishResponse {
+    /// What `begin` would answer now. It is never a permission.
+    pub state: ChargeState,
+}
+
+/// Returns the 16 bytes of a UUID, unless it is plainly not random: another version than 4, which
+/// comes from a name or a clock, or a padded number.
+///
+/// The bytes are not mixed with the invoice's id, so that the ledger refuses a constant id at its
+/// second use.
+fn random_uuid(text: &str) -> Option<[u8; 16]> {
+    if !text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) {
+        return None;
+    }
+    let digits = text.replace('-', "").to_ascii_lowercase();
+    // `from_str_radix` would also accept a plus sign.
+    if !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        return None;
+    }
+    let bytes = u128::from_str_radix(&digits, 16).ok()?.to_be_bytes();
+    let is_version_4 = bytes[6] >> 4 == 4 && bytes[8] >> 6 == 0b10;
+    // Fewer than one in a billion random ids have one digit in more than half of their places.
+    let is_padded = digits
+        .chars()
+        .any(|digit| digits.matches(digit).count() > digits.len() / 2);
+    (is_version_4 && !is_padded).then_some(bytes)
+}
+
+/// Returns the value for the gRPC message, in which zero stands for the default. Refuses a stated
+/// zero: a caller that has computed an amount of 0 must not charge or record the total.
+fn zero_if_unset<T: Default + PartialEq>(field: &str, value: Option<T>) -> Result<T, Problem> {
+    match value {
+        Some(value) if value == T::default() => Err(invalid_field(field)),
+        value => Ok(value.unwrap_or_default()),
+    }
+}
+
+/// Returns a string as it is, and any other value as JSON.
+fn text(value: Option<Value>) -> String {
+    match value {
+        None => String::new(),
+        Some(Value::String(text)) => text,
+        Some(other) => other.to_string(),
+    }
+}
+
+/// Returns an intact string or a whole number as the id. Any other value, such as `true`, could be
+/// the same for two payments, so the result is empty and the ledger derives an id.
+fn payment_id(value: Option<Value>) -> String {
+    match value {
+        Some(Value::String(id)) if !id.contains(char::REPLACEMENT_CHARACTER) => id,
+        Some(Value::Number(id)) if id.as_u64() > Some(0) => id.to_string(),
+        _ => String::new(),
+    }
+}
+
+impl TryFrom<BeginRequest> for v1::BeginRequest {
+    type Error = Problem;
+
+    fn try_from(request: BeginRequest) -> Result<Self, Problem> {
+        let request_id = random_uuid(&request.request_id).ok_or_else(|| {
+            Problem::invalid(
+                "request_id must be a random UUID (version 4) that you draw for this request: \
+                 two processes with the same id could both charge",
+            )
+        })?;
+        let mut begin = v1::BeginRequest::default();
+        begin.invoice_id = request.invoice_id;
+        begin.total_minor = request.total_minor;
+        begin.currency = request.currency;
+        begin.customer_id = request.customer_id;
+        begin.amount_minor = zero_if_unset("amount_minor", request.amount_minor)?;
+        begin.holder = request.holder;
+        begin.request_id = request_id.to_vec();
+        begin.repeat = request.repeat.unwrap_or(false);
+        begin.ttl_ms = request.ttl_ms.map_or(Ok(0), check_ttl)?;
+        begin.token = request.token.as_deref().map_or(Ok(0), parse_token)?;
+        begin.send_window_ms = zero_if_unset("send_window_ms", request.send_window_ms)?;
+        begin.in_flight_ms = zero_if_unset("in_flight_ms", request.in_flight_ms)?;
+        begin.keys_honoured_ms = request.keys_honoured_ms.unwrap_or(0);
+        Ok(begin)
+    }
+}
+
+impl TryFrom<FinishRequest> for v1::FinishRequest {
+    type Error = Problem;
+
+    fn try_from(request: FinishRequest) -> Result<Self, Problem> {
+        // A stated zero asks for the shortest wait, and not for the default.
+        let retry_in_ms = request.retry_in_ms.map_or(0, |ms| ms.max(1));
+        let outcome = match request.outcome.unwrap_or(Outcome::Unknown) {
+            Outcome::Charged => {
+                let mut charged = Charged::default();
+                charged.payment_id = payment_id(request.payment_id);
+                charged.amount_minor = zero_if_unset("amount_minor", request.amount_minor)?;
+                charged.currency = request.currency.unwrap_or_default();
+                finish_request::Outcome::Charged(charged)
+            }
+            Outcome::Declined => {
+                let mut declined = Declined::default();
+                declined.code = text(request.code);
+                declined.retry_in_ms = retry_in_ms;
+                declined.never = request.never.unwrap_or(false);
+                finish_request::Outcome::Declined(declined)
+            }
+            Outcome::NotSent => {
+                let mut not_sent = NotSent::default();
+                not_sent.detail = text(request.detail);
+                not_sent.retry_in_ms = retry_in_ms;
+                finish_request::Outcome::NotSent(not_sent)
+            }
+            Outcome::Unknown => {
+                let mut unknown = Unknown::default();
+                unknown.detail = text(request.detail);
+                finish_request::Outcome::Unknown(unknown)
+            }
+            Outcome::NotCharged => {
+                let mut found = NotCharged::default();
+                found.stopped_holder = request.stopped_holder.unwrap_or_default();
+                found.evidence = text(request.evidence);
+                finish_request::Outcome::NotCharged(found)
+            }
+        };
+        let mut finish = v1::FinishRequest::default();
+        finish.key = request.key;
+        finish.token = request.token.as_deref().map_or(Ok(0), parse_token)?;
+        finish.outcome = Some(outcome);
+        Ok(finish)
+    }
+}
+
+impl From<v1::Permission> for Permission {
+    fn from(permission: v1::Permission) -> Permission {
+        Permission {
+            key: permission.key,
+            token: permission.token.to_string(),
+            amount_minor: permission.amount_minor,
+            send_within_ms: permission.send_within_ms,
+            expires_in_ms: permission.expires_in_ms,
+            continued: permission.continued,
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! The JSON that says why an invoice may not be charged, in a refusal of Begin and in the answer to
+//! Finish. The doc comments of `ChargeState` and its fields are text of the OpenAPI file.
+
+use billing_proto::v1::{self, ChargeReason};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+/// Why the invoice may not be charged now.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct ChargeState {
+    /// `paid`, `held`, `not_before`, `outcome_unknown`, `needs_person`, `cancelled`, `paused` or
+    /// `other_amount`. A later release may add reasons.
+    reason: String,
+    /// The reason and the next step, for people.
+    pub message: String,
+    /// With `held`: until the lease ends. With `not_before`: until the next attempt may begin. With
+    /// `outcome_unknown`: until a look-up at the provider can show that nothing was charged.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    wait_ms: Option<u64>,
+    /// With `held`: the holder of the lease. With `outcome_unknown`: the holders of the attempt,
+    /// separated by commas.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    holder: Option<String>,
+    /// With `outcome_unknown`: the key of the attempt to look up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    key: Option<String>,
+    /// With `paid`: the id of the first payment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    payment_id: Option<String>,
+    /// With `other_amount`: what is due.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    due_minor: Option<i64>,
+}
+
+impl From<v1::ChargeState> for ChargeState {
+    fn from(state: v1::ChargeState) -> ChargeState {
+        let reason = state.reason();
+        let name = reason.as_str_name().trim_start_matches("CHARGE_REASON_");
+        let has_wait = matches!(
+            reason,
+            ChargeReason::Held | ChargeReason::NotBefore | ChargeReason::OutcomeUnknown
+        );
+        let if_set = |text: String| (!text.is_empty()).then_some(text);
+        ChargeState {
+            reason: name.to_ascii_lowercase(),
+            message: state.message,
+            wait_ms: has_wait.then_some(state.wait_ms),
+            holder: if_set(state.holder),
+            key: if_set(state.key),
+            payment_id: if_set(state.payment_id),
+            due_minor: (reason == ChargeReason::OtherAmount).then_some(state.due_minor),
+        }
+    }
+}
