@@ -75,6 +75,16 @@ async fn threads_decorated_functions_and_forked_children_exclude_each_other() ->
 }
 
 #[tokio::test]
+async fn threads_charge_once_through_lost_requests_and_replies() -> Result<()> {
+    passes_with_one_node("charge_once.py").await
+}
+
+#[tokio::test]
+async fn tasks_charge_once_wherever_they_are_cancelled() -> Result<()> {
+    passes_with_one_node("charge_once_async.py").await
+}
+
+#[tokio::test]
 async fn green_threads_exclude_each_other() -> Result<()> {
     if python_with("gevent, eventlet").is_none() {
         return Ok(());
@@ -188,6 +198,11 @@ async fn keeps_its_lease(
 #[tokio::test]
 async fn a_lease_outlasts_a_killed_leader() -> Result<()> {
     keeps_its_lease("fail_over.py", None, Cluster::kill).await
+}
+
+#[tokio::test]
+async fn a_charge_outlasts_a_killed_leader() -> Result<()> {
+    keeps_its_lease("charge_fail_over.py", None, Cluster::kill).await
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 """A gRPC channel to each endpoint, with the credentials that the client's files have now."""
 
+import copy
 import ipaddress
 import logging
 import os
@@ -110,6 +111,13 @@ class Channels:
         if opened := self._opened:
             for channel in opened.channels:
                 channel.close()
+
+    def reopened(self) -> "Channels":
+        """Channels with the same endpoints and credentials, which are not closed."""
+        channels = copy.copy(self)
+        channels.closed = False
+        channels._opened = None
+        return channels
 
     def send(self, node: int, path: str, request: bytes, timeout: float) -> "grpc.Future[bytes]":
         """Begins a call to the endpoint with this index. `ValueError`: the client is closed."""

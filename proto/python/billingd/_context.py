@@ -64,9 +64,7 @@ class LeaseContext:
 
         Raises `TypeError` for a function whose work would run after the call, without the lease.
         """
-        code = _code_of(function)
-        is_generator = inspect.isgeneratorfunction(code) or inspect.isasyncgenfunction(code)
-        if is_generator or inspect.isclass(function):
+        if is_generator(function) or inspect.isclass(function):
             raise TypeError(f"{function!r} would do its work without the lease: {_ADVICE}")
 
         @functools.wraps(function)
@@ -120,6 +118,11 @@ class LeaseContext:
 
 def is_async(function: Callable[..., object]) -> bool:
     return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(_code_of(function))
+
+
+def is_generator(function: Callable[..., object]) -> bool:
+    code = _code_of(function)
+    return inspect.isgeneratorfunction(code) or inspect.isasyncgenfunction(code)
 
 
 def _code_of(function: Callable[..., object]) -> object:

@@ -1,5 +1,7 @@
 """The exceptions of this package."""
 
+from ._outcomes import Outcome
+
 
 class Error(Exception):
     """The base of all exceptions that concern the cluster or a lease."""
@@ -29,3 +31,21 @@ class Unavailable(Error):
 
 class LeaseLost(Error):
     """The lease has ended, or was not renewed in time. Another client may hold it by now."""
+
+
+class NotReported(Error):
+    """The cluster has not confirmed the outcome of a charge, so the invoice may need a person.
+
+    Keep the key and the outcome: `Client.report_charged` takes a payment at any time.
+    """
+
+    key: str
+    outcome: Outcome
+
+    def __init__(self, key: str, outcome: Outcome, why: str) -> None:
+        super().__init__(key, outcome, why)
+        self.key = key
+        self.outcome = outcome
+
+    def __str__(self) -> str:
+        return f"the outcome {self.outcome!r} of attempt {self.key} is not recorded: {self.args[2]}"

@@ -21,7 +21,13 @@ from dataclasses import dataclass
 from ._ending import Ending, read_ending
 from ._errors import Error, HeldByOther, LeaseLost, Refused, Unavailable
 from ._nodes import DENIALS, SAME_NODE_AFTER_DENIAL_S, Nodes, Stop, Stopped
-from ._runtime import now, prepare_green_threads, running_loop, thread_runs_other_tasks
+from ._runtime import (
+    now,
+    prepare_green_threads,
+    running_loop,
+    thread_runs_other_tasks,
+    wait_despite_cancellation,
+)
 
 # With four, the holder learns of a forced release within a third of the TTL.
 _RENEWALS_PER_TTL = 4
@@ -31,8 +37,6 @@ _READ_ENDING_SHARE = 0.1
 _USABLE_SHARE, _MARGIN_S = 0.98, 0.1
 # Timers stand still while the machine is suspended, so waits read the clock this often.
 _CHECK_EVERY_S = 0.25
-# How long a cancelled task waits for its release. The lease's thread goes on afterwards.
-_CANCELLED_WAIT_S = 1
 # The longest wait of one request. A longer wait joins the queue again.
 _WAIT_S_MAX = 300
 # The request was withdrawn when a connection broke, or its lease ended before we heard of it.
@@ -56,6 +60,24 @@ class Request:
     on_lost: Callable[[], object] | None
 
 
+@dataclass(frozen=True)
+class OpenAttempt:
+    """An attempt to charge the invoice that has no outcome. It may have charged the customer."""
+
+    key: str
+    number: int
+    """Counts the attempts of the invoice from 1."""
+
+
+def usable(seconds: float) -> float:
+    """For how long this process may rely on a time that the cluster has granted."""
+    return seconds * _USABLE_SHARE - _MARGIN_S
+
+
+def default_holder() -> str:
+    return f"{os.getpid()}@{socket.gethostname()}"
+
+
 # The leases whose threads run, here or in the parent of this process.
 _running: set["Lease"] = set()
 
@@ -74,6 +96,9 @@ class Lease:
     invoice_id: str
     token: int
     """The fencing token. Send it with each write; the receiver refuses any below its highest."""
+    open_attempt: OpenAttempt | None
+    """The invoice's attempt without an outcome when the lease was granted. `None` is no permission
+    to charge: only `Client.charge_once` gives one."""
 
     def __init__(self, request: Request) -> None:
         self.invoice_id = request.invoice_id
@@ -152,7 +177,7 @@ class Lease:
 
     @property
     def _deadline(self) -> float:
-        return self._sent_at + self._request.ttl * _USABLE_SHARE - _MARGIN_S
+        return self._sent_at + usable(self._request.ttl)
 
     def _acquire(self) -> "Lease":
         self._refuse_deadlock()
@@ -216,20 +241,8 @@ class Lease:
 
     async def _give_up_async(self, is_cancelled: bool = False) -> None:
         """As `_give_up`. A cancellation shortens the wait, and is raised after it."""
-        if not self._end_work() or not running_loop():
-            return
-        finished = asyncio.wrap_future(self._finished)
-        until = now() + _CANCELLED_WAIT_S if is_cancelled else math.inf
-        cancellation = None
-        while not finished.done() and now() < until:
-            try:
-                await asyncio.wait([finished], timeout=min(until - now(), _CANCELLED_WAIT_S))
-            except asyncio.CancelledError as error:
-                cancellation = error
-                until = min(until, now() + _CANCELLED_WAIT_S)
-        finished.cancel()  # The event loop may be closed before the thread has finished.
-        if cancellation:
-            raise cancellation
+        if self._end_work() and running_loop():
+            await wait_despite_cancellation(self._finished, is_cancelled)
 
     def _report_loss(self) -> None:
         if self._is_loss or self._is_inherited:
@@ -285,20 +298,26 @@ class Lease:
         request_id = os.urandom(16)
         sent_at = now()
         try:
-            self.token = request.nodes.call(
+            granted = request.nodes.call(
                 "AcquireLease",
                 sent_at + wait + request.timeout,
                 self._stop,
                 invoice_id=self.invoice_id,
-                holder=request.holder or f"{self._pid}@{socket.gethostname()}",
+                holder=request.holder or default_holder(),
                 ttl_ms=round(request.ttl * 1000),
                 request_id=request_id,
                 wait_ms=round(wait * 1000),
-            ).lease.token
+            )
         except (Unavailable, Stopped):
             self._request_id = request_id  # It may have been granted unseen.
             raise
         self._request_id = request_id
+        self.token = granted.lease.token
+        attempt = granted.open_attempt
+        is_open = granted.HasField("open_attempt")
+        self.open_attempt = (
+            OpenAttempt(attempt.idempotency_key, attempt.number) if is_open else None
+        )
         # The instant of the grant is unknown, so after a wait only a renewal gives a deadline.
         if now() - sent_at > request.ttl / _RENEWALS_PER_TTL:
             sent_at = now()

@@ -10,7 +10,7 @@ data folder, and only the cluster that has this folder serves the call.
 import enum
 import queue
 import threading
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from contextlib import closing
 from typing import Any, NamedTuple
 
@@ -31,6 +31,8 @@ _SILENT_AFTER_S = 1
 _OBJECT_WITHIN_S = 1
 _REASONS_TO_REPEAT = ("NOT_APPLIED", "OUTCOME_UNKNOWN")
 DENIALS = ("UNAUTHENTICATED", "PERMISSION_DENIED", "UNIMPLEMENTED")
+# The words of a node that knows the folder in the path, and is too old for the method.
+_UNKNOWN_METHOD = "does not know the method"
 
 
 class Stopped(Exception):
@@ -64,6 +66,7 @@ class _Reply(NamedTuple):
     message: str = ""
     response: bytes = b""
     folder: str = ""
+    sent_at: float = 0
     at: float = 0
 
 
@@ -78,12 +81,28 @@ class Nodes:
         # The id of a data folder of the cluster. None: not known yet. Empty: its nodes name none.
         self._folder: str | None = None
 
+    @property
+    def closed(self) -> bool:
+        return self._channels.closed
+
     def close(self) -> None:
         self._channels.close()
+
+    def reopened(self) -> "Nodes":
+        """The same nodes, with connections that the caller must close."""
+        nodes = Nodes(self._channels.reopened())
+        nodes._folder = self._folder
+        return nodes
 
     def call(self, method: str, until: float, stop: Stop | None = None, **fields: object) -> Any:
         """Returns the response. Raises `Refused`, `Stopped`, or `Unavailable` at `until`."""
         request = CLASSES[f"{method}Request"](**fields).SerializeToString()
+        return self.call_with(method, lambda: request, until, stop)[0]
+
+    def call_with(
+        self, method: str, request: Callable[[], bytes], until: float, stop: Stop | None = None
+    ) -> tuple[Any, float]:
+        """As `call`, and `request` makes each copy. Also returns when the answered one left."""
         stop = stop or Stop()
         while True:
             folder = self._folder if len(self.endpoints) > 1 else ""
@@ -92,17 +111,17 @@ class Nodes:
             reply = self._first_answer(method, request, folder, until, stop)
             if reply.kind is _Kind.ANSWERED:
                 self._folder = reply.folder or folder
-                return CLASSES[f"{method}Response"].FromString(reply.response)
+                return CLASSES[f"{method}Response"].FromString(reply.response), reply.sent_at
             self._folder = None  # Most endpoints have new folders, as after a restore.
 
     def _choose_cluster(self, until: float, stop: Stop) -> str:
         """Returns a folder that most endpoints know, or to which none objects."""
         objectors: list[int] = []
         while True:
-            folder = self._first_answer("GetStatus", b"", "", until, stop).folder
+            folder = self._first_answer("GetStatus", lambda: b"", "", until, stop).folder
             replies: dict[int, _Reply] = {}
             end = now() + min(_OBJECT_WITHIN_S, (until - now()) / 2)
-            with closing(self._replies("GetStatus", b"", folder, end, stop)) as arriving:
+            with closing(self._replies("GetStatus", lambda: b"", folder, end, stop)) as arriving:
                 for node, reply in arriving:
                     replies[node] = reply
                     if len(_nodes_with(_Kind.ANSWERED, replies)) >= self._majority:
@@ -119,7 +138,7 @@ class Nodes:
             stop.wait(_NEXT_NODE_AFTER_SILENCE_S)
 
     def _first_answer(
-        self, method: str, request: bytes, folder: str, until: float, stop: Stop
+        self, method: str, request: Callable[[], bytes], folder: str, until: float, stop: Stop
     ) -> _Reply:
         """Returns the first response, or an objection to the folder once most nodes have made it.
 
@@ -139,15 +158,15 @@ class Nodes:
                 if len(_nodes_with(_Kind.FOREIGN, replies)) >= self._majority:
                     return reply
                 if all(_is_of_no_use(replies.get(one)) for one in range(len(self.endpoints))):
-                    _raise_denial(replies)
+                    _raise_denial(method, replies)
         if len(_nodes_with(_Kind.DENIED, replies)) >= self._majority:
-            _raise_denial(replies)
+            _raise_denial(method, replies)
         errors = dict.fromkeys(self.endpoints, "no answer")
         errors.update((self.endpoints[node], reply.message) for node, reply in replies.items())
         raise Unavailable("; ".join(f"{endpoint}: {why}" for endpoint, why in errors.items()))
 
     def _replies(
-        self, method: str, request: bytes, folder: str, until: float, stop: Stop
+        self, method: str, request: Callable[[], bytes], folder: str, until: float, stop: Stop
     ) -> Generator[tuple[int, _Reply], None, None]:
         """Sends copies to the nodes in turn until `until`, and yields each node's replies."""
         count = len(self.endpoints)
@@ -156,12 +175,16 @@ class Nodes:
         # At most one entry for each copy, and one from `stop`.
         finished: queue.SimpleQueue[int | None] = queue.SimpleQueue()
         stop.inbox = finished
+        sent_at = [0.0] * count
         paused_until = [0.0] * count
         prefixes = [f"/cluster-of/{folder}" if folder else ""] * count
         turn, send_at = self._answered_last, now()
 
         def send(node: int) -> None:
-            copies[node] = self._channels.send(node, prefixes[node] + path, request, until - now())
+            sent_at[node] = now()
+            copies[node] = self._channels.send(
+                node, prefixes[node] + path, request(), until - now()
+            )
             copies[node].add_done_callback(lambda _: finished.put(node))
 
         try:
@@ -189,7 +212,7 @@ class Nodes:
                 if reply.kind in (_Kind.DENIED, _Kind.FOREIGN):
                     paused_until[node] = now() + SAME_NODE_AFTER_DENIAL_S
                 send_at = min(send_at, now() + _NEXT_NODE_AFTER_FAILURE_S)
-                yield node, reply._replace(at=now())
+                yield node, reply._replace(sent_at=sent_at[node], at=now())
         finally:
             for copy in copies.values():
                 copy.cancel()
@@ -204,9 +227,15 @@ def _is_of_no_use(last: _Reply | None) -> bool:
     return last is not None and last.kind is not _Kind.BUSY and now() - last.at < _SILENT_AFTER_S
 
 
-def _raise_denial(replies: dict[int, _Reply]) -> None:
+def _raise_denial(method: str, replies: dict[int, _Reply]) -> None:
     if denied := _nodes_with(_Kind.DENIED, replies):
-        raise Refused(replies[denied[0]].reason, replies[denied[0]].message)
+        reason, message = replies[denied[0]].reason, replies[denied[0]].message
+        if reason == "UNIMPLEMENTED" and SERVICES.get(method) == "OwnChargeService":
+            message = (
+                f"{method} works once the upgrade of the cluster is finished: a node runs an older"
+                " release"
+            )
+        raise Refused(reason, message)
 
 
 def _reply(copy: Any, has_folder: bool) -> _Reply:
@@ -221,7 +250,11 @@ def _reply(copy: Any, has_folder: bool) -> _Reply:
         return _Reply(
             _Kind.BUSY if reason in _REASONS_TO_REPEAT else _Kind.REFUSED, reason, message
         )
-    if has_folder and code in ("FAILED_PRECONDITION", "UNIMPLEMENTED"):
+    if (
+        has_folder
+        and code in ("FAILED_PRECONDITION", "UNIMPLEMENTED")
+        and _UNKNOWN_METHOD not in message
+    ):
         # A node that checks folders says why it refuses one.
         return _Reply(_Kind.FOREIGN if message else _Kind.OLD, code, message)
     return _Reply(_Kind.DENIED if code in DENIALS else _Kind.DOWN, code, message or code)

@@ -2,12 +2,17 @@
 
 import asyncio
 import functools
+import math
 import sys
 import time
+from concurrent import futures
+from typing import Any
 
 # gRPC's adapter for gevent occupies a thread of the hub's pool for each channel with a call. With
 # the default of ten, waiters would delay renewals. The pool starts its threads on demand.
 _GEVENT_THREADS_MAX = 1000
+# How long a cancelled task waits for its release or report. Their thread goes on afterwards.
+CANCELLED_WAIT_S = 1
 
 
 def now() -> float:
@@ -22,6 +27,23 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
         return asyncio.get_running_loop()
     except RuntimeError:
         return None
+
+
+async def wait_despite_cancellation(future: "futures.Future[Any]", is_cancelled: bool) -> None:
+    """Waits for a thread's running future. A cancellation shortens the wait, and is raised after
+    it."""
+    finished = asyncio.wrap_future(future)
+    until = now() + CANCELLED_WAIT_S if is_cancelled else math.inf
+    cancellation = None
+    while not finished.done() and now() < until:
+        try:
+            await asyncio.wait([finished], timeout=min(until - now(), CANCELLED_WAIT_S))
+        except asyncio.CancelledError as error:
+            cancellation = error
+            until = min(until, now() + CANCELLED_WAIT_S)
+    finished.cancel()  # The event loop may be closed before the thread has finished.
+    if cancellation:
+        raise cancellation
 
 
 def thread_runs_other_tasks() -> bool:

@@ -1,4 +1,4 @@
-"""Leases under gevent and eventlet. Each program has a process, since a patch cannot be undone."""
+"""The client under gevent and eventlet. Each program has a process: a patch cannot be undone."""
 
 import subprocess
 import sys
@@ -23,6 +23,19 @@ def task(client, seconds):
         assert inside.pop() is client and not inside
 tasks = [gevent.spawn(task, client, 0.2) for _ in range(3)]
 gevent.joinall(tasks, raise_error=True)
+"""
+CHARGE = """
+from functools import partial
+sent = []
+def send(permission, seconds=0):
+    sent.append(permission)
+    time.sleep(seconds)
+    return billingd.Charged()
+charge = partial(client.charge_once, total_minor=4900, currency="EUR", customer_id="cus_42")
+"""
+EVENTLET = """
+import warnings; warnings.simplefilter("ignore")
+import eventlet; eventlet.monkey_patch()
 """
 
 
@@ -96,10 +109,6 @@ with client.lease("unpatched"):
         run(CLIENT + program)
 
     def test_eventlet_works_without_a_wait(self) -> None:
-        patch = """
-import warnings; warnings.simplefilter("ignore")
-import eventlet; eventlet.monkey_patch()
-"""
         program = """
 import unittest
 test = unittest.TestCase()
@@ -109,7 +118,55 @@ with client.lease("green", ttl=5) as lease:
     assert not lease.wait_lost(6)
 assert not client.holder("green")
 """
-        run(patch + CLIENT + program)
+        run(EVENTLET + CLIENT + program)
+
+    def test_green_threads_charge_once_and_renew(self) -> None:
+        program = """
+def slow(permission):
+    outcome = send(permission, 6)
+    assert charge(green.__name__, send=send).state.reason is billingd.ChargeReason.HELD
+    return outcome
+assert charge(green.__name__, send=slow, ttl=5).is_paid and len(sent) == 1
+"""
+        for patch in (PATCH + "green = gevent", EVENTLET + "green = eventlet"):
+            with self.subTest(patch):
+                run(patch + CLIENT + CHARGE + program)
+
+    def test_a_killed_greenlet_reports_unknown(self) -> None:
+        program = """
+task = gevent.spawn(charge, "killed-charge", send=partial(send, seconds=300), ttl=300)
+while not sent:
+    time.sleep(0.01)
+task.kill()
+while charge("killed-charge", send=send).state.reason is not billingd.ChargeReason.OUTCOME_UNKNOWN:
+    assert len(sent) == 1
+"""
+        run(PATCH + CLIENT + CHARGE + program)
+
+    def test_a_charge_that_a_fork_has_copied_runs_only_in_the_parent(self) -> None:
+        program = """
+import os, unittest.mock
+from billingd._messages import CLASSES
+from billingd._runtime import now
+asked, forked = gevent.event.Event(), gevent.event.Event()
+granted = {"key": "k", "send_within_ms": 60000, "expires_in_ms": 60000}
+def answer_both(method, *args):
+    asked.set()
+    forked.wait()
+    fields = {"permission": granted} if method == "Begin" else {}
+    return CLASSES[method + "Response"](**fields), now()
+with unittest.mock.patch.object(client._nodes, "call_with", answer_both):
+    task = gevent.spawn(charge, "copied-charge", send=send)
+    asked.wait()
+    child = os.fork()
+    forked.set()
+    if not child:
+        gevent.get_hub().exception_stream = None
+        task.join()
+        os._exit(len(sent))
+    assert task.get().outcome == billingd.Charged() and os.waitpid(child, 0)[1] == 0
+"""
+        run(PATCH + "import gevent.event" + CLIENT + CHARGE + program)
 
 
 unittest.main()
