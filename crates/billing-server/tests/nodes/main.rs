@@ -13,7 +13,7 @@ mod replication {
     mod folders;
     mod forge;
     mod membership;
-    mod restored;
+    pub mod restored;
     mod silence;
     mod snapshots;
     mod time;
@@ -34,6 +34,7 @@ mod services {
     mod membership;
     mod memory_limit;
     mod movements;
+    mod own_charge;
     mod pipeline;
     mod report;
     mod watch;

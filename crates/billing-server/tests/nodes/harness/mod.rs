@@ -12,11 +12,12 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use billing_access::{Access, TokenFile};
 use billing_core::{Actor, Command, LedgerId, TtlMs};
 use billing_env::Env;
 use billing_server::node::{BootstrapConfig, FailStop, Node, NodeConfig, NodeStatus, Role};
 use billing_server::raft::{Offload, Peer};
-use billing_server::server::{ClientLimits, Serving};
+use billing_server::server::{ClientLimits, RoleChecks, Serving};
 use billing_store::{Identity, LogDisk};
 use billing_testkit::harness::{TIMEOUT, wait_for};
 use futures::future::try_join_all;
@@ -59,6 +60,8 @@ pub struct Cluster {
     pub members: BTreeMap<u64, Peer>,
     pub tune: Tune,
     pub limits: ClientLimits,
+    /// The callers that the nodes know. None: they check no roles.
+    pub tokens: Option<TokenFile>,
     /// The machines whose wall clock is wrong.
     pub wall_ahead_ms: BTreeMap<u64, u64>,
     running: BTreeMap<u64, Process>,
@@ -104,6 +107,7 @@ impl Cluster {
             members: (1..=count).map(|id| (id, peer(id))).collect(),
             tune: |_| {},
             limits: ClientLimits::default(),
+            tokens: None,
             wall_ahead_ms: BTreeMap::new(),
             running: BTreeMap::new(),
             clock: ProcessClock::pause(),
@@ -187,8 +191,13 @@ impl Cluster {
         let nodes = env.net.listen(&peer(machine).raft).await?;
         let clients = env.net.listen(&peer(machine).client).await?;
         let node = Node::start(config, env.clone(), disk, nodes, fail_stop).await?;
+        let access = self.tokens.clone().map(|tokens| Access::new(tokens, None));
+        let roles = RoleChecks {
+            access: access.map(Arc::new),
+            operators: None,
+        };
         let process = Process {
-            serving: Serving::start(env, node, clients, self.limits).await?,
+            serving: Serving::start_with(env, node, clients, self.limits, roles, None).await?,
             exit,
             end_reason,
             log,

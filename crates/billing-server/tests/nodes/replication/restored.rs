@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use billing_core::{Actor, Bootstrap, ClusterTime, Command, Ledger, LedgerId, Stamp, WallTime};
+use billing_core::{
+    Actor, Bootstrap, ClusterTime, Command, FinishUpgrade, Ledger, LedgerId, Stamp, WallTime,
+};
 use billing_env::Env;
 use billing_proto::backup::{self, Composer};
 use billing_proto::{convert, v1};
@@ -17,7 +19,7 @@ use billing_testkit::harness::{TIMEOUT, wait_until};
 use clap::Parser;
 
 use super::commands::*;
-use crate::harness::Cluster;
+use crate::harness::{Cluster, Fault};
 
 /// A node that may stand for election would do so several times within this.
 const QUIET: Duration = Duration::from_secs(4);
@@ -36,7 +38,7 @@ impl Site {
         let cluster = Cluster::new(3)?;
         let folder = tempfile::tempdir()?;
         let site = Site { cluster, folder };
-        write_backup(&site.backup())?;
+        write_backup(&site.backup(), None)?;
         Ok(site)
     }
 
@@ -124,8 +126,32 @@ impl Site {
     }
 }
 
-/// A backup of a ledger with nothing but its bootstrap.
-fn write_backup(path: &std::path::Path) -> Result<()> {
+/// A cluster whose ledger uses `release`. The nodes 1 and 2 serve, and they cannot finish the
+/// upgrade until node 3 is restarted.
+pub async fn without_node_3_at_release(release: u32) -> Result<Cluster> {
+    let mut site = Site::new()?;
+    let config = site.cluster.config(1);
+    let upgrade = FinishUpgrade {
+        release,
+        settled_kept: config.settled_kept,
+        audit_kept: config.audit_kept,
+    };
+    write_backup(&site.backup(), Some(upgrade))?;
+    site.restore_all(FIRST)?;
+    // Both meet node 3 before they meet each other, so no node leads while node 3 runs.
+    site.cluster.network.set(1, 2, Fault::Cut);
+    site.cluster.network.set(2, 1, Fault::Cut);
+    site.start(&[1, 2, 3]).await?;
+    site.says(1, "has not met node 2 yet").await?;
+    site.says(2, "has not met node 1 yet").await?;
+    site.cluster.kill(3).await?;
+    site.cluster.network.mend();
+    site.serves().await?;
+    Ok(site.cluster)
+}
+
+/// A backup of a ledger with nothing but its bootstrap, and this upgrade.
+fn write_backup(path: &std::path::Path, upgrade: Option<FinishUpgrade>) -> Result<()> {
     let mut ledger = Ledger::new(billing_core::Config::default());
     let stamp = Stamp {
         base: ClusterTime(0),
@@ -138,6 +164,10 @@ fn write_backup(path: &std::path::Path) -> Result<()> {
         no_prior_charges: true,
     });
     ledger.apply(stamp, &[(Actor::ledger(), bootstrap)]);
+    if let Some(upgrade) = upgrade {
+        let applied = ledger.apply(stamp, &[(Actor::ledger(), Command::StartRelease(upgrade))]);
+        ensure!(applied.results.iter().all(Result::is_ok));
+    }
     let (mut composer, first) = Composer::begin(v1::BackupHeader {
         ledger_format: u32::from(Ledger::FORMAT),
         ledger_id: "demo".to_owned(),

@@ -145,12 +145,12 @@ async fn reflection_names_every_service_in_both_versions() -> Result<()> {
         "billing.v1.ChargeService",
         "billing.v1.ClusterService",
         "billing.v1.CollectionService",
-        "billing.v1.OwnChargeService",
         "billing.v1.DebtService",
         "billing.v1.InvoiceService",
         "billing.v1.JournalService",
         "billing.v1.LeaseService",
         "billing.v1.NodeService",
+        "billing.v1.OwnChargeService",
         "billing.v1.ReportService",
         "grpc.health.v1.Health",
     ];

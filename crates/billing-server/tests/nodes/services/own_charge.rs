@@ -1,0 +1,237 @@
+//! OwnChargeService on a cluster: followers, a change of the leader, the archive, roles and
+//! upgrades. The stories of billing-core test its rules.
+
+use anyhow::{Context, Result, bail};
+use billing_access::{Identity, Role, TokenFile};
+use billing_env::Env;
+use billing_proto::v1::begin_response::Answer;
+use billing_proto::v1::finish_request::{Charged, Outcome};
+use billing_proto::v1::own_charge_service_client::OwnChargeServiceClient;
+use billing_proto::{Failure, v1};
+use tonic::transport::Channel;
+use tonic::{Code, IntoRequest, Request};
+use v1::ChargeReason;
+
+use super::calls::{failed, out_of_bounds, until_ok};
+use crate::harness::{Cluster, assert_matches};
+use crate::replication::restored::without_node_3_at_release;
+
+impl Cluster {
+    fn own_charges(&self, at: u64) -> OwnChargeServiceClient<Channel> {
+        OwnChargeServiceClient::new(self.channel(at))
+    }
+
+    async fn begin_own(
+        &self,
+        at: u64,
+        request: impl IntoRequest<v1::BeginRequest>,
+    ) -> Result<Answer> {
+        let response = self.own_charges(at).begin(request).await?;
+        response.into_inner().answer.context("an answer")
+    }
+
+    async fn finish_own(
+        &self,
+        at: u64,
+        request: impl IntoRequest<v1::FinishRequest>,
+    ) -> Result<v1::ChargeState> {
+        let response = self.own_charges(at).finish(request).await?;
+        response.into_inner().state.context("a state")
+    }
+}
+
+/// A first request. `id` stands for its random id.
+fn begin(invoice: &str, holder: &str, id: u8) -> v1::BeginRequest {
+    let mut request = v1::BeginRequest::default();
+    request.invoice_id = invoice.into();
+    request.total_minor = 4_900;
+    request.currency = "EUR".into();
+    request.customer_id = "cus_42".into();
+    request.holder = holder.into();
+    request.request_id = vec![id; 16];
+    request.ttl_ms = 300_000;
+    request
+}
+
+fn repeat(mut request: v1::BeginRequest) -> v1::BeginRequest {
+    request.repeat = true;
+    request
+}
+
+fn charged(key: &str, token: u64, payment_id: &str) -> v1::FinishRequest {
+    let mut charged = Charged::default();
+    charged.payment_id = payment_id.into();
+    let mut request = v1::FinishRequest::default();
+    request.key = key.into();
+    request.token = token;
+    request.outcome = Some(Outcome::Charged(charged));
+    request
+}
+
+fn permission(answer: Answer) -> Result<v1::Permission> {
+    match answer {
+        Answer::Permission(permission) => Ok(permission),
+        other => bail!("no permission: {other:?}"),
+    }
+}
+
+fn refusal(answer: Answer) -> Result<v1::ChargeState> {
+    match answer {
+        Answer::Refusal(state) => Ok(state),
+        other => bail!("no refusal: {other:?}"),
+    }
+}
+
+fn with_token<T>(token: &str, message: T) -> Result<Request<T>> {
+    let mut request = Request::new(message);
+    let value = format!("Bearer {token}").parse()?;
+    request.metadata_mut().insert("authorization", value);
+    Ok(request)
+}
+
+#[tokio::test]
+async fn an_invoice_is_charged_once_through_followers() -> Result<()> {
+    let cluster = Cluster::start(3).await?;
+    let (_, followers) = cluster.leader_and_followers().await?;
+    let (one, other) = (followers[0], followers[1]);
+    let granted = permission(cluster.begin_own(one, begin("inv-7", "ana", 1)).await?)?;
+    assert_eq!(granted.amount_minor, 4_900);
+    let held = refusal(cluster.begin_own(other, begin("inv-7", "ben", 2)).await?)?;
+    assert_eq!((held.reason(), &*held.holder), (ChargeReason::Held, "ana"));
+
+    for at in [other, one] {
+        let report = charged(&granted.key, granted.token, "pay_1");
+        let state = cluster.finish_own(at, report).await?;
+        assert_eq!(state.reason(), ChargeReason::Paid);
+    }
+    let paid = refusal(cluster.begin_own(one, begin("inv-7", "ben", 3)).await?)?;
+    assert_eq!(paid.reason(), ChargeReason::Paid);
+    assert_eq!(paid.payment_id, "pay_1");
+    cluster.same_state().await?;
+    cluster.stop_all().await
+}
+
+#[tokio::test]
+async fn only_a_marked_repeat_gets_the_permission_from_the_next_leader() -> Result<()> {
+    let mut cluster = Cluster::start(3).await?;
+    let first_leader = cluster.leader().await?;
+    let request = begin("inv-7", "ana", 1);
+    let granted = permission(cluster.begin_own(first_leader, request.clone()).await?)?;
+    cluster.kill(first_leader).await?;
+    let at = cluster.follower().await?;
+    until_ok("the next leader answers", async || {
+        cluster.view(at, "inv-7").await
+    })
+    .await?;
+
+    for other in [request.clone(), repeat(begin("inv-7", "ana", 2))] {
+        let state = refusal(cluster.begin_own(at, other).await?)?;
+        assert_eq!(state.reason(), ChargeReason::Held);
+    }
+    let again = permission(cluster.begin_own(at, repeat(request)).await?)?;
+    assert_eq!((&again.key, again.token), (&granted.key, granted.token));
+    assert!(!again.continued && again.send_within_ms <= granted.send_within_ms);
+    cluster.stop_all().await
+}
+
+#[tokio::test]
+async fn an_archived_invoice_stays_paid_and_takes_a_repeated_report() -> Result<()> {
+    let cluster = Cluster::tuned(1, |config| config.settled_kept = 1).await?;
+    let mut reports = Vec::new();
+    for id in 1..=4 {
+        let request = begin(&format!("inv-{id}"), "ana", id);
+        let granted = permission(cluster.begin_own(1, request).await?)?;
+        let report = charged(&granted.key, granted.token, &format!("pay_{id}"));
+        cluster.finish_own(1, report.clone()).await?;
+        reports.push(report);
+    }
+    assert_eq!(cluster.archived(1).await?, 3);
+
+    let paid = refusal(cluster.begin_own(1, begin("inv-1", "ben", 5)).await?)?;
+    assert_eq!(paid.reason(), ChargeReason::Paid);
+    assert_eq!(paid.payment_id, "pay_1");
+    let late_copy = repeat(begin("inv-2", "ana", 2));
+    let paid = refusal(cluster.begin_own(1, late_copy).await?)?;
+    assert_eq!(paid.reason(), ChargeReason::Paid);
+    let state = cluster.finish_own(1, reports[2].clone()).await?;
+    assert_eq!(state.reason(), ChargeReason::Paid);
+    assert_eq!(state.payment_id, "pay_3");
+    cluster.stop_all().await
+}
+
+#[tokio::test]
+async fn both_calls_need_both_roles_and_a_permission_belongs_to_its_identity() -> Result<()> {
+    let mut tokens = TokenFile::default();
+    let random = Env::real().random;
+    let mut create = |name, roles: &[Role]| {
+        let identity = Identity::new(name, roles.iter().copied())?;
+        anyhow::Ok(tokens.create(identity, &*random).0)
+    };
+    let worker = create("worker", &[Role::Worker])?;
+    let gate = create("gate", &[Role::Gate])?;
+    let ana = create("ana", &[Role::Worker, Role::Gate])?;
+    let ben = create("ben", &[Role::Worker, Role::Gate])?;
+    let mut cluster = Cluster::new(3)?;
+    cluster.tokens = Some(tokens);
+    let cluster = cluster.bootstrap().await?;
+    let (leader, followers) = cluster.leader_and_followers().await?;
+    let at = followers[0];
+
+    let request = begin("inv-7", "shop", 1);
+    let first = with_token(&ana, request.clone())?;
+    let granted = permission(cluster.begin_own(leader, first).await?)?;
+    let report = charged(&granted.key, granted.token, "pay_1");
+    let mut charges = cluster.own_charges(at);
+    for token in [&worker, &gate] {
+        let needs = "needs the roles worker and gate";
+        let begun = charges.begin(with_token(token, begin("inv-8", "shop", 2))?);
+        failed(begun.await, Code::PermissionDenied, needs);
+        let finished = charges.finish(with_token(token, report.clone())?);
+        failed(finished.await, Code::PermissionDenied, needs);
+    }
+
+    let copied = with_token(&ben, repeat(request.clone()))?;
+    let state = refusal(cluster.begin_own(at, copied).await?)?;
+    assert_eq!(state.reason(), ChargeReason::Held);
+    let repeated = with_token(&ana, repeat(request))?;
+    let again = permission(cluster.begin_own(at, repeated).await?)?;
+    assert_eq!(again.token, granted.token);
+
+    let renew = v1::RenewLeaseRequest {
+        invoice_id: "inv-7".into(),
+        token: granted.token,
+        ttl_ms: 0,
+    };
+    let mut leases = cluster.leases(at);
+    let foreign = leases.renew_lease(with_token(&ben, renew.clone())?).await;
+    out_of_bounds(foreign, "token");
+    leases.renew_lease(with_token(&ana, renew)?).await?;
+    let state = cluster.finish_own(at, with_token(&ana, report)?).await?;
+    assert_eq!(state.reason(), ChargeReason::Paid);
+    cluster.stop_all().await
+}
+
+#[tokio::test]
+async fn neither_call_is_applied_before_release_6() -> Result<()> {
+    let mut cluster = without_node_3_at_release(5).await?;
+    let report = charged("demo.1.inv-7", 0, "pay_1");
+    for at in [1, 2] {
+        let mut charges = cluster.own_charges(at);
+        let begun = charges.begin(begin("inv-7", "ana", 1)).await.err();
+        let finished = charges.finish(report.clone()).await.err();
+        for status in [begun, finished] {
+            assert_matches!(
+                status.map(Failure::from),
+                Some(Failure::NotApplied(why)) if why.message().contains("once the upgrade")
+            );
+        }
+    }
+    failed(cluster.view(1, "inv-7").await, Code::NotFound, "");
+
+    cluster.restart(3).await?;
+    until_ok("the upgrade is finished", async || {
+        cluster.finish_own(1, report.clone()).await
+    })
+    .await?;
+    cluster.stop_all().await
+}
