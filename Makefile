@@ -15,7 +15,7 @@ RUN_TESTS = $(CARGO) $(TEST_RUNNER) --locked --workspace --no-fail-fast
 SKIPPED := $(CURDIR)/target/skipped-tests
 # The Python files that `make check` checks.
 PYTHON_FILES := tests/stalls.py tests/releases/python_api.py proto/python crates/billing-bench/src/failover/callers.py \
-	crates/billing-sandbox/examples/send_mail.py tests/process/api/job.py
+	crates/billing-sandbox/examples/send_mail.py tests/process/api/job.py tests/process/own_charge
 # The shell scripts that `make check` checks. Most have no extension, so their first line finds them.
 SHELL_SCRIPTS = $(shell grep -rlIE '^.!/.*[/ ](ba)?sh$$' .ci crates/*/packaging crates/*/*.sh tests --exclude='*.rs')
 RUFF := ruff --config line-length=100 --config 'cache-dir="target/ruff"'
@@ -47,7 +47,7 @@ PROFDATA = $(dir $(shell rustc --print target-libdir))bin/llvm-profdata
 # is in force until a run switches it off.
 SIM_BUILD := $(CARGO) build --quiet --locked --profile sim -p billing-sim --features sabotage
 
-.PHONY: help build debug profiled deb dist wheel image release-check checksums check fix quick test test-stalls test-journal test-install test-release test-stripe-types test-upgrade test-switches dev demo cluster bench bench-pace bench-peers bench-crowd bench-failover bench-join peers sim sim-one sim-twice sim-events sim-canary model test-faults clean
+.PHONY: help build debug profiled deb dist wheel image release-check checksums check fix quick test test-stalls test-journal test-install test-release test-stripe-types test-upgrade test-switches dev example demo cluster bench bench-pace bench-peers bench-crowd bench-failover bench-join peers sim sim-one sim-twice sim-events sim-canary model test-faults clean
 
 help: ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -175,6 +175,10 @@ pictures: ## draw the manual's pictures from the month of `billingctl dev --samp
 	npm install --silent --no-audit --no-fund --prefix target/tools/page
 	NODE_PATH='$(CURDIR)/target/tools/page/node_modules' node tests/pictures.js target/debug/billingctl '$(or $(PICTURES),docs/operate/page)'
 
+example: ## three instances of an application charge the same invoices on three nodes; one is killed, and then the leader
+	$(DEBUG_BUILD) --bin billingd --bin billing-demo --example charge_once
+	@target/debug/billing-demo own-charges
+
 demo: debug ## charge invoices on three nodes, and kill their leader meanwhile (INVOICES=10000, or FILE=my.csv)
 	@target/debug/billing-demo charge-run $(if $(FILE),--file '$(FILE)',--invoices $(INVOICES))
 
@@ -184,7 +188,7 @@ cluster: ## three nodes in the foreground on ports 7101 to 7103, data in DATA=da
 
 WITH_PEERS = PATH="$(CURDIR)/target/peers/usr/bin:$(CURDIR)/target/peers/usr/sbin:$$PATH"
 
-bench: build bench-binary $(if $(filter all peers failover,$(firstword $(BENCH))),peers) ## every figure of docs/performance.md, in a quarter of an hour (BENCH='pairs --rounds 1' measures one thing)
+bench: build bench-binary $(if $(filter all peers own-charges failover,$(firstword $(BENCH))),peers) ## every figure of docs/performance.md, in a quarter of an hour (BENCH='pairs --rounds 1' measures one thing)
 	@$(WITH_PEERS) target/release/billing-bench $(BENCH) --json target/bench.json
 
 bench-pace: build bench-binary ## charges a second at Stripe's rate limits, with one worker and with three (PACE='--workers 8')

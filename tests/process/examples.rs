@@ -1,4 +1,4 @@
-//! Runs the Rust client's examples.
+//! Runs the Rust client's examples. `own_charge/` runs `charge_once`.
 
 use std::process::Command;
 
@@ -60,14 +60,6 @@ async fn every_example_does_what_it_says() -> Result<()> {
         "{submitted:?}"
     );
 
-    let paid = "local.1.charge-example: INVOICE_STATUS_PAID\n";
-    assert_eq!(run_example("charge", &cluster, "").await?, paid);
-    let charged = client.get_invoice("charge-example", false).await?;
-    ensure!(
-        charged.charge_references == ["payment-for-local.1.charge-example"],
-        "{charged:?}"
-    );
-
     let printed = run_example("claim_loop", &cluster, "").await?;
     ensure!(printed.matches(": charged").count() == 19, "{printed}");
     let charged = client.get_invoice("submit-20", false).await?;
@@ -83,7 +75,7 @@ async fn every_example_does_what_it_says() -> Result<()> {
     };
     let charged = invoices(&client).await?;
     ensure!(
-        charged.len() == 20 && charged.iter().all(paid_once),
+        charged.len() == 19 && charged.iter().all(paid_once),
         "{charged:?}"
     );
     cluster.stop().await

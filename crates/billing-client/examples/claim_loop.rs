@@ -47,7 +47,9 @@ async fn main() -> anyhow::Result<()> {
 }
 
 async fn charge(lease: &LeaseGuard, invoice: &Invoice) -> anyhow::Result<()> {
-    // Continues the attempt of an earlier worker, with the same key, if there is one.
+    // An earlier worker may have charged. The invoice goes to REVIEW if no worker settles its
+    // attempt. Continue that attempt only if your provider honours idempotency keys.
+    anyhow::ensure!(lease.open_attempt().is_none(), "an attempt has no outcome");
     let attempt = lease.begin_charge(Terms::default()).await?;
     anyhow::ensure!(attempt.may_send(), "too late to send a request");
     let payment_id = pay(invoice, attempt.idempotency_key());
@@ -57,8 +59,8 @@ async fn charge(lease: &LeaseGuard, invoice: &Invoice) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Stands for the request to your payment provider. The `charge` example also handles a decline and
-/// a time-out.
+/// Stands for the request to your payment provider. The `charge_once` example also handles a decline
+/// and a time-out.
 fn pay(invoice: &Invoice, idempotency_key: &str) -> String {
     format!(
         "{}-{}-{idempotency_key}",

@@ -1,5 +1,6 @@
-//! `billing-demo`: a charge run during which the leader is killed.
+//! `billing-demo`: charge runs during which processes are killed.
 
+mod own_charges;
 mod probe;
 mod run;
 
@@ -53,6 +54,11 @@ enum Demo {
         #[arg(long)]
         folder: Option<PathBuf>,
     },
+    /// Run three instances of the example application `charge_once`, kill one after its charge and
+    /// then the leader, and compare the books.
+    ///
+    /// The exit codes are those of charge-run. `make example` builds the application.
+    OwnCharges,
     /// Deprecated: use `make cluster` or `billingctl dev --nodes-only --nodes 3`, which this runs.
     Cluster {
         /// Contains a folder for each node. If it does not exist, a new cluster is bootstrapped
@@ -88,6 +94,7 @@ fn main() -> ExitCode {
                 let source = file.map_or(Source::Generate(invoices), Source::File);
                 charge_run(source, usize::from(workers), folder).await
             }
+            Demo::OwnCharges => own_charges().await,
             Demo::Cluster {
                 data,
                 log,
@@ -122,8 +129,24 @@ async fn charge_run(source: Source, workers: usize, folder: Option<PathBuf>) -> 
         workers,
         folder: folder.unwrap_or_else(|| temporary.path().to_owned()),
     };
+    let run = async { Ok(print_report(&run::run(&options).await?)) };
+    supervise(run, temporary, &options.folder).await
+}
+
+async fn own_charges() -> Result<ExitCode> {
+    let temporary = tempfile::Builder::new().prefix("billing-demo-").tempdir()?;
+    let folder = temporary.path().to_owned();
+    supervise(own_charges::run(&folder), temporary, &folder).await
+}
+
+/// Awaits a run that says whether everything held, or Ctrl-C. Keeps the logs of a failed run.
+async fn supervise(
+    run: impl Future<Output = Result<bool>>,
+    temporary: tempfile::TempDir,
+    folder: &Path,
+) -> Result<ExitCode> {
     let ran = tokio::select! {
-        ran = run::run(&options) => ran,
+        ran = run => ran,
         asked = asked_to_end() => {
             asked?;
             // Dropping the run kills and reaps every process.
@@ -131,13 +154,22 @@ async fn charge_run(source: Source, workers: usize, folder: Option<PathBuf>) -> 
             return Ok(ExitCode::from(INTERRUPTED));
         }
     };
-    let report = match ran {
-        Ok(report) => report,
-        Err(error) => {
-            kept(temporary, &options.folder);
-            return Err(error);
+    match ran {
+        Ok(true) => Ok(ExitCode::SUCCESS),
+        Ok(false) => {
+            eprintln!("demo: something does not hold");
+            kept(temporary, folder);
+            Ok(ExitCode::from(1))
         }
-    };
+        Err(error) => {
+            kept(temporary, folder);
+            Err(error)
+        }
+    }
+}
+
+/// Prints the result of a charge run, and returns whether everything held.
+fn print_report(report: &run::Report) -> bool {
     let seconds = report.took.as_secs_f64();
     let rate = report.comparison.paid as f64 / seconds;
     eprintln!("demo: the run took {seconds:.1} s, faults included: {rate:.0} invoices/s");
@@ -147,12 +179,7 @@ async fn charge_run(source: Source, workers: usize, folder: Option<PathBuf>) -> 
     for line in report.lines() {
         println!("{line}");
     }
-    if report.holds() {
-        return Ok(ExitCode::SUCCESS);
-    }
-    eprintln!("demo: something does not hold");
-    kept(temporary, &options.folder);
-    Ok(ExitCode::from(1))
+    report.holds()
 }
 
 fn kept(temporary: tempfile::TempDir, folder: &Path) {

@@ -9,6 +9,7 @@ mod faulty_disks;
 mod holding_proxy;
 mod mariadb;
 mod mounts;
+pub mod own_charges;
 mod ports;
 mod postgres;
 mod process;

@@ -1,0 +1,70 @@
+//! The HTTP side of a payment provider with one call, `POST /charges`. It passes each request on,
+//! and decides nothing.
+
+use anyhow::{Context, Result};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::{Bytes, Incoming};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Request, Response};
+use hyper_util::rt::TokioIo;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
+
+const BODY_BYTES_MAX: usize = 4_096;
+
+/// The body of `POST /charges`.
+#[derive(Debug, Deserialize)]
+pub struct Charge {
+    pub invoice_id: String,
+    pub amount_minor: i64,
+    /// The caller's own name for the request. A provider with keys takes it as the key.
+    #[serde(default)]
+    pub reference: String,
+}
+
+/// A request that waits for its answer.
+pub struct Call {
+    /// The instance that has sent it.
+    pub caller: usize,
+    pub charge: Charge,
+    /// Takes the status and the body. If it is dropped, the connection closes without an answer.
+    pub answer: oneshot::Sender<(u16, Value)>,
+}
+
+/// Accepts the requests of one instance. Each instance has a port of its own, so that a fault can
+/// kill the sender of a request.
+pub async fn serve(listener: TcpListener, caller: usize, calls: mpsc::Sender<Call>) {
+    let mut connections = JoinSet::new();
+    while let Ok((stream, _)) = listener.accept().await {
+        while connections.try_join_next().is_some() {}
+        let calls = calls.clone();
+        let service = service_fn(move |request| pass_on(request, caller, calls.clone()));
+        connections.spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+    }
+}
+
+async fn pass_on(
+    request: Request<Incoming>,
+    caller: usize,
+    calls: mpsc::Sender<Call>,
+) -> Result<Response<Full<Bytes>>> {
+    let body = Limited::new(request.into_body(), BODY_BYTES_MAX).collect();
+    let body = body.await.map_err(anyhow::Error::from_boxed)?.to_bytes();
+    let charge = serde_json::from_slice(&body)?;
+    let (answer, answered) = oneshot::channel();
+    let call = Call {
+        caller,
+        charge,
+        answer,
+    };
+    calls.send(call).await.ok().context("the run has ended")?;
+    let (status, body) = answered.await?;
+    let response = Response::builder()
+        .status(status)
+        .header("content-type", "application/json");
+    Ok(response.body(Full::from(body.to_string()))?)
+}
