@@ -18,6 +18,7 @@ mod large;
 mod load;
 mod look_ups;
 mod machine;
+mod own_charges;
 mod pace;
 mod pairs;
 mod peers;
@@ -67,6 +68,8 @@ enum Bench {
     Pairs(pairs::Args),
     /// The same load on billingd, etcd and NATS, turn by turn
     Peers(pairs::ArgsWithPeers),
+    /// Begin and Finish around no provider call, beside two transactions on etcd
+    OwnCharges(own_charges::Args),
     /// Live workers with default settings at a sandbox with Stripe's rate limits; one round
     Pace(pace::Args),
     /// A charge through the HTTP API, idle and beside a long queue, and as one request sent directly
@@ -92,7 +95,8 @@ enum Bench {
 }
 
 /// The measurements of `all`, as their command lines.
-const ALL: [&str; 11] = [
+const ALL: [&str; 12] = [
+    "own-charges --callers 1,16,64,256",
     "pace --workers 1 --invoices 1200",
     "api --idle-calls 10 --busy-calls 50",
     "burst --calls 750",
@@ -175,6 +179,7 @@ async fn measure(common: &CommonArgs, bench: &Bench) -> Result<Report> {
         Bench::All => bail!("`all` is no single measurement"),
         Bench::Pairs(args) => pairs::run(common, args, &[]).await,
         Bench::Peers(args) => pairs::run(common, &args.load, &args.peers).await,
+        Bench::OwnCharges(args) => own_charges::run(common, args).await,
         Bench::Pace(args) => pace::run(common, args).await,
         Bench::Api(args) => api::run(common, args).await,
         Bench::Burst(args) => api::run_burst(common, args).await,

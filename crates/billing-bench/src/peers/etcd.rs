@@ -34,6 +34,7 @@ const TTL_SECONDS: i64 = 24 * 3_600;
 /// Values of the enums in etcd's `Compare` message.
 const EQUAL: i32 = 0;
 const CREATE: i32 = 1;
+const VALUE: i32 = 3;
 
 pub type Keys = KvClient<Channel>;
 
@@ -220,19 +221,37 @@ pub async fn grant_lease(channel: &Channel) -> Result<i64> {
 
 /// Acquires a lock: creates `key` under `lease`. Returns false if the key exists.
 pub async fn create(kv: &mut Keys, key: &[u8], lease: i64) -> Result<bool> {
-    let absent = Compare {
-        result: EQUAL,
-        target: CREATE,
-        key: key.to_vec(),
-        target_union: Some(TargetUnion::CreateRevision(0)),
-    };
     let put = PutRequest {
         key: key.to_vec(),
         value: Vec::new(),
         lease,
     };
+    put_if(kv, None, put).await
+}
+
+/// Sets `key` to `value`. Returns false unless it had the value `expected`, or with None no value.
+pub async fn swap(kv: &mut Keys, key: &str, expected: Option<&str>, value: &str) -> Result<bool> {
+    let put = PutRequest {
+        key: key.into(),
+        value: value.into(),
+        lease: 0,
+    };
+    put_if(kv, expected, put).await
+}
+
+async fn put_if(kv: &mut Keys, expected: Option<&str>, put: PutRequest) -> Result<bool> {
+    let (target, wanted) = match expected {
+        Some(value) => (VALUE, TargetUnion::Value(value.into())),
+        None => (CREATE, TargetUnion::CreateRevision(0)),
+    };
+    let unchanged = Compare {
+        result: EQUAL,
+        target,
+        key: put.key.clone(),
+        target_union: Some(wanted),
+    };
     let txn = TxnRequest {
-        compare: vec![absent],
+        compare: vec![unchanged],
         success: vec![RequestOp {
             request: Some(request_op::Request::RequestPut(put)),
         }],
