@@ -6,6 +6,7 @@ mod badinput;
 mod balances;
 mod charge_one;
 mod charge_run;
+mod charge_script;
 mod common;
 mod corrections;
 mod crowd;

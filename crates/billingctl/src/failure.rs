@@ -27,7 +27,7 @@ pub enum Exit {
     Unknown,
     /// The exit code of a command that ran under a lease, or one that the user chose.
     Command(u8),
-    /// Ctrl-C has ended a command under a lease, or the wait for that lease.
+    /// Ctrl-C has ended a command under a lease, the wait for that lease, or `charge run`.
     Interrupted,
 }
 

@@ -2,7 +2,7 @@
 //! requests and shows answers.
 //!
 //! [`run`] is the whole program. Tests call it with arguments and streams of their own. For
-//! `lease acquire -- COMMAND` it starts the program again, so `main` first calls
+//! `lease acquire -- COMMAND` and `charge run` it starts the program again, so `main` first calls
 //! [`run_as_helper`].
 
 mod args;
@@ -116,7 +116,9 @@ fn parse(args: Vec<OsString>, columns: usize) -> Result<Cli, clap::Error> {
     let matches = command
         .try_get_matches_from_mut(&args)
         .map_err(|error| args::with_suggestions(error, &args))?;
-    Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
+    Cli::from_arg_matches(&matches)
+        .and_then(|cli| args::refuse_empty_command(cli, &args))
+        .map_err(|error| error.format(&mut command))
 }
 
 /// Prints `--help` and `--version` to stdout, and errors of the command line to stderr with exit

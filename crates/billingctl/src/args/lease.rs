@@ -17,6 +17,10 @@ Examples:
 pub enum Lease {
     /// Acquire the lease on an invoice, or hold it while a command runs.
     ///
+    /// A lease alone does not keep a customer from being charged twice: to move money, use
+    /// `charge run`. If the invoice has an open charge attempt, billingctl warns on stderr, and a
+    /// command finds the attempt's key in BILLING_OPEN_ATTEMPT.
+    ///
     /// Without a command: prints the lease and its token, and exits. The lease lasts for --ttl.
     ///
     /// With a command: renews the lease while the command runs, and exits with the command's exit
@@ -88,7 +92,8 @@ pub enum Lease {
     /// End the lease of another holder. Audited.
     ///
     /// The holder's token is no longer valid. A charge attempt that is open under it becomes
-    /// IN_DOUBT, and the next lease holder continues it.
+    /// IN_DOUBT, and the next worker continues it. An attempt of `charge run` or of another own
+    /// charge needs a person, unless its provider honours keys or its holder still reports.
     ForceRelease {
         /// The invoice's id.
         invoice_id: String,

@@ -19,10 +19,10 @@ mod source_init;
 mod suggestions;
 mod token;
 
-use std::{path::PathBuf, time::Duration};
+use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use billing_tls::{ClientFlags, ClientVariables};
-use clap::{Arg, Args, Command, CommandFactory, Parser, Subcommand, ValueEnum};
+use clap::{Arg, Args, Command, CommandFactory, Parser, Subcommand, ValueEnum, error::ErrorKind};
 use clap_complete::Shell;
 
 use shared::{endpoint, timeout};
@@ -30,7 +30,7 @@ use shared::{endpoint, timeout};
 pub use audit::Audit;
 pub use bench::{Bench, Mode};
 pub use certificates::{InitTls, IssueCert, NodeHosts, address_host};
-pub use charge::{Charge, Resolve};
+pub use charge::{Charge, Resolve, Run};
 pub use cluster::{Add, Backup, Cluster, PauseProvider, Promote, Remove, Restore};
 pub use dev::Dev;
 pub use doctor::Doctor;
@@ -71,7 +71,9 @@ Examples:
   billingctl invoice paid inv-7 --reference \"bank transfer 4711\"
   billingctl charge list --review                     # what needs a decision
   billingctl doctor
-  billingctl lease acquire inv-8 --ttl 30s --wait 10s -- ./charge.sh
+  billingctl charge run inv-8 --total 49.00 --currency EUR \\
+      --customer cus_42 -- ./charge.sh                # your own charge, once
+  billingctl lease acquire report -- ./report.sh      # one machine at a time
 
 JSON fields are named as in proto/billing/v1. Tokens are strings, since they do not fit a double; bytes \
 are hex, times are RFC 3339, spans are milliseconds.";
@@ -120,6 +122,19 @@ pub fn command() -> Command {
         .join(", --");
     let note = format!("Global options (see `billingctl --help`): --{names}");
     root.mut_subcommands(|noun| with_note(noun.args(&hidden), &note))
+}
+
+/// Refuses `lease acquire ID -- $EMPTY`, which clap takes for the form without a command. That form
+/// would exit with 0 as if a command had run, and leave a lease behind.
+pub fn refuse_empty_command(cli: Cli, args: &[OsString]) -> Result<Cli, clap::Error> {
+    if let Noun::Lease(Lease::Acquire(acquire)) = &cli.noun
+        && acquire.command.is_empty()
+        && args.last().is_some_and(|last| last == "--")
+    {
+        let kind = ErrorKind::MissingRequiredArgument;
+        return Err(clap::Error::raw(kind, "no command follows --"));
+    }
+    Ok(cli)
 }
 
 fn with_note(command: Command, note: &str) -> Command {
@@ -185,7 +200,7 @@ pub enum Noun {
     /// Invoices, each of which is charged at most once.
     #[command(subcommand)]
     Invoice(Invoice),
-    /// Charge attempts and payments that need an operator.
+    /// Charge with your own script, and decide on charges that need an operator.
     #[command(subcommand)]
     Charge(Charge),
     /// Check the whole cluster, one line per check.

@@ -55,6 +55,7 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
             let empty = "no such charge.";
             return context.list("invoices", empty, limit, rows).await;
         }
+        Verb::Run(run) => return super::hold::charge::run(context, run).await,
         Verb::Resolve(resolve) => self::resolve(&mut context, resolve).await?,
         Verb::Strike {
             invoice_id,

@@ -93,6 +93,9 @@ async fn acquire(mut context: Context<'_, '_>, acquire: Acquire) -> Result<Exit,
         expires_in_ms: u64::try_from(guard.remaining().as_millis()).unwrap_or(u64::MAX),
     };
     let open_attempt = guard.open_attempt().cloned();
+    if let Some(attempt) = &open_attempt {
+        context.say(&lease::open_attempt_warning(id, attempt));
+    }
     // The lease now belongs to the reader of its token: dropping the guard must not release it.
     guard.settled();
     context.print(lease::granted(lease, open_attempt))

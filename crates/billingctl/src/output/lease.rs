@@ -7,7 +7,7 @@ use super::{
     Card, Json, Row,
     json::{enum_name, object, status},
 };
-use crate::text::span;
+use crate::text::{quoted, span};
 
 impl Row for v1::Lease {
     const HEADERS: &'static [&'static str] = &["INVOICE", "TOKEN", "HOLDER", "EXPIRES IN"];
@@ -26,8 +26,8 @@ impl Row for v1::Lease {
     }
 }
 
-/// A lease that was acquired or renewed. `open_attempt`: a charge attempt in doubt, which the new
-/// holder should continue.
+/// A lease that was acquired or renewed. `open_attempt`: a charge attempt whose outcome is not
+/// known.
 pub fn granted(lease: v1::Lease, open_attempt: Option<v1::ChargeAttempt>) -> Card {
     let mut lines = lease_lines(&lease);
     lines.extend(open_attempt.iter().flat_map(attempt_lines));
@@ -36,6 +36,16 @@ pub fn granted(lease: v1::Lease, open_attempt: Option<v1::ChargeAttempt>) -> Car
         name: lease.name(),
         json: object! { lease }.and("open_attempt", open_attempt),
     }
+}
+
+/// The warning for the new holder of a lease on an invoice with an open attempt.
+pub fn open_attempt_warning(invoice_id: &str, attempt: &v1::ChargeAttempt) -> String {
+    format!(
+        "warning: the open attempt {} may have charged the customer, so do not charge under this \
+         lease; see: billingctl invoice explain {}",
+        attempt.idempotency_key,
+        quoted(invoice_id)
+    )
 }
 
 pub fn released(invoice_id: String, was_current: bool) -> Card {

@@ -13,6 +13,7 @@ mod invoice_row;
 pub mod lease;
 pub mod movement;
 pub mod node;
+pub mod own_charge;
 mod printer;
 pub mod story;
 mod table;

@@ -95,7 +95,8 @@ impl Descendants {
     }
 }
 
-fn own_children() -> Vec<Pid> {
+/// The children of this process, with those that have exited and are not reaped.
+pub fn own_children() -> Vec<Pid> {
     let children = children_by_parent().remove(&getpid().as_raw_pid());
     children
         .into_iter()

@@ -26,6 +26,8 @@ pub struct Job {
     pub ttl: Duration,
     /// As in [`WatchdogCommand::ValidUntil`].
     pub valid_until_ns: u64,
+    /// From this time of `CLOCK_BOOTTIME` on, the command is not started.
+    pub start_by_ns: u64,
 }
 
 /// The later messages to the watchdog. The end of the stream orders it to stop all descendants.
@@ -44,6 +46,8 @@ pub enum WatchdogCommand {
 pub enum Message {
     /// The watchdog starts the command next. Without this message the command has never run.
     Starting,
+    /// Descendants have outlived the command. Precedes the report of its end.
+    LeftRunning,
     /// billingctl acts on the first one.
     Report(Report),
 }

@@ -5,13 +5,18 @@
 //! [`backstop`] acts if both are killed. The [`relay`] sees to it that a signal reaches the command
 //! once, with reports of the [`witness`] and the [`bystander`]. docs/clients/shell.md describes the
 //! result.
+//!
+//! `billingctl charge run` uses the same processes: see [`charge`], [`script`] and [`outcome`].
 
 mod backstop;
 mod bystander;
+pub mod charge;
 mod descendants;
 mod helper;
 mod link;
+mod outcome;
 mod relay;
+mod script;
 mod supervise;
 mod watchdog;
 mod witness;
@@ -19,12 +24,12 @@ mod witness;
 use std::{fs, io, process::ExitCode, time::Duration};
 
 use billing_client::{AcquireOptions, Client, LeaseGuard, Loss, Session, SessionOptions};
-use billing_env::{RealClock, within};
+use billing_env::{BootTime, RealClock, within};
 use billing_proto::Failure;
 use rustix::process::{Signal, getpid, kill_process};
 
 use self::{
-    supervise::{BY_SIGNAL, Processes, StopReason, Supervised},
+    supervise::{BY_SIGNAL, Launch, Processes, StopReason, Supervised},
     witness::Arrivals,
 };
 use super::{
@@ -34,6 +39,7 @@ use super::{
 use crate::{
     args::Acquire,
     failure::{Exit, Problem, or_rejection},
+    output::lease::open_attempt_warning,
 };
 
 pub use self::helper::die_of_sigint;
@@ -87,10 +93,7 @@ fn run_named(name: &str, helper: impl Future<Output = io::Result<ExitCode>>) -> 
 /// Opens a session, waits for the lease, runs the command, and closes the session, which releases
 /// the lease. Returns the command's exit code, or an error if the lease was lost.
 pub async fn run(mut context: Context<'_, '_>, acquire: Acquire) -> Result<Exit, Problem> {
-    let mut arrivals = Arrivals::listen().await.map_err(|error| {
-        let what = format!("cannot listen for signals, so the command was not run: {error}");
-        Problem::failed(what, "check that /proc is mounted")
-    })?;
+    let mut arrivals = listen().await?;
     let ended = run_in_session(&mut context, &acquire, &mut arrivals).await;
     let has_ctrl_c = arrivals.finish(&*context.env.clock).await;
     // Ctrl-C stops the calling script, unless the command has handled it and chosen another code.
@@ -98,6 +101,13 @@ pub async fn run(mut context: Context<'_, '_>, acquire: Acquire) -> Result<Exit,
         Ended::Interrupted(code) if code != i32::from(Exit::Interrupted.code()) => exit(code),
         _ if has_ctrl_c => Exit::Interrupted,
         Ended::Uninterrupted(code) | Ended::Interrupted(code) => exit(code),
+    })
+}
+
+async fn listen() -> Result<Arrivals, Problem> {
+    Arrivals::listen().await.map_err(|error| {
+        let what = format!("cannot listen for signals, so the command was not run: {error}");
+        Problem::failed(what, "check that /proc is mounted")
     })
 }
 
@@ -210,13 +220,15 @@ async fn hold(
     };
     let clock = context.env.clock.clone();
     let release_from = clock.monotonic() + acquire.hold_at_least.unwrap_or_default();
-    let stdin_is_terminal = context.streams.stdin_is_terminal;
-    let started = Supervised::start(&context.env, acquire, guard, stdin_is_terminal).await;
+    if let Some(attempt) = guard.open_attempt() {
+        context.say(&open_attempt_warning(guard.invoice_id(), attempt));
+    }
+    let started = Supervised::start(&context.env, launch(context, acquire, guard)).await;
     let mut command = started.map_err(|error| {
         let what = format!("cannot start the watchdog, so {name} was not run: {error}");
         Problem::failed(what, "check that /proc is mounted")
     })?;
-    let end = command.wait(&*clock, guard, arrivals).await;
+    let end = command.wait(&*clock, Some(guard), arrivals).await;
     let processes = command.finish(&*clock, &end).await;
     if processes == Processes::OutOfReach {
         context.say(&format!(
@@ -267,6 +279,25 @@ async fn hold(
             format!("the watchdog ended or hung, so {name} was killed"),
             "check how far it got",
         )),
+    }
+}
+
+fn launch<'a>(context: &Context<'_, '_>, acquire: &'a Acquire, guard: &LeaseGuard) -> Launch<'a> {
+    let open_key = guard
+        .open_attempt()
+        .map(|attempt| attempt.idempotency_key.as_str().into());
+    Launch {
+        command: &acquire.command,
+        variables: vec![
+            ("BILLING_INVOICE", Some(guard.invoice_id().into())),
+            ("BILLING_TOKEN", Some(guard.token().0.to_string().into())),
+            ("BILLING_OPEN_ATTEMPT", open_key),
+        ],
+        stdin_is_terminal: context.streams.stdin_is_terminal,
+        stdout_to_stderr: false,
+        ttl: acquire.ttl,
+        start_by: guard.loss().map_or(guard.valid_until(), |_| BootTime(0)),
+        valid_until: guard.valid_until(),
     }
 }
 

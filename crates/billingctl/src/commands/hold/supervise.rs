@@ -1,7 +1,7 @@
 //! billingctl's side of the watchdog: starts it, tells it of extensions of the lease and of
 //! signals, and decides what happens to the processes that the command leaves behind.
 
-use std::{fs::File, io, time::Duration};
+use std::{ffi::OsString, fs::File, future::pending, io, time::Duration};
 
 use billing_client::{LeaseGuard, Loss};
 use billing_env::{BootTime, Clock, Env, within};
@@ -16,7 +16,7 @@ use super::{
     watchdog::{OUT_OF_REACH, Schedule},
     witness::Arrivals,
 };
-use crate::{args::Acquire, commands::signals::is_interruption};
+use crate::commands::signals::is_interruption;
 
 /// A shell's exit code for a command that a signal has ended is this plus the signal's number.
 pub const BY_SIGNAL: i32 = 128;
@@ -54,6 +54,22 @@ pub enum Processes {
     OutOfReach,
 }
 
+/// A command, and the times within which it may run.
+pub struct Launch<'c> {
+    pub command: &'c [OsString],
+    /// The command's further environment. `None` removes an inherited variable.
+    pub variables: Vec<(&'static str, Option<OsString>)>,
+    pub stdin_is_terminal: bool,
+    /// The command's stdout goes to stderr, because billingctl prints data.
+    pub stdout_to_stderr: bool,
+    /// The times between the watchdog's signals are fractions of this: see [`Schedule`].
+    pub ttl: Duration,
+    /// From this time on, the command is not started.
+    pub start_by: BootTime,
+    /// All descendants end before this time, unless the renewals of a lease move it.
+    pub valid_until: BootTime,
+}
+
 /// A command that runs below its watchdog.
 pub struct Supervised {
     watchdog: Child,
@@ -63,35 +79,37 @@ pub struct Supervised {
     schedule: Schedule,
     /// The watchdog has sent [`Message::Starting`].
     started: bool,
-    /// The command has ended the lease by settling its charge, and may go on without it.
-    has_settled: bool,
+    /// The watchdog has sent [`Report::Exited`].
+    has_exited: bool,
+    /// The watchdog has sent [`Message::LeftRunning`].
+    has_left_processes: bool,
 }
 
 impl Supervised {
     /// Starts the user's command under a watchdog. With a terminal, the command joins billingctl's
     /// process group, so that the shell's job control covers it and it can ask for a password.
     /// Otherwise it gets a group of its own, which the backstop can kill.
-    pub async fn start(
-        env: &Env,
-        acquire: &Acquire,
-        guard: &LeaseGuard,
-        stdin_is_terminal: bool,
-    ) -> io::Result<Supervised> {
-        let in_terminal = stdin_is_terminal || File::open("/dev/tty").is_ok();
-        let command = acquire.command.split_first();
+    pub async fn start(env: &Env, launch: Launch<'_>) -> io::Result<Supervised> {
+        let in_terminal = launch.stdin_is_terminal || File::open("/dev/tty").is_ok();
+        let command = launch.command.split_first();
         let (program, arguments) = command.ok_or(io::ErrorKind::InvalidInput)?;
         let descendants = Descendants::adopt()?;
         let random = u128::from_le_bytes(env.random.id());
         let socket = format!("{WATCHDOG}-{random:032x}");
         let listener = Link::listen(&socket)?;
+        let mut watchdog = Command::new(PROGRAM);
         // In a group of its own, neither Ctrl-Z nor a SIGKILL to billingctl's group reaches it.
-        let mut watchdog = Command::new(PROGRAM)
-            .arg0(WATCHDOG)
-            .arg(&socket)
-            .env("BILLING_INVOICE", guard.invoice_id())
-            .env("BILLING_TOKEN", guard.token().0.to_string())
-            .process_group(0)
-            .spawn()?;
+        watchdog.arg0(WATCHDOG).arg(&socket).process_group(0);
+        for (name, value) in &launch.variables {
+            match value {
+                Some(value) => watchdog.env(name, value),
+                None => watchdog.env_remove(name),
+            };
+        }
+        if launch.stdout_to_stderr {
+            watchdog.stdout(io::stderr());
+        }
+        let mut watchdog = watchdog.spawn()?;
         let id = watchdog
             .id()
             .and_then(|id| i32::try_from(id).ok())
@@ -107,8 +125,9 @@ impl Supervised {
                 arguments: arguments.to_vec(),
                 group: in_terminal.then(|| getpgrp().as_raw_pid()),
                 marker: format!("BILLING_HOLD_{random:032X}"),
-                ttl: acquire.ttl,
-                valid_until_ns: guard.loss().map_or(guard.valid_until().0, |_| 0),
+                ttl: launch.ttl,
+                valid_until_ns: launch.valid_until.0,
+                start_by_ns: launch.start_by.0,
             };
             link.send(&job).await;
             Ok(link)
@@ -122,36 +141,38 @@ impl Supervised {
             link: link?,
             descendants,
             schedule: Schedule {
-                ttl: acquire.ttl,
-                valid_until_ns: guard.valid_until().0,
+                ttl: launch.ttl,
+                valid_until_ns: launch.valid_until.0,
             },
             started: false,
-            has_settled: false,
+            has_exited: false,
+            has_left_processes: false,
         })
     }
 
     /// Passes signals and the lease's newest expiry on to the watchdog, until the command has ended
     /// or must be stopped. A signal sets no time limit: the command may finish its work under the
-    /// lease, or go on as an editor does.
+    /// lease, or go on as an editor does. Without a `guard`, only the times of the [`Launch`] apply.
     pub async fn wait(
         &mut self,
         clock: &dyn Clock,
-        guard: &LeaseGuard,
+        mut guard: Option<&LeaseGuard>,
         arrivals: &mut Arrivals,
     ) -> StopReason {
         let mut interrupted = false;
         let ttl = self.schedule.ttl;
         let report = loop {
-            let is_leased = !self.has_settled;
             let arrival = tokio::select! {
                 biased;
                 report = self.next_report() => break report,
-                loss = guard.lost(), if is_leased => {
+                (lease, loss) = lost(guard) => {
                     // After an expiry there is no time to ask for the cause.
-                    if loss == Loss::Expired || guard.confirm().await.is_err() {
+                    if loss == Loss::Expired || lease.confirm().await.is_err() {
                         return StopReason::Stopped(loss);
                     }
-                    self.has_settled = true;
+                    // The command has ended the lease by settling its charge, and may go on.
+                    guard = None;
+                    self.schedule.valid_until_ns = u64::MAX;
                     None
                 }
                 arrival = arrivals.next() => Some(arrival),
@@ -161,24 +182,25 @@ impl Supervised {
             // A signal to the group has missed a command that had not started.
             let arrival =
                 arrival.filter(|arrival| self.started || arrival.receiver == Receiver::Billingctl);
-            let is_leased = !self.has_settled;
             // The socket fills up while the watchdog is stopped.
             tokio::select! {
                 biased;
                 () = self.update_watchdog(guard, arrival) => {}
-                loss = guard.lost(), if is_leased => return StopReason::Stopped(loss),
+                (_, loss) = lost(guard) => return StopReason::Stopped(loss),
                 () = clock.sleep(ttl) => return StopReason::WatchdogGone,
             }
         };
         // Ctrl-C reaches the command at the same moment, and its exit can be read first.
         interrupted |= arrivals.has_interruption().await;
+        self.has_exited = matches!(report, Some(Report::Exited(_)));
         let end = match report {
             None => return StopReason::WatchdogGone,
             Some(Report::NotStarted { code, error }) => {
                 return StopReason::NotStarted { code, error };
             }
             Some(Report::Overdue) => {
-                return StopReason::Stopped(guard.loss().unwrap_or(Loss::Expired));
+                let loss = guard.and_then(LeaseGuard::loss);
+                return StopReason::Stopped(loss.unwrap_or(Loss::Expired));
             }
             Some(Report::Killed(signal)) if interrupted => {
                 StopReason::Interrupted(BY_SIGNAL + signal)
@@ -192,13 +214,16 @@ impl Supervised {
             .map_or(end, StopReason::ExitedTooLate)
     }
 
+    /// Whether the command has exited, was not killed, and has left no process running.
+    pub fn has_exited_alone(&self) -> bool {
+        self.has_exited && !self.has_left_processes
+    }
+
     /// Tells the watchdog of a signal, if there is one, and until when the command may run.
-    async fn update_watchdog(&mut self, guard: &LeaseGuard, arrival: Option<Arrival>) {
-        self.schedule.valid_until_ns = if self.has_settled {
-            u64::MAX
-        } else {
-            guard.valid_until().0
-        };
+    async fn update_watchdog(&mut self, guard: Option<&LeaseGuard>, arrival: Option<Arrival>) {
+        if let Some(guard) = guard {
+            self.schedule.valid_until_ns = guard.valid_until().0;
+        }
         if let Some(Arrival { signal, receiver }) = arrival {
             let order = WatchdogCommand::Signal(signal.as_raw(), receiver);
             self.link.send(&order).await;
@@ -210,10 +235,12 @@ impl Supervised {
     /// Returns why the lease has not lasted until the command's exit. Asks the cluster, because a
     /// forced release may have come since the last check. Stops asking well before the watchdog
     /// would end the processes that the command has left running.
-    async fn loss_before_exit(&self, clock: &dyn Clock, guard: &LeaseGuard) -> Option<Loss> {
-        if self.has_settled {
-            return None;
-        }
+    async fn loss_before_exit(
+        &self,
+        clock: &dyn Clock,
+        guard: Option<&LeaseGuard>,
+    ) -> Option<Loss> {
+        let guard = guard?;
         let known = guard.loss();
         let limit = self.schedule.stop_at().since(clock.boottime()) / 2;
         let confirmed = within(clock, limit, guard.confirm()).await;
@@ -225,15 +252,26 @@ impl Supervised {
         loop {
             match self.link.receive().await? {
                 Message::Starting => self.started = true,
+                Message::LeftRunning => self.has_left_processes = true,
                 Message::Report(report) => return Some(report),
             }
         }
     }
 
-    /// Ends all descendants, unless the command ended by itself. If the watchdog has not done that
-    /// when SIGKILL is due, billingctl kills it with them.
-    pub async fn finish(mut self, clock: &dyn Clock, end: &StopReason) -> Processes {
-        let may_stay = matches!(end, StopReason::ByItself(_));
+    /// Ends all descendants, unless the command ended by itself.
+    pub async fn finish(self, clock: &dyn Clock, end: &StopReason) -> Processes {
+        self.close(clock, matches!(end, StopReason::ByItself(_)))
+            .await
+    }
+
+    /// Ends all descendants, however the command ended.
+    pub async fn end_descendants(self, clock: &dyn Clock) -> Processes {
+        self.close(clock, false).await
+    }
+
+    /// Ends the watchdog, and the descendants unless they `may_stay`. If the watchdog has not done
+    /// that when SIGKILL is due, billingctl kills it with them.
+    async fn close(mut self, clock: &dyn Clock, may_stay: bool) -> Processes {
         let now = clock.boottime();
         let limit = self.schedule.kill_at(now).since(now);
         let exit = async {
@@ -261,5 +299,13 @@ impl Supervised {
         } else {
             Processes::NeverStarted
         }
+    }
+}
+
+/// Waits until the lease is lost. Never returns without a lease.
+async fn lost(guard: Option<&LeaseGuard>) -> (&LeaseGuard, Loss) {
+    match guard {
+        Some(guard) => (guard, guard.lost().await),
+        None => pending().await,
     }
 }

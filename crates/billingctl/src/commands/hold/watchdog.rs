@@ -16,7 +16,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{
     backstop::Backstop,
     bystander::Bystander,
-    descendants::Descendants,
+    descendants::{Descendants, own_children},
     helper::PROGRAM,
     link::{Job, Link, Message, Report, WatchdogCommand},
     relay::{Arrival, Receiver, Relay, Target},
@@ -102,9 +102,10 @@ async fn run(
         ttl: job.ttl,
         valid_until_ns: job.valid_until_ns,
     };
+    let helpers = own_children();
     // These came before the command, so they do not show that it has got them.
     signals.take_pending().await;
-    let started = if clock.boottime() < schedule.stop_at() {
+    let started = if clock.boottime() < schedule.stop_at().min(BootTime(job.start_by_ns)) {
         link.send(&Message::Starting).await;
         start(job, group)
     } else {
@@ -144,6 +145,10 @@ async fn run(
                 if let Some(report) = reap(&mut descendants, command) {
                     is_running = false;
                     tell_backstop(None);
+                    // The command's orphans are children of this process now.
+                    if own_children().iter().any(|child| !helpers.contains(child)) {
+                        link.send(&Message::LeftRunning).await;
+                    }
                     link.send(&Message::Report(report)).await;
                 }
             }

@@ -33,6 +33,8 @@ pub struct Arrivals {
     link: Link,
     /// The witness has reported SIGINT.
     has_ctrl_c: bool,
+    /// [`Arrivals::next`] has returned a signal that asks billingctl to end.
+    was_interrupted: bool,
 }
 
 impl Arrivals {
@@ -54,19 +56,27 @@ impl Arrivals {
             witness,
             link,
             has_ctrl_c: false,
+            was_interrupted: false,
         })
     }
 
     /// Waits for the next signal. A signal to the group arrives twice, once for each receiver.
     /// Cancel safe.
     pub async fn next(&mut self) -> Arrival {
-        tokio::select! {
+        let arrival = tokio::select! {
             signal = self.signals.next() => Arrival { signal, receiver: Receiver::Billingctl },
             Some(signal) = self.link.receive_signal() => {
                 self.has_ctrl_c |= signal == Signal::INT;
                 Arrival { signal, receiver: Receiver::Witness }
             }
-        }
+        };
+        self.was_interrupted |= is_interruption(arrival.signal);
+        arrival
+    }
+
+    /// Whether a signal that asks billingctl to end was read before.
+    pub fn was_interrupted(&self) -> bool {
+        self.was_interrupted
     }
 
     /// Waits for a signal that asks billingctl to end, and drops the other signals.

@@ -1,0 +1,199 @@
+//! `billingctl charge run ... -- COMMAND`: runs a script as the function of
+//! [`Client::charge_once`], which gets the permission, renews the lease, and reports the outcome.
+
+use std::{
+    error::Error, fs::Permissions, os::unix::fs::PermissionsExt, path::Path, pin::pin, process,
+};
+
+use billing_client::{ChargeError, ChargeOutcome, ChargeResult, Client, OwnCharge};
+use billing_proto::{Failure, v1::ChargeReason};
+use billing_sheets::typed_amount;
+use tokio::sync::oneshot;
+
+use super::{default_holder, listen, script, witness::Arrivals};
+use crate::{
+    args::{Format, Run},
+    commands::context::Context,
+    failure::{Exit, Problem, one_line},
+    output::own_charge::{card, outcome_text},
+    text::{decimal, quoted},
+};
+
+/// Charges the invoice if the cluster permits it. Succeeds only if the invoice is paid.
+pub async fn run(mut context: Context<'_, '_>, run: Run) -> Result<Exit, Problem> {
+    let charge = own_charge(&run)?;
+    let client = context.cluster.client().await?;
+    let mut arrivals = listen().await?;
+    let folder = tempfile::Builder::new()
+        .prefix("billingctl-charge-")
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir()
+        .map_err(|error| {
+            let what = format!("cannot make a folder for the outcome file: {error}");
+            Problem::failed(what, "nothing was charged; check TMPDIR")
+        })?;
+    let file = folder.path().join("outcome");
+    let ended = charge_once(&context, &client, &charge, &run, &file, &mut arrivals)
+        .await
+        .and_then(|result| conclude(&mut context, &run, result));
+    // The client takes an unanswered Begin back, because the invoice would otherwise need a person.
+    client.given_back(context.options.timeout).await;
+    if !arrivals.finish(&*context.env.clock).await {
+        return ended;
+    }
+    // Ctrl-C must stop a loop that would charge the next invoice.
+    if let Err(problem) = ended {
+        for line in problem.text().lines() {
+            context.say(line);
+        }
+    }
+    Ok(Exit::Interrupted)
+}
+
+fn own_charge(run: &Run) -> Result<OwnCharge, Problem> {
+    let minor = |flag: &str, text: &str| {
+        typed_amount(text, run.currency)
+            .map(|minor| i64::try_from(minor).unwrap_or(i64::MAX))
+            .map_err(|why| Problem::failed(format!("{flag}: {why}"), ""))
+    };
+    if run.command.first().is_none_or(|program| program.is_empty()) {
+        return Err(Problem::failed("the command after -- is empty", ""));
+    }
+    let total = minor("--total", &run.total)?;
+    let mut charge = OwnCharge::new(&run.invoice_id, total, run.currency.as_str(), &run.customer);
+    if let Some(amount) = &run.amount {
+        charge = charge.amount_minor(minor("--amount", amount)?);
+    }
+    if let Some(ttl) = run.ttl {
+        charge = charge.ttl(ttl);
+    }
+    if let Some(window) = run.send_window {
+        charge = charge.send_window(window);
+    }
+    if let Some(in_flight) = run.in_flight {
+        charge = charge.in_flight(in_flight);
+    }
+    if let Some(honoured) = run.keys_honoured {
+        charge = charge.keys_honoured(honoured);
+    }
+    Ok(charge)
+}
+
+/// Gets the permission, runs the script, and reports its outcome.
+///
+/// An interruption means something else in each of these steps. So the client's function only hands
+/// the permission over, and waits for the outcome.
+async fn charge_once(
+    context: &Context<'_, '_>,
+    client: &Client,
+    charge: &OwnCharge,
+    run: &Run,
+    outcome_file: &Path,
+    arrivals: &mut Arrivals,
+) -> Result<ChargeResult, Problem> {
+    // After a crash, a person must be able to check that this very process has stopped.
+    let this_process = || format!("{}/{}", default_holder(), process::id());
+    let holder = run.holder.clone().unwrap_or_else(this_process);
+    let (permission_sender, permission_receiver) = oneshot::channel();
+    let (outcome_sender, outcome_receiver) = oneshot::channel::<ChargeOutcome>();
+    let mut charging = pin!(
+        client.charge_once(charge, &holder, |permission| async move {
+            // A send fails only after this future is no longer polled.
+            let _ = permission_sender.send(permission);
+            outcome_receiver
+                .await
+                .map_err(Box::<dyn Error + Send + Sync>::from)
+        })
+    );
+    let permission = tokio::select! {
+        biased;
+        result = &mut charging => return result.map_err(|error| unfinished(run, error)),
+        Ok(permission) = permission_receiver => permission,
+        _ = arrivals.next_interruption() => {
+            return Err(Problem::failed("interrupted; the script was not run", ""));
+        }
+    };
+    let outcome = script::run(context, run, &permission, outcome_file, arrivals).await;
+    let _ = outcome_sender.send(outcome.clone());
+    let impatience = async {
+        if !arrivals.was_interrupted() {
+            arrivals.next_interruption().await;
+        }
+        context.env.clock.sleep(context.options.timeout).await;
+    };
+    tokio::select! {
+        biased;
+        result = charging => result.map_err(|error| unfinished(run, error)),
+        () = impatience => Err(not_reported(run, permission.key(), &outcome, "interrupted")),
+    }
+}
+
+fn unfinished(run: &Run, error: ChargeError) -> Problem {
+    match error {
+        ChargeError::NotBegun(failure @ Failure::Unknown(_)) => Problem::unknown(
+            format!(
+                "the cluster has not answered, so the script was not run: {}",
+                one_line(&failure)
+            ),
+            "repeat; `billingctl cluster status` shows how the nodes are",
+        ),
+        ChargeError::NotBegun(failure) => failure.into(),
+        ChargeError::NotReported {
+            key,
+            outcome,
+            failure,
+        } => not_reported(run, &key, &outcome, &one_line(&failure)),
+        other => Problem::unknown(other.to_string(), explain(run)),
+    }
+}
+
+fn not_reported(run: &Run, key: &str, outcome: &ChargeOutcome, why: &str) -> Problem {
+    Problem::unknown(
+        format!(
+            "the cluster has not confirmed the outcome of attempt {key} ({why}): {}",
+            outcome_text(outcome)
+        ),
+        format!("keep this message; {}", explain(run)),
+    )
+}
+
+fn explain(run: &Run) -> String {
+    let id = quoted(&run.invoice_id);
+    format!("see what to do: billingctl invoice explain {id}")
+}
+
+/// Prints the result, and chooses the exit code.
+fn conclude(
+    context: &mut Context<'_, '_>,
+    run: &Run,
+    result: ChargeResult,
+) -> Result<Exit, Problem> {
+    if context.options.output != Format::Table {
+        // `?` would turn a closed stdout into exit code 0, which means paid.
+        let _ = context.print(card(&run.invoice_id, &result));
+    }
+    let ChargeResult { outcome, state, .. } = result;
+    let attempt = outcome
+        .as_ref()
+        .map_or_else(|| "the script was not run".to_owned(), outcome_text);
+    let what = format!("{}: {attempt}; {}", run.invoice_id, state.message);
+    match (state.reason(), outcome) {
+        (ChargeReason::Paid, _) => {
+            context.say(&what);
+            Ok(Exit::Done)
+        }
+        (ChargeReason::OutcomeUnknown, _) => Err(Problem::unknown(what, explain(run))),
+        (ChargeReason::OtherAmount, None) => {
+            let due = decimal(state.due_minor, run.currency.as_str());
+            let next = format!("if your books agree, repeat with --amount {due}");
+            Err(Problem::refused(what, next))
+        }
+        (
+            _,
+            None | Some(ChargeOutcome::Declined { .. } | ChargeOutcome::DeclinedForGood { .. }),
+        ) => Err(Problem::refused(what, "")),
+        (_, Some(ChargeOutcome::NotSent { .. })) => Err(Problem::failed(what, "")),
+        // Money has moved or may have moved, and the invoice is not paid.
+        (_, Some(_)) => Err(Problem::unknown(what, explain(run))),
+    }
+}

@@ -1,0 +1,75 @@
+//! How the result of `billingctl charge run` looks.
+
+use billing_client::{ChargeOutcome, ChargeResult};
+use billing_proto::v1;
+
+use super::{
+    Card,
+    json::{enum_name, object},
+};
+
+/// The outcome of this run's attempt, if it has made one, and the state of the invoice.
+pub fn card(invoice_id: &str, result: &ChargeResult) -> Card {
+    let state = &result.state;
+    let outcome = result.outcome.as_ref().map(outcome_word);
+    let reason = enum_name(
+        state.reason,
+        v1::ChargeReason::as_str_name,
+        "CHARGE_REASON_",
+    );
+    Card {
+        lines: vec![
+            ("invoice", invoice_id.to_owned()),
+            ("outcome", outcome.unwrap_or_default().to_owned()),
+            ("reason", reason.clone()),
+            ("message", state.message.clone()),
+        ],
+        name: invoice_id.to_owned(),
+        json: object! {
+            invoice_id,
+            outcome,
+            state: object! {
+                reason,
+                message: state.message.as_str(),
+                wait_ms: state.wait_ms,
+                holder: state.holder.as_str(),
+                key: state.key.as_str(),
+                payment_id: state.payment_id.as_str(),
+                due_minor: state.due_minor,
+            },
+        },
+    }
+}
+
+/// The outcome with its details, such as `declined (stolen_card)`.
+pub fn outcome_text(outcome: &ChargeOutcome) -> String {
+    let detail = match outcome {
+        ChargeOutcome::Charged {
+            payment_id,
+            amount_minor: Some(minor),
+        } => format!("{payment_id} amount_minor={minor}"),
+        ChargeOutcome::Charged {
+            payment_id: text, ..
+        }
+        | ChargeOutcome::Declined { code: text, .. }
+        | ChargeOutcome::DeclinedForGood { code: text }
+        | ChargeOutcome::NotSent { detail: text, .. }
+        | ChargeOutcome::Unknown(text) => text.clone(),
+        _ => String::new(),
+    };
+    let word = outcome_word(outcome);
+    match detail.trim() {
+        "" => word.to_owned(),
+        detail => format!("{word} ({detail})"),
+    }
+}
+
+/// The first word of the outcome's line in the outcome file.
+fn outcome_word(outcome: &ChargeOutcome) -> &'static str {
+    match outcome {
+        ChargeOutcome::Charged { .. } => "charged",
+        ChargeOutcome::Declined { .. } | ChargeOutcome::DeclinedForGood { .. } => "declined",
+        ChargeOutcome::NotSent { .. } => "not_sent",
+        _ => "unknown",
+    }
+}
