@@ -26,7 +26,7 @@ def before_call(context, case, **options):
 #[tokio::test]
 async fn the_answers_fit_the_openapi_file() -> Result<()> {
     let setup = NodeSetup::new()?;
-    let create = "billingctl token create --hashes hashes --name ana --roles worker";
+    let create = "billingctl token create --hashes hashes --name ana --roles worker,gate";
     let token = run_in(setup.folder(), create)?.expect(0, &[])?;
     let flags = "--bootstrap --no-prior-charges --token-hashes hashes";
     let _node = setup.serve(flags).await?;
@@ -60,5 +60,5 @@ async fn the_answers_fit_the_openapi_file() -> Result<()> {
     command.args(["--checks", "all"]);
     // No schema knows the tokens that were granted, or counts the bytes of an id.
     command.args(["--exclude-checks", "positive_data_acceptance"]);
-    run(&mut command)?.expect(0, &["Tested: 4"]).map(drop)
+    run(&mut command)?.expect(0, &["Tested: 6"]).map(drop)
 }

@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use billing_testkit::http::Request;
 use serde_json::{Value, json};
 
-use super::{acquire, held, lease_on, post, problem, request, start};
+use super::{acquire, begin, charge_request, held, lease_on, post, problem, request, start};
 use crate::common::run_in;
 use crate::node_setup::NodeSetup;
 use crate::tls::connect_tls;
@@ -22,7 +22,8 @@ async fn an_insecure_node_serves_leases_only_at_a_named_address() -> Result<()> 
     let setup = NodeSetup::new()?;
     let node = setup.serve(&format!("{BOOTSTRAP} --insecure")).await?;
     let take = request("acquire", &acquire("job", "ana"));
-    for request in [&take, &Request::new("GET /openapi.json")] {
+    let charge = charge_request("begin", &begin("inv-7", "ana"));
+    for request in [&take, &charge, &Request::new("GET /openapi.json")] {
         let response = request.send(&setup.http).await?;
         assert!(response.status == 404 && response.body.contains("--http-listen"));
     }
@@ -43,6 +44,8 @@ async fn a_request_with_an_origin_or_a_foreign_host_is_refused() -> Result<()> {
         request("renew", &named),
         request("release", &named),
         request("get", &json!({"id": "job"})),
+        charge_request("begin", &begin("job", "ana")),
+        charge_request("finish", &json!({"key": "test.1.job"})),
         Request::new("OPTIONS /v1/leases/acquire"),
         Request::new("GET /openapi.json"),
     ] {
@@ -114,6 +117,30 @@ async fn roles_and_owners_count_as_over_grpc_and_the_cookie_does_not() -> Result
         let released = send(&ana, "release", &lease).await?.ok()?.json()?;
         assert_eq!(released, json!({"lost": false}));
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn begin_and_finish_need_the_roles_worker_and_gate() -> Result<()> {
+    let setup = NodeSetup::new()?;
+    let node = &setup.http;
+    let shop = create_token(&setup, "shop", "worker,gate")?;
+    let worker = create_token(&setup, "ana", "worker")?;
+    let gate = create_token(&setup, "ben", "gate")?;
+    let flags = format!("{BOOTSTRAP} --token-hashes hashes");
+    let _node = setup.serve(&flags).await?;
+    let only_shop_may = async |request: Request| {
+        problem(&request.send(node).await?, 401, "unauthorized")?;
+        for token in [&worker, &gate] {
+            let response = request.clone().bearer(token).send(node).await?;
+            problem(&response, 403, "forbidden")?;
+        }
+        request.bearer(&shop).send(node).await?.ok()?.json()
+    };
+    let granted = only_shop_may(charge_request("begin", &begin("inv-7", "shop"))).await?;
+    let report = json!({"key": granted["key"], "token": granted["token"], "outcome": "charged"});
+    let finished = only_shop_may(charge_request("finish", &report)).await?;
+    assert_eq!(finished["state"]["reason"], "paid");
     Ok(())
 }
 

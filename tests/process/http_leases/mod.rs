@@ -1,12 +1,15 @@
-//! Leases over HTTP and JSON, against real nodes.
+//! Leases and own charges over HTTP and JSON, against real nodes.
 
 mod calls;
+mod charge_examples;
+mod charges;
 mod description;
 mod examples;
 mod guards;
 mod waits;
 
 use anyhow::{Context, Result, ensure};
+use billing_env::Env;
 use billing_testkit::harness::{Cluster, ClusterOptions};
 use billing_testkit::http::{Request, Response};
 use serde_json::{Value, json};
@@ -40,6 +43,26 @@ async fn call(node: &str, route: &str, body: &Value) -> Result<Value> {
 /// The body of an acquire whose TTL no stall uses up.
 fn acquire(id: &str, holder: &str) -> Value {
     json!({"id": id, "holder": holder, "ttl_ms": 300_000})
+}
+
+fn charge_request(route: &str, body: &Value) -> Request {
+    Request::new(&format!("POST /v1/charges/{route}")).json(body)
+}
+
+/// The body of a Begin with a new random id, and with a TTL that no stall uses up.
+fn begin(invoice_id: &str, holder: &str) -> Value {
+    let hex = hex::encode(Env::real().random.id());
+    let parts = [0..8, 8..12, 13..16, 17..20, 20..32].map(|range| &hex[range]);
+    let [a, b, c, d, e] = parts;
+    json!({
+        "invoice_id": invoice_id,
+        "total_minor": 4_900,
+        "currency": "EUR",
+        "customer_id": "cus_42",
+        "holder": holder,
+        "request_id": format!("{a}-{b}-4{c}-8{d}-{e}"),
+        "ttl_ms": 300_000,
+    })
 }
 
 fn with(mut body: Value, field: &str, value: impl Into<Value>) -> Value {

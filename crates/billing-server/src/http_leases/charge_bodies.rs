@@ -1,8 +1,9 @@
 //! The JSON of Begin and Finish, and its translation to and from gRPC messages. The doc comments of
 //! the types and their fields are text of the OpenAPI file.
 
-use billing_proto::v1;
+use billing_core::HolderId;
 use billing_proto::v1::finish_request::{self, Charged, Declined, NotCharged, NotSent, Unknown};
+use billing_proto::{Failure, v1};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -30,7 +31,8 @@ pub struct BeginRequest {
     /// What you will charge. It must be what is due. Default: the total.
     #[schema(minimum = 1)]
     amount_minor: Option<i64>,
-    /// Names this process for people, who may have to check that it has stopped.
+    /// Names this process for people, who may have to check that it has stopped. With a `token`, the
+    /// lease's holder counts instead.
     #[schema(min_length = 1, max_length = 128, example = "host-3/4711")]
     holder: String,
     /// A random UUID (version 4). Draw it just before the request, and never store it or derive it
@@ -58,7 +60,8 @@ pub struct BeginRequest {
     /// Set it only if you send the permission's `key` as an idempotency key: how long the provider
     /// promises to honour it. The next holder then continues an attempt whose outcome is unknown.
     /// Default: an attempt is sent once.
-    keys_honoured_ms: Option<u64>,
+    #[schema(minimum = 0)]
+    keys_honoured_ms: Option<i64>,
 }
 
 /// The right to send one request to the provider.
@@ -203,6 +206,9 @@ impl TryFrom<BeginRequest> for v1::BeginRequest {
                  two processes with the same id could both charge",
             )
         })?;
+        // With a token, the service would not check this field.
+        HolderId::new(&request.holder)
+            .map_err(|why| Problem::of_charge(Failure::Rejected(why.into())))?;
         let mut begin = v1::BeginRequest::default();
         begin.invoice_id = request.invoice_id;
         begin.total_minor = request.total_minor;
@@ -216,7 +222,8 @@ impl TryFrom<BeginRequest> for v1::BeginRequest {
         begin.token = request.token.as_deref().map_or(Ok(0), parse_token)?;
         begin.send_window_ms = zero_if_unset("send_window_ms", request.send_window_ms)?;
         begin.in_flight_ms = zero_if_unset("in_flight_ms", request.in_flight_ms)?;
-        begin.keys_honoured_ms = request.keys_honoured_ms.unwrap_or(0);
+        begin.keys_honoured_ms = u64::try_from(request.keys_honoured_ms.unwrap_or(0))
+            .map_err(|_| invalid_field("keys_honoured_ms"))?;
         Ok(begin)
     }
 }
