@@ -36,6 +36,7 @@ mod needs;
 mod new_methods;
 mod node_setup;
 mod other_customers;
+mod own_advice;
 mod package;
 mod page;
 mod pauses;

@@ -4,8 +4,10 @@
 use billing_core::{LostChangeKind, Owner};
 use billing_proto::v1::{self, EntryKind, NextStepKind};
 
+use crate::audience::Audience;
 use crate::facts::{EntryFacts, InvoiceFacts, StepFacts};
 use crate::journal::{debit_warning, rule_change_clause};
+use crate::own_charge;
 use crate::text::{customer_name, decimal, quoted};
 
 /// Returns what an operator does for this step, with the `billingctl` commands. The text begins in
@@ -46,6 +48,9 @@ pub fn strike_advice(state: &InvoiceFacts, entry_id: &str) -> String {
 }
 
 fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
+    if let Some(own) = own_charge::step(Audience::Operator, state, step) {
+        return own;
+    }
     let invoice_id = state.invoice_id();
     let entry = step.entry_id();
     let id = quoted(invoice_id);
@@ -241,6 +246,9 @@ fn sentence(state: &InvoiceFacts, step: &StepFacts) -> String {
 
 fn refund(state: &InvoiceFacts, step: &StepFacts) -> String {
     let (payment, minor) = state.refund_for(step);
+    if state.has_own_charges() {
+        return own_charge::refund(Audience::Operator, state, payment, minor);
+    }
     let how = if state.is_at_stripe(payment) {
         "at Stripe; a webhook or billing-worker reconcile --fix records that".to_owned()
     } else {

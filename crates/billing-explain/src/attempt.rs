@@ -97,10 +97,24 @@ pub fn attempt_lines(attempt: &v1::ChargeAttempt) -> Vec<(&'static str, String)>
 
 /// Formats the provider, the account and the mode: `stripe acct_1 LIVE`.
 pub fn account(terms: &v1::ChargeTerms) -> String {
+    if is_own_charge(terms) {
+        return "the application's own".to_owned();
+    }
     format!("{} {} {}", terms.provider, terms.account, mode(terms))
 }
 
-/// Returns `LIVE` or `test`. Real money is in upper case, so that it stands out.
+/// Returns `LIVE` or `test`. Real money is in upper case, so that it stands out. Empty for an
+/// application's own charge, whose mode the ledger does not know.
 pub fn mode(terms: &v1::ChargeTerms) -> &'static str {
-    if terms.live { "LIVE" } else { "test" }
+    if is_own_charge(terms) {
+        ""
+    } else if terms.live {
+        "LIVE"
+    } else {
+        "test"
+    }
+}
+
+fn is_own_charge(terms: &v1::ChargeTerms) -> bool {
+    terms.provider == "manual" && terms.account == "application"
 }

@@ -68,6 +68,7 @@ impl InvoiceFacts {
         match self.named_method() {
             Some(method) => format!("{method}, which the application named"),
             None if self.open_attempt.is_some() => "that of the open charge".into(),
+            None if self.has_own_charges() => "the one that its application chooses".into(),
             None if self.order.is_some() => DEFAULT_METHOD.into(),
             None if self.awaits_call() => "none, until the application asks for the charge".into(),
             None => "that of the row or the payers file, or else the customer's default".into(),
@@ -263,10 +264,12 @@ impl InvoiceFacts {
 
     /// Whether this id is that of a payment at Stripe: it begins with `pi_`, `ch_` or `py_`, it is
     /// no share of another invoice's payment, and the newest attempt, if any, used Stripe.
+    /// billingd reads no provider for an application that charges by itself.
     pub fn is_at_stripe(&self, payment_id: &str) -> bool {
         let is_share =
             |entry: &EntryFacts| entry.id.as_str() == payment_id && entry.split_from.is_some();
         matches!(payment_id.split_once('_'), Some(("pi" | "ch" | "py", _)))
+            && !self.has_own_charges()
             && !self.entries.iter().any(is_share)
             && self.newest_account().is_none_or(|account| {
                 matches!(account.provider.as_str(), "stripe" | "stripe-charges")

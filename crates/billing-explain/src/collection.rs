@@ -13,6 +13,7 @@ use crate::advice::advice_for;
 use crate::audience::Audience;
 use crate::decline::{self, Remedy};
 use crate::facts::InvoiceFacts;
+use crate::own_charge;
 use crate::schedule::next_charge_sentence;
 use crate::text::{money, quoted};
 
@@ -115,8 +116,8 @@ fn words(reason: PersonReason) -> Words {
             label: "Stalled",
             sentence: "A problem or an unfinished payment has held the invoice up for too long.",
             for_clerk: "Ask your operator to find the cause. Do not ask the customer to pay again.",
-            for_operator: "find the cause in the invoice's reason and the workers' logs, and \
-                           remove it; do not charge the customer by hand",
+            for_operator: "find the cause in the invoice's reason and the logs of the workers or \
+                           the application, and remove it; do not charge the customer by hand",
         },
         PersonReason::NoWorker => Words {
             label: "Charging is not running",
@@ -343,10 +344,10 @@ pub fn case_sentence(
 /// invoice needs no person. For an invoice with a next step, a clerk gets the web UI's own words.
 pub fn invoice_step(audience: Audience, state: &InvoiceFacts) -> Option<String> {
     let reason = state.person_reason()?;
-    let own = match audience {
+    let own = own_charge::need(audience, state, reason).or_else(|| match audience {
         Audience::Clerk => clerk_step(state, reason).map(str::to_owned),
         Audience::Operator => operator_step(state, reason),
-    };
+    });
     let step = own.unwrap_or_else(|| reason_step(audience, reason).to_owned());
     let is_in_doubt = state.open_attempt.is_some()
         && !concerns_payment(reason)

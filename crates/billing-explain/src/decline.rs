@@ -61,9 +61,10 @@ fn bank_decline(state: &InvoiceFacts) -> Option<&str> {
 }
 
 /// Returns what can pay the invoice after its newest decline. None: that was no bank's decline, or
-/// a payment was struck or disputed.
+/// a payment was struck or disputed, or the code is that of an application's own provider.
 pub fn remedy(state: &InvoiceFacts) -> Option<Remedy> {
-    bank_decline(state).map(|code| match state.unpaid_cause() {
+    let code = bank_decline(state).filter(|_| !state.has_own_charges());
+    code.map(|code| match state.unpaid_cause() {
         UnpaidCause::MethodCondemned => Remedy::OtherMethod,
         UnpaidCause::AuthenticationNeeded => Remedy::PayNow,
         _ => meaning(code).1,

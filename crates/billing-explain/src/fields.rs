@@ -144,6 +144,16 @@ impl From<&v1::Collection> for Json {
             next_attempt_at: collection.next_attempt_at.as_ref().map(time),
             cause: name_if_set(collection.cause, v1::UnpaidCause::as_str_name, "UNPAID_CAUSE_"),
             cause_since: collection.cause_since.as_ref().map(time),
+            own_charge: collection.own_charge.as_ref(),
+        }
+    }
+}
+
+impl From<&v1::OwnCharge> for Json {
+    fn from(own: &v1::OwnCharge) -> Json {
+        object! {
+            holder: own.holder.as_str(), has_keys: own.has_keys,
+            payment_id: own.payment_id.as_str(),
         }
     }
 }
@@ -437,7 +447,8 @@ pub fn lines(
     if reader == Reader::Person {
         lines.push(("case", case_name(state)));
     }
-    if reader == Reader::Program || state.is_on_schedule() {
+    let may_begin = state.has_own_charges() && state.obstacle().is_none();
+    if reader == Reader::Program || state.is_on_schedule() || may_begin {
         lines.push(("next attempt", next_attempt(state, now_ms, zone)));
     }
     lines.extend([
@@ -473,6 +484,10 @@ pub fn lines(
                 .map(account)
                 .unwrap_or_default(),
         )),
+    }
+    if let Some(own) = state.own_charge().filter(|_| reader == Reader::Person) {
+        lines.push(("permitted", own.holder.clone()));
+        lines.push(("provider's id", own.payment_id.clone()));
     }
     if let Some(lease) = &state.invoice_message().lease {
         lines.extend(lease_lines(lease).into_iter().skip(1));
@@ -632,7 +647,11 @@ pub fn details(state: &InvoiceFacts) -> Vec<(&'static str, String)> {
         ("Table", state.source_id().to_owned()),
         ("Charge attempts", state.charge_attempts().to_string()),
     ];
-    if let Some(newest) = state.newest_account() {
+    if let Some(own) = state.own_charge() {
+        details.push(("Provider", "The application's own".to_owned()));
+        details.push(("Permitted", own.holder.clone()));
+        details.push(("Provider's id of the payment", own.payment_id.clone()));
+    } else if let Some(newest) = state.newest_account() {
         details.push((
             "Provider",
             format!("{}, account {}", newest.provider, newest.account),

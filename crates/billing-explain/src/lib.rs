@@ -16,6 +16,7 @@ pub mod invoice;
 pub mod journal;
 pub mod json;
 pub mod movements;
+pub mod own_charge;
 pub mod refusal;
 pub mod schedule;
 pub mod story;

@@ -4,6 +4,7 @@ use billing_core::{AttemptNumber, IdempotencyKey, InvoiceId, InvoiceStatus, Ledg
 use billing_proto::v1::CollectionCase;
 
 use crate::facts::InvoiceFacts;
+use crate::own_charge;
 use crate::text::{local, span};
 
 /// Returns the idempotency key of the open attempt, or else of the last one. An invoice without an
@@ -26,6 +27,7 @@ pub fn newest_key(state: &InvoiceFacts, ledger_id: &str) -> Option<String> {
 pub fn next_attempt(state: &InvoiceFacts, now_ms: u64, zone: &jiff::tz::TimeZone) -> String {
     match next_attempt_in_ms(state, now_ms) {
         None => String::new(),
+        Some(0) if state.has_own_charges() => "when its application asks".to_owned(),
         Some(0) => "as soon as a worker is free".to_owned(),
         Some(ms) => format!(
             "in {}, {}",
@@ -50,6 +52,10 @@ pub(crate) fn next_charge_sentence(
     zone: &jiff::tz::TimeZone,
 ) -> String {
     let when = next_charge(state, now_ms, zone);
+    if state.has_own_charges() {
+        let waits = next_attempt_in_ms(state, now_ms).is_some_and(|ms| ms > 0);
+        return own_charge::outlook(state, waits.then_some(when));
+    }
     if state.awaits_call() || state.case() == CollectionCase::AwaitsApplication {
         "No charge follows until the application asks for the charge.".to_owned()
     } else if state.closing_object {
@@ -73,7 +79,7 @@ pub fn next_attempt_in_ms(state: &InvoiceFacts, now_ms: u64) -> Option<u64> {
     // The provider's answer counts only after `look_up_in_ms`.
     let look_up_in_ms = || {
         let attempt = state.open_attempt.as_ref()?;
-        let may_send = attempt.send_within_ms > 0 || attempt.withdrawn;
+        let may_send = attempt.send_within_ms > 0 || attempt.withdrawn || state.has_own_charges();
         (!may_send).then_some(attempt.look_up_in_ms)
     };
     let at_least_ms = match state.status? {

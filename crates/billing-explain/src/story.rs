@@ -16,6 +16,7 @@ use crate::decline::{self, Remedy, last_decline};
 use crate::facts::InvoiceFacts;
 use crate::invoice::{due, is_by_bank};
 use crate::journal::{dispute_sentence, grace_sentence, refund_reason, rule_change_clause};
+use crate::own_charge;
 use crate::schedule::{next_charge, next_charge_sentence};
 use crate::text::{customer_name, local, local_stamp, money, quoted, span};
 
@@ -44,23 +45,24 @@ impl Event {
 }
 
 /// Turns audit records into sentences, oldest first. Leaves out the records that make no difference
-/// to the customer, and merges equal sentences in a row. `currency` is the invoice's.
-pub fn events(records: &[v1::AuditRecord], currency: &str, zone: &TimeZone) -> Vec<Event> {
-    events_for(Audience::Operator, records, currency, zone)
+/// to the customer, and merges equal sentences in a row.
+pub fn events(records: &[v1::AuditRecord], state: &InvoiceFacts, zone: &TimeZone) -> Vec<Event> {
+    events_for(Audience::Operator, records, state, zone)
 }
 
 /// As [`events`], with the reasons of workers as this audience reads them.
 pub fn events_for(
     audience: Audience,
     records: &[v1::AuditRecord],
-    currency: &str,
+    state: &InvoiceFacts,
     zone: &TimeZone,
 ) -> Vec<Event> {
     let mut events: Vec<Event> = Vec::new();
     for (nth, record) in records.iter().enumerate() {
         let text = match AuditRecord::from_canonical(&record.canonical, CHAIN_START) {
             Ok(decoded) if is_told_by_neighbour(&decoded.what, records, nth) => None,
-            Ok(decoded) => sentence(audience, decoded, currency, zone),
+            Ok(decoded) => own_charge_sentence(audience, state, &decoded.what)
+                .or_else(|| sentence(audience, decoded, state.currency_code(), zone)),
             // A newer server has kinds of records that this program cannot decode.
             Err(_) => Some(format!("{}: {}", record.what, record.detail)),
         };
@@ -133,6 +135,20 @@ fn citing(sentence: &str, words: Option<impl ToString>) -> String {
         ),
         None => format!("{sentence}."),
     }
+}
+
+/// None: workers charge the invoice, or [`sentence`] is true for this event too.
+fn own_charge_sentence(
+    audience: Audience,
+    state: &InvoiceFacts,
+    event: &AuditEvent,
+) -> Option<String> {
+    state.own_charge()?;
+    let (sentence, cited) = own_charge::event(event)?;
+    Some(citing(
+        &sentence,
+        cited.map(|words| audience.reason(&words)),
+    ))
 }
 
 /// None: the record makes no difference to the customer.
@@ -536,6 +552,9 @@ pub fn question(state: &InvoiceFacts) -> String {
     let is_counted = "it is not known whether the open amount in your database counts";
     let sum = state.amount_text(step.amount.cast_signed());
     match step.kind {
+        NextStepKind::Refund if state.has_own_charges() => {
+            format!("the recorded payments are {sum} too much.")
+        }
         NextStepKind::Refund if step.amount > 0 => format!(
             "the customer has paid {} too much.",
             state.amount_text(state.sums().to_refund.cast_signed())
@@ -574,6 +593,13 @@ pub fn question(state: &InvoiceFacts) -> String {
             ),
             None => "an upgrade has changed its sums.".to_owned(),
         },
+        NextStepKind::ResolveAttempt if state.has_own_charges() && state.open_attempt.is_some() => {
+            "its application may have charged the customer.".to_owned()
+        }
+        // The note says "charged a second time", which is the very question.
+        NextStepKind::ConfirmOrStrike if state.surplus_own_payment(&step).is_some() => {
+            format!("\"{entry}\" may be too much, or another name of a recorded payment.")
+        }
         // The rest of the note repeats the balance.
         _ => {
             let cause = state.note.split("; ").next().unwrap_or_default();
@@ -621,6 +647,9 @@ fn balance_sentences(state: &InvoiceFacts) -> Vec<String> {
 
 /// What a worker must still cancel at the provider, and what can happen until then. None: nothing.
 pub fn open_at_provider(state: &InvoiceFacts) -> Option<String> {
+    if state.has_own_charges() {
+        return own_charge::withdrawal(state);
+    }
     let payment = match state.object_id() {
         "" => "the open payment".to_owned(),
         object => format!("payment {object}"),
@@ -713,6 +742,9 @@ fn outlook(
         InvoiceStatus::Failed => "No charge follows.".into(),
         InvoiceStatus::Processing | InvoiceStatus::Charging => {
             "The invoice is being worked on. Look again in a minute.".into()
+        }
+        InvoiceStatus::InDoubt if state.has_own_charges() => {
+            next_charge_sentence(state, now_ms, zone)
         }
         InvoiceStatus::InDoubt => format!(
             "billingd asks the provider {}. Do not ask the customer to pay again.",

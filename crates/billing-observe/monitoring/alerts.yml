@@ -65,8 +65,8 @@ groups:
         annotations:
           summary: The outcome of a charge has been unknown for {{ $value | humanizeDuration }}.
           description: >-
-            Check that a worker runs and reaches the provider. `billingctl charge list --in-doubt`
-            lists the invoices. Do not charge them by hand.
+            Check that a worker, or the application that charges these invoices, runs and reaches
+            the provider. `billingctl charge list --in-doubt` lists them. Do not charge them by hand.
 
       # The next three rules are silent while BillingdInvoicesNeedPerson reports the same cause.
       - alert: BillingdRunStalled
@@ -82,8 +82,8 @@ groups:
         annotations:
           summary: Invoices are due, and none was paid for half an hour.
           description: >-
-            Check that a worker runs, and read its log. `billingctl doctor` says whether the cluster
-            refuses charges.
+            Check that a worker, or the application that charges these invoices, runs, and read its
+            log. `billingctl doctor` says whether the cluster refuses charges.
 
       - alert: BillingdChargesNotAllowed
         expr: |
@@ -96,8 +96,8 @@ groups:
         annotations:
           summary: The cluster refuses all charges since its restore or bootstrap.
           description: >-
-            Compare the ledger with the provider's books, then run `billingctl cluster allow-charges
-            --evidence TEXT`.
+            Record the provider's payments that the ledger lacks, and then allow charges.
+            `billingctl cluster allow-charges --help` has the steps.
 
       - alert: BillingdChargesPaused
         expr: |
@@ -465,4 +465,5 @@ groups:
           summary: Prometheus has seen no {{ $labels.task }} for two days.
           description: >-
             Enable billingd-{{ $labels.task }}.timer, and scrape the node exporter of its machine.
-            On Kubernetes, scrape kube-state-metrics.
+            On Kubernetes, scrape kube-state-metrics. A cluster without workers has no reconcile:
+            delete that line of this rule.

@@ -355,11 +355,15 @@ pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
             None => &[Transfer],
         };
     };
-    // Only its owner corrects a debt.
-    let may_correct = state.owner == Some(Owner::Operator);
+    // Only its owner corrects a debt, unless its application charges it without a worker.
+    let may_correct = state.owner == Some(Owner::Operator) || state.has_own_charges();
     match step.kind {
         NextStepKind::ResolveAttempt if state.open_attempt.is_some() => &[Charged, NotCharged],
         NextStepKind::ResolveAttempt => &[Requeue, Cancel],
+        NextStepKind::Refund if state.has_own_charges() => &[Strike, Refund, Keep, Split],
+        NextStepKind::ConfirmOrStrike if state.surplus_own_payment(&step).is_some() => {
+            &[Strike, Refund]
+        }
         NextStepKind::Refund => &[Refund, Keep, Split],
         NextStepKind::ConfirmOrStrike if state.other_customer(&step).is_some() => {
             &[Confirm, Strike]
@@ -388,6 +392,7 @@ pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
         NextStepKind::StateDebt if may_correct => &[StateDebt],
         NextStepKind::StateDebt if state.is_from_outside(step.entry_id()) => &[Confirm],
         NextStepKind::StateDebt => &[Confirm, Refund],
+        NextStepKind::SplitPayment if state.has_own_charges() => &[Strike, Split],
         NextStepKind::SplitPayment | NextStepKind::TakeShare => &[Split],
         NextStepKind::KeepOrRefund => &[KeepPayment, Refund],
         NextStepKind::ExplainRefund => &[ExplainRefund],

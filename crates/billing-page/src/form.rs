@@ -116,6 +116,12 @@ impl Form {
                 self.entry = payment.into();
                 self.amount = decimal(minor, state.currency_code());
             }
+            (Action::Refund, NextStepKind::ConfirmOrStrike) => {
+                if let Some((payment, minor)) = state.surplus_own_payment(&step) {
+                    self.entry = payment.into();
+                    self.amount = decimal(minor, state.currency_code());
+                }
+            }
             (Action::Strike, NextStepKind::ConfirmOrStrike) => {
                 self.entry = step.entry_id().to_owned();
             }

@@ -105,6 +105,10 @@ fn is_futile(action: Action, state: &InvoiceFacts) -> bool {
     match action {
         // The bank asks for 3-D Secure again, and only the customer can complete it.
         Action::Retry if decline::remedy(state) == Some(Remedy::PayNow) => true,
+        // A retry lets the application's next `Begin` charge.
+        _ if action.is_retry() && state.has_own_charges() => {
+            attempt.is_some() || meets_obstacle(action, state)
+        }
         _ if action.is_retry() => {
             is_waiting || state.awaits_call() || meets_obstacle(action, state)
         }

@@ -10,6 +10,7 @@ use billing_explain::entry::{
     share_minor, typed_date,
 };
 use billing_explain::facts::InvoiceFacts;
+use billing_explain::own_charge::stop_question;
 use billing_explain::schedule::newest_key;
 use billing_explain::text::{customer_id, money};
 use billing_proto::balance::row_counting;
@@ -237,7 +238,9 @@ impl Request<'_> {
             word: Some(word),
             evidence: self.form.reason.clone(),
         };
-        on_money(self.state, Act::Resolve(request), false)
+        // The form is performed only once its viewer has ticked the box of this question.
+        let is_asked = self.action == Action::NotCharged && stop_question(self.state).is_some();
+        on_money(self.state, Act::Resolve(request), is_asked)
     }
 
     /// A voided or undone entry with the same reference is replaced.

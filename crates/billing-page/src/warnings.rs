@@ -6,6 +6,7 @@
 use billing_explain::balance::entry_amount;
 use billing_explain::facts::EntryFacts;
 use billing_explain::journal::undo_warning;
+use billing_explain::own_charge::stop_question;
 use billing_explain::text::{customer_name, folded};
 use billing_proto::v1::NextStepKind;
 
@@ -17,6 +18,7 @@ use crate::request::Request;
 pub fn warning(request: &Request<'_>, preview: &Preview) -> Option<String> {
     match request.action {
         Action::Undo => undo_warning(request.form.undone_action(request.state)?).map(str::to_owned),
+        Action::NotCharged => stop_question(request.state),
         Action::Credit | Action::Correct => credit_after_payment(preview),
         Action::Split => part_for_unknown_invoice(request, preview),
         _ => None,

@@ -38,7 +38,7 @@ pub fn of_statement(
 ) -> Message {
     let next = match rejection {
         Rejection::HeldByOther { .. } | Rejection::AttemptOpen { .. } => {
-            "a worker may be about to charge it: submit this line again after that"
+            "a worker or its application may be about to charge it: submit this line again after that"
         }
         Rejection::AlreadyPaid { .. } => {
             "it stays paid: refund what was too much, or bill only the difference as a new invoice"
@@ -128,7 +128,7 @@ fn next_after(rejection: &Rejection) -> String {
             "wait, look into the provider's books again, then repeat".to_owned()
         }
         Rejection::ChargesNotAllowed => {
-            "billingctl cluster allow-charges --evidence TEXT".to_owned()
+            "first record what the ledger lacks: billingctl cluster allow-charges --help".to_owned()
         }
         Rejection::ClocksDisagree { .. } => {
             "see whose clock is off: billingctl doctor; correct it, then repeat".to_owned()

@@ -4,6 +4,7 @@ use billing_testkit::harness::invoice;
 
 use super::*;
 use crate::common::billingctl;
+use crate::own_advice::{Application, Fate};
 
 const PAY_NOW: &str = "POST /v1/invoices/inv-1/pay-now";
 
@@ -16,6 +17,19 @@ async fn confirm(test: &TestBed, form: &Value, method: &str) -> Result<Response>
     let body = format!("client_secret={secret}&payment_method={method}");
     let request = Request::new(&line).bearer("pk_test_shop").form(&body);
     request.send(test.provider.address()).await
+}
+
+#[tokio::test]
+async fn no_call_charges_an_invoice_that_its_application_charges() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    let app = Application::default();
+    app.charge(&test.cluster, "inv-1", Fate::Declined).await?;
+    let refusal = json!({"code": "own_charge", "next_step": "ask_operator"});
+    let debt = json!({"amount_minor": 8000, "customer": "cus-1"});
+    test.charge("inv-1", debt).await?.is(409, refusal.clone());
+    test.call(PAY_NOW).await?.is(409, refusal);
+    assert_eq!(test.books("inv-1").await?, (Vec::new(), 0));
+    Ok(())
 }
 
 #[tokio::test]

@@ -8,9 +8,12 @@ use anyhow::Result;
 use billing_client::v1::{self, EntryKind, PaymentNews};
 use billing_client::{AcquireOptions, AttemptOutcome, Terms};
 use billing_core::{AmountMinor, Charged, DeclineCode, Finality, Reference, WallTime};
-use billing_testkit::harness::{Cluster, ClusterOptions, binary, invoice, invoices, run};
+use billing_testkit::harness::{
+    Cluster, ClusterOptions, TIMEOUT, binary, invoice, invoices, run, wait_until,
+};
 
 use crate::common::{TestBed, Worker, run_in};
+use crate::own_advice::{Application, Fate};
 
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/page");
 
@@ -89,6 +92,28 @@ async fn a_team_watches_a_run_and_corrects_invoices() -> Result<()> {
     }
     let pids = [cluster.node(1)?.pid(), cluster.node(2)?.pid()];
     browse(cluster, 1, "run.js", &pids.map(|pid| pid.to_string()))?;
+    cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clerk_answers_for_an_application_that_charges_by_itself() -> Result<()> {
+    if !has_browser() {
+        return Ok(());
+    }
+    let mut test = TestBed::with_http(1, &[]).await?;
+    let cluster = &mut test.cluster;
+    let app = Application::default();
+    app.charge(cluster, "lost", Fate::RequestLost).await?;
+    app.charge(cluster, "failed", Fate::DeclinedForGood).await?;
+    app.charge(cluster, "twice", Fate::Charged).await?;
+    let client = &cluster.client;
+    client.report_charged("local.1.twice", "pi_2").await?;
+    let may_look_up = async || {
+        let state = app.charge(cluster, "lost", Fate::Charged).await?;
+        Ok(state.wait_ms == 0)
+    };
+    wait_until("a look-up counts", TIMEOUT, may_look_up).await?;
+    browse(cluster, 1, "own.js", &[])?;
     cluster.stop().await
 }
 

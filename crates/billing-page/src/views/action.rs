@@ -16,9 +16,10 @@ use maud::{Markup, html};
 use tonic::Status;
 
 use super::balances::{balance, balances, rule_change};
+use super::buttons::{effect_on, wording};
 use super::inputs::{inputs, reason_input};
 use super::parts::{banner, dispute_banners, fact, history};
-use super::{buttons::wording, layout, refusal::explain};
+use super::{layout, refusal::explain};
 use crate::actions::{Action, is_debit_running};
 use crate::error::ActionError;
 use crate::form::Form;
@@ -116,7 +117,7 @@ pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Re
     };
     let may_insist = matches!(error, Some(ActionError::SuspectEntry(_)));
     let body = html! {
-        p { (wording(action).1) }
+        p { (effect_on(action, &state)) }
         (subject(&request))
         input type="hidden" name="version" value=(form_version(&request, previewed.as_ref()));
         input type="hidden" name="seen" value=(seen);
@@ -196,7 +197,7 @@ async fn look_again(
     let seen = fields.get("seen").parse().unwrap_or(u64::MAX);
     records.retain(|record| record.index > seen);
     let currency = state.currency_code();
-    let events = story::events_for(Audience::Clerk, &records, currency, &visit.zone);
+    let events = story::events_for(Audience::Clerk, &records, &state, &visit.zone);
     let body = html! {
         @if !events.is_empty() { h2 { "Since you opened the form" } (history(&events)) }
         @if state.status.is_some() { (balance(&state, None)) }

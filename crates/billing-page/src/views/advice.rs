@@ -5,8 +5,8 @@ use billing_core::LostChangeKind;
 use billing_explain::audience::Audience;
 use billing_explain::facts::{InvoiceFacts, StepFacts};
 use billing_explain::journal::debit_warning;
-use billing_explain::story;
 use billing_explain::text::{clean, span};
+use billing_explain::{own_charge, story};
 use billing_proto::v1::{ActionKind, NextStepKind};
 use maud::{Markup, html};
 
@@ -31,10 +31,12 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Marku
     let newest = state.undoable().last().filter(|_| visit.is_clerk());
     let void = newest.filter(|action| action.kind == ActionKind::Strike);
     // The right answer may be the operator's, so the page then recommends none of the others.
+    // Nor does it where only the records of an application's provider have the answer.
+    let is_open_question = state.has_own_charges() && state.step().is_some();
     let recommended = offers
         .next
         .first()
-        .filter(|_| offers.for_operator.is_empty());
+        .filter(|_| offers.for_operator.is_empty() && !is_open_question);
     html! {
         p.outlook {
             (clean(text.trim_start()))
@@ -73,6 +75,9 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Marku
 }
 
 fn step_in_words(state: &InvoiceFacts, step: &StepFacts) -> String {
+    if let Some(own) = own_charge::step(Audience::Clerk, state, step) {
+        return own;
+    }
     // A reference may be a customer's text from a bank statement. It must not read as advice.
     let entry = format!("\"{}\"", step.entry_id());
     let offers = |action| next_actions(state).contains(&action);
@@ -282,6 +287,9 @@ fn look_up(state: &InvoiceFacts) -> String {
 
 fn refund(state: &InvoiceFacts, step: &StepFacts) -> String {
     let (payment, minor) = state.refund_for(step);
+    if state.has_own_charges() {
+        return own_charge::refund(Audience::Clerk, state, payment, minor);
+    }
     let sum = state.amount_text(minor);
     let mut sentences = Vec::new();
     if state.may_be_rest() {

@@ -37,7 +37,7 @@ pub fn all(visit: &Visit<'_>) -> Markup {
             (plain("warn", "This node has no ledger yet.", "An operator must start all nodes."))
         } @else if !node.charges_allowed {
             (banner("warn", "Charges are not allowed yet.",
-                "An operator must first recover the payments that billingd may not know.",
+                "An operator must first record the payments that billingd may not know.",
                 button(visit, Action::Allow, "")))
         }
         @if node.grants_in_ms > 0 {

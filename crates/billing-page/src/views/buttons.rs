@@ -1,6 +1,6 @@
 //! What each action is called, and the button that opens its form.
 
-use billing_explain::facts::ActionFacts;
+use billing_explain::facts::{ActionFacts, InvoiceFacts};
 use maud::{Markup, html};
 
 use crate::actions::Action;
@@ -17,8 +17,10 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
         Action::Resume => ("Resume charges", "billingd charges due invoices again."),
         Action::Allow => (
             "Allow charges",
-            "A customer can be charged twice if the ledger lacks a payment. Run billing-worker \
-             recover first, and record again what was recorded by hand since the backup.",
+            "A customer can be charged twice if the ledger lacks a payment. If workers charge, \
+             run billing-worker recover first. If applications charge by themselves, stop them, \
+             and record each payment that their provider shows since the backup. Also record again \
+             what was recorded by hand since then.",
         ),
         Action::Retry => (
             "Retry now",
@@ -164,6 +166,47 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
             "The invoice is not charged. If a payment is open, billingd cancels it at the provider \
              first, and the money may move before that. A part payment is not refunded.",
         ),
+    }
+}
+
+/// The effect of an action on this invoice. billingd neither sends nor stops the requests of an
+/// application that charges by itself.
+pub fn effect_on(action: Action, state: &InvoiceFacts) -> &'static str {
+    match action {
+        _ if !state.has_own_charges() => wording(action).1,
+        Action::Retry | Action::Requeue => {
+            "Your application may charge what is open when it next asks. After a final decline, \
+             first see that it has another payment method."
+        }
+        Action::Charged => {
+            "You confirm that the provider has this payment for the invoice. It is recorded as new \
+             money."
+        }
+        Action::NotCharged => {
+            "You confirm that the provider has no payment for this invoice that is missing here, \
+             under any key. Your application may then charge what is open, without a retry."
+        }
+        Action::MarkPaid => {
+            "You confirm that the customer paid all that is open another way, such as by bank \
+             transfer. A charge that your application has begun may still succeed."
+        }
+        Action::Transfer | Action::Credit => {
+            "This lowers the open amount, and your application may then charge only the rest. A \
+             charge that it has begun may still succeed."
+        }
+        Action::StateDebt | Action::ConfirmDue => {
+            "You say how much the customer owes under this id. Your application may charge what \
+             stays open."
+        }
+        Action::ForceRelease => {
+            "The holder loses its lease, and may still send its request. The outcome of its charge \
+             is then unknown."
+        }
+        Action::Cancel => {
+            "Your application gets no further permission to charge it. A charge that it has begun \
+             may still succeed. A part payment is not refunded."
+        }
+        _ => wording(action).1,
     }
 }
 

@@ -30,7 +30,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
                 (counted(node.waiters, "waiting request"))
             }
             @if page.leases.is_empty() {
-                (empty("No leases.", "A worker holds one for each invoice that it works on."))
+                (empty("No leases.", "A worker or an application holds one while it charges."))
             } @else {
                 table {
                     thead { tr { th { "Invoice" } th { "Holder" } th.number { "Ends in" } } }

@@ -38,13 +38,17 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         state.next_attempt_in_ms > 0,
         state.closing_object,
     ));
-    let events = costly(visit, &version, events(visit, id, state.currency_code())).await?;
+    let events = costly(visit, &version, events(visit, id, &state)).await?;
     let offers = Offers::read(visit, &state).await;
     let searched = visit.query.get("q");
     let content = html! {
         @if state.is_withdrawn() && !state.attempt_outdated {
             (banner("warn", "This invoice is not cancelled yet.",
-                "Its open payment must be cancelled first, and the money may move before that.",
+                if state.has_own_charges() {
+                    "Its application may be charging it, and the outcome must be known first."
+                } else {
+                    "Its open payment must be cancelled first, and the money may move before that."
+                },
                 html! {}))
         }
         (dispute_banners(&state))
@@ -168,10 +172,10 @@ fn balance(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
     }
 }
 
-async fn events(visit: &Visit<'_>, id: &str, currency: &str) -> Result<Markup, Status> {
+async fn events(visit: &Visit<'_>, id: &str, state: &InvoiceFacts) -> Result<Markup, Status> {
     let token = visit.query.get("page");
     let page = visit.api.history(id, RECORDS_PER_PAGE, token).await?;
-    let events = story::events_for(Audience::Clerk, &page.records, currency, &visit.zone);
+    let events = story::events_for(Audience::Clerk, &page.records, state, &visit.zone);
     Ok(html! {
         @if events.is_empty() {
             (empty("No events.", "The audit log drops old records."))

@@ -14,6 +14,7 @@ use billing_gate::{ChargeOutcome, LedgerPort, UNKNOWN_CUSTOMER};
 use super::call::{RunningCall, due_invoice};
 use super::charge_call::{ChargeCall, Charged, Debt};
 use super::charge_state::{ChargeAction, ChargeEvent, ChargeState};
+use super::checks::check_no_own_charges;
 use super::error::{ApiError, Reason, payment_returned};
 use super::exact;
 use crate::charger::{Handled, end_lease};
@@ -31,6 +32,7 @@ impl RunningCall {
         let call = Box::pin(self.name_instalment(call)).await?;
         let id = &call.debt.invoice;
         let mut invoice = self.read(id).await?;
+        check_no_own_charges(&invoice).map_err(|error| error.about(&invoice))?;
         if call.exact_amount && Box::pin(self.refresh(id, &invoice)).await? {
             invoice = self.read(id).await?;
         }
@@ -101,6 +103,8 @@ impl RunningCall {
         let mut lock = None;
         let mut slot = None;
         loop {
+            // An application may have begun its own charge since the last read.
+            check_no_own_charges(invoice)?;
             let event = match state.decide(call, &account, invoice)? {
                 ChargeAction::Answer => return Ok(()),
                 ChargeAction::StateDebt(debt) => {

@@ -14,6 +14,16 @@ pub fn waits_for_lost_payment(invoice: &InvoiceFacts) -> bool {
     invoice.next_attempt_in_ms > 0 && invoice.stop_reason == Some(StopReason::PaymentRunning)
 }
 
+/// Fails for an invoice that its application charges itself, in any status.
+pub fn check_no_own_charges(invoice: &InvoiceFacts) -> Result<(), ApiError> {
+    if invoice.has_own_charges() {
+        let why = "an application charges this invoice itself, with Begin and Finish, so no worker \
+                   charges it or offers a payment form";
+        return Err(ApiError::new(Reason::OwnCharge, why));
+    }
+    Ok(())
+}
+
 /// Fails for an invoice that is cancelled or in review.
 pub fn check_open(invoice: &InvoiceFacts) -> Result<(), ApiError> {
     match invoice.status {

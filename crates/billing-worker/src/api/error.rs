@@ -46,6 +46,8 @@ pub enum Reason {
     Unresolved,
     /// The cluster, the provider or the worker cannot do it now. Repeat the call.
     Unavailable,
+    /// The invoice's application charges it with `Begin` and `Finish`, so no worker does.
+    OwnCharge,
 }
 
 /// What to do after a refusal. `detail` ends with the same in words. A later release may add steps.
@@ -122,9 +124,11 @@ impl Reason {
             Self::InvoiceDiffers => CallerAdvice::CorrectDebt,
             Self::AmountNotDue => CallerAdvice::CheckAmount,
             Self::AlreadyPaid | Self::Cancelled => CallerAdvice::StopCollecting,
-            Self::InReview | Self::PaymentReturned | Self::TooManyAttempts | Self::EntryRefused => {
-                CallerAdvice::AskOperator
-            }
+            Self::InReview
+            | Self::PaymentReturned
+            | Self::TooManyAttempts
+            | Self::EntryRefused
+            | Self::OwnCharge => CallerAdvice::AskOperator,
             Self::NotDue | Self::PaymentProcessing => CallerAdvice::CallLater,
             Self::InvoiceFromTable => CallerAdvice::LeaveToTable,
             Self::OtherAccount => CallerAdvice::CallOtherWorker,

@@ -8,7 +8,9 @@ use billing_explain::facts::InvoiceFacts;
 use billing_gate::{Attempt, ChargeOutcome, Closed, PaymentForm, bill_of, is_customer_attempt};
 
 use super::call::{RunningCall, due_invoice};
-use super::checks::{check_grace_is_over, check_open, waits_for_lost_payment};
+use super::checks::{
+    check_grace_is_over, check_no_own_charges, check_open, waits_for_lost_payment,
+};
 use super::error::{ApiError, CallerAdvice, Reason, already_paid, from_table, processing};
 use crate::charger::end_lease;
 
@@ -59,6 +61,7 @@ impl RunningCall {
     /// Fails unless this worker may offer the customer a payment form for the invoice now.
     fn check_payable(&self, invoice: &InvoiceFacts) -> Result<(), ApiError> {
         self.check_time()?;
+        check_no_own_charges(invoice)?;
         check_open(invoice)?;
         check_grace_is_over(invoice)?;
         if invoice.status == Some(InvoiceStatus::Paid) {

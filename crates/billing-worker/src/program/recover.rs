@@ -19,6 +19,9 @@ It finds the time of the backup, and records every payment, refund and lost disp
 lacks. It cancels the unpaid objects of the lost cluster, and moves no money. It cannot know the transfers, credit notes and \
 cancellations that were recorded by hand since the backup. If the provider shows a sign of one, the invoice waits for a person. It is safe to repeat.
 
+It does not know the payments of applications that charge by themselves. Record those before you allow charges: see \
+`billingctl cluster allow-charges --help`.
+
 Exit codes: 0 charges may be allowed; 1 not yet, or they were allowed before this run; 2 the comparison is incomplete.";
 
 /// The flags of `billing-worker recover`.

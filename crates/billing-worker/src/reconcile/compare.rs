@@ -536,6 +536,7 @@ impl Comparison<'_> {
                 .is_some_and(|id| ledger.is_share(id))
         };
         charges.retain(|known| !is_share(known));
+        remove_own_charges(&ledger, &mut charges);
         let mut unmatched = Vec::new();
         for reference in ledger.payments.iter().map(Reference::as_str) {
             if charges
@@ -708,6 +709,9 @@ impl Comparison<'_> {
         ledger: &InvoiceFacts,
         reference: &str,
     ) -> Option<String> {
+        if ledger.has_own_charges() && !ledger.is_transfer(reference) {
+            return Some("through its application".to_owned());
+        }
         // None: recorded before the period.
         let by_hand = self
             .recorded
@@ -717,7 +721,7 @@ impl Comparison<'_> {
         let other_account = ledger
             .last_account
             .as_ref()
-            .filter(|account| !self.is_our_account(account));
+            .filter(|account| !self.is_our_account(account) && !ledger.has_own_charges());
         match (by_hand, other_account) {
             (Some(false) | None, Some(other)) => {
                 let account =
@@ -727,7 +731,8 @@ impl Comparison<'_> {
             }
             (Some(false), None) => None,
             (Some(true), _) | (None, None) => {
-                (!self.gate.is_payment_id(reference)).then(|| "by hand".to_owned())
+                let is_by_hand = ledger.has_own_charges() || !self.gate.is_payment_id(reference);
+                is_by_hand.then(|| "by hand".to_owned())
             }
         }
     }
@@ -793,6 +798,23 @@ impl Comparison<'_> {
             in_flight: case.is_in_flight(),
             ..Compared::default()
         })
+    }
+}
+
+/// Removes the charges that an application may have made itself through the compared account. The
+/// ledger has such a charge under its attempt's key, or waits for the application's report of it.
+/// A repair would record the same money a second time.
+fn remove_own_charges(ledger: &InvoiceFacts, charges: &mut Vec<ChargeWithReturns>) {
+    if ledger.has_own_charges() && ledger.open_attempt.is_some() {
+        charges.retain(|known| ledger.counts(&known.charge));
+    }
+    for payment in ledger.payments_under_key() {
+        let same = charges.iter().position(|known| {
+            !ledger.counts(&known.charge) && known.charge.amount_minor == payment.amount
+        });
+        if let Some(position) = same {
+            charges.remove(position);
+        }
     }
 }
 

@@ -37,7 +37,8 @@ pub trait ComparedInvoice {
     fn advises_refund(&self) -> bool;
 
     /// Returns what the ledger asks an operator to do. `None`: the invoice needs no decision, or
-    /// the node is too old to name one.
+    /// the node is too old to name one. Also `None` if its application charges it, because that
+    /// advice needs the whole invoice.
     fn advice(&self) -> Option<OperatorStep>;
 
     /// Returns the invoice's currency. `None`: the debt is not stated, or this version does not
@@ -135,6 +136,9 @@ impl ComparedInvoice for InvoiceFacts {
     }
 
     fn advice(&self) -> Option<OperatorStep> {
+        if self.has_own_charges() {
+            return None;
+        }
         // The report passes the step on as the node sent it, even one that this version cannot
         // name.
         let step = self.message().next_step.clone()?;

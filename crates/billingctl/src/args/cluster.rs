@@ -51,7 +51,7 @@ Examples:
       --node 1=new/1 --node 2=new/2 --node 3=new/3
   # Start each node like this, without --bootstrap:
   billingd --node-id 1 --data-dir new/1 --peers $P &
-  # Then compare with the provider. It says when charges may be allowed:
+  # If workers charge, this says when charges may be allowed:
   billing-worker recover";
 
 #[derive(Debug, Subcommand)]
@@ -123,9 +123,10 @@ pub enum Cluster {
     /// All sessions have ended, no lease is granted before the longest TTL has passed, and nothing
     /// is charged before `billingctl cluster allow-charges`.
     ///
-    /// Then run `billing-worker recover` with the workers' settings. It records the payments since
-    /// the backup, and says when charges may be allowed. Transfers, credit notes and cancellations
-    /// that were recorded by hand since the backup are lost: record them again first.
+    /// If workers charge, then run `billing-worker recover` with their settings. It records the
+    /// payments since the backup, and says when charges may be allowed. Transfers, credit notes and
+    /// cancellations that were recorded by hand since the backup are lost: record them again first.
+    /// `allow-charges --help` has the steps for applications that charge by themselves.
     #[command(after_help = RESTORE_EXAMPLES)]
     Restore(Restore),
     /// Write a bundle of settings and certificates for each machine of a new cluster.
@@ -164,9 +165,15 @@ pub enum Cluster {
     },
     /// Allow charges after a restore, or after a bootstrap without --no-prior-charges. Audited.
     ///
-    /// After a restore, run `billing-worker recover` first, once for each provider account, until
-    /// it ends with 0. It cannot know the transfers, credit notes and cancellations that were
-    /// recorded by hand since the backup: record them again, or these invoices are charged.
+    /// After a restore, first repeat the corrections, transfers, credit notes and cancellations
+    /// since the backup, or these invoices are charged. If workers charge, run `billing-worker
+    /// recover`, once for each provider account, until it ends with 0.
+    ///
+    /// If applications charge by themselves, stop them, wait for their time in flight, and list
+    /// their provider's payments from an hour before the backup. Resolve each open attempt of
+    /// `charge list` by that list. Record each missing payment with `invoice paid ID --reference
+    /// PAYMENT_ID --amount "80.00 EUR" --even-if-unknown`. Cancel each invoice that was declined
+    /// for good since the backup, or its card is tried again.
     AllowCharges {
         /// What you have compared.
         #[arg(long, value_name = "TEXT")]

@@ -111,7 +111,7 @@ pub enum Invoice {
     /// Before the first charge attempt, a new line corrects the submitted invoice. A cancelled
     /// invoice stays cancelled. After an attempt or an entry, a correction needs
     /// --correct-attempted. A file never changes the customer, or an invoice of a table or of the
-    /// HTTP API.
+    /// worker's HTTP API. With that flag it corrects an invoice that its application charges itself.
     Submit(Submit),
     /// Generate invoices for tests, as CSV on stdout. The same seed gives the same invoices.
     Generate(Generate),
@@ -149,7 +149,7 @@ pub enum Invoice {
         #[command(flatten)]
         read: Read,
     },
-    /// Let workers charge an invoice now, instead of at its next attempt.
+    /// Let workers or its application charge an invoice now, instead of at its next attempt.
     ///
     /// Ends the wait of a PENDING, IN_DOUBT or WAITING invoice, and requeues a FAILED one. An
     /// invoice that is not due yet still waits for its due date.
@@ -169,7 +169,8 @@ pub enum Invoice {
     /// or undone: only `invoice correct` and `invoice undo` bring it back.
     ///
     /// If a charge attempt is open, the payment is recorded and the exit code is 3: a worker
-    /// cancels that charge at the provider, and its money may have moved already.
+    /// cancels that charge at the provider, and its money may have moved already. An application's
+    /// own charge cannot be cancelled: record its payment with `charge resolve`.
     ///
     /// With --file, billingctl shows how many payments there are and asks first; without a
     /// terminal, --yes is needed. Broken and refused lines are reported with their numbers, the
@@ -239,7 +240,8 @@ pub enum Invoice {
     /// If a charge attempt is open, a worker first cancels the payment at the provider. Until then
     /// the invoice is CHARGING or IN_DOUBT and the exit code is 3, since the money may have moved
     /// already. In the end the invoice is CANCELLED (0), or in REVIEW with the sum to refund (1).
-    /// Repeating the command is safe, and shows the current status.
+    /// Repeating the command is safe, and shows the current status. An application's own charge
+    /// cannot be cancelled, so the cancellation waits for its outcome.
     ///
     /// After a decline the invoice is CANCELLED at once. The customer can complete the declined
     /// payment until a worker has cancelled it too, and --wait waits for that.

@@ -414,8 +414,9 @@ pub async fn restore(mut context: Context<'_, '_>, restore: Restore) -> Result<E
     context.printer().rows("restored", rows, false, "")?;
     context.say(&format!(
         "ledger {} as of entry {}: make nodes elsewhere with --restore-id {id}; start all of them, without --bootstrap: none takes \
-         part before it has met all others; record again what was recorded by hand since the backup, then run \
-         `billing-worker recover`; charges wait for `billingctl cluster allow-charges`",
+         part before it has met all others; record again what was recorded by hand since the backup; if workers \
+         charge, run `billing-worker recover`; if applications charge by themselves, record their provider's newer payments; \
+         charges wait for `billingctl cluster allow-charges`, whose --help has the steps",
         backup.header.ledger_id, backup.header.applied_index
     ));
     Ok(Exit::Done)

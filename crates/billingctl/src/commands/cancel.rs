@@ -65,7 +65,7 @@ pub async fn run(mut context: Context<'_, '_>, cancel: Cancel) -> Result<Exit, P
     if !wait.is_zero() {
         let patience = span(u64::try_from(wait.as_millis()).unwrap_or(u64::MAX));
         context.say(&format!(
-            "a worker cancels the payment at the provider; waiting for it, {patience} at most"
+            "waiting until the open payment has ended, {patience} at most"
         ));
     }
     let state = outcome(context.cluster, &*context.env.clock, &invoice_id, wait).await?;
@@ -103,6 +103,12 @@ fn verdict(invoice_id: &str, state: &InvoiceFacts) -> Result<Exit, Problem> {
                 "invoice {invoice_id} is PAID: the money moved before the payment could be cancelled"
             ),
             after_payment(invoice_id),
+        )),
+        _ if state.has_own_charges() && state.open_attempt.is_some() => Err(Problem::unknown(
+            format!(
+                "the application may have charged invoice {invoice_id}, so the cancellation waits for that outcome"
+            ),
+            format!("see how it ends, or what it needs: billingctl invoice get {id}"),
         )),
         open if has_open_payment(open) => Err(Problem::unknown(
             format!(

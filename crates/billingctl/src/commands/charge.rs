@@ -1,9 +1,10 @@
 //! `billingctl charge ...`: charges and payments that need an operator, and the operator's
 //! decisions about them. References are checked before they are recorded.
 
+use billing_client::{Failure, Rejection};
 use billing_explain::invoice::same_kind;
 use billing_proto::v1::{
-    ActionKind, InvoiceStatus, ResolveChargeRequest, StrikePaymentRequest,
+    ActRequest, ActionKind, InvoiceStatus, ResolveChargeRequest, StrikePaymentRequest,
     act_request::Action,
     resolve_charge_request::{Charged, NotCharged, Word},
 };
@@ -132,6 +133,11 @@ async fn next_decision(cluster: &Cluster, invoice_id: &str, now: InvoiceStatus) 
                 "see what it waits for: billingctl invoice get {id}"
             )),
         },
+        InvoiceStatus::Pending => {
+            let state = cluster.invoice(invoice_id).await.ok()?;
+            let next = "its application charges it at its next Begin, and needs no retry";
+            state.has_own_charges().then(|| next.to_owned())
+        }
         _ => None,
     }
 }
@@ -184,8 +190,31 @@ async fn resolve(
         evidence,
     };
     let client = context.cluster.client().await?;
-    let now = act::send(&client, Action::Resolve(request)).await?;
+    let action = Action::Resolve(request);
+    let now = match act::send(&client, action.clone()).await {
+        Err(Failure::Rejected(Rejection::InvalidArgument { field, bound }))
+            if field == "confirmed" =>
+        {
+            confirm_stop(context, bound.trim_start_matches("set: "))?;
+            let mut confirmed = ActRequest::new(action);
+            confirmed.confirmed = true;
+            client.act(confirmed).await?
+        }
+        answer => answer?,
+    };
     Ok((invoice_id, now))
+}
+
+/// Asks the ledger's question whether the holders of an application's own attempt have stopped.
+/// Refuses without a terminal, because no flag can answer it before the holders are named.
+fn confirm_stop(context: &mut Context<'_, '_>, question: &str) -> Result<(), Problem> {
+    if context.streams.stdin_is_terminal {
+        return context.confirm(question);
+    }
+    Err(Problem::refused(
+        format!("{question}; stdin is not a terminal, so billingctl cannot ask you first"),
+        "nothing changed; repeat this in a terminal, or use the web UI",
+    ))
 }
 
 /// Warns if the attempt with this key is a bank debit that has not ended. It does not ask, because

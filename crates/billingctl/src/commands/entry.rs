@@ -219,9 +219,14 @@ pub async fn record(
         has_open_payment(state.api_status()) && (state.is_withdrawn() || state.attempt_outdated)
     });
     if races && entry.kind() != EntryKind::Refund {
+        let charge = if before.has_own_charges() {
+            "the application has begun it"
+        } else {
+            "a worker cancels it at the provider"
+        };
         return Err(Problem::unknown(
             format!(
-                "{} is recorded, but a charge was open: a worker cancels it at the provider, and its money may have moved already",
+                "{} is recorded, but a charge was open: {charge}, and its money may have moved already",
                 entry.entry_id
             ),
             format!("see how it ends; REVIEW shows the sum to refund: {see}"),

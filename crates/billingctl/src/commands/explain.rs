@@ -1,7 +1,7 @@
 //! `billingctl invoice explain`: reads an invoice and its history, and prints its story.
 
 use billing_client::{Failure, Rejection};
-use billing_explain::fields::journal_json;
+use billing_explain::{fields::journal_json, own_charge};
 
 use super::context::Context;
 use crate::{
@@ -30,9 +30,12 @@ pub async fn run(
         records => records?,
     };
     let zone = &context.streams.local_time_zone;
-    let events = story::events(&records, state.currency_code(), zone);
+    let events = story::events(&records, &state, zone);
     let next = story::next_step(&state, context.env.clock.wall_ms(), zone);
-    let undoable = story::undoable(&state);
+    let commands: Vec<_> = [own_charge::correction(&state), story::undoable(&state)]
+        .into_iter()
+        .flatten()
+        .collect();
     let format = context.options.output;
     let mut printer = context.printer();
     match format {
@@ -41,7 +44,7 @@ pub async fn run(
                 .iter()
                 .map(|event| event.cells().join("  "))
                 .collect();
-            printer.paragraphs(&[&summary, &events, &[next], undoable.as_slice()])?;
+            printer.paragraphs(&[&summary, &events, &[next], &commands])?;
         }
         Format::Csv => printer.rows("events", events, false, "")?,
         Format::Json | Format::Jsonl | Format::Name => {

@@ -116,7 +116,7 @@ pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Pro
     say_methods(&mut context, &client, &invoice_ids, default_method).await;
     if !yes && !invoice_ids.is_empty() {
         context.confirm_many(&format!(
-            "this lets workers charge {open} in {} now: {}",
+            "this lets workers or applications charge {open} in {} now: {}",
             counted(invoice_ids.len() as u64, "invoice"),
             counts.join(", ")
         ))?;

@@ -87,7 +87,7 @@ pub fn no_trial() -> Check {
     Check::fail(
         "trial",
         "no invoice was charged with real money yet",
-        "charge one through the HTTP API, or with: sudo billingd-run charge-one ID",
+        "charge one with your application or through the HTTP API, or with: sudo billingd-run charge-one ID",
     )
 }
 

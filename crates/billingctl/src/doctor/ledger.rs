@@ -229,8 +229,8 @@ fn doubt(status: &v1::GetStatusResponse) -> Check {
         0 => Check::ok("doubt", "no charge is in doubt"),
         count => Check::warn(
             "doubt",
-            format!("{count} IN_DOUBT: an attempt is open and no worker holds its lease"),
-            "workers continue these by themselves: is one running? billingctl charge list --in-doubt",
+            format!("{count} IN_DOUBT: an attempt is open and no client holds its lease"),
+            "a worker continues each, or the application that charges it: is that running? billingctl charge list --in-doubt",
         ),
     }
 }
@@ -240,7 +240,7 @@ fn charges(status: &v1::GetStatusResponse) -> Check {
     if !status.charges_allowed {
         found.warn(
             "charges are not allowed since a bootstrap or restore",
-            "run billing-worker recover, record again what was recorded by hand since the backup, then: billingctl cluster allow-charges --help",
+            "record the payments since the backup (billing-worker recover does so for workers) and what was recorded by hand; the steps: billingctl cluster allow-charges --help",
         );
     }
     for provider in &status.paused_providers {

@@ -105,6 +105,7 @@ fn status_and_code_of(reason: Reason) -> (StatusCode, &'static str) {
         Reason::PaymentReturned => conflict("payment_returned"),
         Reason::PaymentProcessing => conflict("payment_processing"),
         Reason::InvoiceFromTable => conflict("invoice_from_table"),
+        Reason::OwnCharge => conflict("own_charge"),
         Reason::OtherAccount => conflict("other_account"),
         Reason::TooManyAttempts => conflict("too_many_attempts"),
         Reason::EntryRefused => conflict("entry_refused"),

@@ -192,7 +192,7 @@ fn confirm(
     let (count, total) = report::total(changes, &ChangeOutcome::Planned);
     let what = match action {
         Action::Cancel(_) => format!("this cancels {total}"),
-        Action::Requeue(_) => format!("this lets workers charge {total}"),
+        Action::Requeue(_) => format!("this lets workers or applications charge {total}"),
         Action::MarkPaid(_) => format!("this records one payment for {total}"),
     };
     match selection.expect {

@@ -14,8 +14,7 @@ use crate::{
     text::{counted, customer_name, money},
 };
 
-const OPEN_PAYMENT: &str =
-    "a worker cancels the open payment first, and the money may move before that";
+const OPEN_PAYMENT: &str = "the open payment must end first, and the money may move before that";
 
 impl Change {
     /// The result as one word for programs, and a note for people.

@@ -1,0 +1,421 @@
+//! An operator follows billingd's advice to the letter, for invoices that their application charges
+//! itself. No worker runs, and the books of the application's provider judge.
+
+use std::cell::RefCell;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use billing_client::v1::{ChargeReason, ChargeState};
+use billing_client::{ChargeOutcome, OwnCharge};
+use billing_testkit::harness::{Cluster, Finished, TIMEOUT, binary, run, wait_for, wait_until};
+
+use crate::common::{TestBed, back_up, billingctl, one_node, restore, start_cluster};
+
+const TOTAL: i64 = 8_000;
+const BACKUP_PAGE: &str = include_str!("../../docs/operate/backup.md");
+
+/// What becomes of the application's request.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Fate {
+    Charged,
+    /// The provider charges, and the application reports no payment id.
+    ChargedWithoutId,
+    ReplyLost,
+    RequestLost,
+    Declined,
+    DeclinedForGood,
+}
+
+/// An application, with the books of its provider: each payment's invoice and amount. A payment's
+/// id is `pay_` and its position.
+#[derive(Default)]
+pub struct Application {
+    books: RefCell<Vec<(String, i64)>>,
+}
+
+impl Application {
+    /// Charges an invoice of 80 euros.
+    pub async fn charge(&self, cluster: &Cluster, id: &str, fate: Fate) -> Result<ChargeState> {
+        self.charge_as(cluster, id, bill(id, TOTAL), fate).await
+    }
+
+    /// Calls until the request has left, or `Begin` refuses for more than a moment.
+    async fn charge_as(
+        &self,
+        cluster: &Cluster,
+        id: &str,
+        charge: OwnCharge,
+        fate: Fate,
+    ) -> Result<ChargeState> {
+        wait_for("Begin decides", TIMEOUT, async || {
+            let send = |permission: billing_client::Permission| async move {
+                Ok(self.send(id, permission.amount_minor(), fate))
+            };
+            let result = cluster.client.charge_once(&charge, "app/1", send).await?;
+            let must_repeat = match result.outcome {
+                Some(outcome) => matches!(outcome, ChargeOutcome::NotSent { .. }),
+                None => matches!(
+                    result.state.reason(),
+                    ChargeReason::NotBefore | ChargeReason::Paused
+                ),
+            };
+            Ok((!must_repeat).then_some(result.state))
+        })
+        .await
+    }
+
+    fn send(&self, id: &str, amount_minor: i64, fate: Fate) -> ChargeOutcome {
+        let mut books = self.books.borrow_mut();
+        let payment_id = format!("pay_{}", books.len());
+        if matches!(
+            fate,
+            Fate::Charged | Fate::ChargedWithoutId | Fate::ReplyLost
+        ) {
+            books.push((id.to_owned(), amount_minor));
+        }
+        let code = "R05".to_owned();
+        match fate {
+            Fate::Charged => ChargeOutcome::charged(&payment_id),
+            Fate::ChargedWithoutId => ChargeOutcome::charged(""),
+            Fate::ReplyLost | Fate::RequestLost => ChargeOutcome::Unknown("time-out".to_owned()),
+            Fate::Declined => ChargeOutcome::Declined {
+                code,
+                retry_in: Some(Duration::from_secs(1)),
+            },
+            Fate::DeclinedForGood => ChargeOutcome::DeclinedForGood { code },
+        }
+    }
+
+    /// Returns the amounts that the provider has taken for the invoice.
+    fn taken(&self, id: &str) -> Vec<i64> {
+        let books = self.books.borrow();
+        let payments = books.iter().filter(|(invoice, _)| invoice == id);
+        payments.map(|(_, minor)| *minor).collect()
+    }
+}
+
+fn bill(id: &str, total_minor: i64) -> OwnCharge {
+    OwnCharge::new(id, total_minor, "EUR", "cus-1")
+        .send_window(Duration::from_secs(2))
+        .in_flight(Duration::from_secs(1))
+}
+
+/// Runs a command line as an operator's shell does.
+fn shell(cluster: &Cluster, line: &str) -> Result<Finished> {
+    let script = format!("PATH=\"$(dirname \"$BILLINGCTL\"):$PATH\"; {line}");
+    run(Command::new("sh")
+        .args(["-c", &script])
+        .env("BILLINGCTL", binary("billingctl")?)
+        .env("BILLINGCTL_ENDPOINTS", cluster.endpoints().join(",")))
+}
+
+/// Returns the story of an invoice. Fails if it or another view of the invoice names something that
+/// this cluster does not have.
+fn explain(cluster: &Cluster, id: &str) -> Result<String> {
+    let story = shell(cluster, &format!("billingctl invoice explain {id}"))?.expect(0, &[])?;
+    let views =
+        format!("billingctl invoice get {id} && billingctl charge list | sed -n '/^{id} /p'");
+    let views = shell(cluster, &views)?.expect(0, &[])?;
+    println!("{story}\n{views}");
+    expect_no_worker(&story)?;
+    expect_no_worker(&views)?;
+    Ok(story)
+}
+
+fn expect_no_worker(text: &str) -> Result<()> {
+    for word in ["worker", "Stripe", "webhook", "payers file", "PUT", "LIVE"] {
+        ensure!(!text.contains(word), "{word} in: {text}");
+    }
+    Ok(())
+}
+
+/// Returns the first command that the invoice's story gives after `cue`.
+fn advised(cluster: &Cluster, id: &str, cue: &str) -> Result<String> {
+    let story = explain(cluster, id)?;
+    let (_, rest) = story.split_once(cue).with_context(|| story.clone())?;
+    let (_, command) = rest.split_once(": ").with_context(|| story.clone())?;
+    let end = command.find([';', '\n']).unwrap_or(command.len());
+    Ok(command[..end].to_owned())
+}
+
+/// Runs that command, which must leave the invoice with this status.
+fn follow(cluster: &Cluster, id: &str, cue: &str, status: &str) -> Result<()> {
+    shell(cluster, &advised(cluster, id, cue)?)?.expect(0, &[status])?;
+    Ok(())
+}
+
+/// Waits until "not charged" needs only its confirmation, and answers the question in a terminal.
+async fn answer_not_charged(cluster: &Cluster, id: &str, answer: &str) -> Result<Finished> {
+    let line = advised(cluster, id, "if there is still none")?;
+    let is_asked = async || {
+        let refused = shell(cluster, &line)?;
+        Ok(refused.expect(1, &["app/1", "in a terminal"]).is_ok())
+    };
+    wait_until("the wait is over", TIMEOUT, is_asked).await?;
+    shell(
+        cluster,
+        &format!("echo {answer} | script -qec \"{line}\" /dev/null"),
+    )
+}
+
+fn correct_total(cluster: &Cluster, id: &str, total_minor: i64) -> Result<()> {
+    let line = advised(cluster, id, "another total")?;
+    let line = line.replace("TOTAL_MINOR", &total_minor.to_string());
+    shell(cluster, &line)?.expect(0, &["1 of them corrected"])?;
+    Ok(())
+}
+
+fn has_terminal() -> bool {
+    billing_testkit::require_command("script", &["--version"])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unknown_outcome_ends_with_one_payment() -> Result<()> {
+    if !has_terminal() {
+        return Ok(());
+    }
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    let app = Application::default();
+    app.charge(&cluster, "found", Fate::ReplyLost).await?;
+    app.charge(&cluster, "lost", Fate::RequestLost).await?;
+    let doctor = billingctl(&cluster, "doctor", 0, &["app/1", "local.1.lost"]).await?;
+    expect_no_worker(&doctor)?;
+    let json = ["\"own_charge\": {", "\"holder\": \"app/1\""];
+    billingctl(&cluster, "invoice get lost -o json", 0, &json).await?;
+
+    let charged = advised(&cluster, "found", "if there is one")?;
+    shell(&cluster, &charged.replace("PAYMENT_ID", "pay_0"))?.expect(0, &["PAID"])?;
+    let declined = answer_not_charged(&cluster, "lost", "n").await?;
+    declined.expect(1, &["app/1 was permitted", "not confirmed"])?;
+    let state = app.charge(&cluster, "lost", Fate::Charged).await?;
+    assert_eq!(state.reason(), ChargeReason::OutcomeUnknown);
+    let confirmed = answer_not_charged(&cluster, "lost", "y").await?;
+    confirmed.expect(0, &["PENDING", "needs no retry"])?;
+
+    for id in ["found", "lost"] {
+        let state = app.charge(&cluster, id, Fate::Charged).await?;
+        assert_eq!(state.reason(), ChargeReason::Paid);
+        assert_eq!(app.taken(id), [TOTAL]);
+        explain(&cluster, id)?;
+    }
+    let doctor = billingctl(&cluster, "doctor", 0, &["no invoice needs a person"]).await?;
+    expect_no_worker(&doctor)?;
+    cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_refund_is_advised_before_the_question_about_separate_money() -> Result<()> {
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    let app = Application::default();
+    // An id such as `pi_2` must not send the operator to Stripe.
+    for (id, second, cue) in [
+        ("renamed", "ch_1", "one payment under two names"),
+        ("twice", "pi_2", "otherwise refund 80.00 EUR"),
+    ] {
+        app.charge(&cluster, id, Fate::Charged).await?;
+        let key = format!("local.1.{id}");
+        cluster.client.report_charged(&key, second).await?;
+        follow(&cluster, id, cue, "PAID")?;
+    }
+
+    app.charge(&cluster, "keyed", Fate::ChargedWithoutId)
+        .await?;
+    let paid = "invoice paid keyed --reference pay_2 --amount 80.00";
+    billingctl(&cluster, paid, 0, &["REVIEW", "really separate money"]).await?;
+    follow(&cluster, "keyed", "one payment under two names", "PAID")?;
+
+    // The provider has taken 70 of 80, and the operator wants the rest.
+    let short = |_| async {
+        Ok(ChargeOutcome::Charged {
+            payment_id: "pay_short".to_owned(),
+            amount_minor: Some(7_000),
+        })
+    };
+    let charge = OwnCharge::new("short", TOTAL, "EUR", "cus-2");
+    cluster.client.charge_once(&charge, "app/1", short).await?;
+    ensure!(explain(&cluster, "short")?.contains("gives up the other 10.00 EUR"));
+    let paid = advised(&cluster, "short", "under a new reference")?;
+    follow(&cluster, "short", "collect the rest", "FAILED")?;
+    shell(&cluster, &paid.replace("AMOUNT", "70.00"))?.expect(0, &["10.00 EUR"])?;
+    follow(&cluster, "short", "For the operator: ", "PENDING")?;
+    let rest = charge.amount_minor(1_000);
+    let state = app
+        .charge_as(&cluster, "short", rest, Fate::Charged)
+        .await?;
+    assert_eq!(state.reason(), ChargeReason::Paid);
+    assert_eq!(app.taken("short"), [1_000]);
+    cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn begin_charges_after_a_retry_a_correction_or_a_missing_entry() -> Result<()> {
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    let app = Application::default();
+    app.charge(&cluster, "failed", Fate::DeclinedForGood)
+        .await?;
+    follow(&cluster, "failed", "once the customer can pay", "PENDING")?;
+    app.charge(&cluster, "failed", Fate::Charged).await?;
+    assert_eq!(app.taken("failed"), [TOTAL]);
+
+    app.charge(&cluster, "fee", Fate::Declined).await?;
+    let raised = bill("fee", 8_500);
+    let refused = app.charge_as(&cluster, "fee", raised.clone(), Fate::Charged);
+    let refused = format!("{:#}", refused.await.err().context("it was charged")?);
+    ensure!(refused.contains("--correct-attempted"), "{refused}");
+    correct_total(&cluster, "fee", 8_500)?;
+    let rest = raised.amount_minor(4_500);
+    let state = app.charge_as(&cluster, "fee", rest.clone(), Fate::Charged);
+    assert_eq!(state.await?.reason(), ChargeReason::OtherAmount);
+    for entry in [
+        "paid fee --reference T1 --amount 30.00",
+        "credit fee --reference C1 --amount 10.00",
+    ] {
+        billingctl(&cluster, &format!("invoice {entry}"), 0, &["PENDING"]).await?;
+    }
+    app.charge_as(&cluster, "fee", rest, Fate::Charged).await?;
+    assert_eq!(app.taken("fee"), [4_500]);
+    cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_attempt_with_keys_is_continued_and_a_cancellation_waits_for_it() -> Result<()> {
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    let app = Application::default();
+    let keyed = bill("inv", TOTAL).keys_honoured(Duration::from_secs(86_400));
+    app.charge_as(&cluster, "inv", keyed, Fate::ReplyLost)
+        .await?;
+    ensure!(explain(&cluster, "inv")?.contains("with the same key"));
+    let cancel = "invoice cancel inv --reason void";
+    billingctl(&cluster, cancel, 3, &["waits for that outcome"]).await?;
+    let charged = advised(&cluster, "inv", "if there is one")?;
+    shell(&cluster, &charged.replace("PAYMENT_ID", "pay_0"))?.expect(0, &["REVIEW"])?;
+    follow(&cluster, "inv", "otherwise refund 80.00 EUR", "CANCELLED")?;
+    cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reconcile_neither_misses_nor_repeats_an_applications_payment() -> Result<()> {
+    let test = TestBed::start(&["--create-payers", "all"]).await?;
+    let app = Application::default();
+    app.charge(&test.cluster, "elsewhere", Fate::Charged)
+        .await?;
+    // These two go through the workers' account, with the invoice in their metadata.
+    for (id, fate) in [("keyed", Fate::ChargedWithoutId), ("open", Fate::ReplyLost)] {
+        app.charge(&test.cluster, id, fate).await?;
+        let form = format!(
+            "amount={TOTAL}&currency=eur&customer=cus-1&payment_method=pm_card_visa&confirm=true&metadata[invoice_id]={id}"
+        );
+        test.post("/v1/payment_intents", &form).await?;
+    }
+    test.reconcile("--since yesterday --fix --wait 1s", &[])?;
+    for (id, paid) in [("elsewhere", TOTAL), ("keyed", TOTAL), ("open", 0)] {
+        let invoice = test.cluster.client.get_balance(id, false).await?;
+        assert_eq!(invoice.balance.context("no balance")?.paid_minor, paid);
+    }
+    Ok(())
+}
+
+/// Returns the manual's command for a step after a restore, for this invoice.
+fn restore_step(begins: &str, id: &str) -> Result<String> {
+    let (_, section) = BACKUP_PAGE
+        .split_once("### If applications charge by themselves")
+        .context("no such section")?;
+    let command = section
+        .split('`')
+        .find(|code| code.starts_with(&format!("billingctl {begins}")));
+    let command = command.with_context(|| format!("no step runs {begins}"))?;
+    Ok(command.replace(" ID ", &format!(" {id} ")))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_steps_after_a_restore_charge_each_invoice_once() -> Result<()> {
+    if !has_terminal() {
+        return Ok(());
+    }
+    let folder = tempfile::tempdir()?;
+    let mut options = one_node(folder.path());
+    options.bootstrap_flags = vec!["--ttl-max=5s".to_owned()];
+    let mut lost = Cluster::start(options).await?;
+    let app = Application::default();
+    for (id, fate) in [
+        ("open-paid", Fate::ReplyLost),
+        ("open-unpaid", Fate::RequestLost),
+        ("old", Fate::Charged),
+        ("old-keyed", Fate::ChargedWithoutId),
+        ("later", Fate::Declined),
+        ("raised", Fate::Declined),
+        ("never", Fate::Declined),
+        ("void", Fate::Declined),
+    ] {
+        app.charge(&lost, id, fate).await?;
+    }
+    back_up(&lost).await?;
+    for (id, fate) in [
+        ("later", Fate::Charged),
+        ("never", Fate::DeclinedForGood),
+        ("new", Fate::Charged),
+        ("new-never", Fate::DeclinedForGood),
+        ("new-unpaid", Fate::Declined),
+    ] {
+        app.charge(&lost, id, fate).await?;
+    }
+    correct_total(&lost, "raised", 8_500)?;
+    let raised = bill("raised", 8_500);
+    app.charge_as(&lost, "raised", raised.clone(), Fate::Charged)
+        .await?;
+    billingctl(&lost, "invoice cancel void --reason void", 0, &[]).await?;
+    lost.kill(1)?;
+
+    let mut cluster = restore(&lost, "restored").await?;
+    billingctl(&cluster, "doctor", 0, &["allow-charges --help"]).await?;
+    correct_total(&cluster, "raised", 8_500)?;
+    let payments = app.books.borrow().clone();
+    for (position, (id, minor)) in payments.iter().enumerate() {
+        let line = match id.as_str() {
+            "open-paid" => restore_step("charge resolve", id)?,
+            _ => restore_step("invoice paid", id)?.replace("80.00", &format!("{}.00", minor / 100)),
+        };
+        let line = line.replace("PAYMENT_ID", &format!("pay_{position}"));
+        shell(&cluster, &line)?.expect(0, &[])?;
+    }
+    // The seeming overpayment has stopped the customer's other invoices, and must pay none of them.
+    let share = advised(&cluster, "never", "may only repeat")?;
+    assert_eq!(share, "billingctl invoice explain old-keyed");
+    follow(&cluster, "old-keyed", "one payment under two names", "PAID")?;
+    let confirmed = answer_not_charged(&cluster, "open-unpaid", "y").await?;
+    confirmed.expect(0, &["PENDING"])?;
+    for id in ["never", "new-never", "void"] {
+        shell(&cluster, &restore_step("invoice cancel", id)?)?.expect(0, &["CANCELLED"])?;
+    }
+    shell(&cluster, &restore_step("cluster allow-charges", "")?)?.expect(0, &[])?;
+
+    for id in [
+        "open-paid",
+        "open-unpaid",
+        "old",
+        "old-keyed",
+        "later",
+        "new",
+        "new-unpaid",
+    ] {
+        let state = app.charge(&cluster, id, Fate::Charged).await?;
+        assert_eq!(state.reason(), ChargeReason::Paid, "{id}");
+        assert_eq!(app.taken(id), [TOTAL], "{id}");
+    }
+    app.charge_as(&cluster, "raised", raised, Fate::Charged)
+        .await?;
+    assert_eq!(app.taken("raised"), [8_500]);
+    for id in ["never", "new-never", "void"] {
+        let state = app.charge(&cluster, id, Fate::Charged).await?;
+        assert_eq!(state.reason(), ChargeReason::Cancelled, "{id}");
+        assert!(app.taken(id).is_empty(), "{id}");
+    }
+    billingctl(&cluster, "doctor", 0, &["no invoice needs a person"]).await?;
+
+    // The customer has a new card.
+    shell(&cluster, &restore_step("invoice requeue", "new-never")?)?.expect(0, &[])?;
+    app.charge(&cluster, "new-never", Fate::Charged).await?;
+    assert_eq!(app.taken("new-never"), [TOTAL]);
+    cluster.stop().await
+}
