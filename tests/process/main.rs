@@ -37,6 +37,7 @@ mod new_methods;
 mod node_setup;
 mod other_customers;
 mod own_advice;
+mod own_charge;
 mod package;
 mod page;
 mod pauses;

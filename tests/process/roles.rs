@@ -106,10 +106,9 @@ fn is_documented_for(role: &str, method: &str) -> bool {
         _ => &["reader", role],
     };
     rows.any(|row| {
-        included
-            .iter()
-            .any(|role| row.starts_with(&format!("| `{role}` |")))
-            && row.contains(&format!("`{method}`"))
+        let needed = row.split('|').nth(1).unwrap_or_default();
+        let is_included = |role: &str| included.contains(&role.trim_matches([' ', '`']));
+        needed.split(" and ").all(is_included) && row.contains(&format!("`{method}`"))
     })
 }
 

@@ -18,6 +18,7 @@ const GROWING: [&str; 6] = [
     "billing/v1/report.proto",
     "billing/v1/collection.proto",
     "billing/v1/node.proto",
+    "billing/v1/own_charge.proto",
 ];
 
 /// Adds the members of each message, enum and service. Of the files in `services_only`, it leaves

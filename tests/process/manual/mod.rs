@@ -31,6 +31,10 @@ const README: Page = Page {
     text: include_str!("../../../README.md"),
     charges: &["inv-7"],
 };
+const OWN_CHARGE: Page = Page {
+    text: include_str!("../../../docs/clients/own-charge.md"),
+    charges: &[],
+};
 const START: Page = Page {
     text: include_str!("../../../docs/start.md"),
     charges: &[
@@ -227,7 +231,7 @@ async fn check(dev_flags: &str, pages: &[Page]) -> Result<()> {
 #[tokio::test]
 async fn the_examples_run_in_the_order_of_the_pages() -> Result<()> {
     let flags = make_dev_flags(README.text).context("the README does not run `make dev`")?;
-    check(flags, &[README, START, HTTP, PYTHON, GRPC]).await
+    check(flags, &[README, OWN_CHARGE, START, HTTP, PYTHON, GRPC]).await
 }
 
 #[tokio::test]

@@ -1,0 +1,111 @@
+//! Runs the gRPC program of the manual as a reader would copy it, at a provider without keys.
+
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use billing_client::v1::InvoiceStatus;
+use billing_testkit::harness::{Cluster, TIMEOUT, wait_until};
+
+use crate::common::{billingctl, python_with, start_cluster, start_in};
+
+const PAGE: &str = include_str!("../../../docs/clients/grpc.md");
+const CHARGE_HERE: &str = "# Charge the customer here";
+/// The provider's books are a file, with one line for each charge.
+const CHARGE: &str = "print(permission.amount_minor, file=open('books', 'a'), flush=True) #";
+
+/// Runs the page's program with these replacements. It must exit with `code` and print `words`.
+async fn run_program(
+    cluster: &Cluster,
+    python: &str,
+    changes: &[(&str, &str)],
+    (code, words): (i32, &str),
+) -> Result<()> {
+    let blocks = PAGE
+        .split("```")
+        .filter_map(|block| block.strip_prefix("python"));
+    let mut program: String = blocks.collect();
+    let node = cluster.endpoint(1);
+    let nodes = (
+        "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103",
+        node.as_str(),
+    );
+    for (old, new) in changes.iter().chain([&nodes]) {
+        ensure!(program.contains(old), "the page lacks {old}");
+        program = program.replace(old, new);
+    }
+    let mut command = Command::new(python);
+    command.args(["-c", &program]).env("no_proxy", "127.0.0.1");
+    let mut process = start_in(cluster.folder(), "program", command)?;
+    process.expect_exit(code, &[words]).await
+}
+
+fn books(cluster: &Cluster) -> String {
+    fs::read_to_string(cluster.folder().join("books")).unwrap_or_default()
+}
+
+#[tokio::test]
+async fn a_second_instance_does_not_charge_after_the_first_has_died() -> Result<()> {
+    let Some(python) = python_with("grpc_reflection") else {
+        return Ok(());
+    };
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    let charge_and_die = CHARGE.replace(" #", "; sys.exit(9) #");
+    let short_lease = ("**invoice, ", "**invoice, ttl_ms=1000, ");
+    let first = [(CHARGE_HERE, charge_and_die.as_str()), short_lease];
+    run_program(&cluster, &python, &first, (9, "")).await?;
+    wait_until("the invoice is in REVIEW", TIMEOUT, async || {
+        let invoice = cluster.client.get_invoice("inv-30", false).await?;
+        Ok(invoice.status() == InvoiceStatus::Review)
+    })
+    .await?;
+
+    let refusal = (1, "python may have charged the customer");
+    run_program(&cluster, &python, &[(CHARGE_HERE, CHARGE)], refusal).await?;
+    assert_eq!(books(&cluster), "4900\n");
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_late_fee_is_not_charged_until_the_total_is_corrected() -> Result<()> {
+    let Some(python) = python_with("grpc_reflection") else {
+        return Ok(());
+    };
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    let declined = [
+        ("4900", "4400"),
+        (r#"charged={"payment_id": "pay_1"}"#, "declined={}"),
+    ];
+    run_program(
+        &cluster,
+        &python,
+        &declined,
+        (0, "the next attempt may begin in"),
+    )
+    .await?;
+    billingctl(&cluster, "invoice retry inv-30", 0, &[]).await?;
+
+    let with_fee = [(CHARGE_HERE, CHARGE)];
+    run_program(
+        &cluster,
+        &python,
+        &with_fee,
+        (1, "total_minor must be 4400"),
+    )
+    .await?;
+    assert_eq!(books(&cluster), "");
+
+    let corrected = "invoice_id,customer_id,amount_minor,currency\ninv-30,cus_42,4900,EUR\n";
+    fs::write(cluster.folder().join("fee.csv"), corrected)?;
+    billingctl(
+        &cluster,
+        "invoice submit fee.csv --correct-attempted",
+        0,
+        &[],
+    )
+    .await?;
+    run_program(&cluster, &python, &with_fee, (0, "the invoice is paid")).await?;
+    assert_eq!(books(&cluster), "4900\n");
+    billingctl(&cluster, "invoice get inv-30", 0, &["PAID", "49.00"]).await?;
+    cluster.stop().await
+}
