@@ -181,7 +181,7 @@ const fn own(settings: OwnChargeSettings) -> SearchConfig {
     }
 }
 
-/// No holder sends after its send window, so the wait alone protects "not charged".
+/// A holder sends only within its send window or its lease, so the wait alone protects "not charged".
 const fn punctual(mut settings: OwnChargeSettings) -> SearchConfig {
     settings.stalls = false;
     let config = without(own(settings), Rule::LastHolderStopped);
@@ -788,13 +788,18 @@ pub const SEARCHES: &[SearchConfig] = &[
     ),
     safe(
         "own/punctual",
-        "no holder sends after its send window, and no look-up checks that holders have stopped",
+        "holders send within their window or lease, and no look-up checks that they have stopped",
         punctual(OWN_SETTINGS),
     ),
     double(
         "own/not-charged-early",
         "the same, but not charged does not wait",
         without(punctual(OWN_SETTINGS), Rule::NotChargedWaits),
+    ),
+    double(
+        "own/wait-runs-once",
+        "the same, but the wait does not start again at the end of a lease",
+        without(punctual(OWN_SETTINGS), Rule::WaitStartsAgain),
     ),
     double(
         "own/holder-runs",
@@ -839,7 +844,7 @@ pub const SEARCHES: &[SearchConfig] = &[
     ),
     safe(
         "own-keys/punctual",
-        "no holder sends after its send window, and no look-up checks that holders have stopped",
+        "holders send within their window or lease, and no look-up checks that they have stopped",
         punctual(OWN_KEYS_SETTINGS),
     ),
     double(
@@ -859,8 +864,8 @@ pub const SEARCHES: &[SearchConfig] = &[
     ),
     double(
         "own-keys/outdated-look-up",
-        "not charged counts although another holder has followed its look-up",
-        without(OWN_KEYS, Rule::NotChargedNamesHolder),
+        "not charged does not wait for REVIEW, and another holder follows its look-up",
+        without(OWN_KEYS, Rule::NotChargedNeedsReview),
     ),
     double(
         "own-keys/long-stall",

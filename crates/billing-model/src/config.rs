@@ -136,8 +136,10 @@ pub enum Rule {
     FinalNeedsNoUnknown,
     /// "Not charged" and its look-up wait for the last send window and the time in flight.
     NotChargedWaits,
-    /// "Not charged" names the last holder, so it is refused if another one has followed.
-    NotChargedNamesHolder,
+    /// That wait starts again when a holder's lease ends, and when a holder reports "unknown".
+    WaitStartsAgain,
+    /// "Not charged" and its look-up wait for REVIEW, where no holder can continue the attempt.
+    NotChargedNeedsReview,
     /// The last holder has stopped before the look-up for "not charged".
     LastHolderStopped,
     /// All earlier holders of the attempt have stopped before that look-up too.
@@ -199,7 +201,8 @@ pub struct OwnChargeSettings {
     pub instances: usize,
     /// The provider honours keys for a limited time, and the callers state that time.
     pub keys: bool,
-    /// A holder may stall after it has checked the time, and send after its send window.
+    /// A holder may stall after it has checked the time, and send after both its send window and its
+    /// lease have ended.
     pub stalls: bool,
     /// Such a stall may last until the provider has forgotten the key.
     pub stalls_outlive_keys: bool,

@@ -44,6 +44,8 @@ pub struct Attempt {
     pub was_unknown: bool,
     /// The last send window and the time in flight are over.
     pub is_drained: bool,
+    /// The wait for a look-up is over. Unlike `is_drained`, it can start again without a permission.
+    pub is_wait_over: bool,
     /// Another send window and the time in flight no longer fit into the key's life.
     pub is_key_old: bool,
     /// The provider's ids that reports have named.
@@ -67,6 +69,7 @@ impl Attempt {
         self.holders = IdSet::default();
         self.last_holder = 0;
         self.was_unknown = false;
+        self.is_wait_over = false;
     }
 }
 
@@ -167,6 +170,7 @@ impl Ledger {
         attempt.holders.insert(id);
         attempt.last_holder = id;
         attempt.is_drained = false;
+        attempt.is_wait_over = false;
         self.used_ids.insert(id);
         self.lease = Some(id);
         Some(at)
@@ -207,14 +211,39 @@ impl Ledger {
     pub fn unknown(&mut self, at: usize) {
         let attempt = &mut self.attempts[at];
         attempt.was_unknown = attempt.is_unresolved();
+        self.start_wait_again(at);
+    }
+
+    /// Ends the lease, if one stands. Its holder may have sent a request until now.
+    pub fn end_lease(&mut self) {
+        if self.lease.take().is_some()
+            && let Some(at) = self.unresolved()
+        {
+            self.start_wait_again(at);
+        }
+    }
+
+    fn start_wait_again(&mut self, at: usize) {
+        if self.has(Rule::WaitStartsAgain) {
+            self.attempts[at].is_wait_over = false;
+        }
+    }
+
+    /// Whether the ledger answers that the outcome is unknown, and names no wait for a look-up.
+    pub fn invites_look_up(&self, at: usize) -> bool {
+        let attempt = &self.attempts[at];
+        attempt.is_unresolved()
+            && self.lease.is_none()
+            && (attempt.is_wait_over || !self.has(Rule::NotChargedWaits))
+            && (!self.may_continue(attempt) || !self.has(Rule::NotChargedNeedsReview))
     }
 
     /// Takes the result of a look-up that has found no payment. None: the ledger refuses it.
-    pub fn not_charged(&mut self, at: usize, stopped_holder: u8) -> Option<()> {
-        let attempt = self.attempts[at];
-        only_if(attempt.is_unresolved() && self.lease.is_none())?;
-        only_if(attempt.is_drained || !self.has(Rule::NotChargedWaits))?;
-        only_if(stopped_holder == attempt.last_holder || !self.has(Rule::NotChargedNamesHolder))?;
+    ///
+    /// The holders' names only tell the sender what to confirm. They cannot show that a look-up is
+    /// outdated, because one name can hold twice and an operator's confirmation has no names.
+    pub fn not_charged(&mut self, at: usize) -> Option<()> {
+        only_if(self.invites_look_up(at))?;
         self.attempts[at].end(AttemptState::NotCharged);
         Some(())
     }

@@ -72,9 +72,8 @@ pub struct OwnChargeState {
     ledger: Ledger,
     instances: [Instance; INSTANCES_MAX],
     books: [Books; ATTEMPTS],
-    /// A look-up has found no payment, and is not reported yet: its attempt, and the last holder
-    /// at that time.
-    empty_look_up: Option<(u8, u8)>,
+    /// A look-up has found no payment of this attempt, and is not reported yet.
+    empty_look_up: Option<u8>,
 }
 
 /// How a report names a payment.
@@ -176,7 +175,7 @@ impl OwnChargeState {
         let at = ledger.unresolved()?;
         let attempt = ledger.attempts[at];
         only_if(self.books[at].charges == 0)?;
-        only_if(attempt.is_drained || !ledger.has(Rule::NotChargedWaits))?;
+        only_if(ledger.invites_look_up(at))?;
         for (id, instance) in (0..).zip(&self.instances) {
             let rule = if id == attempt.last_holder {
                 Rule::LastHolderStopped
@@ -188,7 +187,7 @@ impl OwnChargeState {
                 only_if(!instance.is_in_flight || !ledger.has(Rule::InFlightCountsFromStop))?;
             }
         }
-        self.empty_look_up = Some((at as u8, attempt.last_holder));
+        self.empty_look_up = Some(at as u8);
         Some(())
     }
 }
@@ -196,6 +195,14 @@ impl OwnChargeState {
 impl OwnChargeModel {
     fn request_id(&self, who: usize) -> u8 {
         if self.settings.same_ids { 0 } else { who as u8 }
+    }
+
+    /// Whether the instance has a permission, and may still use it.
+    fn may_send(&self, state: &OwnChargeState, who: usize) -> bool {
+        let instance = state.instances[who];
+        let is_in_time = !state.ledger.attempts[usize::from(instance.attempt)].is_drained
+            || state.ledger.lease == Some(self.request_id(who));
+        instance.phase == Phase::Permitted && (is_in_time || self.settings.stalls)
     }
 
     /// Changes the state by one step. `None`: the step is not possible.
@@ -209,10 +216,8 @@ impl OwnChargeModel {
                 self.begin(state, who, is_repeat, is_answered)?;
             }
             Step::Send { who } => {
+                only_if(self.may_send(state, who))?;
                 let instance = &mut state.instances[who];
-                only_if(instance.phase == Phase::Permitted)?;
-                let attempt = state.ledger.attempts[usize::from(instance.attempt)];
-                only_if(!attempt.is_drained || self.settings.stalls)?;
                 instance.phase = Phase::Waiting;
                 instance.is_in_flight = true;
             }
@@ -242,11 +247,13 @@ impl OwnChargeModel {
                 only_if(state.ledger.attempts[at].was_unknown && state.books[at].charges == 0)?;
                 state.ledger.no_charge(at, Some(AttemptState::Closing));
             }
-            Step::LeaseEnds => state.ledger.lease = None,
+            Step::LeaseEnds => state.ledger.end_lease(),
             Step::Drains { at } => {
                 only_if(state.ledger.attempts[at].state != AttemptState::Unused)?;
                 only_if(!state.has_request_in_flight(at))?;
-                state.ledger.attempts[at].is_drained = true;
+                let attempt = &mut state.ledger.attempts[at];
+                attempt.is_drained = true;
+                attempt.is_wait_over = attempt.is_unresolved();
             }
             Step::KeyGrowsOld { at } => {
                 only_if(self.settings.keys)?;
@@ -256,13 +263,12 @@ impl OwnChargeModel {
             Step::KeyForgotten { at } => {
                 let attempt = state.ledger.attempts[at];
                 only_if(attempt.is_key_old && attempt.is_drained && state.books[at].charges > 0)?;
-                let is_stalled = |instance: &Instance| {
-                    instance.is_in_flight
-                        || (instance.phase == Phase::Permitted && self.settings.stalls)
+                let is_stalled = |who: usize| {
+                    usize::from(state.instances[who].attempt) == at && self.may_send(state, who)
                 };
-                only_if(
-                    self.settings.stalls_outlive_keys || !state.instances_of(at).any(is_stalled),
-                )?;
+                let may_arrive =
+                    state.has_request_in_flight(at) || (0..INSTANCES_MAX).any(is_stalled);
+                only_if(self.settings.stalls_outlive_keys || !may_arrive)?;
                 state.books[at].is_key_forgotten = true;
             }
             Step::ReportFound { at, charge, naming } => {
@@ -271,8 +277,8 @@ impl OwnChargeModel {
             }
             Step::FindsNothing => state.find_nothing()?,
             Step::ReportNotCharged => {
-                let (at, holder) = state.empty_look_up?;
-                state.ledger.not_charged(usize::from(at), holder)?;
+                let at = state.empty_look_up?;
+                state.ledger.not_charged(usize::from(at))?;
             }
         }
         state.ledger.update_review();
@@ -280,7 +286,7 @@ impl OwnChargeModel {
         let unresolved = state.ledger.unresolved();
         state
             .empty_look_up
-            .take_if(|(at, _)| Some(usize::from(*at)) != unresolved);
+            .take_if(|at| Some(usize::from(*at)) != unresolved);
         Some(())
     }
 
@@ -335,10 +341,9 @@ impl OwnChargeModel {
             Outcome::NotSent => state.ledger.no_charge(at, None),
             Outcome::Unknown => state.ledger.unknown(at),
         }
-        state
-            .ledger
-            .lease
-            .take_if(|holder| *holder == self.request_id(who));
+        if state.ledger.lease == Some(self.request_id(who)) {
+            state.ledger.end_lease();
+        }
         Some(())
     }
 
