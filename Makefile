@@ -228,7 +228,7 @@ endif
 sim-twice: sim-binary ## run each seed in two processes and compare the traces
 	@target/sim/billing-sim twice --scenario '$(SCENARIO)' --seeds '$(if $(filter command line,$(origin SEEDS)),$(SEEDS),4)' --first-seed '$(FIRST_SEED)'
 
-sim-events: ## checks that every kind of event occurs in a few seeds of the simulated shop
+sim-events: ## checks that every kind of event occurs in a few seeds of the simulated shop and of own charges
 	$(CARGO) $(TEST_RUNNER) --locked $(if $(NEXTEST),--cargo-profile,--profile) sim -p billing-sim --features sabotage --test smoke -- --ignored
 
 sim-canary: sim-binary ## switches off each safety rule in turn and checks that the recorded seed fails (SEARCH=20 looks for a seed where none is recorded)

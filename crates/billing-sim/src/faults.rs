@@ -24,7 +24,7 @@ pub enum Kind {
     Bridge,
     /// A client cannot reach the leader, but reaches the others.
     ClientCutOff,
-    /// A worker cannot reach the provider.
+    /// A worker or an application cannot reach the provider.
     ProviderCutOff,
     /// A node's process stops for some time.
     NodeStopped,
@@ -122,9 +122,19 @@ enum Heal {
 #[derive(Default)]
 pub struct Faults {
     due: Vec<(Duration, Heal)>,
+    /// The machines of an application that calls the provider itself.
+    instances: Vec<String>,
 }
 
 impl Faults {
+    /// Faults that treat these machines as callers, and also cut them off from the provider.
+    pub fn with_instances(names: &[&str]) -> Faults {
+        Faults {
+            due: Vec::new(),
+            instances: names.iter().map(|name| (*name).to_owned()).collect(),
+        }
+    }
+
     fn later(&mut self, world: &World, after: Duration, heal: Heal) {
         self.due.push((world.elapsed() + after, heal));
     }
@@ -218,6 +228,7 @@ impl Faults {
             .callers
             .values()
             .map(|caller| caller.machine.name.clone())
+            .chain(self.instances.iter().cloned())
             .collect();
         let clients: Vec<String> = workers.iter().chain(&callers).cloned().collect();
         let everybody: Vec<String> = world.machines().keys().cloned().collect();
@@ -259,9 +270,10 @@ impl Faults {
                 self.cut(world, &client, &node_name(node), lasts);
             }
             Kind::ProviderCutOff => {
-                let worker = world.random.pick(&workers)?;
+                let senders = [&workers[..], &self.instances[..]].concat();
+                let sender = world.random.pick(&senders)?;
                 let lasts = world.random.between_ms(500, 10_000);
-                self.cut(world, &worker, PROVIDER, lasts);
+                self.cut(world, &sender, PROVIDER, lasts);
             }
             Kind::NodeStopped => {
                 self.stop(world, &node_name(node?), false, 300, 12_000);
@@ -470,7 +482,15 @@ impl Faults {
         Some(Ok(()))
     }
 
-    fn stop(&mut self, world: &mut World, name: &str, suspended: bool, from_ms: u64, to_ms: u64) {
+    /// Stops a machine for a time between both bounds, unless it is stopped already.
+    pub fn stop(
+        &mut self,
+        world: &mut World,
+        name: &str,
+        suspended: bool,
+        from_ms: u64,
+        to_ms: u64,
+    ) {
         if world.machines()[name].clock.is_stopped() {
             return;
         }

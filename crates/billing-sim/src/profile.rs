@@ -100,6 +100,8 @@ pub struct Guarantees {
     /// A look-up without a result proves, after [`Guarantees::quiet_after_ms`], that nothing was
     /// charged.
     pub nothing_found_proves: bool,
+    /// All attempts are own charges, whose holders may report after the end of their leases.
+    pub late_reports_count: bool,
     pub valid_for: Duration,
     pub in_flight_max: Duration,
 }
@@ -205,6 +207,7 @@ pub fn guarantees(provider: Provider) -> Guarantees {
         clocks_keep_drift: true,
         sends_are_prompt: provider != Provider::Objects,
         nothing_found_proves: true,
+        late_reports_count: false,
         valid_for: VALID_FOR,
         in_flight_max: IN_FLIGHT_MAX,
     }

@@ -46,6 +46,8 @@ pub struct Lease {
 pub struct Attempt {
     pub key: IdempotencyKey,
     pub token: u64,
+    /// The tokens under which it was begun or continued before.
+    pub earlier_tokens: Vec<u64>,
     pub begun_at: ClusterTime,
     /// The earlier one of the stamp and the true time, because a deadline may be counted from
     /// either. `None`: the stamp was far ahead of the true time, and then the deadline depends on
@@ -172,6 +174,7 @@ impl Replay {
         let begun = record.key.clone().map(|key| Attempt {
             key,
             token: record.token.0,
+            earlier_tokens: Vec::new(),
             begun_at: record.at,
             begun_wall_ms: Some(record.wall.0)
                 .filter(|&wall| wall < true_wall_ms(seen) + AHEAD_MS)
@@ -203,6 +206,7 @@ impl Replay {
             AuditEvent::TakenOver => {
                 if let Some(attempt) = &mut invoice.attempt {
                     attempt.taken_over = true;
+                    attempt.earlier_tokens.push(attempt.token);
                     attempt.token = record.token.0;
                 }
             }

@@ -21,10 +21,9 @@ use crate::clock::{EPOCH_S, true_wall_ms};
 use crate::machines::caller::{Caller, CallerSettings};
 use crate::machines::node::{LEDGER, NodeMachine, NodeSettings};
 use crate::machines::operator::OperatorMachine;
-use crate::machines::other_ledger::OtherLedger;
 use crate::machines::provider::ProviderMachine;
 use crate::machines::worker::{Worker, WorkerSettings};
-use crate::machines::{Machine, OPERATOR, OTHER_LEDGER, caller_name, node_name, worker_name};
+use crate::machines::{Machine, OPERATOR, caller_name, node_name, worker_name};
 use crate::profile::{self, Guarantees, PROVIDER, Provider};
 use crate::properties::{
     self, FinalState, NamedProperty, NodeView, Observation, Property, PropertyResult, broken,
@@ -261,19 +260,23 @@ impl World {
             session_ttl: self.settings.worker_ttl,
             webhooks: self.settings.webhooks,
         };
-        let machine = self.machine(worker_name(number));
-        let worker = Arc::new(Worker::new(machine, settings, self.settings.gate()?));
-        add_host(&mut self.sim, &worker_name(number), &worker, Worker::run);
+        let gate = self.settings.gate()?;
+        let create = |machine| Ok(Worker::new(machine, settings, gate));
+        let worker = self.add_program(&worker_name(number), create, Worker::run)?;
         self.workers.insert(number, worker);
         Ok(())
     }
 
-    /// Adds a second ledger that charges through the same provider account.
-    pub fn add_other_ledger(&mut self) -> Result<Arc<OtherLedger>> {
-        let machine = self.machine(OTHER_LEDGER.to_owned());
-        let other = Arc::new(OtherLedger::new(machine, self.settings.gate()?)?);
-        add_host(&mut self.sim, OTHER_LEDGER, &other, OtherLedger::run);
-        Ok(other)
+    /// Adds a machine with the program that `create` returns. `run` is one process of it.
+    pub fn add_program<M: 'static, F: Future<Output = turmoil::Result> + 'static>(
+        &mut self,
+        name: &str,
+        create: impl FnOnce(Machine) -> Result<M>,
+        run: fn(Arc<M>) -> F,
+    ) -> Result<Arc<M>> {
+        let program = Arc::new(create(self.machine(name.to_owned()))?);
+        add_host(&mut self.sim, name, &program, run);
+        Ok(program)
     }
 
     fn add_caller(&mut self, number: u64) {
@@ -874,14 +877,12 @@ fn name_property(property: &str, verdict: PropertyResult) -> Result<()> {
 }
 
 /// Lets turmoil run the machine: `run` is one process, from its start to its end.
-fn add_host<M: 'static, F>(
+fn add_host<M: 'static, F: Future<Output = turmoil::Result> + 'static>(
     sim: &mut Sim<'static>,
     name: &str,
     machine: &Arc<M>,
     run: fn(Arc<M>) -> F,
-) where
-    F: Future<Output = turmoil::Result> + 'static,
-{
+) {
     let machine = machine.clone();
     sim.host(name, move || run(machine.clone()));
 }

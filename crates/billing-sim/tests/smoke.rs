@@ -98,9 +98,6 @@ fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
     const SEEDS: [u64; 8] = [117, 10, 110, 104, 7, 1, 3019, 3];
     /// Few seeds leave an invoice undisturbed, or have the rarer undos, questions and reasons.
     const STORIES: [u64; 9] = [45, 60, 61, 62, 63, 68, 80, 83, 84];
-    let folder = tempfile::tempdir()?;
-    let mut counts = BTreeMap::<String, u64>::new();
-    let trace = folder.path().join("trace");
     let mut runs: Vec<_> = SEEDS
         .into_iter()
         .chain(101..=125)
@@ -108,6 +105,23 @@ fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
         .collect();
     // After the first seed, which names all kinds.
     runs.splice(1..1, STORIES.map(|story| ("shop_stories", story)));
+    check_events(runs, "ends Paid")
+}
+
+#[test]
+#[ignore = "takes a minute without the optimizer: make sim-events"]
+fn every_kind_of_event_occurs_in_own_charges() -> Result<()> {
+    // `.ci/run` sweeps these seeds.
+    let runs = (1..=12).map(|seed| ("own_charges", seed));
+    check_events(runs.collect(), "LateReport")
+}
+
+/// Makes the runs in order, until every event that they count has occurred. `expected` is one of
+/// those events, so that a trace without counts fails.
+fn check_events(runs: Vec<(&str, u64)>, expected: &str) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut counts = BTreeMap::<String, u64>::new();
+    let trace = folder.path().join("trace");
     for (scenario, seed) in runs {
         let output = Command::new(env!("CARGO_BIN_EXE_billing-sim"))
             .args(["run", scenario, "--seed", &seed.to_string(), "--trace"])
@@ -121,7 +135,7 @@ fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
                 *counts.entry(event.to_owned()).or_default() += count.parse::<u64>()?;
             }
         }
-        if counts.contains_key("ends Paid") && counts.values().all(|count| *count > 0) {
+        if counts.contains_key(expected) && counts.values().all(|count| *count > 0) {
             return Ok(());
         }
     }

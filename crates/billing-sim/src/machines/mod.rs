@@ -25,7 +25,7 @@ pub const CLIENT_PORT: u16 = 7101;
 pub const OPERATOR: &str = "desk";
 pub const OTHER_LEDGER: &str = "other-ledger";
 /// The drift of clocks that callers and workers allow for.
-const DRIFT_DECLARED: f64 = 0.01;
+pub const DRIFT_DECLARED: f64 = 0.01;
 
 pub fn node_name(id: u64) -> String {
     format!("node-{id}")

@@ -1,4 +1,5 @@
-//! Changes that only the lease holder may make were made with the token of the current lease.
+//! Changes that only the lease holder may make were made with the token of the current lease. The
+//! outcome of an own charge may come later, but only from a holder of its attempt.
 
 use billing_core::{AuditEvent, FencingToken};
 
@@ -10,13 +11,19 @@ use crate::replay::RecordStep;
 pub struct StaleTokenRefused;
 
 impl Property for StaleTokenRefused {
-    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> PropertyResult {
+    fn step(&mut self, step: &RecordStep<'_>, guarantees: &Guarantees) -> PropertyResult {
         let may_decline_late = step
             .before
             .attempt
             .iter()
             .any(|attempt| attempt.withdrawn || attempt.was_pending);
+        let token = step.record.token.0;
+        let may_report_late = guarantees.late_reports_count
+            && step.before.attempt.as_ref().is_some_and(|attempt| {
+                attempt.token == token || attempt.earlier_tokens.contains(&token)
+            });
         let holders_only = match &step.record.what {
+            AuditEvent::NotCharged { .. } | AuditEvent::Unknown { .. } if may_report_late => false,
             // The ledger announces a need by itself.
             _ if step.record.person_needed().is_some() => false,
             // This decline ends no attempt, and can only delay the next one.

@@ -13,6 +13,7 @@ mod late_completion;
 mod lease_beliefs;
 mod long_outage;
 mod lost_writes;
+mod own_charges;
 mod pace;
 mod power_loss;
 mod proposals;
@@ -84,7 +85,7 @@ fn callers(count: u64) -> WorldSettings {
     }
 }
 
-pub const ALL: [Scenario; 42] = [
+pub const ALL: [Scenario; 43] = [
     scenario!(swarm),
     scenario!(swarm_changes),
     scenario!(swarm_restores),
@@ -131,4 +132,5 @@ pub const ALL: [Scenario; 42] = [
     scenario!(lease_beliefs, |_| callers(0)),
     scenario!(waits, |_| callers(0)),
     scenario!(tunnel, |_| callers(0)),
+    scenario!(own_charges),
 ];

@@ -62,7 +62,9 @@ enum LedgerFault {
 
 /// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
-    let other = world.add_other_ledger()?;
+    let gate = world.settings.gate()?;
+    let create = |machine| OtherLedger::new(machine, gate);
+    let other = world.add_program(OTHER_LEDGER, create, OtherLedger::run)?;
     let slow = world.random.below(2) == 0;
     world.provider.set_faults(Faults {
         delay_ms: if slow { 1..=2_000 } else { 1..=200 },
