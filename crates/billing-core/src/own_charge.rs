@@ -24,11 +24,26 @@ pub struct OwnAttempt {
     pub(crate) continued_until: Option<(ClusterTime, WallTime)>,
     /// A holder has reported that it does not know the outcome.
     pub(crate) was_unknown: bool,
+    /// A holder has reported after a person had ended the attempt without a charge. It opens again
+    /// as soon as no other attempt is unresolved.
+    pub(crate) is_contradicted: bool,
     /// The provider's id of a payment that was first recorded under the id derived from the key.
     pub(crate) payment_id: Option<Reference>,
 }
 
 impl OwnAttempt {
+    /// An attempt that has no holder yet.
+    pub(crate) fn new(request: RequestId) -> Self {
+        Self {
+            holders: Vec::with_capacity(1),
+            request,
+            continued_until: None,
+            was_unknown: false,
+            is_contradicted: false,
+            payment_id: None,
+        }
+    }
+
     /// Names the processes that may have sent the key, separated by commas.
     pub(crate) fn holder_names(&self) -> String {
         let names: Vec<&str> = self.holders.iter().map(HolderId::as_str).collect();
@@ -115,9 +130,10 @@ impl fmt::Display for OwnChargeState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OwnChargeView {
-    /// All holders of the newest attempt, separated by commas. Empty: no attempt has begun.
+    /// All holders of the unresolved or else the newest attempt, separated by commas. Empty: no
+    /// attempt has begun.
     pub holder: String,
-    /// The provider honours the key of the newest attempt.
+    /// The provider honours the key of that attempt.
     pub has_keys: bool,
     /// The provider's id of that attempt's payment, if the payment is recorded under its key.
     pub payment_id: Option<Reference>,

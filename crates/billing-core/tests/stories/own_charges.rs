@@ -264,6 +264,110 @@ fn a_holder_that_charges_after_all_makes_a_listed_overpayment() {
 }
 
 #[test]
+fn a_holders_late_unknown_opens_the_attempt_that_a_person_has_ended() {
+    check(
+        "
+        from release 6
+          0s  ana asks inv of 80                          => L.1.inv of 80 within 60000 ms, token 1
+         30s  leader tick                                 => done
+        360s  ben finishes inv/1 none stopped ana         => not before 0 ms
+        361s  ana finishes inv/1 unknown token 1          => unknown: L.1.inv of ana, look up in 300000 ms
+        361s  case of inv                                 => question
+        362s  ben asks inv of 80 keys 1d                  => unknown: L.1.inv of ana, look up in 299000 ms
+        661s  ben finishes inv/1 none stopped ana         => not before 0 ms
+        661s  ben asks inv of 80                          => L.2.inv of 80 within 60000 ms, token 2
+    ",
+    );
+}
+
+#[test]
+fn a_holders_late_unknown_is_a_question_also_after_the_next_attempt() {
+    check(
+        "
+        from release 6
+          0s  ana asks one of 80                          => L.1.one of 80 within 60000 ms, token 1
+          0s  ana asks two of 80                          => L.1.two of 80 within 60000 ms, token 2
+          0s  ana asks lost of 80                         => L.1.lost of 80 within 60000 ms, token 3
+         30s  leader tick                                 => done
+        360s  ben finishes one/1 none stopped ana         => not before 0 ms
+        360s  ben asks one of 80                          => L.2.one of 80 within 60000 ms, token 4
+        360s  ben finishes one/2 charged id pay_1 token 4 => paid by pay_1
+        360s  ana finishes one/1 unknown token 1          => unknown: L.1.one of ana, look up in 300000 ms
+        360s  step of one                                 => ResolveAttempt 0
+        360s  ben finishes two/1 none stopped ana         => not before 0 ms
+        360s  ben asks two of 80                          => L.2.two of 80 within 60000 ms, token 5
+        360s  ana finishes two/1 unknown token 2          => held by ben
+        360s  ben finishes two/2 charged id pay_2 token 5 => unknown: L.1.two of ana, look up in 300000 ms
+        360s  ben finishes lost/1 none stopped ana        => not before 0 ms
+        360s  ben asks lost of 80                         => L.2.lost of 80 within 60000 ms, token 6
+        360s  ana finishes lost/1 unknown token 3         => held by ben
+        360s  ben finishes lost/2 declined never token 6  => unknown: L.1.lost of ana, look up in 300000 ms
+        660s  clerk resolves one/1 not charged confirmed  => PAID
+        660s  ben finishes lost/1 none stopped ana        => needs a person: FAILED
+        660s  op resolves two/1 charged pay_3             => REVIEW
+              alarm: two pay_3: charged a second time
+        660s  step of two                                 => Refund 80, pay_3
+    ",
+    );
+}
+
+#[test]
+fn a_holders_payment_under_a_struck_id_opens_the_attempt_again() {
+    check(
+        "
+        from release 6
+         0s  ana asks inv of 80                 => L.1.inv of 80 within 60000 ms, token 1
+        40s  ben finishes inv/1 charged         => paid by L.1.inv
+        41s  op strikes L.1.inv of inv          => FAILED
+        42s  ben finishes inv/1 charged         => needs a person: FAILED
+        43s  ana finishes inv/1 charged token 1 => unknown: L.1.inv of ana, look up in 317000 ms
+        44s  op retries inv                     => refused: attempt 1 of invoice inv is still open
+        45s  op resolves inv/1 charged pay_1    => PAID
+    ",
+    );
+}
+
+#[test]
+fn one_payment_stays_one_whichever_report_names_it_first() {
+    check(
+        "
+        from release 6
+         0s  ana asks one of 80                          => L.1.one of 80 within 60000 ms, token 1
+        40s  op records transfer pay_1 of 80 on one      => REVIEW
+        41s  ben finishes one/1 charged id pay_1         => paid by pay_1
+        42s  ana finishes one/1 charged token 1          => paid by pay_1
+        42s  balance of one                              => PAID, owed 80, paid 80
+        50s  ana asks two of 80                          => L.1.two of 80 within 60000 ms, token 2
+        51s  ana finishes two/1 charged token 2          => paid by L.1.two
+        52s  ben finishes two/1 charged id pay_2         => paid by pay_2
+        53s  op records transfer pay_2 of 80 on two      => PAID
+        53s  balance of two                              => PAID, owed 80, paid 80
+        54s  op records refund re_1 of 5 from pay_2 on two => PAID
+        60s  op submits lost of 80                       => submitted
+        61s  ana finishes lost/1 charged token 9         => needs a person: REVIEW
+             alarm: lost L.1.lost: charged under an attempt that was not open
+        62s  ben finishes lost/1 charged id pay_3        => needs a person: REVIEW
+        62s  balance of lost                             => REVIEW, owed 80, paid 80
+    ",
+    );
+}
+
+#[test]
+fn a_payment_of_a_declined_attempt_is_a_question_beside_other_payments() {
+    check(
+        "
+        from release 6
+         0s  op records transfer T1 of 30 on inv awaiting anyone => WAITING
+         1s  ana asks inv of 80 charging 50       => L.2.inv of 50 within 60000 ms, token 1
+         2s  ana finishes inv/2 declined token 1  => not before 60000 ms
+         3s  ben finishes inv/2 charged id pay_1  => needs a person: REVIEW
+             alarm: inv pay_1: charged under an attempt that was not open
+         3s  step of inv                          => ConfirmOrStrike 50, pay_1
+    ",
+    );
+}
+
+#[test]
 fn a_late_payment_stops_the_next_attempt_whose_holder_can_still_report() {
     check(
         "
@@ -360,6 +464,7 @@ fn another_total_is_refused_until_its_owner_or_an_operator_corrects_it() {
           0s  ana finishes inv/1 declined token 1 => not before 60000 ms
          60s  ana asks inv of 49                  => refused: total_minor must be 44, as recorded for invoice inv. If the invoice has changed, correct it under the same id with `billingctl invoice submit --correct-attempted` or StateDebts
          60s  op states inv of 47                 => refused: invoice inv was submitted with amount_minor 44, not 47; only its owner can correct it, under the same id
+         60s  ana asks inv of 44 to cus-2         => refused: customer_id must be cus-1, as recorded for invoice inv. If another customer owes it, correct it under the same id with StateDebts
          61s  op states inv of 47 late            => corrected
          62s  app states inv of 49 replacing 2    => corrected
          63s  ben asks inv of 44                  => refused: total_minor must be 49, as recorded for invoice inv. If the invoice has changed, correct it under the same id with `billingctl invoice submit --correct-attempted` or StateDebts

@@ -106,6 +106,7 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         record: &RecordEntry,
     ) -> Result<Reply, Rejection> {
+        let record = &*invoice.with_recorded_ids(record);
         match record.kind {
             EntryKind::Payment => self.record_payment(invoice, record),
             EntryKind::Transfer => self.record_transfer(invoice, record),

@@ -443,6 +443,7 @@ impl Ledger {
         if fails && invoice.phase == Phase::Ready {
             self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
         }
+        self.reopen_contradicted_attempt(invoice);
     }
 
     /// Stores the decline of the unresolved attempt with the requested payment method, so that a

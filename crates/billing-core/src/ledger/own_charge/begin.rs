@@ -26,8 +26,8 @@ impl Ledger {
     /// States the invoice if it is new, and replies with a permission or with the reason why the
     /// caller gets none. A permission comes with the lease and an open attempt.
     ///
-    /// Refuses an invoice that workers charge, another total, currency or customer than the recorded
-    /// one, a stale token, and a request id whose lease has ended.
+    /// Refuses an invoice that workers charge, another total, currency or customer than the
+    /// recorded one, a stale token, and a request id whose lease has ended.
     pub(crate) fn begin_own_charge(&mut self, begin: &BeginOwnCharge) -> Result<Reply, Rejection> {
         let id = &begin.invoice;
         let known = self.invoice(id);
@@ -66,8 +66,8 @@ impl Ledger {
 
     /// Refuses a token that does not hold the lease, and a request that cannot get a new lease.
     ///
-    /// A request id is good for one lease. A delayed copy of a Begin would otherwise open an attempt
-    /// that no client waits for.
+    /// A request id is good for one lease. A delayed copy of a Begin would otherwise open an
+    /// attempt that no client waits for.
     fn check_own_lease(&self, begin: &BeginOwnCharge) -> Result<(), Rejection> {
         let invoice = &begin.invoice;
         match &begin.lease {
@@ -188,11 +188,8 @@ impl Ledger {
         let extension = &mut invoice.change_attempt().extension;
         let own = extension.own.get_or_insert_with(|| {
             Box::new(OwnAttempt {
-                holders: Vec::with_capacity(1),
-                request: begin.request,
                 continued_until: self.continued_until(&begin.times),
-                was_unknown: false,
-                payment_id: None,
+                ..OwnAttempt::new(begin.request)
             })
         });
         own.request = begin.request;
@@ -266,6 +263,9 @@ fn check_same_debt(
     let way = match invoice.phase {
         Phase::Paid => "It is paid, so charge only a further debt, under an id of its own",
         Phase::Cancelled => "It is cancelled",
+        _ if field == "customer_id" => {
+            "If another customer owes it, correct it under the same id with StateDebts"
+        }
         Phase::Ready | Phase::Failed | Phase::Review(_) => {
             "If the invoice has changed, correct it under the same id with `billingctl invoice \
              submit --correct-attempted` or StateDebts"

@@ -111,8 +111,8 @@ impl Ledger {
         }
     }
 
-    /// Records a holder's word that its request was declined or not sent. That ends the attempt only
-    /// if no other request with the key can exist. `next.counted` is false for "not sent".
+    /// Records a holder's word that its request was declined or not sent. That ends the attempt
+    /// only if no other request with the key can exist. `next.counted` is false for "not sent".
     fn record_no_charge(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -167,16 +167,24 @@ impl Ledger {
         finish: &FinishOwnCharge,
         detail: Option<Detail>,
     ) -> Result<(), Rejection> {
-        if invoice.attempt_of_holder(finish)?.is_unresolved() {
+        let number = finish.key.number;
+        let attempt = invoice.attempt_of_holder(finish)?;
+        if matches!(
+            attempt.state,
+            AttemptState::Settled | AttemptState::Declined
+        ) {
+            return Ok(());
+        }
+        if attempt.is_unresolved() {
             let attempt = invoice.change_attempt();
             attempt.note_holder_ran_until(self.scalars.now);
             if let Some(own) = &mut attempt.extension.own {
                 own.was_unknown = true;
             }
-            let what = AuditEvent::Unknown { detail };
-            let number = Some(finish.key.number);
-            self.append_audit(what, Some(&invoice.id), finish.token, number);
         }
+        let what = AuditEvent::Unknown { detail };
+        self.append_audit(what, Some(&invoice.id), finish.token, Some(number));
+        self.contradict_person(invoice, number);
         Ok(())
     }
 
@@ -224,8 +232,8 @@ impl Ledger {
     }
 
     /// Refuses a look-up without a payment while the invoice is leased, or a request may still
-    /// succeed. Returns what the sender must confirm: the names of the attempt's holders, and for how
-    /// many seconds they must have been stopped.
+    /// succeed. Returns what the sender must confirm: the names of the attempt's holders, and for
+    /// how many seconds they must have been stopped.
     fn check_no_request_runs(&self, invoice: &Invoice) -> Result<(String, u64), Rejection> {
         let attempt = invoice.require_unresolved_attempt()?;
         if invoice.lease.is_some() {
@@ -295,7 +303,7 @@ impl Invoice {
     /// Like `own_attempt`, and refuses a token that cannot be one of its holders'.
     fn attempt_of_holder(&self, finish: &FinishOwnCharge) -> Result<&Attempt, Rejection> {
         let attempt = self.own_attempt(finish)?;
-        if (attempt.opened_by..=attempt.token).contains(&finish.token) {
+        if attempt.was_permitted_to(finish.token) {
             Ok(attempt)
         } else {
             let bound = "that of the permission, with all of its digits. Without a permission, \

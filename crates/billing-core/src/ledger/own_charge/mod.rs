@@ -8,8 +8,10 @@
 //! - `state.rs` says why a caller gets none.
 //! - `finish.rs` records outcomes, and ends attempts that have not charged.
 //! - `payment.rs` makes one payment of all reports that an attempt has charged.
+//! - `reopen.rs` asks again where a holder's late report contradicts a person.
 
 mod begin;
 mod finish;
 mod payment;
+mod reopen;
 mod state;

@@ -1,15 +1,18 @@
 //! Makes one payment of all reports that an own attempt has charged the customer, and asks an
 //! operator where those reports contradict each other.
 
+use std::borrow::Cow;
+
 use crate::command::{Charged, FinishOwnCharge, OwnPayment, RecordEntry};
 use crate::entry::EntryKind;
-use crate::ids::{AttemptNumber, FencingToken, IdempotencyKey, Reference};
+use crate::ids::{AttemptNumber, FencingToken, IdempotencyKey, Reference, RequestId};
 use crate::journal::{Doubt, FactKind};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Invoice};
+use crate::ledger::record::state::{Attempt, Invoice, Proof};
+use crate::own_charge::OwnAttempt;
 use crate::rejection::Rejection;
 use crate::reply::AttemptState;
 
@@ -35,9 +38,22 @@ impl Ledger {
             token: finish.token,
             as_outcome: true,
         };
+        let before = invoice.attempt(number).map(|attempt| attempt.state);
         self.record_outcome(invoice, keyed, &charged)?;
-        if let Some(contradicted) = invoice.payment_contradicted_by(number, &charged) {
-            self.question_payment(invoice, contradicted);
+        let contradicted = match before {
+            None => {
+                invoice.change().adopt_lost_attempt(number);
+                None
+            }
+            // Its only holder has said that it has not charged.
+            Some(AttemptState::Declined) => invoice.payment_of_attempt(number).cloned(),
+            Some(_) => None,
+        };
+        if let Some(payment) = contradicted.or(invoice.payment_contradicted_by(number, &charged)) {
+            self.question_payment(invoice, payment);
+        } else if (invoice.attempt(number)).is_some_and(|own| own.was_permitted_to(finish.token)) {
+            // An operator may have struck this id, so that the report has recorded nothing.
+            self.contradict_person(invoice, number);
         }
         Ok(())
     }
@@ -90,9 +106,7 @@ impl Ledger {
         if first != derived || own.payment_id.is_some() {
             return reported;
         }
-        let attempts = &mut invoice.change().attempts;
-        let attempt = attempts.iter_mut().find(|known| known.number == number);
-        if let Some(own) = attempt.and_then(|attempt| attempt.extension.own.as_mut()) {
+        if let Some(own) = invoice.change().own_attempt_mut(number) {
             own.payment_id = Some(reported);
         }
         first
@@ -116,8 +130,45 @@ impl Ledger {
 impl Invoice {
     /// Returns the first payment of this attempt that still counts.
     pub(super) fn payment_of_attempt(&self, number: AttemptNumber) -> Option<&Reference> {
+        let mut references = self.charges.iter().map(|charge| &charge.reference);
         let charge = self.charges.iter().find(|charge| charge.number == number);
-        charge.map(|charge| &charge.reference)
+        charge.map(|charge| &charge.reference).or_else(|| {
+            // A payment that was first recorded without its key has a number of its own.
+            let Some(Proof::Charged { reference }) = &self.attempt(number)?.proof else {
+                return None;
+            };
+            references.find(|counted| *counted == reference)
+        })
+    }
+
+    /// Makes an own attempt of one that only its payment has shown, because a restore has lost it.
+    /// Further reports with its key then join that payment.
+    fn adopt_lost_attempt(&mut self, number: AttemptNumber) {
+        if let Some(attempt) = (self.attempts.iter_mut()).find(|known| known.number == number) {
+            attempt.extension.own = Some(Box::new(OwnAttempt::new(RequestId::new([0; 16]))));
+        }
+    }
+
+    /// Returns the entry with the ids under which the ledger has its payment. A payment that was
+    /// first reported without an id stays under the derived one, and people use the provider's.
+    pub(crate) fn with_recorded_ids<'a>(&self, record: &'a RecordEntry) -> Cow<'a, RecordEntry> {
+        let named = record.kind.payment().unwrap_or(&record.id);
+        let has_id = |own: &OwnAttempt| own.payment_id.as_ref() == Some(named);
+        let recorded = (self.attempts.iter())
+            .find(|attempt| attempt.own().is_some_and(has_id))
+            .and_then(|attempt| self.payment_of_attempt(attempt.number));
+        let Some(recorded) = recorded.cloned() else {
+            return Cow::Borrowed(record);
+        };
+        let mut record = record.clone();
+        match &mut record.kind {
+            EntryKind::Payment | EntryKind::Transfer => record.id = recorded,
+            EntryKind::Refund { payment, .. } | EntryKind::Dispute { payment } => {
+                *payment = recorded
+            }
+            EntryKind::CreditNote => {}
+        }
+        Cow::Owned(record)
     }
 
     /// Whether this is an own attempt that has a payment already. A payment with another id may be
@@ -136,7 +187,10 @@ impl Invoice {
     ) -> Option<Reference> {
         let recorded = (self.charges.iter())
             .find(|charge| charge.reference == report.reference)
-            .or_else(|| self.charges.iter().find(|charge| charge.number == number))?;
+            .or_else(|| {
+                let payment = self.payment_of_attempt(number)?;
+                (self.charges.iter()).find(|charge| charge.reference == *payment)
+            })?;
         let currency = recorded.currency.or(self.currency());
         let is_other_sum = (report.amount.is_some() && report.amount != recorded.amount)
             || (report.currency.is_some() && report.currency != currency);

@@ -117,12 +117,19 @@ impl Invoice {
 
     /// Returns what clients see of the invoice's own charges, or None if it has none.
     pub(crate) fn own_charge_view(&self) -> Option<OwnChargeView> {
-        let newest = self.attempts.iter().rev().find_map(Attempt::own);
+        let attempts = self.attempts.iter().rev();
+        let newest = (self.unresolved_attempt().into_iter().chain(attempts)).find_map(Attempt::own);
         self.has_own_charges().then(|| OwnChargeView {
             holder: newest.map(OwnAttempt::holder_names).unwrap_or_default(),
             has_keys: newest.is_some_and(|own| own.continued_until.is_some()),
             payment_id: newest.and_then(|own| own.payment_id.clone()),
         })
+    }
+
+    /// Returns the fields of the own attempt `number` for a change.
+    pub(super) fn own_attempt_mut(&mut self, number: AttemptNumber) -> Option<&mut OwnAttempt> {
+        let attempt = (self.attempts.iter_mut()).find(|attempt| attempt.number == number)?;
+        attempt.extension.own.as_deref_mut()
     }
 
     /// Names the first payment, by the provider's id if a later report has brought that.
@@ -142,6 +149,11 @@ impl Attempt {
         self.extension.own.as_deref()
     }
 
+    /// Whether this token can be that of one of the attempt's holders.
+    pub(super) fn was_permitted_to(&self, token: FencingToken) -> bool {
+        token != FencingToken::NONE && (self.opened_by..=self.token).contains(&token)
+    }
+
     /// Returns when this own attempt needs a person unless a lease stands: as soon as no holder can
     /// continue it. Returns None if it is no own attempt.
     pub(crate) fn own_review_at(&self) -> Option<ClusterTime> {
@@ -150,8 +162,8 @@ impl Attempt {
         Some(until)
     }
 
-    /// Notes that a holder of this own attempt has run until now. It may have sent its request after
-    /// the send window, so the time in flight starts again.
+    /// Notes that a holder of this own attempt has run until now. It may have sent its request
+    /// after the send window, so the time in flight starts again.
     pub(crate) fn note_holder_ran_until(&mut self, now: ClusterTime) {
         if self.own().is_some() {
             self.not_after = self.not_after.max(now);

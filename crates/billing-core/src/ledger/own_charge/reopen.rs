@@ -1,0 +1,57 @@
+//! Opens an own attempt again that a person has ended without a charge, because a holder's late
+//! report shows that it may have charged after all.
+
+use crate::ids::AttemptNumber;
+use crate::ledger::Ledger;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Attempt, Phase};
+use crate::reply::{AttemptState, ReviewReason};
+
+impl Ledger {
+    /// Notes a holder's word that attempt `number` may have charged. Does nothing unless a person
+    /// has ended that attempt, by "not charged" or by striking its payment.
+    pub(super) fn contradict_person(&mut self, invoice: &mut InvoiceHandle, number: AttemptNumber) {
+        let is_ended_by_person = |attempt: &Attempt| attempt.state == AttemptState::Cancelled;
+        if invoice.attempt(number).is_some_and(is_ended_by_person) {
+            if let Some(own) = invoice.change().own_attempt_mut(number) {
+                own.is_contradicted = true;
+            }
+            self.reopen_contradicted_attempt(invoice);
+        }
+    }
+
+    /// Asks for the outcome of a contradicted attempt. An invoice has only one unresolved attempt,
+    /// so this waits for the end of a newer one.
+    pub(crate) fn reopen_contradicted_attempt(&mut self, invoice: &mut InvoiceHandle) {
+        let is_contradicted = |attempt: &Attempt| {
+            attempt.state == AttemptState::Cancelled
+                && attempt.own().is_some_and(|own| own.is_contradicted)
+        };
+        let Some(at) = invoice.attempts.iter().position(is_contradicted) else {
+            return;
+        };
+        if invoice.unresolved_attempt().is_some() {
+            return;
+        }
+        let was_chargeable = invoice.phase == Phase::Ready;
+        let changed = invoice.change();
+        // The journal lets the invoice return to PAID or CANCELLED after the answer.
+        changed.open_journal();
+        let attempt = &mut changed.attempts[at];
+        attempt.state = AttemptState::Open;
+        attempt.proof = None;
+        attempt.note_holder_ran_until(self.scalars.now);
+        if !was_chargeable {
+            // The answer must not permit a charge that only an operator could start before.
+            attempt.extension.wait_after_decline = Some(None);
+        }
+        if let Some(own) = &mut attempt.extension.own {
+            own.continued_until = None;
+            own.was_unknown = true;
+            own.is_contradicted = false;
+        }
+        if !matches!(invoice.phase, Phase::Review(_)) {
+            self.put_in_review(invoice, ReviewReason::Unanswered);
+        }
+    }
+}
