@@ -53,7 +53,7 @@ pub(crate) fn note(view: &InvoiceView) -> String {
         ));
     }
     if view.attempt_outdated {
-        notes.push("the amount has changed, so a worker cancels the open charge".to_owned());
+        notes.push("the amount has changed since the open charge began".to_owned());
     }
     if !view.struck_references.is_empty() {
         notes.push(format!(

@@ -13,7 +13,7 @@ use billing_core::{
     RequestId, RetryInMs, TtlMs, ValidForMs, fit_line,
 };
 
-use crate::convert::{amount_from_wire, amount_or_none, amount_to_wire, in_field, value_or_none};
+use crate::convert::{amount_from_wire, amount_to_wire, in_field, value_or_none};
 use crate::v1::begin_response::Answer;
 use crate::v1::finish_request::{Declined, Outcome};
 use crate::v1::{self, ChargeReason};
@@ -36,7 +36,7 @@ impl TryFrom<&v1::BeginRequest> for BeginOwnCharge {
             customer: CustomerId::new(&request.customer_id)?,
             total,
             currency: Currency::new(&request.currency)?,
-            amount: amount_or_none(request.amount_minor)?.unwrap_or(total),
+            amount: (request.amount_minor.map(amount_from_wire).transpose()?).unwrap_or(total),
             request: RequestId::from_slice(&request.request_id)?,
             is_repeat: request.repeat,
             lease,
@@ -77,7 +77,7 @@ impl TryFrom<&v1::FinishRequest> for FinishOwnCharge {
         let outcome = match &request.outcome {
             Some(Outcome::Charged(charged)) => OwnOutcome::Charged(OwnPayment {
                 id: Reference::new(charged.payment_id.trim()).ok(),
-                amount: amount_or_none(charged.amount_minor)?,
+                amount: charged.amount_minor.map(amount_from_wire).transpose()?,
                 currency: value_or_none(&charged.currency, Currency::new)?,
             }),
             Some(Outcome::Declined(declined)) => decline(declined)?,
@@ -258,6 +258,25 @@ mod tests {
             outcome_of(Some(Outcome::Declined(Declined::default()))),
             OwnOutcome::Declined { code, retry }
         );
+    }
+
+    #[test]
+    fn an_amount_of_zero_does_not_stand_for_the_total() {
+        let amount_of = |amount_minor| {
+            let request = v1::BeginRequest {
+                invoice_id: "inv".into(),
+                total_minor: 80,
+                currency: "EUR".into(),
+                customer_id: "cus".into(),
+                amount_minor,
+                holder: "ana".into(),
+                request_id: vec![7; 16],
+                ..v1::BeginRequest::default()
+            };
+            BeginOwnCharge::try_from(&request).map(|begin| begin.amount.get())
+        };
+        assert_eq!(amount_of(None), Ok(80));
+        assert_eq!(amount_of(Some(0)).unwrap_err().field, "amount_minor");
     }
 
     #[test]

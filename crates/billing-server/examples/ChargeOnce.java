@@ -148,6 +148,7 @@ public class ChargeOnce {
     static Map<String, Object> charge(String invoiceId, String key, long amountMinor) throws Exception {
         Map<String, Object> fields = Map.of("invoice_id", invoiceId, "amount_minor", amountMinor, "reference", key);
         Answer answer = post(System.getenv("PROVIDER_URL") + "/charges", null, fields, 20);
+        // `get` suits only flat answers. Read a real provider's answer with a JSON library.
         String id = answer.get("id");
         String code = answer.get("code");
         if (answer.status == 200 && id != null) return Map.of("outcome", "charged", "payment_id", id);

@@ -36,9 +36,9 @@ pub struct Settings {
           value_parser = host_and_port)]
     pub raft_listen: String,
 
-    /// Address for the web UI, leases over HTTP, /metrics, /livez and /readyz, or `off`. By default
-    /// the address for clients with its port + 1000, if that port is free. With --insecure, the
-    /// default address serves neither the web UI nor leases
+    /// Address for the web UI, leases and charges over HTTP, /metrics, /livez and /readyz, or
+    /// `off`. By default the address for clients with its port + 1000, if that port is free. With
+    /// --insecure, the default address serves no web UI, leases or charges
     #[arg(long, value_name = "HOST:PORT", env = "BILLINGD_HTTP_LISTEN")]
     pub http_listen: Option<HttpListen>,
 

@@ -113,7 +113,8 @@ impl Client {
         reply.value.state.ok_or_else(|| missing("state"))
     }
 
-    /// Renews the lease with the TTL that it has, until the cluster refuses. `left` is its time left.
+    /// Renews the lease with the TTL that it has, until the cluster refuses. `left` is its time
+    /// left.
     async fn keep_renewing(self, invoice_id: String, token: FencingToken, mut left: Duration) {
         loop {
             let pause = (left / RENEWALS_PER_TTL).max(RENEWAL_PAUSE_MIN);

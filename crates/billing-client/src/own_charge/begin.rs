@@ -95,8 +95,8 @@ impl Client {
         if_known(reply.await)?.ok_or_else(|| needs_upgrade(method))
     }
 
-    /// Gets the permission that an unanswered Begin may have caused, and reports it as not sent. The
-    /// invoice would otherwise need a person. Returns false if the cluster has not answered.
+    /// Gets the permission that an unanswered Begin may have caused, and reports it as not sent.
+    /// The invoice would otherwise need a person. Returns false if the cluster has not answered.
     async fn take_begin_back(self, mut request: v1::BeginRequest) -> bool {
         request.repeat = true;
         let limit = Duration::from_millis(OWN_TTL_MS);

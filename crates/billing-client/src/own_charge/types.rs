@@ -42,7 +42,7 @@ impl OwnCharge {
 
     /// Names the amount to charge, if less than the total is due. It must be exactly what is due.
     pub fn amount_minor(mut self, amount_minor: i64) -> Self {
-        self.request.amount_minor = amount_minor;
+        self.request.amount_minor = Some(amount_minor);
         self
     }
 
@@ -227,18 +227,20 @@ impl ChargeOutcome {
             Outcome::Unknown(unknown)
         };
         match self {
-            // Zero would record the permission's amount, although the caller has said otherwise.
+            // The cluster would refuse this report.
             Self::Charged {
-                amount_minor: Some(..=0),
-                ..
-            } => unknown("the application has reported a charge of no positive amount"),
+                payment_id,
+                amount_minor: Some(amount @ ..=0),
+            } => unknown(&format!(
+                "the payment {payment_id} was reported with the amount {amount}"
+            )),
             Self::Charged {
                 payment_id,
                 amount_minor,
             } => {
                 let mut charged = Charged::default();
                 charged.payment_id = payment_id.clone();
-                charged.amount_minor = amount_minor.unwrap_or(0);
+                charged.amount_minor = *amount_minor;
                 Outcome::Charged(charged)
             }
             Self::Declined { code, retry_in } => {
@@ -282,8 +284,8 @@ pub enum ChargeError {
     /// The function has not run. The cluster has refused the invoice, or could not be reached.
     #[error("nothing was charged: {0}")]
     NotBegun(Failure),
-    /// The cluster has not confirmed the report, so the invoice needs a person. Keep the key and the
-    /// outcome: [`Client::report_charged`] takes a payment at any time.
+    /// The cluster has not confirmed the report, so the invoice needs a person. Keep the key and
+    /// the outcome: [`Client::report_charged`] takes a payment at any time.
     #[error("the outcome {outcome:?} of attempt {key} is not recorded: {failure}")]
     NotReported {
         /// The key of the attempt.

@@ -22,16 +22,6 @@ use super::{
 /// so it equals the currency of no call, row or payment.
 const NO_CURRENCY: &str = "ZZZ";
 
-/// Returns the node's note, without its promise of a worker for an application's own charge.
-fn note(message: &v1::InvoiceBalance, sent: &str) -> String {
-    let collection = message.collection.as_ref();
-    if collection.is_some_and(|collection| collection.own_charge.is_some()) {
-        sent.replace(", so a worker cancels the open charge", "")
-    } else {
-        sent.to_owned()
-    }
-}
-
 impl From<v1::InvoiceBalance> for InvoiceFacts {
     fn from(message: v1::InvoiceBalance) -> InvoiceFacts {
         let no_invoice = v1::GetInvoiceResponse::default();
@@ -74,7 +64,7 @@ impl From<v1::InvoiceBalance> for InvoiceFacts {
             row_closed: message.row_closed,
             stop_reason: StopReason::from_number(message.stop_reason),
             named_step: message.next_step.as_ref().map(StepFacts::from),
-            note: note(&message, &invoice.note),
+            note: invoice.note.clone(),
             reason: invoice.reason.clone(),
             message,
         }

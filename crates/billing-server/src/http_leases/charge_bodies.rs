@@ -108,7 +108,7 @@ pub struct FinishRequest {
     code: Option<Value>,
     /// With `declined` and `not_sent`: the wait before the next attempt. Default: a minute that
     /// doubles with each decline, or ten seconds after `not_sent`.
-    retry_in_ms: Option<u64>,
+    retry_in_ms: Option<f64>,
     /// With `declined`: no further attempt follows, and the invoice needs a person.
     never: Option<bool>,
     /// With `not_sent` and `unknown`: why. The audit log keeps it, so send no personal data and no
@@ -169,7 +169,7 @@ fn random_uuid(text: &str) -> Option<[u8; 16]> {
 }
 
 /// Returns the value for the gRPC message, in which zero stands for the default. Refuses a stated
-/// zero: a caller that has computed an amount of 0 must not charge or record the total.
+/// zero, because the caller does not mean the default.
 fn zero_if_unset<T: Default + PartialEq>(field: &str, value: Option<T>) -> Result<T, Problem> {
     match value {
         Some(value) if value == T::default() => Err(invalid_field(field)),
@@ -214,7 +214,7 @@ impl TryFrom<BeginRequest> for v1::BeginRequest {
         begin.total_minor = request.total_minor;
         begin.currency = request.currency;
         begin.customer_id = request.customer_id;
-        begin.amount_minor = zero_if_unset("amount_minor", request.amount_minor)?;
+        begin.amount_minor = request.amount_minor;
         begin.holder = request.holder;
         begin.request_id = request_id.to_vec();
         begin.repeat = request.repeat.unwrap_or(false);
@@ -232,13 +232,14 @@ impl TryFrom<FinishRequest> for v1::FinishRequest {
     type Error = Problem;
 
     fn try_from(request: FinishRequest) -> Result<Self, Problem> {
-        // A stated zero asks for the shortest wait, and not for the default.
-        let retry_in_ms = request.retry_in_ms.map_or(0, |ms| ms.max(1));
+        // A stated zero asks for the shortest wait, and not for the default. A random wait has
+        // decimal places, and the cast saturates.
+        let retry_in_ms = request.retry_in_ms.map_or(0, |ms| (ms as u64).max(1));
         let outcome = match request.outcome.unwrap_or(Outcome::Unknown) {
             Outcome::Charged => {
                 let mut charged = Charged::default();
                 charged.payment_id = payment_id(request.payment_id);
-                charged.amount_minor = zero_if_unset("amount_minor", request.amount_minor)?;
+                charged.amount_minor = request.amount_minor;
                 charged.currency = request.currency.unwrap_or_default();
                 finish_request::Outcome::Charged(charged)
             }
