@@ -108,14 +108,15 @@ async fn a_script_gets_the_charge_and_a_private_folder_and_json_has_stdout_to_it
         [ $(date +%s) -lt $BILLING_SEND_BY ] && {CHARGED}"
     );
     let endpoint = shop.cluster.endpoint(1);
-    let line = format!("billingctl --endpoints {endpoint} -o json charge run a {INVOICE} -- sh -c");
+    let invoice = INVOICE.replace("cus_42", "Müller");
+    let line = format!("billingctl --endpoints {endpoint} -o json charge run a {invoice} -- sh -c");
     let finished = run(command(&line)?.arg(script).current_dir(&shop.folder))?;
     let json: Value = serde_json::from_str(&finished.expect(0, &[])?)?;
     assert_eq!(json["outcome"], "charged");
     assert_eq!(json["state"]["reason"], "PAID");
     assert_eq!(json["state"]["payment_id"], "pay_a");
     let seen = shop.read("seen");
-    let is_right = seen.starts_with("cus_42 EUR 700 ") && seen.ends_with(".1.a\n");
+    let is_right = seen.starts_with("Müller EUR 700 ") && seen.ends_with(".1.a\n");
     ensure!(is_right, "{seen}");
     ensure!(!Path::new(&shop.read("folder")).exists());
     Ok(())
@@ -206,6 +207,10 @@ async fn a_script_that_cannot_start_is_not_sent_and_a_wrong_line_begins_nothing(
         (
             format!("charge run b {INVOICE} --amount 49 -- true"),
             "decimal places",
+        ),
+        (
+            format!("charge run b {INVOICE} --amount 49,000 -- true"),
+            "two readings",
         ),
         ("lease acquire b --".to_owned(), "no command follows"),
     ] {

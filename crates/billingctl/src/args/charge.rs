@@ -3,12 +3,9 @@
 use std::{ffi::OsString, time::Duration};
 
 use billing_core::Currency;
-use clap::{
-    Args, Subcommand,
-    builder::{NonEmptyStringValueParser, TypedValueParser},
-};
+use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 
-use super::shared::{Limit, Read, customer, timeout};
+use super::shared::{Limit, Read, timeout};
 
 const RUN_EXAMPLES: &str = "\
 Outcomes:
@@ -82,7 +79,9 @@ pub enum Charge {
     },
     /// Record the outcome of a charge that the cluster does not know. Audited.
     ///
-    /// First search the provider's records for exactly the key that `charge list` shows.
+    /// First search the provider's records for exactly the key that `charge list` shows. If an
+    /// application has charged by itself, search for any payment of the invoice. --not-charged then
+    /// asks in a terminal whether that application's process has stopped.
     ///
     /// --not-charged is refused while a worker holds the lease, and as long as a request under the
     /// key may still succeed. A search before that time proves nothing: search again, then repeat
@@ -154,7 +153,7 @@ pub struct Run {
     #[arg(long, value_name = "CODE", value_parser = currency)]
     pub currency: Currency,
     /// Your id of the customer.
-    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new().map(customer))]
+    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     pub customer: String,
     /// The amount to charge, if less than the total is due. It must be exactly what is due.
     #[arg(long, value_name = "AMOUNT")]

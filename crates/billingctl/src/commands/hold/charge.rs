@@ -6,8 +6,9 @@ use std::{
 };
 
 use billing_client::{ChargeError, ChargeOutcome, ChargeResult, Client, OwnCharge};
+use billing_core::Currency;
 use billing_proto::{Failure, v1::ChargeReason};
-use billing_sheets::typed_amount;
+use billing_sheets::{customer_id, typed_amount};
 use tokio::sync::oneshot;
 
 use super::{default_holder, listen, script, witness::Arrivals};
@@ -52,7 +53,7 @@ pub async fn run(mut context: Context<'_, '_>, run: Run) -> Result<Exit, Problem
 
 fn own_charge(run: &Run) -> Result<OwnCharge, Problem> {
     let minor = |flag: &str, text: &str| {
-        typed_amount(text, run.currency)
+        unattended_amount(text, run.currency)
             .map(|minor| i64::try_from(minor).unwrap_or(i64::MAX))
             .map_err(|why| Problem::failed(format!("{flag}: {why}"), ""))
     };
@@ -60,7 +61,15 @@ fn own_charge(run: &Run) -> Result<OwnCharge, Problem> {
         return Err(Problem::failed("the command after -- is empty", ""));
     }
     let total = minor("--total", &run.total)?;
-    let mut charge = OwnCharge::new(&run.invoice_id, total, run.currency.as_str(), &run.customer);
+    // The ledger gets the id as `invoice submit` encodes it, and the script gets it as it is.
+    let customer = customer_id(&run.customer)
+        .map_err(|why| Problem::failed(format!("--customer: {why}"), ""))?;
+    let mut charge = OwnCharge::new(
+        &run.invoice_id,
+        total,
+        run.currency.as_str(),
+        customer.as_str(),
+    );
     if let Some(amount) = &run.amount {
         charge = charge.amount_minor(minor("--amount", amount)?);
     }
@@ -77,6 +86,21 @@ fn own_charge(run: &Run) -> Result<OwnCharge, Problem> {
         charge = charge.keys_honoured(honoured);
     }
     Ok(charge)
+}
+
+/// Reads an amount that no person sees before it is charged. So it refuses `49,000`, which a
+/// column with three decimal places writes for 49.
+fn unattended_amount(text: &str, currency: Currency) -> Result<u64, String> {
+    let marks = text.matches(['.', ',']).count();
+    let places = (text.split_once(','))
+        .map(|(_, rest)| rest.chars().take_while(char::is_ascii_digit).count());
+    if marks == 1 && places == Some(3) {
+        return Err(format!(
+            "amount {} has two readings: write it without a comma",
+            quoted(text)
+        ));
+    }
+    typed_amount(text, currency)
 }
 
 /// Gets the permission, runs the script, and reports its outcome.
