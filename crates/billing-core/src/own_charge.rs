@@ -135,6 +135,6 @@ pub struct OwnChargeView {
     pub holder: String,
     /// The provider honours the key of that attempt.
     pub has_keys: bool,
-    /// The provider's id of that attempt's payment, if the payment is recorded under its key.
+    /// The provider's id of the newest attempt's payment, if that is recorded under its key.
     pub payment_id: Option<Reference>,
 }

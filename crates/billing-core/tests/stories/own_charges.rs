@@ -328,6 +328,72 @@ fn a_holders_payment_under_a_struck_id_opens_the_attempt_again() {
 }
 
 #[test]
+fn an_attempt_that_opens_again_stops_further_holders_and_keeps_waits() {
+    check(
+        "
+        from release 6
+          0s  ana asks keyed                                => L.1.keyed of 500 within 60000 ms, token 1
+          0s  ana asks never                                => L.1.never of 500 within 60000 ms, token 2
+          0s  ana asks later                                => L.1.later of 500 within 60000 ms, token 3
+         30s  leader tick                                   => done
+        360s  ben finishes keyed/1 none stopped ana         => not before 0 ms
+        360s  ben asks keyed keys 1d                        => L.2.keyed of 500 within 60000 ms, token 4
+        360s  ben finishes never/1 none stopped ana         => not before 0 ms
+        360s  ben asks never                                => L.2.never of 500 within 60000 ms, token 5
+        360s  ben finishes never/2 declined never token 5   => needs a person: FAILED
+        360s  ben finishes later/1 none stopped ana         => not before 0 ms
+        360s  ben asks later                                => L.2.later of 500 within 60000 ms, token 6
+        360s  ben finishes later/2 declined wait 1d token 6 => not before 86400000 ms
+        360s  ana finishes keyed/1 unknown token 1          => held by ben
+        360s  ana finishes never/1 unknown token 2          => unknown: L.1.never of ana, look up in 300000 ms
+        360s  ana finishes never/1 declined token 2         => unknown: L.1.never of ana, look up in 300000 ms
+        360s  ana finishes later/1 unknown token 3          => unknown: L.1.later of ana, look up in 300000 ms
+        660s  cyd asks keyed keys 1d                        => unknown: L.2.keyed of ben, look up in 300000 ms
+        660s  cyd finishes never/1 none stopped ana         => needs a person: FAILED
+        660s  cyd finishes later/1 none stopped ana         => not before 86400000 ms
+    ",
+    );
+}
+
+#[test]
+fn the_newer_attempts_payment_does_not_answer_for_the_older_one() {
+    check(
+        "
+        from release 6
+          0s  ana asks inv of 80                  => L.1.inv of 80 within 60000 ms, token 1
+         30s  leader tick                         => done
+        360s  ben finishes inv/1 none stopped ana => not before 0 ms
+        360s  ben asks inv of 80                  => L.2.inv of 80 within 60000 ms, token 2
+        360s  ben finishes inv/2 charged token 2  => paid by L.2.inv
+        360s  cyd finishes inv/2 charged id pay_2 => paid by pay_2
+        360s  ana finishes inv/1 unknown token 1  => unknown: L.1.inv of ana, look up in 300000 ms
+        360s  cyd finishes inv/1 charged id pay_2 => unknown: L.1.inv of ana, look up in 300000 ms
+        360s  balance of inv                      => REVIEW, owed 80, paid 80
+    ",
+    );
+}
+
+#[test]
+fn a_strike_takes_the_payment_and_its_providers_id_from_the_attempt() {
+    check(
+        "
+        from release 6
+         0s  ana asks one of 80                     => L.1.one of 80 within 60000 ms, token 1
+        40s  op records transfer pay_1 of 80 on one => REVIEW
+        41s  ben finishes one/1 charged id pay_1    => paid by pay_1
+        42s  op strikes pay_1 of one                => FAILED
+        60s  ana finishes one/1 unknown token 1     => unknown: L.1.one of ana, look up in 300000 ms
+        60s  ana asks two of 80                     => L.1.two of 80 within 60000 ms, token 2
+        91s  ben finishes two/1 charged             => paid by L.1.two
+        92s  ben finishes two/1 charged id pay_2    => paid by pay_2
+        93s  op strikes L.1.two of two              => FAILED
+       120s  ana finishes two/1 unknown token 2     => unknown: L.1.two of ana, look up in 300000 ms
+       121s  ben finishes two/1 charged id pay_9    => paid by pay_9
+    ",
+    );
+}
+
+#[test]
 fn one_payment_stays_one_whichever_report_names_it_first() {
     check(
         "

@@ -227,6 +227,7 @@ impl Invoice {
             .iter()
             .find(|charge| charge.reference == *reference)?
             .number;
+        self.strike_from_own_attempt(reference, evidence);
         self.charges.retain(|charge| charge.reference != *reference);
         let made_another = self.charges.iter().any(|charge| charge.number == number);
         let attempt = self

@@ -137,9 +137,11 @@ impl Ledger {
             retryable: next.retry_in.is_some(),
         });
         let proof = record_decline(invoice, token, Finality::SoleSend, decline);
-        if next.counted {
-            // The wait also holds if a look-up ends the attempt, or its amount has changed.
-            invoice.change_attempt().extension.wait_after_decline = Some(next.retry_in);
+        // The wait also holds if a look-up ends the attempt, or its amount has changed. No later
+        // decline takes a "never" back.
+        let wait = &mut invoice.change_attempt().extension.wait_after_decline;
+        if next.counted && *wait != Some(None) {
+            *wait = Some(next.retry_in);
         }
         if reason.is_some() || invoice.notes.is_some() {
             invoice.change().notes_mut().reason = reason.clone();

@@ -5,13 +5,13 @@ use std::borrow::Cow;
 
 use crate::command::{Charged, FinishOwnCharge, OwnPayment, RecordEntry};
 use crate::entry::EntryKind;
-use crate::ids::{AttemptNumber, FencingToken, IdempotencyKey, Reference, RequestId};
+use crate::ids::{AttemptNumber, Evidence, FencingToken, IdempotencyKey, Reference, RequestId};
 use crate::journal::{Doubt, FactKind};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Invoice, Proof};
+use crate::ledger::record::state::{Attempt, Charge, Invoice, Proof};
 use crate::own_charge::OwnAttempt;
 use crate::rejection::Rejection;
 use crate::reply::AttemptState;
@@ -95,12 +95,15 @@ impl Ledger {
         number: AttemptNumber,
         reported: Reference,
     ) -> Reference {
+        if let Some(recorded) = invoice.recorded_id_of(&reported) {
+            return recorded.clone();
+        }
         let own = invoice.attempt(number).and_then(Attempt::own);
         let (Some(own), Some(first)) = (own, invoice.payment_of_attempt(number).cloned()) else {
             return reported;
         };
         let derived = derived_id(&self.own_key(invoice, number));
-        if reported == derived || own.payment_id.as_ref() == Some(&reported) {
+        if reported == derived {
             return first;
         }
         if first != derived || own.payment_id.is_some() {
@@ -149,15 +152,42 @@ impl Invoice {
         }
     }
 
+    /// Returns the derived id of the payment that a later report has named by this id of the
+    /// provider.
+    fn recorded_id_of(&self, named: &Reference) -> Option<&Reference> {
+        let has_id = |own: &OwnAttempt| own.payment_id.as_ref() == Some(named);
+        let attempt = (self.attempts.iter()).find(|attempt| attempt.own().is_some_and(has_id))?;
+        self.payment_of_attempt(attempt.number)
+    }
+
+    /// Takes a payment that is about to be struck from its own attempt, together with the provider's
+    /// id for it. Without another payment, the attempt ends.
+    pub(crate) fn strike_from_own_attempt(&mut self, reference: &Reference, evidence: &Evidence) {
+        let Some(at) = self.attempts.iter().position(|attempt| {
+            attempt.own().is_some() && self.payment_of_attempt(attempt.number) == Some(reference)
+        }) else {
+            return;
+        };
+        let attempt = &mut self.attempts[at];
+        if let Some(own) = &mut attempt.extension.own {
+            own.payment_id = None;
+        }
+        let is_another =
+            |charge: &Charge| charge.number == attempt.number && charge.reference != *reference;
+        if !self.charges.iter().any(is_another) {
+            attempt.state = AttemptState::Cancelled;
+            attempt.proof = Some(Proof::Struck {
+                reference: reference.clone(),
+                evidence: evidence.clone(),
+            });
+        }
+    }
+
     /// Returns the entry with the ids under which the ledger has its payment. A payment that was
     /// first reported without an id stays under the derived one, and people use the provider's.
     pub(crate) fn with_recorded_ids<'a>(&self, record: &'a RecordEntry) -> Cow<'a, RecordEntry> {
         let named = record.kind.payment().unwrap_or(&record.id);
-        let has_id = |own: &OwnAttempt| own.payment_id.as_ref() == Some(named);
-        let recorded = (self.attempts.iter())
-            .find(|attempt| attempt.own().is_some_and(has_id))
-            .and_then(|attempt| self.payment_of_attempt(attempt.number));
-        let Some(recorded) = recorded.cloned() else {
+        let Some(recorded) = self.recorded_id_of(named).cloned() else {
             return Cow::Borrowed(record);
         };
         let mut record = record.clone();

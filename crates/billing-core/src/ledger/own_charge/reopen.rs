@@ -1,7 +1,7 @@
 //! Opens an own attempt again that a person has ended without a charge, because a holder's late
 //! report shows that it may have charged after all.
 
-use crate::ids::AttemptNumber;
+use crate::ids::{AttemptNumber, RetryInMs};
 use crate::ledger::Ledger;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Phase};
@@ -21,7 +21,7 @@ impl Ledger {
     }
 
     /// Asks for the outcome of a contradicted attempt. An invoice has only one unresolved attempt,
-    /// so this waits for the end of a newer one.
+    /// so this waits for the end of a newer one, which gets no further holder.
     pub(crate) fn reopen_contradicted_attempt(&mut self, invoice: &mut InvoiceHandle) {
         let is_contradicted = |attempt: &Attempt| {
             attempt.state == AttemptState::Cancelled
@@ -31,9 +31,17 @@ impl Ledger {
             return;
         };
         if invoice.unresolved_attempt().is_some() {
+            if let Some(newer) = &mut invoice.change_attempt().extension.own {
+                newer.continued_until = None;
+            }
             return;
         }
-        let was_chargeable = invoice.phase == Phase::Ready;
+        // The answer must not shorten a wait, or permit a charge that only an operator could start.
+        let wait_ms = self.scalars.now.ms_until(invoice.next_try);
+        let wait = match invoice.phase {
+            Phase::Ready => (wait_ms > 0).then(|| Some(RetryInMs::nearest(wait_ms))),
+            _ => Some(None),
+        };
         let changed = invoice.change();
         // The journal lets the invoice return to PAID or CANCELLED after the answer.
         changed.open_journal();
@@ -41,10 +49,7 @@ impl Ledger {
         attempt.state = AttemptState::Open;
         attempt.proof = None;
         attempt.note_holder_ran_until(self.scalars.now);
-        if !was_chargeable {
-            // The answer must not permit a charge that only an operator could start before.
-            attempt.extension.wait_after_decline = Some(None);
-        }
+        attempt.extension.wait_after_decline = wait;
         if let Some(own) = &mut attempt.extension.own {
             own.continued_until = None;
             own.was_unknown = true;

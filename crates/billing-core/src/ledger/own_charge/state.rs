@@ -119,10 +119,13 @@ impl Invoice {
     pub(crate) fn own_charge_view(&self) -> Option<OwnChargeView> {
         let attempts = self.attempts.iter().rev();
         let newest = (self.unresolved_attempt().into_iter().chain(attempts)).find_map(Attempt::own);
+        let paid = (self.attempts.iter().rev())
+            .filter(|attempt| self.payment_of_attempt(attempt.number).is_some())
+            .find_map(Attempt::own);
         self.has_own_charges().then(|| OwnChargeView {
             holder: newest.map(OwnAttempt::holder_names).unwrap_or_default(),
             has_keys: newest.is_some_and(|own| own.continued_until.is_some()),
-            payment_id: newest.and_then(|own| own.payment_id.clone()),
+            payment_id: paid.and_then(|own| own.payment_id.clone()),
         })
     }
 
