@@ -11,7 +11,7 @@ use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use crate::{facts::Facts, table::RELEASES};
 
 /// These files have `non_exhaustive` messages and enums, which may grow.
-const GROWING: [&str; 6] = [
+const GROWING: [&str; 7] = [
     "billing/v1/journal.proto",
     "billing/v1/debt.proto",
     "billing/v1/balance.proto",

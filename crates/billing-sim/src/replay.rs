@@ -68,6 +68,10 @@ pub struct Attempt {
 pub struct Invoice {
     pub lease: Option<Lease>,
     pub attempt: Option<Attempt>,
+    /// The attempts that a person has ended.
+    pub resolved: Vec<Attempt>,
+    /// Those of them whose holder has reported unknown since. They open again.
+    contradicted: Vec<Attempt>,
     pub object: Option<ObjectId>,
     /// The payments and transfers that count.
     pub charges: Vec<String>,
@@ -260,8 +264,17 @@ impl Replay {
             }
             AuditEvent::Declined { proven: true, .. }
             | AuditEvent::NotCharged { proven: true, .. }
-            | AuditEvent::LookedUpNone { counts: true }
-            | AuditEvent::Resolved { .. } => invoice.attempt = None,
+            | AuditEvent::LookedUpNone { counts: true } => invoice.attempt = None,
+            AuditEvent::Resolved { .. } => invoice.resolved.extend(invoice.attempt.take()),
+            AuditEvent::Unknown { .. } if !own => {
+                let is_named = |ended: &&Attempt| Some(&ended.key) == record.key.as_ref();
+                let named = invoice.resolved.iter().find(is_named);
+                invoice.contradicted.extend(named.cloned());
+            }
+            AuditEvent::PutInReview { .. } if invoice.attempt.is_none() => {
+                invoice.attempt = invoice.contradicted.pop();
+                invoice.closed = true;
+            }
             AuditEvent::WithdrawalAsked { .. } => {
                 // A withdrawal opens an attempt of its own when none is open.
                 let attempt = invoice.attempt.take().or(begun);

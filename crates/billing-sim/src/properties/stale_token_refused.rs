@@ -19,9 +19,9 @@ impl Property for StaleTokenRefused {
             .any(|attempt| attempt.withdrawn || attempt.was_pending);
         let token = step.record.token.0;
         let may_report_late = guarantees.late_reports_count
-            && step.before.attempt.as_ref().is_some_and(|attempt| {
-                attempt.token == token || attempt.earlier_tokens.contains(&token)
-            });
+            && (step.before.attempt.iter().chain(&step.before.resolved))
+                .filter(|attempt| Some(&attempt.key) == step.record.key.as_ref())
+                .any(|attempt| attempt.token == token || attempt.earlier_tokens.contains(&token));
         let holders_only = match &step.record.what {
             AuditEvent::NotCharged { .. } | AuditEvent::Unknown { .. } if may_report_late => false,
             // The ledger announces a need by itself.

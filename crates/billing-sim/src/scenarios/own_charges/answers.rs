@@ -23,7 +23,7 @@ pub async fn answer_as_application(
     if !company.is_answered_by(Answerer::Application, debt) {
         return;
     }
-    let (event, reported) = match company.look_up(debt, state.wait_ms) {
+    let (event, reported) = match company.look_up(debt, &state.key, state.wait_ms) {
         Some(Finding::Charged(payment_id)) => (
             Event::ApplicationFoundCharge,
             client.report_charged(&state.key, &payment_id).await,
@@ -88,7 +88,8 @@ async fn answer_as_operator(
     if !company.is_answered_by(Answerer::Operator, debt) {
         return;
     }
-    let (event, word) = match company.look_up(debt, attempt.look_up_in_ms) {
+    let (event, word) = match company.look_up(debt, &attempt.idempotency_key, attempt.look_up_in_ms)
+    {
         Some(Finding::Charged(reference)) => {
             let charged = Charged {
                 reference,

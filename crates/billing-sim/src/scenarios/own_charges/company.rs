@@ -76,6 +76,7 @@ pub enum Event {
     ContinuedWithKey,
     SentAfterWindow,
     LateReport,
+    UnknownAfterNotCharged,
     FunctionFailed,
     FunctionPanicked,
     FunctionCancelled,
@@ -89,7 +90,7 @@ pub enum Event {
 }
 
 impl Event {
-    const ALL: [Event; 17] = [
+    const ALL: [Event; 18] = [
         Event::KilledAfterChargeWithKeys,
         Event::KilledAfterChargeWithoutKeys,
         Event::PermissionFromRepeatedBegin,
@@ -97,6 +98,7 @@ impl Event {
         Event::ContinuedWithKey,
         Event::SentAfterWindow,
         Event::LateReport,
+        Event::UnknownAfterNotCharged,
         Event::FunctionFailed,
         Event::FunctionPanicked,
         Event::FunctionCancelled,
@@ -114,6 +116,7 @@ impl Event {
 #[derive(Clone)]
 pub struct FunctionCall {
     pub invoice: String,
+    key: String,
     pub token: u64,
     pub entered_at: Duration,
     /// None: the function still runs, so it may still send.
@@ -186,10 +189,11 @@ impl Company {
     }
 
     /// Notes that the charge function runs until the result is dropped.
-    pub fn enter_function(&self, debt: &Debt, token: u64) -> RunningFunction<'_> {
+    pub fn enter_function(&self, debt: &Debt, key: &str, token: u64) -> RunningFunction<'_> {
         let mut state = self.state.lock();
         state.calls.push(FunctionCall {
             invoice: debt.id.clone(),
+            key: key.to_owned(),
             token,
             entered_at: self.record.now(),
             ended_at: None,
@@ -214,16 +218,19 @@ impl Company {
         is_time && debt.answerer == who
     }
 
-    /// Looks the invoice up in the provider's books. `wait_ms` is the ledger's wait for a look-up.
+    /// Looks the attempt up in the provider's books. `wait_ms` is the ledger's wait for a look-up.
     ///
     /// Without a payment, it returns None until that wait is over, and every charge function for the
     /// invoice has been stopped for the time in flight. Those are the manual's conditions.
-    pub fn look_up(&self, debt: &Debt, wait_ms: u64) -> Option<Finding> {
-        if let Some(charge) = self.provider.books().charge_of(&debt.id) {
-            return Some(Finding::Charged(charge.id));
-        }
+    pub fn look_up(&self, debt: &Debt, key: &str, wait_ms: u64) -> Option<Finding> {
+        let charge = self.provider.books().charge_of(&debt.id);
         let now = self.record.now();
         let state = self.state.lock();
+        // The books name no keys. With true answers, only the newest attempt can have charged.
+        let newest = state.calls.iter().rfind(|call| call.invoice == debt.id);
+        if let Some(charge) = charge.filter(|_| newest.is_some_and(|call| call.key == key)) {
+            return Some(Finding::Charged(charge.id));
+        }
         let have_stopped = state
             .calls
             .iter()

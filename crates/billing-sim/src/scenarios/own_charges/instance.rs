@@ -165,9 +165,9 @@ impl Process {
 
     /// The application's charge function.
     async fn charge(&self, debt: &Debt, permission: &Permission) -> PaymentResult {
-        let _running = self.company.enter_function(debt, permission.token().0);
-        let holder = &self.holder;
         let key = permission.key();
+        let _running = self.company.enter_function(debt, key, permission.token().0);
+        let holder = &self.holder;
         let record = &self.machine.record;
         record.note(format_args!("{holder} may send {key}"));
         if permission.is_continued() {
@@ -238,6 +238,10 @@ impl Process {
             resume_unwind(Box::new("a bug in the application"));
         }
         self.count(Event::FunctionFailed, debt);
+        if self.machine.random.below(2) == 0 {
+            // The report of unknown may then come after the result of a look-up.
+            self.net.cut_for(2 * IN_FLIGHT);
+        }
         Err("a bug in the application")
     }
 

@@ -117,8 +117,8 @@ async fn read_verdicts(client: &Client, debts: &[Debt]) -> Result<Vec<Verdict>, 
 }
 
 /// The property `ledger_matches_books`: each charge has the invoice's amount. A PAID invoice has one
-/// charge, which the ledger has recorded once. Any other invoice has no recorded payment, and a
-/// charge only while its attempt is open.
+/// charge, which the ledger has recorded once. Any other invoice has a charge only while it is in
+/// REVIEW for an open attempt.
 fn check_books(world: &World, verdict: &Verdict) -> Result<()> {
     let debt = &verdict.debt;
     let invoice = &verdict.invoice;
@@ -130,16 +130,17 @@ fn check_books(world: &World, verdict: &Verdict) -> Result<()> {
         .filter(|seen| seen.is_of(&debt.id))
         .filter(|seen| matches!(seen.record.what, AuditEvent::Charged { .. }))
         .count();
+    let is_asked = invoice.status() == InvoiceStatus::Review && invoice.open_attempt.is_some();
     let matches = match (&charged[..], &invoice.charge_references[..]) {
         ([charge], [reference]) => {
             // A report without a payment id is recorded under the attempt's key.
             let is_named = *reference == charge.id || IdempotencyKey::parse(reference).is_ok();
             is_named
                 && recorded == 1
-                && invoice.status() == InvoiceStatus::Paid
+                && (invoice.status() == InvoiceStatus::Paid || is_asked)
                 && verdict.balance.paid_minor == debt.amount.cast_signed()
         }
-        ([_], []) => invoice.status() == InvoiceStatus::Review && invoice.open_attempt.is_some(),
+        ([_], []) => is_asked,
         ([], []) => invoice.status() != InvoiceStatus::Paid,
         _ => false,
     };
@@ -186,6 +187,7 @@ fn check_function_calls(world: &World, company: &Company) -> Result<()> {
 /// Counts the outcomes that a holder has reported after the end of its lease.
 fn count_late_reports(world: &World, company: &Company) {
     let mut ended = BTreeSet::new();
+    let mut resolved = BTreeSet::new();
     for record in world.records().iter().map(|seen| &seen.record) {
         match (&record.what, &record.invoice) {
             (
@@ -200,6 +202,12 @@ fn count_late_reports(world: &World, company: &Company) {
                 if ended.contains(&record.token.0) =>
             {
                 company.count(Event::LateReport, invoice.as_str());
+            }
+            (AuditEvent::Resolved { .. }, _) => {
+                resolved.insert(&record.key);
+            }
+            (AuditEvent::Unknown { .. }, Some(invoice)) if resolved.contains(&record.key) => {
+                company.count(Event::UnknownAfterNotCharged, invoice.as_str());
             }
             _ => {}
         }

@@ -1,10 +1,11 @@
 //! A network whose connections break just when a reply about an invoice arrives. The swarm's faults
-//! seldom hit the few milliseconds between a Begin and its reply.
+//! seldom hit the few milliseconds between a Begin and its reply, or those before a report.
 
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use billing_env::{BoxFuture, BoxIo, Listener, Net};
 use parking_lot::Mutex;
@@ -22,6 +23,8 @@ pub struct LossyNet {
     machine: Machine,
     company: Arc<Company>,
     lost: Arc<Mutex<Vec<String>>>,
+    /// Until this true time, every write fails.
+    cut_until: Arc<Mutex<Duration>>,
 }
 
 impl LossyNet {
@@ -30,7 +33,13 @@ impl LossyNet {
             machine,
             company,
             lost: Arc::default(),
+            cut_until: Arc::default(),
         }
+    }
+
+    /// Lets no request through for this long.
+    pub fn cut_for(&self, time: Duration) {
+        *self.cut_until.lock() = self.machine.record.now() + time;
     }
 
     /// Whether a lost reply has contained this text.
@@ -93,6 +102,9 @@ impl AsyncWrite for LossyConnection {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        if self.net.machine.record.now() < *self.net.cut_until.lock() {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+        }
         Pin::new(&mut self.io).poll_write(cx, bytes)
     }
 
