@@ -77,7 +77,13 @@ async fn each_outcome_leads_to_its_state() -> Result<()> {
     for (id, outcome, field, value, reason) in [
         ("a", "declined", "code", json!("no_funds"), "not_before"),
         ("b", "declined", "never", json!(true), "needs_person"),
-        ("c", "not_sent", "retry_in_ms", json!(300_000), "not_before"),
+        (
+            "c",
+            "not_sent",
+            "retry_in_ms",
+            json!(300_000.5),
+            "not_before",
+        ),
         ("d", "unknown", "detail", json!("late"), "outcome_unknown"),
         ("e", "charged", "outcome", Value::Null, "outcome_unknown"),
         ("f", "charged", "amount_minor", json!(3_000), "needs_person"),
@@ -180,7 +186,7 @@ async fn a_begin_that_could_mean_wrong_money_is_refused() -> Result<()> {
     ];
     let fields = [
         ("amount", json!(1_900), "unknown field `amount`"),
-        ("amount_minor", json!(0), "amount_minor must be a whole"),
+        ("amount_minor", json!(0), "amount_minor must be 1 to"),
         ("total_minor", json!(49.5), "such as cents"),
         ("total_minor", json!("4900"), "such as cents"),
         ("total_minor", json!(-1), "total_minor must be"),
@@ -256,7 +262,7 @@ async fn no_text_refuses_a_report_but_a_doubtful_amount_does() -> Result<()> {
     let granted = permission(node, &begin("inv-7", "ana")).await?;
     for (field, value, words) in [
         ("amount", json!(3_000), "unknown field `amount`"),
-        ("amount_minor", json!(0), "above 0"),
+        ("amount_minor", json!(0), "amount_minor must be 1 to"),
         ("outcome", json!("paid"), "expected one of `charged`"),
     ] {
         let body = with(report(&granted, "charged"), field, value);

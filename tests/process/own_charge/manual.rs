@@ -60,7 +60,7 @@ async fn a_second_instance_does_not_charge_after_the_first_has_died() -> Result<
     })
     .await?;
 
-    let refusal = (1, "python may have charged the customer");
+    let refusal = (1, "may have charged the customer");
     run_program(&cluster, &python, &[(CHARGE_HERE, CHARGE)], refusal).await?;
     assert_eq!(books(&cluster), "4900\n");
     cluster.stop().await
