@@ -45,6 +45,8 @@ pub struct Change {
     open_minor: i64,
     /// The newest status that billingctl has seen. None: the invoice is unknown.
     status: Option<InvoiceStatus>,
+    /// Its application charges it, and no worker does.
+    has_own_charges: bool,
     outcome: ChangeOutcome,
 }
 
@@ -108,6 +110,7 @@ impl Change {
             },
             open_minor: 0,
             status: None,
+            has_own_charges: false,
             outcome: ChangeOutcome::Refused(reason),
         }
     }

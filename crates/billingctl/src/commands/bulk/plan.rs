@@ -118,6 +118,7 @@ fn change(action: Action<'_>, state: InvoiceFacts) -> Change {
         outcome: predict(action, &state),
         open_minor: state.uncancelled_minor(),
         status: Some(state.api_status()),
+        has_own_charges: state.has_own_charges(),
         invoice: state
             .into_message()
             .invoice

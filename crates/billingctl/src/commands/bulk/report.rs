@@ -14,14 +14,21 @@ use crate::{
     text::{counted, customer_name, money},
 };
 
-const OPEN_PAYMENT: &str = "the open payment must end first, and the money may move before that";
+const OPEN_PAYMENT: &str =
+    "a worker cancels the open payment first, and the money may move before that";
+const OWN_PAYMENT: &str = "the application's charge must end first, and it may take the money";
 
 impl Change {
     /// The result as one word for programs, and a note for people.
     fn result(&self) -> (&'static str, &str) {
+        let open_payment = if self.has_own_charges {
+            OWN_PAYMENT
+        } else {
+            OPEN_PAYMENT
+        };
         match &self.outcome {
             ChangeOutcome::Planned if self.status.is_some_and(has_open_payment) => {
-                ("would_change", OPEN_PAYMENT)
+                ("would_change", open_payment)
             }
             ChangeOutcome::Planned => ("would_change", ""),
             ChangeOutcome::Changed => ("changed", ""),
@@ -31,7 +38,7 @@ impl Change {
                 "refused",
                 "a payment was struck or disputed; to charge it anyway, pass its id",
             ),
-            ChangeOutcome::Withdrawn => ("unknown", OPEN_PAYMENT),
+            ChangeOutcome::Withdrawn => ("unknown", open_payment),
             ChangeOutcome::Unanswered => ("unknown", "the command ended early"),
         }
     }
