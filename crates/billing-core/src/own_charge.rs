@@ -27,8 +27,15 @@ pub struct OwnAttempt {
     /// A holder has reported after a person had ended the attempt without a charge. It opens again
     /// as soon as no other attempt is unresolved.
     pub(crate) is_contradicted: bool,
-    /// The provider's id of a payment that was first recorded under the id derived from the key.
-    pub(crate) payment_id: Option<Reference>,
+    /// Set once a report has named a payment that was recorded under the id derived from the key.
+    pub(crate) alias: Option<PaymentAlias>,
+}
+
+/// Two ids of one payment. They stay one payment also after a strike or a dispute.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PaymentAlias {
+    pub recorded_id: Reference,
+    pub provider_id: Reference,
 }
 
 impl OwnAttempt {
@@ -40,8 +47,14 @@ impl OwnAttempt {
             continued_until: None,
             was_unknown: false,
             is_contradicted: false,
-            payment_id: None,
+            alias: None,
         }
+    }
+
+    /// Returns the provider's id for this recorded payment, if a later report has brought it.
+    pub(crate) fn provider_id_of(&self, recorded: &Reference) -> Option<&Reference> {
+        let alias = self.alias.as_ref()?;
+        (alias.recorded_id == *recorded).then_some(&alias.provider_id)
     }
 
     /// Names the processes that may have sent the key, separated by commas.

@@ -348,6 +348,7 @@ fn an_attempt_that_opens_again_stops_further_holders_and_keeps_waits() {
         360s  ana finishes never/1 unknown token 2          => unknown: L.1.never of ana, look up in 300000 ms
         360s  ana finishes never/1 declined token 2         => unknown: L.1.never of ana, look up in 300000 ms
         360s  ana finishes later/1 unknown token 3          => unknown: L.1.later of ana, look up in 300000 ms
+        360s  ana finishes later/1 declined token 3         => unknown: L.1.later of ana, look up in 300000 ms
         660s  cyd asks keyed keys 1d                        => unknown: L.2.keyed of ben, look up in 300000 ms
         660s  cyd finishes never/1 none stopped ana         => needs a person: FAILED
         660s  cyd finishes later/1 none stopped ana         => not before 86400000 ms
@@ -374,7 +375,7 @@ fn the_newer_attempts_payment_does_not_answer_for_the_older_one() {
 }
 
 #[test]
-fn a_strike_takes_the_payment_and_its_providers_id_from_the_attempt() {
+fn a_strike_takes_the_payment_from_its_attempt_under_both_ids() {
     check(
         "
         from release 6
@@ -389,6 +390,44 @@ fn a_strike_takes_the_payment_and_its_providers_id_from_the_attempt() {
         93s  op strikes L.1.two of two              => FAILED
        120s  ana finishes two/1 unknown token 2     => unknown: L.1.two of ana, look up in 300000 ms
        121s  ben finishes two/1 charged id pay_9    => paid by pay_9
+    ",
+    );
+}
+
+#[test]
+fn an_undone_strike_returns_the_payment_to_its_attempt() {
+    check(
+        "
+        from release 6
+         0s  ana asks one of 80                     => L.1.one of 80 within 60000 ms, token 1
+        40s  op records transfer pay_1 of 80 on one => REVIEW
+        41s  ben finishes one/1 charged id pay_1    => paid by pay_1
+        42s  clerk strikes pay_1 of one             => FAILED
+        43s  clerk undoes 4 on one                  => PAID
+        44s  ana finishes one/1 charged token 1     => paid by pay_1
+        50s  ana asks two of 80                     => L.1.two of 80 within 60000 ms, token 2
+        51s  ana finishes two/1 charged token 2     => paid by L.1.two
+        52s  ben finishes two/1 charged id pay_2    => paid by pay_2
+        53s  clerk strikes L.1.two of two           => FAILED
+        54s  clerk undoes 2 on two                  => PAID
+        55s  op records transfer pay_2 of 80 on two => PAID
+        55s  balance of two                         => PAID, owed 80, paid 80
+    ",
+    );
+}
+
+#[test]
+fn the_providers_id_of_another_attempts_payment_is_a_question() {
+    check(
+        "
+        from release 6
+         0s  ana asks inv of 80                  => L.1.inv of 80 within 60000 ms, token 1
+         0s  ana finishes inv/1 declined token 1 => not before 60000 ms
+        60s  ben asks inv of 80                  => L.2.inv of 80 within 60000 ms, token 2
+        60s  ben finishes inv/2 charged token 2  => paid by L.2.inv
+        61s  cyd finishes inv/2 charged id pay_2 => paid by pay_2
+        62s  cyd finishes inv/1 charged id pay_2 => needs a person: REVIEW
+             alarm: inv L.2.inv: charged under an attempt that was not open
     ",
     );
 }

@@ -132,6 +132,7 @@ impl Invoice {
                     currency: line.posting.currency,
                 });
                 self.settle_attempt(number, line.id());
+                self.return_to_own_attempt(line.id());
             }
         }
         let struck = struck_ids(account);

@@ -138,10 +138,11 @@ impl Ledger {
         });
         let proof = record_decline(invoice, token, Finality::SoleSend, decline);
         // The wait also holds if a look-up ends the attempt, or its amount has changed. No later
-        // decline takes a "never" back.
-        let wait = &mut invoice.change_attempt().extension.wait_after_decline;
-        if next.counted && *wait != Some(None) {
-            *wait = Some(next.retry_in);
+        // decline shortens it.
+        if next.counted {
+            let wait = &mut invoice.change_attempt().extension.wait_after_decline;
+            let both = wait.unwrap_or(next.retry_in).zip(next.retry_in);
+            *wait = Some(both.map(|(earlier, new)| earlier.max(new)));
         }
         if reason.is_some() || invoice.notes.is_some() {
             invoice.change().notes_mut().reason = reason.clone();

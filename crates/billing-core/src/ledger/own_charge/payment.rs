@@ -12,7 +12,7 @@ use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Charge, Invoice, Proof};
-use crate::own_charge::OwnAttempt;
+use crate::own_charge::{OwnAttempt, PaymentAlias};
 use crate::rejection::Rejection;
 use crate::reply::AttemptState;
 
@@ -106,11 +106,14 @@ impl Ledger {
         if reported == derived {
             return first;
         }
-        if first != derived || own.payment_id.is_some() {
+        if first != derived || own.alias.is_some() {
             return reported;
         }
         if let Some(own) = invoice.change().own_attempt_mut(number) {
-            own.payment_id = Some(reported);
+            own.alias = Some(PaymentAlias {
+                recorded_id: derived,
+                provider_id: reported,
+            });
         }
         first
     }
@@ -155,13 +158,14 @@ impl Invoice {
     /// Returns the derived id of the payment that a later report has named by this id of the
     /// provider.
     fn recorded_id_of(&self, named: &Reference) -> Option<&Reference> {
-        let has_id = |own: &OwnAttempt| own.payment_id.as_ref() == Some(named);
-        let attempt = (self.attempts.iter()).find(|attempt| attempt.own().is_some_and(has_id))?;
-        self.payment_of_attempt(attempt.number)
+        let mut aliases =
+            (self.attempts.iter()).filter_map(|attempt| attempt.own()?.alias.as_ref());
+        let alias = aliases.find(|alias| alias.provider_id == *named)?;
+        Some(&alias.recorded_id)
     }
 
-    /// Takes a payment that is about to be struck from its own attempt, together with the provider's
-    /// id for it. Without another payment, the attempt ends.
+    /// Ends the own attempt whose only payment is about to be struck, also if that payment has
+    /// another number.
     pub(crate) fn strike_from_own_attempt(&mut self, reference: &Reference, evidence: &Evidence) {
         let Some(at) = self.attempts.iter().position(|attempt| {
             attempt.own().is_some() && self.payment_of_attempt(attempt.number) == Some(reference)
@@ -169,9 +173,6 @@ impl Invoice {
             return;
         };
         let attempt = &mut self.attempts[at];
-        if let Some(own) = &mut attempt.extension.own {
-            own.payment_id = None;
-        }
         let is_another =
             |charge: &Charge| charge.number == attempt.number && charge.reference != *reference;
         if !self.charges.iter().any(is_another) {
@@ -180,6 +181,17 @@ impl Invoice {
                 reference: reference.clone(),
                 evidence: evidence.clone(),
             });
+        }
+    }
+
+    /// Reverses [`Invoice::strike_from_own_attempt`] for a payment that counts again.
+    pub(crate) fn return_to_own_attempt(&mut self, payment: &Reference) {
+        let has_lost_it = |attempt: &&Attempt| {
+            attempt.own().is_some()
+                && matches!(&attempt.proof, Some(Proof::Struck { reference, .. }) if reference == payment)
+        };
+        if let Some(attempt) = self.attempts.iter().find(has_lost_it) {
+            self.settle_attempt(attempt.number, payment);
         }
     }
 
@@ -215,8 +227,9 @@ impl Invoice {
         number: AttemptNumber,
         report: &Charged,
     ) -> Option<Reference> {
+        let named = (self.recorded_id_of(&report.reference)).unwrap_or(&report.reference);
         let recorded = (self.charges.iter())
-            .find(|charge| charge.reference == report.reference)
+            .find(|charge| charge.reference == *named)
             .or_else(|| {
                 let payment = self.payment_of_attempt(number)?;
                 (self.charges.iter()).find(|charge| charge.reference == *payment)

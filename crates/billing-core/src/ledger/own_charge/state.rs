@@ -120,12 +120,11 @@ impl Invoice {
         let attempts = self.attempts.iter().rev();
         let newest = (self.unresolved_attempt().into_iter().chain(attempts)).find_map(Attempt::own);
         let paid = (self.attempts.iter().rev())
-            .filter(|attempt| self.payment_of_attempt(attempt.number).is_some())
-            .find_map(Attempt::own);
+            .find_map(|attempt| attempt.own().zip(self.payment_of_attempt(attempt.number)));
         self.has_own_charges().then(|| OwnChargeView {
             holder: newest.map(OwnAttempt::holder_names).unwrap_or_default(),
             has_keys: newest.is_some_and(|own| own.continued_until.is_some()),
-            payment_id: paid.and_then(|own| own.payment_id.clone()),
+            payment_id: paid.and_then(|(own, payment)| own.provider_id_of(payment).cloned()),
         })
     }
 
@@ -139,7 +138,7 @@ impl Invoice {
     fn paid_state(&self) -> OwnChargeState {
         let payment = self.charges.first().map(|charge| {
             let own = self.attempt(charge.number).and_then(Attempt::own);
-            let named = own.and_then(|own| own.payment_id.as_ref());
+            let named = own.and_then(|own| own.provider_id_of(&charge.reference));
             named.unwrap_or(&charge.reference).clone()
         });
         OwnChargeState::Paid { payment }
