@@ -28,7 +28,7 @@ pub(super) struct OwnAttempt {
     report_for: Duration,
     key: String,
     token: FencingToken,
-    /// What is reported in the background if this is dropped. None: nothing is left to report.
+    /// The outcome that `drop` reports in the background. None: nothing is left to report.
     unreported: Option<Outcome>,
 }
 

@@ -40,7 +40,7 @@ impl OwnCharge {
         }
     }
 
-    /// Names the amount to charge, if less than the total is due. It must be exactly what is due.
+    /// Names the amount to charge, if less than the total is due. It must equal the amount due.
     pub fn amount_minor(mut self, amount_minor: i64) -> Self {
         self.request.amount_minor = Some(amount_minor);
         self
@@ -153,7 +153,7 @@ pub enum ChargeOutcome {
     Charged {
         /// The provider's id of the payment. Empty: the cluster derives one from the key.
         payment_id: String,
-        /// What was taken. None: the amount of the permission.
+        /// The amount that the provider took. None: the amount of the permission.
         amount_minor: Option<i64>,
     },
     /// The provider has answered that it has not charged the customer.

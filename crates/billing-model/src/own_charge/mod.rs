@@ -347,7 +347,7 @@ impl OwnChargeModel {
         Some(())
     }
 
-    /// What is wrong in this state, apart from a second charge.
+    /// The fault in this state, apart from a second charge.
     fn wrong(&self, state: &OwnChargeState) -> Option<&'static str> {
         let ledger = &state.ledger;
         let charges = state.charges();

@@ -28,7 +28,7 @@ pub struct BeginRequest {
     /// Your id of the customer: 1 to 128 printable ASCII characters without spaces.
     #[schema(min_length = 1, max_length = 128, example = "cus_42")]
     customer_id: String,
-    /// What you will charge. It must be what is due. Default: the total.
+    /// The amount that you will charge. It must be the amount due. Default: the total.
     #[schema(minimum = 1)]
     amount_minor: Option<i64>,
     /// Names this process for people, who may have to check that it has stopped. With a `token`, the
@@ -98,7 +98,7 @@ pub struct FinishRequest {
     /// With `charged`: the provider's id of the payment. Default: one derived from the key.
     #[schema(value_type = Option<String>)]
     payment_id: Option<Value>,
-    /// With `charged`: what was taken. Default: the amount of the permission.
+    /// With `charged`: the amount that the provider took. Default: the amount of the permission.
     #[schema(minimum = 1)]
     amount_minor: Option<i64>,
     /// With `charged`: an ISO 4217 code. Default: the currency of the invoice.

@@ -31,7 +31,7 @@ pub struct ChargeState {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     payment_id: Option<String>,
-    /// With `other_amount`: what is due.
+    /// With `other_amount`: the amount due.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     due_minor: Option<i64>,

@@ -93,7 +93,8 @@ fn with_token<T>(token: &str, message: T) -> Result<Request<T>> {
 async fn an_invoice_is_charged_once_through_followers() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let (_, followers) = cluster.leader_and_followers().await?;
-    let (one, other) = (followers[0], followers[1]);
+    let one = followers[0];
+    let other = followers[1];
     let granted = permission(cluster.begin_own(one, begin("inv-7", "ana", 1)).await?)?;
     assert_eq!(granted.amount_minor, 4_900);
     let held = refusal(cluster.begin_own(other, begin("inv-7", "ben", 2)).await?)?;
