@@ -11,5 +11,6 @@ mod leadership;
 mod openapi;
 mod output;
 mod python;
+mod rust_items;
 mod table;
 mod upgrade;

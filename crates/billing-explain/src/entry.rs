@@ -6,7 +6,7 @@ use std::fmt;
 use billing_core::{Currency, OutOfBounds, Reference};
 use billing_proto::v1::{CorrectAction, EntryKind, RecordAction, RecordEntryRequest};
 use billing_sheets::{BadTime, TimeArg, typed_amount};
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
 use crate::balance::entry_amount;
 use crate::facts::InvoiceFacts;
@@ -84,7 +84,11 @@ impl fmt::Display for Mistake {
 impl TypedEntry<'_> {
     /// Builds the action that records this entry. Refuses a malformed value, and a date in the
     /// future. `now` has the time zone of the date. Pass the action to [`check_against_balance`].
-    pub fn parse(&self, state: &InvoiceFacts, now: &Zoned) -> Result<RecordAction, Mistake> {
+    pub fn parse(
+        &self,
+        state: &InvoiceFacts,
+        now: &ZonedDateTime,
+    ) -> Result<RecordAction, Mistake> {
         Reference::new(self.reference).map_err(Mistake::Reference)?;
         let mut request = RecordEntryRequest::new(state.invoice_id(), self.reference, self.kind);
         self.payment.clone_into(&mut request.payment_id);
@@ -116,7 +120,7 @@ pub fn correction(
     reference: &str,
     amount: Option<&str>,
     date: Option<TimeArg>,
-    now: &Zoned,
+    now: &ZonedDateTime,
 ) -> Result<CorrectAction, Mistake> {
     Reference::new(reference).map_err(Mistake::Reference)?;
     let mut action = CorrectAction::new(state.invoice_id(), reference);
@@ -142,12 +146,12 @@ pub struct TypedDate {
 }
 
 /// Reads the date of an entry in the time zone of `now`. Refuses a date in the future.
-pub fn typed_date(date: TimeArg, now: &Zoned) -> Result<TypedDate, Mistake> {
+pub fn typed_date(date: TimeArg, now: &ZonedDateTime) -> Result<TypedDate, Mistake> {
     let at = date.start(now).map_err(Mistake::Date)?;
     if at > now.timestamp() {
         return Err(Mistake::FutureDate(at));
     }
-    let day = at.to_zoned(now.time_zone().clone()).date();
+    let day = at.to_zoned_datetime(now.time_zone().clone()).date();
     Ok(TypedDate {
         at: prost_types::Timestamp {
             seconds: at.as_second(),

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 
 use billing_proto::v1::{self, EntryKind};
 use billing_sheets::TimeArg;
-use jiff::{Zoned, civil::Date, tz::TimeZone};
+use jiff::{ZonedDateTime, civil::Date, tz::TimeZone};
 use prost_types::Timestamp;
 
 use crate::balance::kind_name;
@@ -22,15 +22,19 @@ pub const UNDATED_NOTE: &str =
 #[derive(Clone, Debug)]
 pub struct Days {
     /// The start of the first day. None: from the beginning.
-    start: Option<Zoned>,
+    start: Option<ZonedDateTime>,
     /// The start of the day after the last one. None: no end.
-    end: Option<Zoned>,
+    end: Option<ZonedDateTime>,
 }
 
 impl Days {
     /// Returns the days from the day or month `from` through the day or month `to`, in the zone of
     /// `now`. The error is a sentence for the reader.
-    pub fn new(from: Option<TimeArg>, to: Option<TimeArg>, now: &Zoned) -> Result<Days, String> {
+    pub fn new(
+        from: Option<TimeArg>,
+        to: Option<TimeArg>,
+        now: &ZonedDateTime,
+    ) -> Result<Days, String> {
         let start = from.map(|from| span(from, now)).transpose()?;
         let end = to.map(|to| span(to, now)).transpose()?;
         let days = Days {
@@ -46,14 +50,14 @@ impl Days {
     }
 
     /// As [`Days::new`], for one whole month.
-    pub fn of_month(month: TimeArg, now: &Zoned) -> Result<Days, String> {
+    pub fn of_month(month: TimeArg, now: &ZonedDateTime) -> Result<Days, String> {
         let days = Days::new(Some(month), Some(month), now).ok();
         days.filter(|days| days.month().is_some())
             .ok_or_else(|| "write a month as 2026-12 or last-month".to_owned())
     }
 
     pub fn first(&self) -> Option<Date> {
-        self.start.as_ref().map(Zoned::date)
+        self.start.as_ref().map(ZonedDateTime::date)
     }
 
     pub fn last(&self) -> Option<Date> {
@@ -68,7 +72,7 @@ impl Days {
 
     /// Returns the period of a request. None: the days have no bound.
     pub fn period(&self) -> Option<v1::Period> {
-        let stamp = |at: &Zoned| Timestamp {
+        let stamp = |at: &ZonedDateTime| Timestamp {
             seconds: at.timestamp().as_second(),
             nanos: 0,
         };
@@ -82,14 +86,17 @@ impl Days {
 }
 
 /// Returns the start and the end of a day or month. Refuses a time of day.
-fn span(arg: TimeArg, now: &Zoned) -> Result<(Zoned, Zoned), String> {
+fn span(arg: TimeArg, now: &ZonedDateTime) -> Result<(ZonedDateTime, ZonedDateTime), String> {
     let start = arg.start(now).map_err(|error| error.to_string())?;
     let end = arg.end(now).map_err(|error| error.to_string())?;
     if start == end {
         return Err("a period has whole days: write 2026-12-01, 2026-12 or today".to_owned());
     }
     let zone = now.time_zone();
-    Ok((start.to_zoned(zone.clone()), end.to_zoned(zone.clone())))
+    Ok((
+        start.to_zoned_datetime(zone.clone()),
+        end.to_zoned_datetime(zone.clone()),
+    ))
 }
 
 /// A movement with its day for one reader.

@@ -94,7 +94,7 @@ pub fn local(unix_ms: u64, zone: &jiff::tz::TimeZone) -> String {
     let ms = i64::try_from(unix_ms).unwrap_or(i64::MAX);
     match jiff::Timestamp::from_millisecond(ms) {
         Ok(time) => {
-            let time = time.to_zoned(zone.clone());
+            let time = time.to_zoned_datetime(zone.clone());
             time.strftime("%F %H:%M %Z").to_string()
         }
         Err(_) => String::new(),

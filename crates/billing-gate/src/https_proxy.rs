@@ -68,12 +68,12 @@ impl HttpsProxy {
         let matcher = || Matcher::builder().https(proxy.trim());
         // The matcher skips a value that it cannot read, so first ask it without the exceptions.
         let found = matcher()
-            .build()
+            .build_lossy()
             .intercept(&provider)
             .ok_or(UnusableProxy)?;
         if matcher()
             .no(exceptions)
-            .build()
+            .build_lossy()
             .intercept(&provider)
             .is_none()
         {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use billing_explain::facts::{ActionFacts, EntryFacts, InvoiceFacts};
 use billing_explain::text::decimal;
 use billing_proto::v1::NextStepKind;
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 
 use crate::actions::Action;
 use crate::split::Split;
@@ -102,7 +102,7 @@ impl Form {
     /// Fills in a new form: today's date, the only entry to pick, and the entry, refund or
     /// reference that the invoice suggests. It suggests no amount that only a bank or the
     /// merchant's accounts show.
-    pub fn suggest(&mut self, action: Action, state: &InvoiceFacts, now: &Zoned) {
+    pub fn suggest(&mut self, action: Action, state: &InvoiceFacts, now: &ZonedDateTime) {
         let step = state.step().unwrap_or_default();
         self.date = now.date().to_string();
         if let [only] = action.choices(state)[..] {

@@ -95,7 +95,7 @@ impl Period {
     }
 }
 
-fn month(text: &str, now: &jiff::Zoned) -> Result<Days, String> {
+fn month(text: &str, now: &jiff::ZonedDateTime) -> Result<Days, String> {
     let wrong = |_| format!("{text} is no month: write it as 2026-12");
     Days::of_month(text.parse().map_err(wrong)?, now)
 }

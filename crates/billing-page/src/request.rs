@@ -18,7 +18,7 @@ use billing_proto::v1::act_request::Action as Act;
 use billing_proto::v1::preview_change_request::Change;
 use billing_proto::v1::resolve_charge_request::{Charged, NotCharged, Word};
 use billing_proto::v1::{self, EntryKind, InvoiceStatus};
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 
 use crate::actions::{Action, is_correctable, is_debit_running, recording_of};
 use crate::error::ActionError;
@@ -36,7 +36,7 @@ pub struct Request<'a> {
     /// Only for [`Action::Split`].
     pub split: Option<&'a Split>,
     /// In the operator's time zone.
-    pub now: &'a Zoned,
+    pub now: &'a ZonedDateTime,
     pub ledger_id: &'a str,
 }
 
@@ -460,7 +460,9 @@ mod tests {
             form: &Form::read(Action::Transfer, &Fields::parse(b""), &fields),
             state: &InvoiceFacts::from(message),
             split: None,
-            now: &"2026-12-03T10:00+01:00[+01:00]".parse::<Zoned>().unwrap(),
+            now: &"2026-12-03T10:00+01:00[+01:00]"
+                .parse::<ZonedDateTime>()
+                .unwrap(),
             ledger_id: "shop",
         };
         request.change().ok().unwrap()

@@ -6,7 +6,7 @@ use billing_access::Role;
 use billing_proto::v1;
 use http::{HeaderMap, header::COOKIE};
 use jiff::tz::{Offset, TimeZone};
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
 use crate::{Site, api::Api};
 
@@ -48,9 +48,10 @@ impl Visit<'_> {
     }
 
     /// In the viewer's time zone.
-    pub fn now(&self) -> Zoned {
+    pub fn now(&self) -> ZonedDateTime {
         let now = Timestamp::from_millisecond(self.now_ms.try_into().unwrap_or(i64::MAX));
-        now.unwrap_or(Timestamp::MAX).to_zoned(self.zone.clone())
+        now.unwrap_or(Timestamp::MAX)
+            .to_zoned_datetime(self.zone.clone())
     }
 
     pub fn local_time(&self, unix_ms: u64) -> String {

@@ -4,7 +4,7 @@
 use std::{str::FromStr, time::Duration};
 
 use jiff::{
-    Span, Timestamp, ToSpan, Zoned,
+    Span, Timestamp, ToSpan, ZonedDateTime,
     civil::{Date, DateTime},
     tz::TimeZone,
 };
@@ -73,12 +73,12 @@ impl FromStr for TimeArg {
 
 impl TimeArg {
     /// The time itself, or the first instant of the day or month in the zone of `now`.
-    pub fn start(self, now: &Zoned) -> Result<Timestamp, BadTime> {
+    pub fn start(self, now: &ZonedDateTime) -> Result<Timestamp, BadTime> {
         self.resolve(now, 0)
     }
 
     /// The time itself, or the first instant after the day or month in the zone of `now`.
-    pub fn end(self, now: &Zoned) -> Result<Timestamp, BadTime> {
+    pub fn end(self, now: &ZonedDateTime) -> Result<Timestamp, BadTime> {
         self.resolve(now, 1)
     }
 
@@ -88,7 +88,7 @@ impl TimeArg {
     }
 
     /// Moves a day or a month forward by `later` days or months.
-    fn resolve(self, now: &Zoned, later: i32) -> Result<Timestamp, BadTime> {
+    fn resolve(self, now: &ZonedDateTime, later: i32) -> Result<Timestamp, BadTime> {
         let zone = now.time_zone();
         let midnight = |day: Date, shift: Span| zone.to_timestamp(day.checked_add(shift)?.into());
         let time = match self.0 {
@@ -121,7 +121,7 @@ pub fn time_zone(name: &str) -> Result<TimeZone, jiff::Error> {
 }
 
 /// Names the zone of `now` for the output: `Europe/Berlin`, or `CET (+01:00)` if it has no name.
-pub fn zone_name(now: &Zoned) -> String {
+pub fn zone_name(now: &ZonedDateTime) -> String {
     match now.time_zone().iana_name() {
         Some(name) => name.to_owned(),
         None => now.strftime("%Z (%:z)").to_string(),
@@ -133,13 +133,13 @@ mod tests {
     use super::*;
 
     /// 00:30 on 1 November in Berlin, where the clocks went back on 25 October.
-    fn now() -> Zoned {
+    fn now() -> ZonedDateTime {
         let berlin = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").expect("a rule");
         let now: Timestamp = "2026-10-31T23:30:00Z".parse().expect("a time");
-        now.to_zoned(berlin)
+        now.to_zoned_datetime(berlin)
     }
 
-    fn bounds(text: &str, now: &Zoned) -> Result<String, BadTime> {
+    fn bounds(text: &str, now: &ZonedDateTime) -> Result<String, BadTime> {
         let time: TimeArg = text.parse()?;
         let bounds = format!("{} {}", time.start(now)?, time.end(now)?);
         Ok(bounds.replace("2026-", "").replace(":00Z", ""))

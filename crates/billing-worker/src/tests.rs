@@ -158,7 +158,7 @@ async fn an_embedded_worker_charges_a_table_reconciles_and_stops() -> Result<()>
     addresses.extend([shop.provider.address(), ANY_PORT].map(str::to_owned));
     assert_eq!(*net.0.lock(), addresses);
 
-    let now = reconcile::now(handle.client.env())?.to_zoned(TimeZone::UTC);
+    let now = reconcile::now(handle.client.env())?.to_zoned_datetime(TimeZone::UTC);
     let mut options = reconcile::Options::new(Period::parse("yesterday", None, &now)?);
     options.source = Some(shop.source()?);
     let steps = Steps::default();

@@ -9,7 +9,6 @@ mod journal;
 mod leases;
 mod pipeline;
 mod released_api;
-mod released_items;
 mod sessions;
 mod streams;
 mod watches;

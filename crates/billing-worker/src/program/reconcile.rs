@@ -84,8 +84,8 @@ impl ReconcileArgs {
     /// Runs the comparison with the cluster and the provider that `worker` names, and prints its
     /// result. Returns the exit code.
     pub fn run(self, worker: &Args) -> Result<u8> {
-        let now =
-            now(&Env::real())?.to_zoned(self.time_zone.clone().unwrap_or_else(TimeZone::system));
+        let now = now(&Env::real())?
+            .to_zoned_datetime(self.time_zone.clone().unwrap_or_else(TimeZone::system));
         let period = Period::parse(&self.since, self.until.as_deref(), &now)?;
         // The provider's side is worth comparing even if the workers' database is away. A statement
         // must be complete, and a named file must work.

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use anyhow::{Context, ensure};
 use billing_explain::text::date;
 use billing_sheets::TimeArg;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use serde::{Deserialize, Serialize};
 
 /// Whole seconds after 1970. Includes `since` and excludes `until`.
@@ -20,7 +20,7 @@ impl Period {
     /// Parses the values of `--since` and `--until`. Reads days and months in the time zone of
     /// `now`. The period ends with the current second at the latest. Fails if the period is empty
     /// or in the future.
-    pub fn parse(since: &str, until: Option<&str>, now: &Zoned) -> anyhow::Result<Period> {
+    pub fn parse(since: &str, until: Option<&str>, now: &ZonedDateTime) -> anyhow::Result<Period> {
         let start = TimeArg::from_str(since).and_then(|since| since.start(now));
         let since = start.context("--since")?;
         let mut end = now.timestamp().as_second() + 1;
@@ -56,7 +56,7 @@ mod tests {
         let berlin = jiff::tz::TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3")?;
         let now = "2026-10-31T23:30:00.5Z"
             .parse::<Timestamp>()?
-            .to_zoned(berlin);
+            .to_zoned_datetime(berlin);
         let Period { since, until } = Period::parse(since, until, &now)?;
         Ok(format!("{since} {until}").replace("2026-", ""))
     }

@@ -11,7 +11,7 @@ use billing_env::Env;
 use billing_proto::v1;
 use billing_sheets::{TimeArg, zone_name};
 use futures::{Stream, StreamExt};
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
 use crate::{
     Streams,
@@ -107,7 +107,7 @@ impl Context<'_, '_> {
 
     /// The current time in the zone of `--time-zone`. Names the zone on stderr if it decides the
     /// meaning of one of `times`.
-    pub fn now_for(&mut self, zone: &Zone, times: &[Option<TimeArg>]) -> Zoned {
+    pub fn now_for(&mut self, zone: &Zone, times: &[Option<TimeArg>]) -> ZonedDateTime {
         let now = self.now_in(zone);
         if times.iter().flatten().any(|time| time.depends_on_zone()) {
             self.say(&zone_note(&now));
@@ -116,8 +116,8 @@ impl Context<'_, '_> {
     }
 
     /// The current time in the zone of `--time-zone`, or else in UTC.
-    pub fn now_in(&self, zone: &Zone) -> Zoned {
-        self.now().to_zoned(zone.or_utc())
+    pub fn now_in(&self, zone: &Zone) -> ZonedDateTime {
+        self.now().to_zoned_datetime(zone.or_utc())
     }
 
     pub fn now(&self) -> Timestamp {
@@ -169,7 +169,7 @@ impl Context<'_, '_> {
 }
 
 /// Returns the note that names the time zone in which the command's dates are read.
-pub fn zone_note(now: &Zoned) -> String {
+pub fn zone_note(now: &ZonedDateTime) -> String {
     format!("reading dates in time zone {}", zone_name(now))
 }
 

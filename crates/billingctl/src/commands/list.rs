@@ -7,7 +7,7 @@ use billing_proto::convert::timestamp;
 use billing_proto::v1::{self, InvoiceStatus, PersonReason};
 use billing_sheets::TimeArg;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
-use jiff::{Zoned, civil::Date};
+use jiff::{ZonedDateTime, civil::Date};
 use prost_types::Timestamp;
 
 use super::{
@@ -96,7 +96,7 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
 
 /// Returns the time by which a filter finds the newest payment. A typed day is that day in every
 /// time zone, so its start counts if the stored time falls on another day in the zone of `now`.
-fn payment_time(row: &InvoiceRow, now: &Zoned) -> Option<Timestamp> {
+fn payment_time(row: &InvoiceRow, now: &ZonedDateTime) -> Option<Timestamp> {
     let at = row.payment_date()?;
     let start_of_typed_day = || {
         let day: Date = row.state.payment_day()?.to_string().parse().ok()?;
@@ -116,7 +116,7 @@ fn payment_time(row: &InvoiceRow, now: &Zoned) -> Option<Timestamp> {
 pub fn matching<'f>(
     client: &Client,
     filter: &'f Filter,
-    now: &Zoned,
+    now: &ZonedDateTime,
     rows_wanted: u32,
     stale_ok: bool,
 ) -> Result<impl Stream<Item = Result<InvoiceFacts, Problem>> + use<'f>, Problem> {
@@ -146,7 +146,7 @@ fn needing_person<'f>(
     client: &Client,
     reason: Option<PersonReason>,
     filter: &'f Filter,
-    now: &Zoned,
+    now: &ZonedDateTime,
     stale_ok: bool,
 ) -> Result<impl Stream<Item = Result<InvoiceFacts, Problem>> + use<'f>, Problem> {
     let due = Period::new(filter.due_since, filter.due_before, now)?;
@@ -174,7 +174,7 @@ impl Period {
     fn new(
         since: Option<TimeArg>,
         before: Option<TimeArg>,
-        now: &Zoned,
+        now: &ZonedDateTime,
     ) -> Result<Period, Problem> {
         let unix_ms = |time: TimeArg| match time.start(now) {
             Ok(time) => Ok(time.as_millisecond()),

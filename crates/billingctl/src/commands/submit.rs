@@ -224,7 +224,7 @@ fn described(Line { number, invoice }: Line) -> Option<String> {
 fn compare(
     invoices: &mut Invoices,
     expected: &[Money],
-    now: &jiff::Zoned,
+    now: &jiff::ZonedDateTime,
 ) -> io::Result<Vec<String>> {
     if expected.is_empty() {
         return Ok(Vec::new());

@@ -351,7 +351,9 @@ pub fn due_at(text: &str, zone: &TimeZone) -> Result<prost_types::Timestamp, &'s
         Ok(time) => time,
         Err(_) if text.len() == "2026-12-01".len() => {
             let date: Date = text.parse().map_err(|_| BOUND)?;
-            date.to_zoned(zone.clone()).map_err(|_| BOUND)?.timestamp()
+            date.to_zoned_datetime(zone.clone())
+                .map_err(|_| BOUND)?
+                .timestamp()
         }
         Err(_) => return Err(BOUND),
     };

@@ -362,7 +362,7 @@ pub async fn reconcile(
 ) -> Result<Report> {
     let env = client.env();
     let now = Timestamp::from_millisecond(env.clock.wall_ms().try_into()?)?;
-    let period = Period::parse("2025-12-31", None, &now.to_zoned(TimeZone::UTC))?;
+    let period = Period::parse("2025-12-31", None, &now.to_zoned_datetime(TimeZone::UTC))?;
     let mut options = reconcile::Options::new(period);
     options.compare.fix = true;
     options.compare.wait = Duration::from_secs(1);

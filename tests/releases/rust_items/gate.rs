@@ -685,3 +685,4 @@ const _: fn(Verdict) -> AssumptionVerdict = |verdict| verdict;
 const _: for<'a> fn(&'a v1::InvoiceBalance, &ProviderCharge) -> Option<&'a str> = struck_id;
 // The payment is a `serde_json::Value`, which this crate does not depend on.
 const _: fn(&ChargeDetails) -> BTreeSet<String> = |details| details.differing_metadata(any());
+const _: fn(toml_released::de::Error) -> ProfileError = ProfileError::Malformed;

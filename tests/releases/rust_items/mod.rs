@@ -1,7 +1,7 @@
 //! Names every public item of the released Rust API as a program would use it. The compiler is the
 //! check: nothing here runs. Never change a line; only add what a release has added.
 //!
-//! `tests/releases/grpc.rs` in the repository's root checks the generated types.
+//! `grpc.rs` beside this folder checks the generated types.
 
 #![allow(
     dead_code,
