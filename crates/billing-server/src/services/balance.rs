@@ -1,7 +1,5 @@
 //! BalanceService. `commands.rs` translates the calls that are one command of the ledger.
 
-use std::sync::Arc;
-
 use billing_core::release::BALANCES;
 use billing_core::{
     BeginPayment, CustomerId, InvoiceFilter, InvoiceView, Ledger, ProviderAccount, Reference,
@@ -13,18 +11,16 @@ use billing_proto::{balance, status, v1};
 use prost::Message;
 use tonic::{Request, Response, Status};
 
-use super::backend::{Backend, Read};
+use super::backend::Read;
 use super::caller::{self, CLIENT};
 use super::commands::command_calls;
 use super::failures::out_of_bounds;
 use super::page::{self, PAGE_BYTES_MAX, PageRequest};
-use super::searches::Searches;
+use super::state::Services;
 use super::{archived, submission::Submission};
 
-pub struct Balances(pub Backend, pub Arc<Searches>);
-
 #[tonic::async_trait]
-impl BalanceService for Balances {
+impl BalanceService for Services {
     command_calls! {
         record_entry(RecordEntryRequest);
         claim_work(ClaimWorkRequest);
@@ -39,7 +35,9 @@ impl BalanceService for Balances {
         let actor = caller::actor(CLIENT, request.extensions());
         let rows = balance::rows(request.into_inner()).map_err(out_of_bounds)?;
         let mut submission = Submission::default();
-        submission.propose(&self.0, &actor, rows.collect()).await?;
+        submission
+            .propose(&self.backend, &actor, rows.collect())
+            .await?;
         Ok(Response::new(submission.answer))
     }
 
@@ -47,10 +45,10 @@ impl BalanceService for Balances {
         &self,
         request: Request<v1::BeginPaymentRequest>,
     ) -> Result<Response<v1::BeginChargeResponse>, Status> {
-        if self.0.read(true, Ledger::release_in_use).await?.value < BALANCES {
+        if self.backend.read(true, Ledger::release_in_use).await?.value < BALANCES {
             self.check_whole_amount(request.get_ref().clone()).await?;
         }
-        self.0.call(request).await
+        self.backend.call(request).await
     }
 
     async fn get_balances(
@@ -58,7 +56,7 @@ impl BalanceService for Balances {
         request: Request<v1::GetBalancesRequest>,
     ) -> Result<Response<v1::GetBalancesResponse>, Status> {
         let ids = balance::invoice_ids(request.get_ref()).map_err(out_of_bounds)?;
-        let read = archived::invoices(&self.0, request.get_ref().stale_ok, &ids).await?;
+        let read = archived::invoices(&self.backend, request.get_ref().stale_ok, &ids).await?;
         let to_wire = |view| balance::to_wire(view, read.applied_index);
         let mut response = v1::GetBalancesResponse::default();
         response.invoices = read.value.into_iter().map(to_wire).collect();
@@ -78,7 +76,7 @@ impl BalanceService for Balances {
             ..InvoiceFilter::default()
         };
         let wanted = PageRequest::read(list.page_size, &list.page_token, list.stale_ok)?;
-        let read = archived::list(&self.0, &self.1, wanted, filter).await?;
+        let read = archived::list(&self.backend, &self.searches, wanted, filter).await?;
         Ok(Response::new(page_of_balances(read)))
     }
 
@@ -95,7 +93,7 @@ impl BalanceService for Balances {
             .map_err(out_of_bounds)?;
         let wanted = PageRequest::read(request.page_size, &request.page_token, false)?;
         let rows = wanted.rows;
-        let read = page::walk(&self.0, wanted, |ledger, after, rows| {
+        let read = page::walk(&self.backend, wanted, |ledger, after, rows| {
             ledger.objects_to_close(account.as_ref(), after, rows)
         })
         .await?;
@@ -110,13 +108,13 @@ impl BalanceService for Balances {
         request: Request<v1::GetLedgerRequest>,
     ) -> Result<Response<v1::GetLedgerResponse>, Status> {
         let read = self
-            .0
+            .backend
             .read(request.get_ref().stale_ok, |ledger| ledger.into());
         Ok(Response::new(read.await?.value))
     }
 }
 
-impl Balances {
+impl Services {
     /// Until the upgrade is finished, the leader proposes a BeginCharge, which has no amount. The
     /// amount of an invoice cannot change while the caller holds its lease.
     async fn check_whole_amount(&self, request: v1::BeginPaymentRequest) -> Result<(), Status> {
@@ -128,7 +126,7 @@ impl Balances {
                 None
             }
         };
-        if let Some(bill) = self.0.read(false, bill).await?.value {
+        if let Some(bill) = self.backend.read(false, bill).await?.value {
             let checked = balance::check_whole_amount(&payment, bill.amount.get());
             checked.map_err(|rejection| status::refused(&rejection))?;
         }

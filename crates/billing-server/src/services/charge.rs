@@ -2,12 +2,10 @@
 
 use billing_proto::v1::charge_service_server::ChargeService;
 
-use super::backend::Backend;
 use super::commands::command_calls;
+use super::state::Services;
 
-pub struct Charges(pub Backend);
-
-impl ChargeService for Charges {
+impl ChargeService for Services {
     command_calls! {
         begin_charge(BeginChargeRequest);
         attach_provider_object(AttachProviderObjectRequest);

@@ -8,29 +8,25 @@ use billing_proto::convert::timestamp;
 use billing_proto::v1::cluster_service_server::ClusterService;
 use billing_proto::{status, v1};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
-use tokio::sync::watch;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
-use super::backend::Backend;
 use super::caller::Caller;
 use super::commands::command_calls;
+use super::state::Services;
 use super::{audit, backup, membership};
 use crate::node::Role;
 use crate::raft::FORMAT;
 use crate::raft::free_space::FreeSpace;
-use crate::readiness::Readiness;
 
 /// Records of the audit log that one read copies. The next read follows once the client has taken
 /// these.
 const AUDIT_RECORDS_PER_READ: usize = 256;
 
-pub struct Cluster(pub Backend, pub watch::Receiver<Readiness>);
-
 type AuditRecords = BoxStream<v1::ReadAuditLogResponse>;
 
 #[tonic::async_trait]
-impl ClusterService for Cluster {
+impl ClusterService for Services {
     command_calls! {
         force_release(ForceReleaseRequest);
         pause_provider(PauseProviderRequest);
@@ -41,7 +37,7 @@ impl ClusterService for Cluster {
         &self,
         _request: Request<v1::GetStatusRequest>,
     ) -> Result<Response<v1::GetStatusResponse>, Status> {
-        Ok(Response::new(self.status().await?))
+        Ok(Response::new(self.cluster_status().await?))
     }
 
     async fn get_identity(
@@ -72,7 +68,7 @@ impl ClusterService for Cluster {
         // The stream ends at the record that is newest now. The log may grow faster than the client
         // reads it.
         let last = self
-            .0
+            .backend
             .read(false, |ledger| ledger.audit_last_index())
             .await?
             .value;
@@ -81,7 +77,7 @@ impl ClusterService for Cluster {
             0 => u64::MAX,
             limit => limit,
         };
-        let backend = self.0.clone();
+        let backend = self.backend.clone();
         let pages = stream::try_unfold((first, left), move |(from, left)| {
             let backend = backend.clone();
             async move {
@@ -123,35 +119,35 @@ impl ClusterService for Cluster {
         &self,
         request: Request<v1::AddLearnerRequest>,
     ) -> Result<Response<v1::AddLearnerResponse>, Status> {
-        membership::add_learner(&self.0, request).await
+        membership::add_learner(&self.backend, request).await
     }
 
     async fn promote_member(
         &self,
         request: Request<v1::PromoteMemberRequest>,
     ) -> Result<Response<v1::PromoteMemberResponse>, Status> {
-        membership::promote(&self.0, request).await
+        membership::promote(&self.backend, request).await
     }
 
     async fn remove_member(
         &self,
         request: Request<v1::RemoveMemberRequest>,
     ) -> Result<Response<v1::RemoveMemberResponse>, Status> {
-        membership::remove(&self.0, request).await
+        membership::remove(&self.backend, request).await
     }
 
     async fn transfer_leader(
         &self,
         request: Request<v1::TransferLeaderRequest>,
     ) -> Result<Response<v1::TransferLeaderResponse>, Status> {
-        membership::transfer_leader(&self.0, request).await
+        membership::transfer_leader(&self.backend, request).await
     }
 
     async fn take_snapshot(
         &self,
         request: Request<v1::TakeSnapshotRequest>,
     ) -> Result<Response<v1::TakeSnapshotResponse>, Status> {
-        backup::take_snapshot(&self.0, request).await
+        backup::take_snapshot(&self.backend, request).await
     }
 
     type BackupStream = backup::Parts;
@@ -160,16 +156,16 @@ impl ClusterService for Cluster {
         &self,
         request: Request<v1::BackupRequest>,
     ) -> Result<Response<backup::Parts>, Status> {
-        backup::stream(&self.0, request).await
+        backup::stream(&self.backend, request).await
     }
 }
 
-impl Cluster {
+impl Services {
     /// The status as this node sees it. It may lag behind the leader, and is never forwarded.
-    async fn status(&self) -> Result<v1::GetStatusResponse, Status> {
-        let node = self.0.node.status();
-        let read = self.0.read(true, status_of_ledger).await?;
-        let disk = self.0.node.disk();
+    async fn cluster_status(&self) -> Result<v1::GetStatusResponse, Status> {
+        let node = self.backend.node.status();
+        let read = self.backend.read(true, status_of_ledger).await?;
+        let disk = self.backend.node.disk();
         let micros = |took: Duration| u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let hash = node.hashes.last();
         let (leader_id, leader_address) = node
@@ -200,7 +196,7 @@ impl Cluster {
             wall_clock_alarm: node.wall_correction_ms != 0,
             version: billing_env::VERSION.to_owned(),
             format: FORMAT,
-            wall_time: Some(timestamp(self.0.node.own_wall())),
+            wall_time: Some(timestamp(self.backend.node.own_wall())),
             fsync_p50_us: disk.sync_p50.map_or(0, micros),
             fsync_p99_us: disk.sync_p99.map_or(0, micros),
             first_log_index: disk.first_index.unwrap_or(0),
@@ -210,7 +206,7 @@ impl Cluster {
             disk_size_bytes: disk.space.map_or(0, |space| space.size),
             disk_full_in_s: disk.full_in.map_or(0, |left| left.as_secs().max(1)),
             disk_full: FreeSpace::of(disk.space) < FreeSpace::Enough,
-            not_ready: self.1.borrow().err().unwrap_or_default().to_owned(),
+            not_ready: self.readiness.borrow().err().unwrap_or_default().to_owned(),
             ..read.value
         })
     }

@@ -4,23 +4,20 @@ use billing_core::release::JOURNAL;
 use billing_core::{CollectionFilter, Ledger, PeekWork, SessionId};
 use billing_proto::v1;
 use billing_proto::v1::collection_service_server::CollectionService;
-use tokio::sync::Mutex;
 use tonic::{Request, Response, Status};
 
-use super::backend::{Backend, Read};
+use super::backend::Read;
 use super::balance::page_of_balances;
 use super::caller::Caller;
 use super::commands::command_calls;
 use super::failures::out_of_bounds;
 use super::page::PageRequest;
+use super::state::Services;
 use super::time_left::{count_from_now, leases_of};
 use crate::collection_report;
 
-/// The mutex lets one report at a time keep a copy of the ledger.
-pub struct Collections(pub Backend, pub Mutex<()>);
-
 #[tonic::async_trait]
-impl CollectionService for Collections {
+impl CollectionService for Services {
     command_calls! {
         report_unpaid(ReportUnpaidRequest);
         retry_with_new_method(RetryWithNewMethodRequest);
@@ -33,8 +30,10 @@ impl CollectionService for Collections {
         &self,
         request: Request<v1::GetCollectionReportRequest>,
     ) -> Result<Response<v1::GetCollectionReportResponse>, Status> {
-        let _alone = self.1.lock().await;
-        let copy = self.read(request.get_ref().stale_ok, Ledger::clone).await?;
+        let _alone = self.reporting.lock().await;
+        let copy = self
+            .read_collection(request.get_ref().stale_ok, Ledger::clone)
+            .await?;
         let mut response = v1::GetCollectionReportResponse::default();
         response.groups = collection_report::groups(&copy.value).await;
         response.findings = (copy.value.findings().iter())
@@ -53,10 +52,10 @@ impl CollectionService for Collections {
         let wanted = PageRequest::read(request.page_size, &request.page_token, request.stale_ok)?;
         let list = |ledger: &Ledger| {
             let mut page = ledger.list_collection(filter, wanted.after.as_ref(), wanted.rows);
-            count_from_now(&self.0.node, ledger, leases_of(&mut page.rows));
+            count_from_now(&self.backend.node, ledger, leases_of(&mut page.rows));
             page
         };
-        let read = self.read(wanted.stale_ok, list).await?;
+        let read = self.read_collection(wanted.stale_ok, list).await?;
         Ok(Response::new(page_of_balances(read)))
     }
 
@@ -69,11 +68,11 @@ impl CollectionService for Collections {
         peek.session = SessionId::new(caller.session(*peek.session.as_bytes()));
         let look = |ledger: &Ledger| {
             // The ledger's time is that of the last log entry.
-            let lag_ms = self.0.node.lag_ms_max(ledger).unwrap_or(u64::MAX);
+            let lag_ms = self.backend.node.lag_ms_max(ledger).unwrap_or(u64::MAX);
             let claim_in_ms = ledger.claim_needed_in_ms(&peek)?;
             Some(claim_in_ms.saturating_sub(lag_ms))
         };
-        let claim_in_ms = self.read(false, look).await?.value;
+        let claim_in_ms = self.read_collection(false, look).await?.value;
         let mut response = v1::PeekWorkResponse::default();
         response.should_claim = claim_in_ms == Some(0);
         response.next_due_in_ms = claim_in_ms.unwrap_or(0);
@@ -81,10 +80,10 @@ impl CollectionService for Collections {
     }
 }
 
-impl Collections {
+impl Services {
     /// Reads the ledger. Refuses until the upgrade is finished, because the ledger does not know its
     /// workers before.
-    async fn read<T>(
+    async fn read_collection<T>(
         &self,
         stale_ok: bool,
         read: impl FnOnce(&Ledger) -> T + Send,
@@ -93,7 +92,7 @@ impl Collections {
         let Read {
             value,
             applied_index,
-        } = self.0.read(stale_ok, look).await?;
+        } = self.backend.read(stale_ok, look).await?;
         let too_early =
             || Status::unimplemented("this read works once the upgrade of the cluster is finished");
         Ok(Read {

@@ -51,7 +51,7 @@ macro_rules! command_calls {
             'service: 'call,
             Self: 'call,
         {
-            Box::pin(self.0.call(request))
+            Box::pin(self.backend.call(request))
         }
     )*};
 }

@@ -4,17 +4,15 @@ use billing_proto::v1::debt_service_server::DebtService;
 use billing_proto::{debt, v1};
 use tonic::{Request, Response, Status};
 
-use super::backend::Backend;
 use super::caller::{self, CLIENT};
 use super::commands::command_calls;
 use super::failures::out_of_bounds;
 use super::preview::preview_change;
+use super::state::Services;
 use super::submission::Submission;
 
-pub struct Debts(pub Backend);
-
 #[tonic::async_trait]
-impl DebtService for Debts {
+impl DebtService for Services {
     command_calls! {
         cancel_debt(CancelDebtRequest);
         hold_invoice(HoldInvoiceRequest);
@@ -31,7 +29,7 @@ impl DebtService for Debts {
         let commands = debt::statements(request.into_inner()).map_err(out_of_bounds)?;
         let mut submission = Submission::default();
         submission
-            .propose(&self.0, &actor, commands.collect())
+            .propose(&self.backend, &actor, commands.collect())
             .await?;
         Ok(Response::new(submission.answer))
     }
@@ -40,7 +38,7 @@ impl DebtService for Debts {
         &self,
         request: Request<v1::PreviewChangeRequest>,
     ) -> Result<Response<v1::PreviewChangeResponse>, Status> {
-        let response = preview_change(&self.0, request.into_inner()).await?;
+        let response = preview_change(&self.backend, request.into_inner()).await?;
         Ok(Response::new(response))
     }
 }

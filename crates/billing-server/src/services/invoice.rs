@@ -1,7 +1,5 @@
 //! InvoiceService. `commands.rs` translates the calls that are one command of the ledger.
 
-use std::sync::Arc;
-
 use billing_core::{
     Command, CustomerId, InvoiceFilter, OutOfBounds, ProviderId, Reference, ScanPage, SubmitInvoice,
 };
@@ -11,23 +9,21 @@ use billing_proto::{convert, v1};
 use futures::StreamExt;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::backend::Backend;
 use super::caller::{self, CLIENT};
 use super::commands::command_calls;
 use super::failures::out_of_bounds;
 use super::page::PageRequest;
+use super::state::Services;
 use super::submission::Submission;
-use super::{Searches, archived, history, page, reads};
+use super::{archived, history, page, reads};
 
 /// Invoices of one stream that one proposal carries. Flow control holds back further ones: with one
 /// proposal at a time, invoices of equal priority and due time are claimed in the order of
 /// submission.
 const SUBMITS_PER_PROPOSAL: usize = 1_024;
 
-pub struct Invoices(pub Backend, pub Arc<Searches>);
-
 #[tonic::async_trait]
-impl InvoiceService for Invoices {
+impl InvoiceService for Services {
     command_calls! {
         claim_invoices(ClaimInvoicesRequest);
         cancel_invoice(CancelInvoiceRequest);
@@ -52,7 +48,7 @@ impl InvoiceService for Invoices {
                 .find_map(|parsed| parsed.as_ref().err().cloned());
             let commands = chunk.into_iter().map_while(Result::ok).map(command);
             submission
-                .propose(&self.0, &actor, commands.collect())
+                .propose(&self.backend, &actor, commands.collect())
                 .await?;
             unreadable.map_or(Ok(()), Err)?;
         }
@@ -63,7 +59,7 @@ impl InvoiceService for Invoices {
         &self,
         request: Request<v1::GetInvoiceRequest>,
     ) -> Result<Response<v1::GetInvoiceResponse>, Status> {
-        let response = reads::get_invoice(&self.0, request.into_inner()).await?;
+        let response = reads::get_invoice(&self.backend, request.into_inner()).await?;
         Ok(Response::new(response))
     }
 
@@ -81,14 +77,14 @@ impl InvoiceService for Invoices {
             customer,
             ..InvoiceFilter::default()
         };
-        self.page(wanted, filter).await
+        self.invoice_page(wanted, filter).await
     }
 
     async fn get_invoice_history(
         &self,
         request: Request<v1::GetInvoiceHistoryRequest>,
     ) -> Result<Response<v1::GetInvoiceHistoryResponse>, Status> {
-        let response = history::get(&self.0, request.into_inner()).await?;
+        let response = history::get(&self.backend, request.into_inner()).await?;
         Ok(Response::new(response))
     }
 
@@ -107,17 +103,17 @@ impl InvoiceService for Invoices {
             provider,
             ..InvoiceFilter::default()
         };
-        self.page(wanted, filter).await
+        self.invoice_page(wanted, filter).await
     }
 }
 
-impl Invoices {
-    async fn page(
+impl Services {
+    async fn invoice_page(
         &self,
         wanted: PageRequest,
         filter: InvoiceFilter,
     ) -> Result<Response<v1::ListInvoicesResponse>, Status> {
-        let read = archived::list(&self.0, &self.1, wanted, filter).await?;
+        let read = archived::list(&self.backend, &self.searches, wanted, filter).await?;
         let applied_index = read.applied_index;
         let ScanPage { rows, more_after } = read.value;
         Ok(Response::new(v1::ListInvoicesResponse {

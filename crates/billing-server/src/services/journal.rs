@@ -1,7 +1,5 @@
 //! JournalService. `commands.rs` translates the calls that are one command of the ledger.
 
-use std::sync::Arc;
-
 use billing_core::{InvoiceMovements, Ledger, MovementFilter, ScanPage, SearchKey};
 use billing_proto::journal::movements_to_wire;
 use billing_proto::v1;
@@ -10,16 +8,14 @@ use prost::Message;
 use tonic::{Request, Response, Status};
 
 use super::archived::{self, disk_failed};
-use super::backend::{Backend, Read};
+use super::backend::Read;
 use super::commands::command_calls;
 use super::failures::out_of_bounds;
 use super::page::{self, PAGE_BYTES_MAX, PageRequest};
-use super::searches::Searches;
-
-pub struct Journals(pub Backend, pub Arc<Searches>);
+use super::state::Services;
 
 #[tonic::async_trait]
-impl JournalService for Journals {
+impl JournalService for Services {
     command_calls! {
         act(ActRequest);
         report_on_payment(ReportOnPaymentRequest);
@@ -33,23 +29,23 @@ impl JournalService for Journals {
         let request = request.into_inner();
         let filter = MovementFilter::try_from(&request).map_err(out_of_bounds)?;
         let wanted = PageRequest::read(request.page_size, &request.page_token, request.stale_ok)?;
-        let read = archived::list(&self.0, &self.1, wanted, filter).await?;
+        let read = archived::list(&self.backend, &self.searches, wanted, filter).await?;
         let mut response = page_of_movements(read);
         response.omits_undated = request.period.is_some() && self.has_undated().await?;
         Ok(Response::new(response))
     }
 }
 
-impl Journals {
+impl Services {
     /// Whether any movement has no date. Such records are the oldest, so the archive's index has
     /// them first.
     async fn has_undated(&self) -> Result<bool, Status> {
         let look = |ledger: &Ledger| (ledger.has_undated_movements(), ledger.archive_last());
-        let (is_in_memory, last) = self.0.read(true, look).await?.value;
+        let (is_in_memory, last) = self.backend.read(true, look).await?.value;
         if is_in_memory || last == 0 {
             return Ok(is_in_memory);
         }
-        let archivist = self.0.node.archivist();
+        let archivist = self.backend.node.archivist();
         let names = archivist.names(Some(&SearchKey::Undated), String::new(), None, 1);
         Ok(!names.await.map_err(disk_failed)?.found.is_empty())
     }

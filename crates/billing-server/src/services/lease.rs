@@ -15,18 +15,17 @@ use super::caller::{CLIENT, Caller};
 use super::commands::{LedgerRequest, command_calls};
 use super::failures::out_of_bounds;
 use super::page::PageRequest;
+use super::state::Services;
 use super::time_left::count_from_now;
 use super::{batch, page, pipeline, reads, watch};
 
 /// KeepAlive requests that one proposal carries. Flow control holds back further ones.
 const KEEP_ALIVES_PER_PROPOSAL: usize = 1_024;
 
-pub struct Leases(pub Backend);
-
 type KeepAlives = BoxStream<v1::KeepAliveResponse>;
 
 #[tonic::async_trait]
-impl LeaseService for Leases {
+impl LeaseService for Services {
     command_calls! {
         open_session(OpenSessionRequest);
         close_session(CloseSessionRequest);
@@ -42,7 +41,7 @@ impl LeaseService for Leases {
         request: Request<Streaming<v1::KeepAliveRequest>>,
     ) -> Result<Response<KeepAlives>, Status> {
         let caller = Caller::new(request.extensions());
-        let backend = self.0.clone();
+        let backend = self.backend.clone();
         let stopped = backend.stopping();
         // One proposal at a time: requests that arrive meanwhile share the next one, and answers
         // keep the order of requests.
@@ -60,7 +59,7 @@ impl LeaseService for Leases {
         request: Request<v1::AcquireLeasesRequest>,
     ) -> Result<Response<v1::AcquireLeasesResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        let response = batch::acquire(&self.0, &Caller::new(&extensions), request).await?;
+        let response = batch::acquire(&self.backend, &Caller::new(&extensions), request).await?;
         Ok(Response::new(response))
     }
 
@@ -69,7 +68,7 @@ impl LeaseService for Leases {
         request: Request<v1::ReleaseLeasesRequest>,
     ) -> Result<Response<v1::ReleaseLeasesResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        let response = batch::release(&self.0, &Caller::new(&extensions), request).await?;
+        let response = batch::release(&self.backend, &Caller::new(&extensions), request).await?;
         Ok(Response::new(response))
     }
 
@@ -78,7 +77,7 @@ impl LeaseService for Leases {
         request: Request<v1::RenewLeasesRequest>,
     ) -> Result<Response<v1::RenewLeasesResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        let response = batch::renew(&self.0, &Caller::new(&extensions), request).await?;
+        let response = batch::renew(&self.backend, &Caller::new(&extensions), request).await?;
         Ok(Response::new(response))
     }
 
@@ -86,7 +85,7 @@ impl LeaseService for Leases {
         &self,
         request: Request<v1::GetLeaseRequest>,
     ) -> Result<Response<v1::GetLeaseResponse>, Status> {
-        let response = reads::get_lease(&self.0, request.into_inner()).await?;
+        let response = reads::get_lease(&self.backend, request.into_inner()).await?;
         Ok(Response::new(response))
     }
 
@@ -101,10 +100,10 @@ impl LeaseService for Leases {
         // `walk` may read several times. A watch that starts at the first read's index sees all
         // later changes.
         let watch_index = OnceLock::new();
-        let read = page::walk(&self.0, wanted, |ledger, after, rows| {
+        let read = page::walk(&self.backend, wanted, |ledger, after, rows| {
             watch_index.get_or_init(|| ledger.audit_last_index() + 1);
             let mut leases = ledger.leases(holder.as_ref(), after, rows);
-            count_from_now(&self.0.node, ledger, &mut leases.rows);
+            count_from_now(&self.backend.node, ledger, &mut leases.rows);
             leases
         })
         .await?;
@@ -122,7 +121,7 @@ impl LeaseService for Leases {
         &self,
         request: Request<v1::WatchLeasesRequest>,
     ) -> Result<Response<watch::Events>, Status> {
-        watch::serve(&self.0, request).await
+        watch::serve(&self.backend, request).await
     }
 
     type PipelineStream = pipeline::Responses;
@@ -131,7 +130,10 @@ impl LeaseService for Leases {
         &self,
         request: Request<Streaming<v1::PipelineRequest>>,
     ) -> Result<Response<pipeline::Responses>, Status> {
-        Ok(Response::new(pipeline::serve(self.0.clone(), request)))
+        Ok(Response::new(pipeline::serve(
+            self.backend.clone(),
+            request,
+        )))
     }
 }
 

@@ -31,6 +31,7 @@ mod preview;
 mod reads;
 mod report;
 mod searches;
+mod state;
 mod submission;
 mod time_left;
 mod tokens;
@@ -40,7 +41,7 @@ mod watchers;
 use std::sync::Arc;
 
 use billing_access::Access;
-use tokio::sync::watch::Receiver;
+use tokio::sync::{Mutex, watch::Receiver};
 use tonic::service::RoutesBuilder;
 
 use crate::readiness::Readiness;
@@ -58,18 +59,24 @@ pub fn routes(
     readiness: Receiver<Readiness>,
     access: Option<Arc<Access>>,
 ) -> RoutesBuilder {
-    let searches = Arc::new(searches);
+    let services = Arc::new(state::Services {
+        backend: backend.clone(),
+        searches,
+        readiness,
+        access,
+        reporting: Mutex::default(),
+    });
     billing_rpc::client_routes(billing_rpc::ClientServices {
-        leases: Arc::new(lease::Leases(backend.clone())),
-        invoices: Arc::new(invoice::Invoices(backend.clone(), searches.clone())),
-        charges: Arc::new(charge::Charges(backend.clone())),
-        own_charges: Arc::new(own_charge::OwnCharges(backend.clone())),
-        balances: Arc::new(balance::Balances(backend.clone(), searches.clone())),
-        debts: Arc::new(debt::Debts(backend.clone())),
-        journals: Arc::new(journal::Journals(backend.clone(), searches.clone())),
-        collections: Arc::new(collection::Collections(backend.clone(), Default::default())),
-        reports: Arc::new(report::Reports(backend.clone(), searches)),
-        node: Arc::new(node::ThisNode(backend.clone(), access)),
-        cluster: Arc::new(cluster::Cluster(backend.clone(), readiness)),
+        leases: services.clone(),
+        invoices: services.clone(),
+        charges: services.clone(),
+        own_charges: services.clone(),
+        balances: services.clone(),
+        debts: services.clone(),
+        journals: services.clone(),
+        collections: services.clone(),
+        reports: services.clone(),
+        node: services.clone(),
+        cluster: services,
     })
 }

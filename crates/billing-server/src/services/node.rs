@@ -1,27 +1,21 @@
 //! NodeService. Answers from this node's own log and files.
 
-use std::sync::Arc;
-
-use billing_access::Access;
 use billing_proto::v1;
 use billing_proto::v1::node_service_server::NodeService;
 use tonic::{Request, Response, Status};
 
-use super::backend::Backend;
 use super::caller::Caller;
 use super::failures::call_failed;
+use super::state::Services;
 use crate::accepted::Accepted;
 
-/// Has no `Access` on a node that checks no roles.
-pub struct ThisNode(pub Backend, pub Option<Arc<Access>>);
-
 #[tonic::async_trait]
-impl NodeService for ThisNode {
+impl NodeService for Services {
     async fn get_replication(
         &self,
         _request: Request<v1::GetReplicationRequest>,
     ) -> Result<Response<v1::GetReplicationResponse>, Status> {
-        let node = &self.0.node;
+        let node = &self.backend.node;
         let mut response = v1::GetReplicationResponse::default();
         response.cluster = node.status().cluster;
         if let Some(last) = node.last_log_id().await.map_err(call_failed)? {
@@ -42,12 +36,12 @@ impl NodeService for ThisNode {
         &self,
         request: Request<v1::GetAccessRequest>,
     ) -> Result<Response<v1::GetAccessResponse>, Status> {
-        let accepted = Accepted::now(self.1.as_deref(), self.0.node.tls());
+        let accepted = Accepted::now(self.access.as_deref(), self.backend.node.tls());
         let lists_tokens = Caller::new(request.extensions())
             .principal()
             .is_some_and(billing_rpc::may_read_token_hashes);
         let mut response = v1::GetAccessResponse::default();
-        response.roles_checked = self.1.is_some();
+        response.roles_checked = self.access.is_some();
         response.tokens_digest = accepted.tokens.digest();
         response.token_file = lists_tokens.then(|| accepted.tokens.to_string());
         response.authorities = accepted.authorities;

@@ -2,12 +2,10 @@
 
 use billing_proto::v1::own_charge_service_server::OwnChargeService;
 
-use super::backend::Backend;
 use super::commands::command_calls;
+use super::state::Services;
 
-pub struct OwnCharges(pub Backend);
-
-impl OwnChargeService for OwnCharges {
+impl OwnChargeService for Services {
     command_calls! {
         begin(BeginRequest);
         finish(FinishRequest);

@@ -1,18 +1,15 @@
 //! ReportService. Answers from the indexes of the ledger and of this node's archive.
 
-use std::sync::Arc;
-
 use billing_core::{Currency, CustomerId, Day, Group, InvoiceFilter, Ledger, OutOfBounds, Sums};
 use billing_proto::v1::report_service_server::ReportService;
 use billing_proto::{balance, request, status, v1};
 use tonic::{Request, Response, Status};
 
 use super::archived::{self, disk_failed};
-use super::backend::Backend;
 use super::balance::page_of_balances;
 use super::failures::out_of_bounds;
 use super::page::PageRequest;
-use super::searches::Searches;
+use super::state::Services;
 use super::time_left::{count_from_now, leases_of};
 
 /// Declined invoices of each currency in a report.
@@ -24,10 +21,8 @@ const AGES: [Option<u32>; 5] = [None, Some(0), Some(31), Some(61), Some(91)];
 const REPLACE_NODE: &str = "do not restart it, it may not start again. Make a backup, then \
     replace the node while it runs: billingd join --help";
 
-pub struct Reports(pub Backend, pub Arc<Searches>);
-
 #[tonic::async_trait]
-impl ReportService for Reports {
+impl ReportService for Services {
     async fn get_report(
         &self,
         request: Request<v1::GetReportRequest>,
@@ -42,7 +37,7 @@ impl ReportService for Reports {
         let show = |ledger: &Ledger, sums: Sums| {
             let declined = |currency| {
                 let mut views = ledger.largest_declined(currency, request.declined_max as usize);
-                count_from_now(&self.0.node, ledger, leases_of(&mut views));
+                count_from_now(&self.backend.node, ledger, leases_of(&mut views));
                 views
             };
             let currencies = sums.currencies().into_iter();
@@ -54,7 +49,7 @@ impl ReportService for Reports {
             )
         };
         let read = self
-            .0
+            .backend
             .read(request.stale_ok, |ledger| match ledger.sums() {
                 Some(sums) => Ok(show(ledger, sums)),
                 None => Err(Box::new(ledger.clone())),
@@ -65,13 +60,13 @@ impl ReportService for Reports {
             // Only the first report after a start or an installed snapshot reads the disk.
             Err(copy) => {
                 self.check_indexed(copy.archive_last()).await?;
-                let sums = self.0.node.archivist().sums((*copy).clone()).await;
+                let sums = self.backend.node.archivist().sums((*copy).clone()).await;
                 show(&copy, sums.map_err(disk_failed)?)
             }
         };
         let mut response = v1::GetReportResponse::default();
         response.applied_index = read.applied_index;
-        let today = Day::of(self.0.node.wall_now());
+        let today = Day::of(self.backend.node.wall_now());
         for (currency, declined) in currencies {
             let to_wire = |view| balance::to_wire(view, read.applied_index);
             let mut report = v1::CurrencyReport::default();
@@ -102,7 +97,7 @@ impl ReportService for Reports {
             ..InvoiceFilter::default()
         };
         let wanted = PageRequest::read(request.page_size, &request.page_token, request.stale_ok)?;
-        let read = archived::list(&self.0, &self.1, wanted, filter).await?;
+        let read = archived::list(&self.backend, &self.searches, wanted, filter).await?;
         Ok(Response::new(page_of_balances(read)))
     }
 
@@ -116,9 +111,14 @@ impl ReportService for Reports {
         let max = request::page_size(request.max).map_err(named("max".into()))?;
         // The memory comes first: an invoice that leaves it meanwhile is then found on the disk.
         let look = |ledger: &Ledger| (ledger.customers(&prefix, max + 1), ledger.archive_last());
-        let (mut customers, last) = self.0.read(request.stale_ok, look).await?.value;
+        let (mut customers, last) = self.backend.read(request.stale_ok, look).await?.value;
         self.check_indexed(last).await?;
-        let archived = self.0.node.archivist().customers(prefix, max + 1).await;
+        let archived = self
+            .backend
+            .node
+            .archivist()
+            .customers(prefix, max + 1)
+            .await;
         customers.extend(archived.map_err(disk_failed)?);
         customers.sort_unstable();
         customers.dedup();
@@ -136,15 +136,15 @@ impl ReportService for Reports {
         &self,
         _request: Request<v1::GetDamageRequest>,
     ) -> Result<Response<v1::GetDamageResponse>, Status> {
-        self.0.node.check_small_files().await;
-        let damage = self.0.node.damage();
+        self.backend.node.check_small_files().await;
+        let damage = self.backend.node.damage();
         let mut response = v1::GetDamageResponse::default();
         response.found = damage.found;
         response.newest = damage.newest;
         // Without this flag, the `doctor` of version 0.3 calls any damage repaired.
         response.repairing = damage.repairing || damage.log_damaged;
         response.obstacle = if damage.log_damaged {
-            let node = self.0.node.status().node;
+            let node = self.backend.node.status().node;
             format!("the log of node {node} is damaged: {REPLACE_NODE}")
         } else {
             (damage.obstacle.map(|obstacle| obstacle.to_string())).unwrap_or_default()
@@ -153,10 +153,10 @@ impl ReportService for Reports {
     }
 }
 
-impl Reports {
+impl Services {
     async fn check_indexed(&self, last: u64) -> Result<(), Status> {
         let indexed = self
-            .0
+            .backend
             .node
             .archivist()
             .check_indexed(last)

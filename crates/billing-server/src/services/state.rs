@@ -1,0 +1,23 @@
+//! The type that implements the gRPC services. Each service has its methods in a file of its own.
+
+use std::sync::Arc;
+
+use billing_access::Access;
+use tokio::sync::{Mutex, watch};
+
+use super::backend::Backend;
+use super::searches::Searches;
+use crate::readiness::Readiness;
+
+/// One type implements all services, because that saves compile time. For each type with an
+/// `#[async_trait]` method, the compiler proves anew that the whole node is `Send` and `Sync`, which
+/// takes seconds.
+pub struct Services {
+    pub backend: Backend,
+    pub searches: Searches,
+    pub readiness: watch::Receiver<Readiness>,
+    /// `None` on a node that checks no roles.
+    pub access: Option<Arc<Access>>,
+    /// Lets one collection report at a time keep a copy of the ledger.
+    pub reporting: Mutex<()>,
+}
