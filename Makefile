@@ -10,9 +10,15 @@ DEBUG_BUILD := $(CARGO) build --locked --workspace
 NEXTEST ?= $(shell $(CARGO) nextest --version 2>/dev/null | head -n 1)
 # Many tests wait for timers or for other processes.
 export NEXTEST_TEST_THREADS ?= $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
+export RUST_TEST_THREADS ?= $(NEXTEST_TEST_THREADS)
 TEST_RUNNER = $(if $(NEXTEST),nextest run,test)
 RUN_TESTS = $(CARGO) $(TEST_RUNNER) --locked --workspace --no-fail-fast
-SKIPPED := $(CURDIR)/target/skipped-tests
+# `make test-rest` runs every ignored test but these. Each has a target of its own, except the last,
+# which tests a user's program.
+UPGRADE_TESTS := a_cluster_is_upgraded_node_by_node a_worker_of_0_4_cancels the_money_of_version_0_4_gets_journals
+STRIPE_TYPES_TESTS := every_request_fits_stripes_types
+EVENT_TESTS := every_kind_of_event_occurs_in_
+SKIP_SEPARATE_TESTS := $(addprefix --skip ,$(UPGRADE_TESTS) $(STRIPE_TYPES_TESTS) $(EVENT_TESTS) your_program_charges_nothing_twice)
 # The Python files that `make check` checks.
 PYTHON_FILES := tests/stalls.py tests/releases/python_api.py proto/python crates/billing-bench/src/failover/callers.py \
 	crates/billing-sandbox/examples/send_mail.py tests/process/api/job.py tests/process/own_charge
@@ -45,18 +51,213 @@ PROFILED_BUILD := $(CARGO) build --release --locked --target-dir $(PROFILED)
 PROFDATA = $(dir $(shell rustc --print target-libdir))bin/llvm-profdata
 # The sim profile optimizes the hot crates. One build serves the sweeps and the canaries: every safety rule
 # is in force until a run switches it off.
-SIM_BUILD := $(CARGO) build --quiet --locked --profile sim -p billing-sim --features sabotage
+SIM_PACKAGE := -p billing-sim --features billing-sim/sabotage
+SIM_BUILD := $(CARGO) build --quiet --locked --profile sim $(SIM_PACKAGE)
+# Tests that compute for minutes share that build.
+RUN_OPTIMIZED_TESTS = $(CARGO) $(TEST_RUNNER) --locked --no-fail-fast $(if $(NEXTEST),--cargo-profile,--profile) sim $(SIM_PACKAGE) -p billing-core
 
-.PHONY: help build debug profiled deb dist wheel image release-check checksums check fix quick test test-stalls test-journal test-install test-release test-stripe-types test-upgrade test-switches dev example demo cluster bench bench-pace bench-peers bench-crowd bench-failover bench-join peers sim sim-one sim-twice sim-events sim-canary model test-faults clean
+.PHONY: help example test cluster dev build check test-all sim debug quick fix demo pictures clean test-rest test-packages \
+	test-programs test-stalls test-journal test-switches test-release test-stripe-types test-upgrade test-faults \
+	test-install sim-one sim-twice sim-events sim-canary sim-binary model bench bench-pace bench-peers bench-crowd \
+	bench-failover bench-join bench-binary peers profiled deb dist wheel wheel-version image image-files release-check \
+	checksums
+# Prerequisites run in their order. Cargo uses all cores by itself.
+.NOTPARALLEL:
 
-help: ## this list
-	@awk -F':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+help:
+	@awk -F':.*## ' '/^##@ / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
+	/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-build: ## optimized binaries in target/release: billingd, billingctl, billing-worker, billing-sandbox
+##@ Start here
+
+example: ## three instances of an application charge the same invoices; one is killed, and then the leader
+	$(DEBUG_BUILD) --bin billingd --bin billing-demo --example charge_once
+	@target/debug/billing-demo own-charges
+
+test: export TEST_SIZE := small
+test: debug ## every crate and every promise in a small size, with real processes and a short simulation
+	@status=0; $(RUN_TESTS) || status=$$?; \
+	$(if $(NEXTEST),$(CARGO) test --locked --workspace --doc || status=$$?;) \
+	printf '%s\n' '' 'Left out, and run by `make test-all`:' \
+	'  the full size of the random tests and searches, and the long tests with real processes;' \
+	'  PostgreSQL and MariaDB, the browser, and the Python client;' \
+	'  tests that need root, Python, Node, Java, curl or another tool.'; \
+	if [ $$status = 0 ]; then echo 'All other tests passed.'; else echo 'Some tests FAILED: see above.'; fi; exit $$status
+
+cluster: ## three nodes on ports 7101 to 7103, until Ctrl-C (DATA=data; OPERATOR_TOKEN=1 makes you the only operator)
+	$(DEBUG_BUILD) --bin billingd --bin billingctl
+	@$(if $(filter-out 0,$(OPERATOR_TOKEN)),BILLINGD_OPERATOR_TOKEN=true) exec target/debug/billingctl dev --nodes-only --nodes 3 --data '$(DATA)' --exit-with-parent $(ARGS)
+
+dev: ## a node, the sandbox, a worker with its HTTP API, and the web UI, until Ctrl-C (ARGS='--nodes 3 --sample')
+	$(DEBUG_BUILD) --bin billingd --bin billingctl --bin billing-worker --bin billing-sandbox
+	@exec target/debug/billingctl dev --exit-with-parent $(ARGS)
+
+build: ## optimized programs in target/release: billingd, billingctl, billing-worker, billing-sandbox
 	$(CARGO) build --release --locked $(SHIPPED)
 
-debug: ## the same binaries and billing-demo in target/debug, for the demo and the tests: built in minutes, slower, and not for production
-	$(DEBUG_BUILD) --bin billingd --bin billingctl --bin billing-worker --bin billing-sandbox --bin billing-demo
+check: ## format and clippy; with their tools also licences, Python and shell scripts
+	$(CARGO) fmt --all --check
+	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
+	$(CARGO) clippy --locked --workspace --test faults -- -D warnings
+	$(CARGO) check --locked $(SHIPPED)
+	@if $(CARGO) deny --version >/dev/null 2>&1; then $(CARGO) deny --log-level error check licenses bans sources; \
+	else echo "cargo-deny is not installed: licences and sources not checked (cargo install --locked cargo-deny)"; fi
+	@if command -v ruff >/dev/null && command -v mypy >/dev/null; then $(RUFF) check $(PYTHON_FILES) && $(RUFF) format --check $(PYTHON_FILES) && \
+	mypy --strict --cache-dir target/mypy $(PYTHON_FILES); \
+	else echo "ruff or mypy is not installed: Python not checked (pip install ruff mypy types-grpcio types-protobuf)"; fi
+	@if command -v shellcheck >/dev/null; then shellcheck $(SHELL_SCRIPTS); \
+	else echo "shellcheck is not installed: shell scripts not checked (apt-get install shellcheck)"; fi
+
+test-all: test-packages test test-rest ## also the full sizes, all databases, the browser, Python and Node; first names a missing program
+
+sim: sim-binary ## simulate clusters with faults (SEEDS=40 FIRST_SEED=1 SCENARIO=swarm; RESUME=FILE continues a sweep)
+	@target/sim/billing-sim sweep --scenario '$(SCENARIO)' --seeds '$(SEEDS)' --first-seed '$(FIRST_SEED)' $(if $(RESUME),--resume '$(RESUME)')
+
+##@ While you change the code
+
+# An example turns on the features of the tests. So the tests compile no library again.
+debug: ## the programs in target/debug, for the demo and the tests: unoptimized, and not for production
+	$(DEBUG_BUILD) --bin billingd --bin billingctl --bin billing-worker --bin billing-sandbox --bin billing-demo --example charge_once
+
+# Its incremental build of our own crates is kept beside that of `make test`. The first run makes it.
+quick: ## after an edit: the small unit tests, stories, gate and command line (ARGS=NAME chooses)
+	CARGO_INCREMENTAL=1 $(RUN_TESTS) --lib --test stories --test gate --test cli $(ARGS)
+
+fix: ## format, and apply clippy's own suggestions
+	$(CARGO) fmt --all
+	$(CARGO) clippy --fix --allow-dirty --allow-staged --all-targets
+
+demo: debug ## charge invoices on three nodes, and kill their leader meanwhile (INVOICES=10000, or FILE=my.csv)
+	@target/debug/billing-demo charge-run $(if $(FILE),--file '$(FILE)',--invoices $(INVOICES))
+
+# Needs chromium and npm.
+pictures: ## draw the manual's pictures from the month of `billingctl dev --sample` (PICTURES=docs/operate/page)
+	@command -v chromium >/dev/null && command -v npm >/dev/null || { echo "chromium or npm is missing: apt-get install chromium npm" >&2; exit 1; }
+	$(DEBUG_BUILD) --bin billingd --bin billingctl --bin billing-worker --bin billing-sandbox
+	@$(MAKE) --silent target/tools/page/installed
+	NODE_PATH='$(CURDIR)/target/tools/page/node_modules' node tests/pictures.js target/debug/billingctl '$(or $(PICTURES),docs/operate/page)'
+
+clean: ## remove build output; data folders stay
+	$(CARGO) clean
+
+##@ More tests
+
+# The ignored tests, and those that call `by_size`. The models and the simulation take too long without the optimizer.
+test-rest: export TEST_SIZE := full
+test-rest: export SKIPPED_TESTS := $(CURDIR)/target/skipped-tests
+test-rest: export PYTHON := $(CURDIR)/target/tools/python/bin/python
+test-rest: export NODE_PATH := $(CURDIR)/target/tools/page/node_modules:$(CURDIR)/target/tools/verdict/node_modules
+test-rest: test-packages debug ## the part of test-all that `make test` leaves out
+	@: > "$$SKIPPED_TESTS"
+	@status=0; $(RUN_TESTS) -- --ignored $(SKIP_SEPARATE_TESTS) || status=$$?; \
+	$(RUN_TESTS) --lib -- fuzz:: bad_payers_files || status=$$?; \
+	$(RUN_OPTIMIZED_TESTS) --test model --test journal --test smoke || status=$$?; \
+	if [ -s "$$SKIPPED_TESTS" ]; then sort -u "$$SKIPPED_TESTS"; else echo 'No test was skipped.'; fi; \
+	if [ $$status != 0 ]; then echo 'Some tests FAILED: see above.'; fi; exit $$status
+
+test-packages: test-programs target/tools/python/installed target/tools/page/installed target/tools/verdict/installed
+
+test-programs:
+	@missing=$$(tests/missing-programs); [ -z "$$missing" ] || \
+	{ printf '%s\n' '`make test-all` needs these programs, each after its Debian package. `make test` needs none of them.' "$$missing" >&2; exit 1; }
+
+# The tests import our own client from its folder. It is installed to show that it installs.
+target/tools/python/installed: tests/requirements.txt crates/billing-sandbox/examples/requirements.txt proto/python/pyproject.toml
+	python3 -m venv $(@D)
+	$(@D)/bin/pip install --quiet --disable-pip-version-check --requirement tests/requirements.txt ./proto/python
+	@touch $@
+
+target/tools/%/installed: tests/process/%/package.json
+	install -D -m 0644 $< $(@D)/package.json
+	npm install --silent --no-audit --no-fund --prefix $(@D)
+	@touch $@
+
+test-stalls: debug ## the tests, while one random thread after another stops for STALL=1 seconds (ARGS='--test process kills::' chooses)
+	$(CARGO) test --locked --workspace --no-run $(ARGS)
+	tests/stalls.py --seconds '$(STALL)' -- $(RUN_TESTS) $(ARGS) -- --include-ignored $(SKIP_SEPARATE_TESTS)
+
+test-journal: ## 100,000 random stories of money against an oracle: in order, late, repeated, and with a mistake
+	JOURNAL_STORIES=100000 $(CARGO) test --locked --profile sim $(SIM_PACKAGE) -p billing-core --test journal -- --nocapture
+
+test-switches: ## the ledger's invariants and a node's self-check notice a safety rule that is switched off
+	$(RUN_TESTS) --features billing-sim/sabotage --test sabotage
+
+test-release: build ## with a release build of billingd: a node whose state differs from the majority's must exit
+	TESTED_BILLINGD=target/release/billingd $(RUN_TESTS) --test process -- --include-ignored divergence::
+
+# This version of Stripe's package is generated from the API version in profiles.toml.
+test-stripe-types: ## compare the gate's requests with Stripe's generated types; installs them into target/tools
+	python3 -m venv target/tools/stripe-types
+	target/tools/stripe-types/bin/pip install --quiet --disable-pip-version-check stripe==10.12.0
+	PYTHON='$(CURDIR)/target/tools/stripe-types/bin/python' $(RUN_TESTS) --test gate -- --ignored $(STRIPE_TYPES_TESTS)
+
+test-upgrade: debug ## upgrade a cluster from the newest release during a charge run; builds that release first, from the history (UPGRADE_FROM=0.1 or all)
+	$(RUN_TESTS) --test releases -- --ignored $(UPGRADE_TESTS)
+
+# Needs root, and on Debian: apt-get install nftables libfaketime fuse3 libfuse3-dev pkg-config gcc
+test-faults: debug ## cut networks, wrong clocks, power cuts; fails if none of them can run (FAULT=partition chooses)
+	$(CARGO) test --locked --workspace --test faults -- $(FAULT)
+
+# Needs root. It names the tools that are missing.
+test-install: $(BUILD_PROGRAMS) ## follow the install page on empty machines with systemd; lose, replace and upgrade machines during a charge run (ARGS=--help)
+	@tests/install/run.py '$(PROGRAMS)' $(ARGS)
+
+##@ Simulation and model
+
+sim-one: sim-binary ## one simulated run, repeatable: SEED=3053 SCENARIO=swarm (ARGS=-v shows every event; WITHOUT=TakeOverKeepsKey switches that rule off)
+ifdef WITHOUT
+	@target/sim/billing-sim-sabotaged run '$(SCENARIO)' --seed '$(SEED)' --without '$(WITHOUT)' $(ARGS)
+else
+	@target/sim/billing-sim run '$(SCENARIO)' --seed '$(SEED)' $(ARGS)
+endif
+
+sim-twice: sim-binary ## run each seed in two processes and compare the traces
+	@target/sim/billing-sim twice --scenario '$(SCENARIO)' --seeds '$(if $(filter command line,$(origin SEEDS)),$(SEEDS),4)' --first-seed '$(FIRST_SEED)'
+
+sim-events: ## checks that every kind of event occurs in a few seeds of the simulated shop and of own charges
+	$(RUN_OPTIMIZED_TESTS) --test smoke -- --ignored $(EVENT_TESTS)
+
+sim-canary: sim-binary ## switches off each safety rule in turn and checks that the recorded seed fails (SEARCH=20 looks for a seed where none is recorded)
+	@target/sim/billing-sim-sabotaged canary $(if $(SEARCH),--search '$(SEARCH)') $(ARGS)
+
+sim-binary:
+	@$(SIM_BUILD)
+
+model: ## search every order of events around one invoice for a double charge, also without single rules (MODEL='show not-sticky/second-key')
+	@$(DEBUG_BUILD) --quiet --bin billing-model
+	@target/debug/billing-model $(MODEL)
+
+##@ Benchmarks
+
+WITH_PEERS = PATH="$(CURDIR)/target/peers/usr/bin:$(CURDIR)/target/peers/usr/sbin:$$PATH"
+
+bench: build bench-binary $(if $(filter all peers own-charges failover,$(firstword $(BENCH))),peers) ## every figure of docs/performance.md, in a quarter of an hour (BENCH='pairs --rounds 1' measures one thing)
+	@$(WITH_PEERS) target/release/billing-bench $(BENCH) --json target/bench.json
+
+bench-pace: build bench-binary ## charges a second at Stripe's rate limits, with one worker and with three (PACE='--workers 8')
+	@target/release/billing-bench pace $(PACE) --json target/bench-pace.json
+
+bench-peers: build bench-binary peers ## the same load on etcd and NATS, turn by turn (PEERS='--callers 64')
+	@$(WITH_PEERS) target/release/billing-bench peers $(PEERS) --json target/bench-peers.json
+
+bench-crowd: build bench-binary ## 100,000 sessions, 10,000 waiters on one invoice, 100,000 leases that expire at once
+	@target/release/billing-bench crowd --json target/bench-crowd.json
+
+bench-failover: build bench-binary peers ## how long no lease is granted after the leader is killed, stopped or cut off, from Rust and Python, beside etcd (RUNS=20; KIND=kill,stop without root)
+	python3 -m venv target/tools/client
+	target/tools/client/bin/pip install --quiet --disable-pip-version-check ./proto/python
+	@$(WITH_PEERS) target/release/billing-bench failover --python target/tools/client/bin/python --runs $(or $(RUNS),20) $(if $(KIND),--kind $(KIND)) --json target/bench-failover.json
+
+bench-join: build bench-binary ## a node that joins a cluster of a million invoices by snapshot, while acquires go on (INVOICES=1000000)
+	@target/release/billing-bench join --invoices $(if $(filter command line,$(origin INVOICES)),$(INVOICES),1000000) --json target/bench-join.json
+
+bench-binary:
+	$(CARGO) build --release --locked -p billing-bench
+
+peers: ## fetch etcd and NATS for the benchmarks into target/peers, from Debian's packages
+	@crates/billing-bench/fetch-peers.sh
+
+##@ Releases
 
 # The compiler takes code that is not used here for rarely used. So the load has every kind of call, and a node that joins by snapshot.
 profiled: ## faster binaries in target/profiled/release: built, put under load, and built again by what ran (rustup component add llvm-tools)
@@ -81,19 +282,22 @@ wheel: wheel-version ## the Python client's wheel in target/wheel; its version m
 	python3 -m venv target/tools/wheel
 	target/tools/wheel/bin/pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir target/wheel ./proto/python
 
-.PHONY: wheel-version
 wheel-version:
 	@[ '$(WHEEL_VERSION)' = '$(VERSION)' ] || { echo 'proto/python/pyproject.toml has the version $(WHEEL_VERSION), and must have $(VERSION)' >&2; exit 1; }
 
-image: $(BUILD_PROGRAMS) ## the container image billingd:VERSION, also saved in target/image; needs Docker with BuildKit (PROGRAMS and VERSION as for deb)
-	rm -rf target/image/programs
-	mkdir -p target/image/programs
-	for program in billingd billingctl billing-worker billing-sandbox; do \
-	strip -o target/image/programs/$$program '$(PROGRAMS)'/$$program || exit; done
-	docker build --file crates/billing-server/packaging/container/Containerfile --build-context programs=target/image/programs --tag '$(IMAGE)' .
+image: image-files ## the container image billingd:VERSION, also saved in target/image; needs Docker with BuildKit (PROGRAMS and VERSION as for deb)
+	docker build --file crates/billing-server/packaging/container/Containerfile --tag '$(IMAGE)' \
+	--build-context programs=target/image/programs --build-context notices=target/image/notices .
 	docker run --rm --network none '$(IMAGE)' billingd --version
 	set -o pipefail; docker save '$(IMAGE)' | gzip -n >'$(FILE_image).partial'
 	mv '$(FILE_image).partial' '$(FILE_image)'
+
+image-files: $(BUILD_PROGRAMS)
+	rm -rf target/image/programs
+	mkdir -p target/image/programs target/image/notices
+	for program in billingd billingctl billing-worker billing-sandbox; do \
+	strip -o target/image/programs/$$program '$(PROGRAMS)'/$$program || exit; done
+	crates/billing-server/packaging/third-party-licenses >target/image/notices/THIRD-PARTY-LICENSES
 
 release-check: wheel-version ## fails unless TAG=v0.6.0 and the Python client have the programs' version
 	@[ "$$TAG" = 'v$(VERSION)' ] || { echo "the tag is '$$TAG', and must be v$(VERSION)" >&2; exit 1; }
@@ -103,144 +307,3 @@ checksums: ## copies this version's archive, package, wheel and image to target/
 	mkdir -p target/assets
 	install -m 644 $(foreach asset,$(ASSETS),$(or $(FILE_$(asset)),$(error ASSETS has the unknown name $(asset)))) target/assets
 	cd target/assets && sums=$$(sha256sum -- *) && echo "$$sums" | tee SHA256SUMS
-
-check: ## format, clippy with warnings denied, the shipped features, and where their tools are installed licences, sources, Python and shell scripts
-	$(CARGO) fmt --all --check
-	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
-	$(CARGO) clippy --locked --workspace --test faults -- -D warnings
-	$(CARGO) check --locked $(SHIPPED)
-	@if $(CARGO) deny --version >/dev/null 2>&1; then $(CARGO) deny --log-level error check licenses bans sources; \
-	else echo "cargo-deny is not installed: licences and sources not checked (cargo install --locked cargo-deny)"; fi
-	@if command -v ruff >/dev/null && command -v mypy >/dev/null; then $(RUFF) check $(PYTHON_FILES) && $(RUFF) format --check $(PYTHON_FILES) && \
-	mypy --strict --cache-dir target/mypy $(PYTHON_FILES); \
-	else echo "ruff or mypy is not installed: Python not checked (pip install ruff mypy types-grpcio types-protobuf)"; fi
-	@if command -v shellcheck >/dev/null; then shellcheck $(SHELL_SCRIPTS); \
-	else echo "shellcheck is not installed: shell scripts not checked (apt-get install shellcheck)"; fi
-
-fix: ## format, and apply clippy's own suggestions
-	$(CARGO) fmt --all
-	$(CARGO) clippy --fix --allow-dirty --allow-staged --all-targets
-
-# Its incremental build of our own crates is kept beside that of `make test`. The first run makes it.
-quick: ## after an edit: unit tests, stories, gate and command line (ARGS=NAME chooses)
-	CARGO_INCREMENTAL=1 $(RUN_TESTS) $(foreach crate,core model raft,--config profile.dev.package.billing-$(crate).opt-level=0) \
-	--lib --test stories --test gate --test cli $(ARGS)
-
-test: debug ## stories, model, disks, processes, the simulation's smoke test; ends with the list of skipped tests
-	@: > '$(SKIPPED)'
-	@export SKIPPED_TESTS='$(SKIPPED)'; status=0; $(RUN_TESTS) || status=$$?; \
-	$(if $(NEXTEST),$(CARGO) test --locked --doc || status=$$?;) \
-	if [ -s '$(SKIPPED)' ]; then sort -u '$(SKIPPED)'; else echo "no test was skipped"; fi; exit $$status
-
-test-stalls: debug ## the tests, while one random thread after another stops for STALL=1 seconds (ARGS='--test process kills::' chooses)
-	$(CARGO) test --locked --workspace --no-run $(ARGS)
-	tests/stalls.py --seconds '$(STALL)' -- $(RUN_TESTS) $(ARGS)
-
-test-journal: ## 100,000 random stories of money against an oracle: in order, late, repeated, and with a mistake
-	JOURNAL_STORIES=100000 $(CARGO) test --locked --workspace --test journal -- --nocapture
-
-test-switches: ## the ledger's invariants and a node's self-check notice a safety rule that is switched off
-	$(RUN_TESTS) --features billing-sim/sabotage --test sabotage
-
-test-release: build ## with a release build of billingd: a node whose state differs from the majority's must exit
-	TESTED_BILLINGD=target/release/billingd $(RUN_TESTS) --test process divergence::
-
-# This version of Stripe's package is generated from the API version in profiles.toml.
-test-stripe-types: ## compare the gate's requests with Stripe's generated types; installs them into target/tools
-	python3 -m venv target/tools/stripe-types
-	target/tools/stripe-types/bin/pip install --quiet --disable-pip-version-check stripe==10.12.0
-	PYTHON='$(CURDIR)/target/tools/stripe-types/bin/python' $(RUN_TESTS) --test gate -- --ignored stripe_types
-
-test-upgrade: debug ## upgrade a cluster from the newest release during a charge run; builds that release first, from the history (UPGRADE_FROM=0.1 or all)
-	$(RUN_TESTS) --test releases -- --ignored
-
-# Needs root, and on Debian: apt-get install nftables libfaketime fuse3 libfuse3-dev pkg-config gcc
-test-faults: debug ## cut networks, wrong clocks, power cuts; fails if none of them can run (FAULT=partition chooses)
-	$(CARGO) test --locked --workspace --test faults -- $(FAULT)
-
-# Needs root. It names the tools that are missing.
-test-install: $(BUILD_PROGRAMS) ## follow the install page on empty machines with systemd; lose, replace and upgrade machines during a charge run (ARGS=--help)
-	@tests/install/run.py '$(PROGRAMS)' $(ARGS)
-
-dev: ## a node, the sandbox, a worker with the HTTP API on port 7300, and the web UI; Ctrl-C ends all (ARGS='--nodes 3')
-	$(DEBUG_BUILD) --bin billingd --bin billingctl --bin billing-worker --bin billing-sandbox
-	@exec target/debug/billingctl dev --exit-with-parent $(ARGS)
-
-# Needs chromium and npm.
-.PHONY: pictures
-pictures: ## draw the manual's pictures from the month of `billingctl dev --sample` (PICTURES=docs/operate/page)
-	@command -v chromium >/dev/null && command -v npm >/dev/null || { echo "chromium or npm is missing: apt-get install chromium npm" >&2; exit 1; }
-	$(DEBUG_BUILD) --bin billingd --bin billingctl --bin billing-worker --bin billing-sandbox
-	install -D -m 0644 tests/process/page/package.json target/tools/page/package.json
-	npm install --silent --no-audit --no-fund --prefix target/tools/page
-	NODE_PATH='$(CURDIR)/target/tools/page/node_modules' node tests/pictures.js target/debug/billingctl '$(or $(PICTURES),docs/operate/page)'
-
-example: ## three instances of an application charge the same invoices on three nodes; one is killed, and then the leader
-	$(DEBUG_BUILD) --bin billingd --bin billing-demo --example charge_once
-	@target/debug/billing-demo own-charges
-
-demo: debug ## charge invoices on three nodes, and kill their leader meanwhile (INVOICES=10000, or FILE=my.csv)
-	@target/debug/billing-demo charge-run $(if $(FILE),--file '$(FILE)',--invoices $(INVOICES))
-
-cluster: ## three nodes in the foreground on ports 7101 to 7103, data in DATA=data; OPERATOR_TOKEN=1 makes you the only operator; Ctrl-C ends all
-	$(DEBUG_BUILD) --bin billingd --bin billingctl
-	@$(if $(filter-out 0,$(OPERATOR_TOKEN)),BILLINGD_OPERATOR_TOKEN=true) exec target/debug/billingctl dev --nodes-only --nodes 3 --data '$(DATA)' --exit-with-parent $(ARGS)
-
-WITH_PEERS = PATH="$(CURDIR)/target/peers/usr/bin:$(CURDIR)/target/peers/usr/sbin:$$PATH"
-
-bench: build bench-binary $(if $(filter all peers own-charges failover,$(firstword $(BENCH))),peers) ## every figure of docs/performance.md, in a quarter of an hour (BENCH='pairs --rounds 1' measures one thing)
-	@$(WITH_PEERS) target/release/billing-bench $(BENCH) --json target/bench.json
-
-bench-pace: build bench-binary ## charges a second at Stripe's rate limits, with one worker and with three (PACE='--workers 8')
-	@target/release/billing-bench pace $(PACE) --json target/bench-pace.json
-
-bench-peers: build bench-binary peers ## the same load on etcd and NATS, turn by turn (PEERS='--callers 64')
-	@$(WITH_PEERS) target/release/billing-bench peers $(PEERS) --json target/bench-peers.json
-
-bench-crowd: build bench-binary ## 100,000 sessions, 10,000 waiters on one invoice, 100,000 leases that expire at once
-	@target/release/billing-bench crowd --json target/bench-crowd.json
-
-bench-failover: build bench-binary peers ## how long no lease is granted after the leader is killed, stopped or cut off, from Rust and Python, beside etcd (RUNS=20; KIND=kill,stop without root)
-	python3 -m venv target/tools/client
-	target/tools/client/bin/pip install --quiet --disable-pip-version-check ./proto/python
-	@$(WITH_PEERS) target/release/billing-bench failover --python target/tools/client/bin/python --runs $(or $(RUNS),20) $(if $(KIND),--kind $(KIND)) --json target/bench-failover.json
-
-bench-join: build bench-binary ## a node that joins a cluster of a million invoices by snapshot, while acquires go on (INVOICES=1000000)
-	@target/release/billing-bench join --invoices $(if $(filter command line,$(origin INVOICES)),$(INVOICES),1000000) --json target/bench-join.json
-
-.PHONY: bench-binary
-bench-binary:
-	$(CARGO) build --release --locked -p billing-bench
-
-peers: ## fetch etcd and NATS for the benchmarks into target/peers, from Debian's packages
-	@crates/billing-bench/fetch-peers.sh
-
-sim: sim-binary ## simulate clusters with faults: SEEDS=40 FIRST_SEED=1 SCENARIO=swarm; RESUME=FILE continues an interrupted sweep
-	@target/sim/billing-sim sweep --scenario '$(SCENARIO)' --seeds '$(SEEDS)' --first-seed '$(FIRST_SEED)' $(if $(RESUME),--resume '$(RESUME)')
-
-sim-one: sim-binary ## one simulated run, repeatable: SEED=3053 SCENARIO=swarm (ARGS=-v shows every event; WITHOUT=TakeOverKeepsKey switches that rule off)
-ifdef WITHOUT
-	@target/sim/billing-sim-sabotaged run '$(SCENARIO)' --seed '$(SEED)' --without '$(WITHOUT)' $(ARGS)
-else
-	@target/sim/billing-sim run '$(SCENARIO)' --seed '$(SEED)' $(ARGS)
-endif
-
-sim-twice: sim-binary ## run each seed in two processes and compare the traces
-	@target/sim/billing-sim twice --scenario '$(SCENARIO)' --seeds '$(if $(filter command line,$(origin SEEDS)),$(SEEDS),4)' --first-seed '$(FIRST_SEED)'
-
-sim-events: ## checks that every kind of event occurs in a few seeds of the simulated shop and of own charges
-	$(CARGO) $(TEST_RUNNER) --locked $(if $(NEXTEST),--cargo-profile,--profile) sim -p billing-sim --features sabotage --test smoke -- --ignored
-
-sim-canary: sim-binary ## switches off each safety rule in turn and checks that the recorded seed fails (SEARCH=20 looks for a seed where none is recorded)
-	@target/sim/billing-sim-sabotaged canary $(if $(SEARCH),--search '$(SEARCH)') $(ARGS)
-
-.PHONY: sim-binary
-sim-binary:
-	@$(SIM_BUILD)
-
-model: ## search every order of events around one invoice for a double charge, also without single rules (MODEL='show not-sticky/second-key')
-	@$(DEBUG_BUILD) --quiet --bin billing-model
-	@target/debug/billing-model $(MODEL)
-
-clean: ## remove build output; data folders stay
-	$(CARGO) clean

@@ -58,6 +58,7 @@ fn the_sandbox_page_is_current() -> Result<()> {
 
 /// A user can paste each example into a shell, from a terminal of 80 columns or more.
 #[test]
+#[ignore = "long"]
 fn every_example_in_a_help_text_can_be_pasted() -> Result<()> {
     let mut wrong = Vec::new();
     for program in PROGRAMS {

@@ -29,4 +29,10 @@ jobs:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add rustfmt clippy
+      # .ci/install takes Node from conda-forge, because Debian 12's is too old for Playwright.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+          generate-run-shell: false
+          post-cleanup: none
       - run: .ci/run ${{ inputs.all && '--all' || '' }}

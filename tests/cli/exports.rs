@@ -68,6 +68,7 @@ fn follow_advice(file: &str, own_flags: &str) -> (CliResult, String) {
 }
 
 #[test]
+#[ignore = "long"]
 fn following_the_advice_gives_the_open_sum() {
     let mut failures = Vec::new();
     for case in include_str!("exports.txt").split("\n\n").skip(1) {

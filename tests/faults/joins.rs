@@ -139,7 +139,7 @@ fn interrupted_host(folder: &Path) -> Result<NodeHost> {
     let disk = folder.join("disk");
     let source =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/billing-store/tests/interrupt.c");
-    ensure!(compile_library(&source, &library)?, "no C compiler");
+    compile_library(&source, &library)?;
     fs::create_dir(&disk)?;
     let take = r#"export INTERRUPT_AT=$(cat "$0"); rm "$0" || unset LD_PRELOAD; exec "$@""#;
     let enter = [

@@ -93,6 +93,7 @@ async fn check_config_prints_each_setting_with_its_source_and_starts_nothing() -
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_data_folder_is_used_only_by_the_node_that_created_it() -> Result<()> {
     let setup = bootstrapped().await?;
     fs::create_dir(setup.path("empty"))?;
@@ -123,6 +124,7 @@ async fn a_data_folder_is_used_only_by_the_node_that_created_it() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_with_a_damaged_folder_refuses_to_start() -> Result<()> {
     let setup = bootstrapped().await?;
     let flip_in_the_middle = |bytes: &mut Vec<u8>| {
@@ -156,6 +158,7 @@ async fn a_node_with_a_damaged_folder_refuses_to_start() -> Result<()> {
 /// sled panics on some damage if its log has more than one segment. The operator must still read
 /// what to do next.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_log_that_sled_cannot_read_is_reported_as_damage() -> Result<()> {
     const SEGMENTS: usize = 3;
     const SEGMENT: usize = 8 * 1024 * 1024;
@@ -235,6 +238,7 @@ fn start_limited(setup: &NodeSetup, ulimit: &str, flags: &str) -> Result<Process
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn connections_never_use_up_the_file_descriptors_that_the_node_needs() -> Result<()> {
     const FILES: usize = 300;
     const CONNECTIONS: usize = 44;
@@ -288,6 +292,7 @@ async fn connections_never_use_up_the_file_descriptors_that_the_node_needs() -> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn one_signal_finishes_the_calls_in_flight_and_a_second_ends_the_node_at_once() -> Result<()>
 {
     let setup = bootstrapped().await?;

@@ -28,6 +28,7 @@ async fn balances(client: &Client) -> Result<Vec<v1::InvoiceBalance>> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn balances_survive_a_kill_a_snapshot_and_a_restore() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let client = cluster.client.clone();

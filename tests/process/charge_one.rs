@@ -94,6 +94,7 @@ async fn the_chosen_invoice_is_charged_what_a_payment_in_the_shop_has_left() -> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_last_line_has_the_money_that_was_charged_declined_and_held_back() -> Result<()> {
     let mut test = TestBed::start(&[]).await?;
     let invoices = [

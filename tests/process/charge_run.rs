@@ -47,6 +47,7 @@ async fn a_stopped_worker_finishes_its_charges_and_releases_its_leases() -> Resu
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn invoices_that_a_worker_may_not_charge_do_not_delay_the_others() -> Result<()> {
     let mut test = TestBed::start(&[]).await?;
     test.cluster.submit(invoices(20)).await?;

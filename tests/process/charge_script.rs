@@ -123,6 +123,7 @@ async fn a_script_gets_the_charge_and_a_private_folder_and_json_has_stdout_to_it
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn only_a_valid_line_states_an_outcome_whatever_the_exit_code() -> Result<()> {
     let shop = Shop::start(1).await?;
     let invalid = "not a valid outcome";
@@ -177,6 +178,7 @@ async fn only_a_valid_line_states_an_outcome_whatever_the_exit_code() -> Result<
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn only_charged_counts_if_the_script_is_killed_or_leaves_a_process() -> Result<()> {
     let shop = Shop::start(1).await?;
     let orphan = "setsid env -i sleep 300 & echo $! > orphan";
@@ -198,6 +200,7 @@ async fn only_charged_counts_if_the_script_is_killed_or_leaves_a_process() -> Re
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_script_that_cannot_start_is_not_sent_and_a_wrong_line_begins_nothing() -> Result<()> {
     let shop = Shop::start(1).await?;
     let line = format!("charge run a {INVOICE} -- ./missing");
@@ -223,6 +226,7 @@ async fn a_script_that_cannot_start_is_not_sent_and_a_wrong_line_begins_nothing(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn after_a_part_payment_the_caller_names_what_is_due() -> Result<()> {
     let shop = Shop::start(1).await?;
     let invoices = [invoice("a", "cus_42", 4_900)];
@@ -240,6 +244,7 @@ async fn after_a_part_payment_the_caller_names_what_is_due() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn sigterm_and_ctrl_c_end_with_a_report() -> Result<()> {
     let shop = Shop::start(1).await?;
     // With this TTL, only a report ends a lease during the test.
@@ -259,6 +264,7 @@ async fn sigterm_and_ctrl_c_end_with_a_report() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn after_a_crash_behind_the_charge_no_script_runs_again() -> Result<()> {
     let shop = Shop::start(1).await?;
     let mut first = shop.charge("a --ttl 5s", &format!("{TAKE}; {UNTIL_GO}"))?;
@@ -271,6 +277,7 @@ async fn after_a_crash_behind_the_charge_no_script_runs_again() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_script_outlives_its_lease_but_not_the_time_in_flight() -> Result<()> {
     let shop = Shop::start(1).await?;
     let mut hung = shop.charge("a --send-window 8s --in-flight 2s", "sleep 300")?;
@@ -284,6 +291,7 @@ async fn a_script_outlives_its_lease_but_not_the_time_in_flight() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_outcome_that_no_node_takes_is_printed() -> Result<()> {
     let mut shop = Shop::start(1).await?;
     let mut first = shop.charge("a --timeout 5s", &format!("{CHARGED}; {UNTIL_GO}"))?;
@@ -295,6 +303,7 @@ async fn an_outcome_that_no_node_takes_is_printed() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn with_keys_the_next_run_continues_and_a_plain_lease_shows_the_attempt() -> Result<()> {
     let shop = Shop::start(1).await?;
     let id = "a --keys-honoured 24h";

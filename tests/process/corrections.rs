@@ -83,6 +83,7 @@ async fn strike_a_second_payment(cluster: &Cluster, worker: &Worker) -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_export_reaches_the_ledger_in_whole_invoices() -> Result<()> {
     let (_folder, cluster) = start_cluster(1, &[]).await?;
     let file = cluster.folder().join("export.csv").display().to_string();

@@ -90,6 +90,7 @@ async fn wait_for_lease(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn hundreds_of_waiters_are_served_in_order_and_no_session_is_lost() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let mut options = one_node(folder.path());

@@ -62,6 +62,7 @@ async fn a_file_of_payments_advises_to_record_a_payment_before_its_invoice() -> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn money_waits_for_its_invoice_and_a_late_fee_keeps_the_id() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     for line in [
@@ -105,6 +106,7 @@ async fn money_waits_for_its_invoice_and_a_late_fee_keeps_the_id() -> Result<()>
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_advised_commands_split_one_transfer() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let lines = "RE 1,ana,8000,EUR\nRE 2,ana,2000,EUR\nRE 3,ana,5000,EUR";
@@ -122,6 +124,7 @@ async fn the_advised_commands_split_one_transfer() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_gap_is_listed_until_the_lost_entries_are_recorded_again() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let client = &test.cluster.client;
@@ -142,6 +145,7 @@ async fn a_gap_is_listed_until_the_lost_entries_are_recorded_again() -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_operator_confirms_a_credit_note_that_waited_for_another_owner() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let mut note = v1::RecordEntryRequest::new("Nº 1", "CN-1", v1::EntryKind::CreditNote);

@@ -150,6 +150,7 @@ pub fn dev(billingctl: &Path, flags: &str) -> Command {
 }
 
 #[tokio::test]
+#[ignore = "needs curl"]
 async fn ledger_and_sandbox_both_remember_a_charge_after_a_restart() -> Result<()> {
     if !require_command("curl", &["--version"]) {
         return Ok(());
@@ -195,6 +196,7 @@ async fn only_the_worker_of_a_new_folder_retries_with_a_new_method() -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "needs curl"]
 async fn killed_processes_start_again_and_none_outlives_a_killed_billingctl() -> Result<()> {
     if !require_command("curl", &["--version"]) {
         return Ok(());
@@ -217,6 +219,7 @@ async fn killed_processes_start_again_and_none_outlives_a_killed_billingctl() ->
 /// A worker asks about a debit after an hour, and never about a refund or a dispute. So only
 /// webhooks can bring these facts.
 #[tokio::test]
+#[ignore = "long"]
 async fn the_sandboxs_webhooks_reach_the_ledger_also_across_kills() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let running = Dev::start(folder.path(), dev(&binary("billingctl")?, "")).await?;
@@ -273,6 +276,7 @@ async fn the_sandboxs_webhooks_reach_the_ledger_also_across_kills() -> Result<()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn make_cluster_replaces_a_killed_leader_and_stops_when_a_node_fails() -> Result<()> {
     // A hard link needs the file system of the programs.
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
@@ -358,6 +362,7 @@ async fn nodes_alone_end_with_a_killed_make_and_keep_their_data() -> Result<()> 
 /// Up to release 0.3, `make cluster` ran `billing-demo cluster`, which ran the harness's cluster on
 /// the default ports.
 #[tokio::test]
+#[ignore = "long"]
 async fn billing_demo_cluster_opens_the_folder_of_an_earlier_release() -> Result<()> {
     if !require("a network namespace", VirtualNetwork::create(0).is_ok()) {
         return Ok(());
@@ -395,6 +400,7 @@ async fn billing_demo_cluster_opens_the_folder_of_an_earlier_release() -> Result
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn it_says_why_it_does_not_start() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let billingctl = binary("billingctl")?;
@@ -441,6 +447,7 @@ async fn it_says_why_it_does_not_start() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn after_cargo_install_it_names_missing_programs_and_finds_them_on_the_path() -> Result<()> {
     // A hard link needs the file system of the programs.
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
@@ -461,6 +468,7 @@ async fn after_cargo_install_it_names_missing_programs_and_finds_them_on_the_pat
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_rehearsal_charges_the_due_rows_and_leaves_the_database_alone() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("shop.db");

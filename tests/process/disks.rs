@@ -32,17 +32,14 @@ struct TestCluster {
 }
 
 impl TestCluster {
-    /// Preloads a library into each node that makes its disk fail on request. Returns `None`
-    /// without a C compiler, and the test is skipped.
-    async fn with_faulty_disks() -> Result<Option<TestCluster>> {
+    /// Preloads a library into each node that makes its disk fail on request.
+    async fn with_faulty_disks() -> Result<TestCluster> {
         let folder = tempfile::tempdir()?;
         let mut options = ClusterOptions::new(folder.path().join("nodes"));
-        let Some(disks) = FaultyDisks::install(&mut options)? else {
-            return Ok(None);
-        };
+        let disks = FaultyDisks::install(&mut options)?;
         let mut test = TestCluster::start(folder, options).await?;
         test.disks = Some(disks);
-        Ok(Some(test))
+        Ok(test)
     }
 
     /// A cluster on ordinary disks. Followers wait 5 s for a stalled leader, and replace a leader
@@ -142,9 +139,7 @@ impl TestCluster {
 
 #[tokio::test]
 async fn a_node_with_a_failing_or_full_disk_stops_and_the_cluster_continues() -> Result<()> {
-    let Some(mut test) = TestCluster::with_faulty_disks().await? else {
-        return Ok(());
-    };
+    let mut test = TestCluster::with_faulty_disks().await?;
     for (state, words) in [
         ("full", ["no space left", "free space"]),
         ("eio", ["failed", "check the disk"]),
@@ -169,12 +164,11 @@ async fn a_node_with_a_failing_or_full_disk_stops_and_the_cluster_continues() ->
 /// A start on a full disk must not leave a file that a later start takes for damage. Disks of the
 /// same size may all be full at the same time.
 #[tokio::test]
+#[ignore = "long"]
 async fn nodes_started_on_full_disks_recover_when_there_is_space() -> Result<()> {
     const STARTS_PER_NODE: usize = 3;
     const POLL_INTERVAL: Duration = Duration::from_millis(20);
-    let Some(mut test) = TestCluster::with_faulty_disks().await? else {
-        return Ok(());
-    };
+    let mut test = TestCluster::with_faulty_disks().await?;
     let follower = test.leader_or_follower(false).await?;
     for affected in [vec![follower], (1..=NODES).collect()] {
         test.acquire(20).await?;
@@ -212,6 +206,7 @@ async fn nodes_started_on_full_disks_recover_when_there_is_space() -> Result<()>
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_slow_disk_delays_only_its_own_node() -> Result<()> {
     /// Longer than every election timeout.
     const SLOW_SYNC: Duration = Duration::from_secs(2);
@@ -220,9 +215,7 @@ async fn a_slow_disk_delays_only_its_own_node() -> Result<()> {
     /// machine may be busy.
     const CALL_MAX: Duration = Duration::from_secs(8);
     const CALLS: usize = 20;
-    let Some(mut test) = TestCluster::with_faulty_disks().await? else {
-        return Ok(());
-    };
+    let mut test = TestCluster::with_faulty_disks().await?;
     for is_leader in [false, true] {
         let victim = test.leader_or_follower(is_leader).await?;
         let (_, before) = test.acquire_timed(CALLS).await?;
@@ -241,6 +234,7 @@ async fn a_slow_disk_delays_only_its_own_node() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_leader_whose_folder_is_deleted_stops_and_the_cluster_continues() -> Result<()> {
     let mut test = TestCluster::plain().await?;
     test.acquire(5).await?;
@@ -253,6 +247,7 @@ async fn a_leader_whose_folder_is_deleted_stops_and_the_cluster_continues() -> R
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_data_folder_restored_from_an_older_copy_is_detected() -> Result<()> {
     let mut test = TestCluster::plain().await?;
     test.acquire(20).await?;
@@ -290,6 +285,7 @@ async fn a_data_folder_restored_from_an_older_copy_is_detected() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_follower_recovers_from_kills_while_its_log_is_truncated() -> Result<()> {
     const ROUNDS: u64 = 4;
     let mut test = TestCluster::plain().await?;

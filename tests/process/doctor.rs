@@ -18,6 +18,7 @@ async fn check(cluster: &Cluster, line: &str) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn only_voters_that_work_count_as_votes() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(3, &[]).await?;
     check(&cluster, "ok votes 3 voters, 1 may fail").await?;
@@ -44,6 +45,7 @@ async fn a_restored_cluster_says_that_it_grants_no_lease_yet() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn failed_invoices_are_named_with_their_own_step() -> Result<()> {
     let mut test = TestBed::start(&[]).await?;
     let cluster = &test.cluster;
@@ -74,6 +76,7 @@ async fn failed_invoices_are_named_with_their_own_step() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn damage_to_the_log_is_found_while_the_nodes_run() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(3, &[]).await?;
     cluster.submit(invoices(10)).await?;

@@ -103,6 +103,7 @@ async fn a_worker_charges_what_is_left_after_a_part_payment_and_a_credit_note() 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_recorded_refund_of_the_excess_ends_the_review() -> Result<()> {
     let mut test = start(&["a"]).await?;
     let cluster = &test.cluster;
@@ -125,6 +126,7 @@ async fn a_recorded_refund_of_the_excess_ends_the_review() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn doctor_names_the_test_payments_of_a_live_ledger() -> Result<()> {
     let mut test = start(&["a", "b"]).await?;
     let cluster = &test.cluster;

@@ -39,6 +39,7 @@ fn reconcile_as_worker(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_lost_booking_needs_a_person_until_a_run_has_read_its_row() -> Result<()> {
     let shop = Shop::sqlite()?.with_invoices(2).await?;
     let billing = Billing::start(&shop).await?;
@@ -77,6 +78,7 @@ async fn a_lost_booking_needs_a_person_until_a_run_has_read_its_row() -> Result<
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_run_over_another_period_or_account_ends_no_finding_that_stands() -> Result<()> {
     let test = TestBed::with_http(1, &[]).await?;
     let cluster = &test.cluster;
@@ -119,6 +121,7 @@ async fn a_run_over_another_period_or_account_ends_no_finding_that_stands() -> R
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn other_sales_fill_only_a_part_of_the_ledgers_room() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     test.submit(&["twice"]).await?;

@@ -83,6 +83,7 @@ fn large(numbers: Range<usize>) -> impl Iterator<Item = v1::Invoice> + Send {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_snapshot_without_room_is_postponed_and_the_node_goes_on() -> Result<()> {
     let Some(mut test) = SmallDisks::start(1, 24 * MB).await? else {
         return Ok(());
@@ -107,6 +108,7 @@ async fn a_snapshot_without_room_is_postponed_and_the_node_goes_on() -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn nodes_with_full_disks_refuse_new_work_and_resume_by_themselves() -> Result<()> {
     const BATCH: usize = 1_000;
     const FULL_WITHIN: Duration = Duration::from_secs(300);
@@ -172,6 +174,7 @@ async fn nodes_with_full_disks_refuse_new_work_and_resume_by_themselves() -> Res
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_long_log_makes_room_by_a_snapshot() -> Result<()> {
     let Some(mut test) = SmallDisks::start(1, 60 * MB).await? else {
         return Ok(());
@@ -196,6 +199,7 @@ async fn a_long_log_makes_room_by_a_snapshot() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_leader_with_a_full_disk_hands_over_and_catches_up_later() -> Result<()> {
     let Some(mut test) = SmallDisks::start(3, 60 * MB).await? else {
         return Ok(());

@@ -23,6 +23,7 @@ pub fn refusal<T>(answer: Result<T, Failure>) -> Result<Option<tonic::Status>> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_at_its_memory_limit_refuses_new_invoices_and_goes_on_charging() -> Result<()> {
     let limit = "--memory-max=128".to_owned();
     let mut test = TestBed::with_options(&[], |options| options.flags.push(limit)).await?;
@@ -101,6 +102,7 @@ fn resident_megabytes(cluster: &mut Cluster) -> Result<u64> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_that_ended_leases_have_filled_takes_invoices() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(1, &["--memory-max=64"]).await?;
     // The node compares once a second, so invoices keep coming while it goes further above.
@@ -123,6 +125,7 @@ async fn a_node_that_ended_leases_have_filled_takes_invoices() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_backup_counts_the_audit_records_that_have_left_the_memory() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let at_least = u64::from(AUDIT_RECORDS_KEPT) + 2 * AUDIT_CHUNK_RECORDS as u64;

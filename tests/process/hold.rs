@@ -173,6 +173,7 @@ async fn a_command_gets_invoice_and_token_and_returns_the_exit_codes_of_a_shell(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_command_may_outlast_the_ttl_and_leave_processes_behind() -> Result<()> {
     let site = Site::start().await?;
     let mut first = site.hold_family("--ttl 10s", "sleep 11").await?;
@@ -187,6 +188,7 @@ async fn a_command_may_outlast_the_ttl_and_leave_processes_behind() -> Result<()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn without_the_lease_no_command_runs_and_the_exit_code_can_be_chosen() -> Result<()> {
     let site = Site::start().await?;
     let acquire = async |line: &str, code, words| {
@@ -222,6 +224,7 @@ async fn under_nohup_a_command_outlives_a_hang_up() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_wait_outlasts_its_session() -> Result<()> {
     let site = Site::start().await?;
     billingctl(&site.cluster, "lease acquire job --ttl 5m", 0, &[]).await?;
@@ -237,6 +240,7 @@ async fn a_wait_outlasts_its_session() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_lease_is_held_for_the_least_time_unless_a_signal_comes() -> Result<()> {
     let site = Site::start().await?;
     let began = Instant::now();
@@ -262,6 +266,7 @@ async fn a_lease_is_held_for_the_least_time_unless_a_signal_comes() -> Result<()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn after_a_signal_the_lease_is_released_when_all_descendants_have_ended() -> Result<()> {
     let site = Site::start().await?;
     let mut first = site.hold_family("", "wait").await?;
@@ -271,6 +276,7 @@ async fn after_a_signal_the_lease_is_released_when_all_descendants_have_ended() 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_command_that_is_killed_leaves_nothing_behind() -> Result<()> {
     let site = Site::start().await?;
     let mut first = site.hold_family("", "kill -9 0").await?;
@@ -279,6 +285,7 @@ async fn a_command_that_is_killed_leaves_nothing_behind() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn descendants_end_before_the_lease_when_billingctl_and_its_group_are_killed() -> Result<()> {
     let site = Site::start().await?;
     let first = site.hold_family("--ttl 15s", "wait").await?;
@@ -289,6 +296,7 @@ async fn descendants_end_before_the_lease_when_billingctl_and_its_group_are_kill
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn descendants_end_before_the_lease_when_the_watchdog_is_killed() -> Result<()> {
     let site = Site::start().await?;
     let mut first = site.hold_family("", "wait").await?;
@@ -312,6 +320,7 @@ async fn descendants_end_when_billingctl_and_the_watchdog_are_killed_together() 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_lost_lease_ends_the_descendants_of_a_stopped_watchdog() -> Result<()> {
     let site = Site::start().await?;
     let mut first = site.hold_family("--ttl 10s", "wait").await?;
@@ -323,6 +332,7 @@ async fn a_lost_lease_ends_the_descendants_of_a_stopped_watchdog() -> Result<()>
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_watchdog_that_reads_no_orders_is_killed_with_the_descendants() -> Result<()> {
     let site = Site::start().await?;
     let mut first = site.hold_family("--ttl 10s", "wait").await?;
@@ -350,6 +360,7 @@ async fn an_earlier_child_of_billingctl_is_neither_killed_nor_reported() -> Resu
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_command_runs_without_a_working_shell() -> Result<()> {
     let site = Site::start().await?;
     if site.replace_shell("exit 1")? {
@@ -359,6 +370,7 @@ async fn a_command_runs_without_a_working_shell() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_command_whose_lease_is_lost_before_its_start_is_reported_as_not_run() -> Result<()> {
     let site = Site::start().await?;
     // The watchdog waits for its shell before it starts the command.
@@ -376,6 +388,7 @@ async fn a_command_whose_lease_is_lost_before_its_start_is_reported_as_not_run()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn descendants_end_before_the_lease_when_the_network_is_lost() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let mut options = one_node(folder.path());
@@ -396,6 +409,7 @@ async fn descendants_end_before_the_lease_when_the_network_is_lost() -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_ended_session_stops_the_command_and_its_descendants() -> Result<()> {
     let site = Site::start().await?;
     let mut first = site.hold_family("--ttl 10s", "wait").await?;
@@ -409,6 +423,7 @@ async fn an_ended_session_stops_the_command_and_its_descendants() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_forced_release_stops_the_command_within_the_ttl() -> Result<()> {
     let site = Site::start().await?;
     let mut first = site.hold_family("--ttl 20s", "wait").await?;
@@ -419,6 +434,7 @@ async fn a_forced_release_stops_the_command_within_the_ttl() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_forced_release_just_before_the_exit_is_a_loss_even_with_quiet() -> Result<()> {
     let site = Site::start().await?;
     let mut first = site.hold_family("--ttl 5m --quiet", UNTIL_GO).await?;
@@ -433,6 +449,7 @@ async fn a_forced_release_just_before_the_exit_is_a_loss_even_with_quiet() -> Re
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_commands_own_payment_is_no_loss() -> Result<()> {
     // The first command exits before billingctl checks the lease, and the second one afterwards.
     for (flags, rest) in [("--ttl 5m", "true"), ("--ttl 15s", "sleep 5")] {
@@ -447,6 +464,7 @@ async fn a_commands_own_payment_is_no_loss() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_repeated_or_unanswered_release_is_no_loss() -> Result<()> {
     let mut site = Site::start().await?;
     let mut first = site.hold("first", "--ttl 5m", UNTIL_GO)?;
@@ -464,6 +482,7 @@ async fn a_repeated_or_unanswered_release_is_no_loss() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_rust_holder_learns_of_a_forced_release_behind_many_later_leases() -> Result<()> {
     let site = Site::start().await?;
     let client = &site.cluster.client;
@@ -492,6 +511,7 @@ async fn a_rust_holder_learns_of_a_forced_release_behind_many_later_leases() -> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_wait_outlasts_a_cluster_that_is_down_and_then_grants_nothing() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let mut options = one_node(folder.path());
@@ -547,6 +567,7 @@ async fn a_user_signal_is_no_interruption() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_signal_to_the_command_and_its_ancestors_is_not_repeated() -> Result<()> {
     let site = Site::start().await?;
     // It lingers, so that it would log a second copy.
@@ -617,6 +638,7 @@ impl Terminal {
 }
 
 #[tokio::test]
+#[ignore = "needs script"]
 async fn a_command_reads_the_terminal_and_leaves_nothing_behind_after_ctrl_c() -> Result<()> {
     let rest = "trap 'exit 5' INT; read -r name; echo hello $name; wait";
     let Some(mut terminal) = Terminal::hold_family(rest).await? else {
@@ -631,6 +653,7 @@ async fn a_command_reads_the_terminal_and_leaves_nothing_behind_after_ctrl_c() -
 }
 
 #[tokio::test]
+#[ignore = "needs script"]
 async fn after_ctrl_z_descendants_end_before_the_lease() -> Result<()> {
     let Some(mut terminal) = Terminal::hold_family("wait").await? else {
         return Ok(());

@@ -47,6 +47,7 @@ fn due_in(id: &str, time: Duration) -> v1::Invoice {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_idle_worker_adds_only_its_keep_alives_to_the_log() -> Result<()> {
     let mut test = TestBed::start(&[]).await?;
     submit_postponed(&test.cluster, "postponed").await?;
@@ -105,6 +106,7 @@ async fn peek(client: &Client, session: &Session) -> Result<v1::PeekWorkResponse
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_peek_says_when_a_claim_has_an_effect_and_writes_no_entry() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let client = cluster.client.clone();

@@ -19,6 +19,7 @@ fn random_below(bound: u64) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn each_invoice_is_charged_once_while_nodes_and_workers_are_killed() -> Result<()> {
     const INVOICES: usize = 240;
     const ROUNDS: usize = 8;
@@ -79,6 +80,7 @@ async fn each_invoice_is_charged_once_while_nodes_and_workers_are_killed() -> Re
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn few_entries_with_much_work_show_progress_at_a_start_and_then_get_a_snapshot() -> Result<()>
 {
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;

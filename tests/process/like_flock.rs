@@ -445,6 +445,7 @@ async fn check(cluster: &Cluster, number: usize, case: &Case) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_command_behaves_as_it_does_bare_or_under_flock() -> Result<()> {
     if !require_command("script", &["--version"]) || !require_command("flock", &["--version"]) {
         return Ok(());

@@ -35,6 +35,7 @@ async fn wait_for_voters(cluster: &Cluster, wanted: &[u64]) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn no_lease_is_lost_while_nodes_join_and_leave_under_load() -> Result<()> {
     // The nodes take snapshots between the changes.
     let (_folder, mut cluster) = start_cluster(3, &["--snapshot-every", "100"]).await?;
@@ -144,6 +145,7 @@ async fn a_refused_join_says_why_and_creates_no_data_folder() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_that_has_joined_listens_where_the_members_know_it() -> Result<()> {
     // The membership is then in a snapshot.
     let (_folder, mut cluster) = start_cluster(3, &["--snapshot-every", "100"]).await?;
@@ -168,6 +170,7 @@ async fn a_node_that_has_joined_listens_where_the_members_know_it() -> Result<()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_joins_no_other_cluster_at_an_address_that_it_has_learned() -> Result<()> {
     let (folder, mut cluster) = start_cluster(3, &[]).await?;
     cluster.kill(2)?;

@@ -170,6 +170,7 @@ async fn each_month_exports_its_own_part_of_an_invoice_in_every_time_zone() -> R
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_closed_month_changes_only_by_late_facts() -> Result<()> {
     let mut test = TestBed::start(&[]).await?;
     let bills = ["=1+1", "b", "c"].map(|id| invoice(id, "ana", 8_000));
@@ -221,6 +222,7 @@ async fn a_closed_month_changes_only_by_late_facts() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn twelve_months_add_up_to_the_year_and_to_the_providers_books() -> Result<()> {
     let mut test = TestBed::start(&[]).await?;
     let ids: Vec<_> = (0..12).map(|nth| format!("inv-{nth}")).collect();

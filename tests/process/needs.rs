@@ -168,6 +168,7 @@ async fn call_through_worker(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn every_tool_shows_the_same_needs_and_their_steps_lead_to_payment() -> Result<()> {
     let mut test = TestBed::with_http(1, &[]).await?;
     for customer in ["cus_app", "cus_gone"] {
@@ -269,6 +270,7 @@ async fn every_tool_shows_the_same_needs_and_their_steps_lead_to_payment() -> Re
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_due_invoice_needs_a_person_while_no_worker_runs() -> Result<()> {
     let mut test = TestBed::with_http(1, &[]).await?;
     let mut worker = test.start_worker("worker", &[])?;

@@ -131,6 +131,7 @@ impl Server {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_new_card_in_the_row_pays_a_failed_invoice() -> Result<()> {
     let shop = Shop::sqlite()?.with_invoices(2).await?;
     let set_card = |card| format!("UPDATE invoices SET payment_method = '{card}'");
@@ -180,6 +181,7 @@ async fn each_new_card_in_the_payers_file_is_tried_once() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_run_reads_the_default_only_with_the_flag_and_for_its_own_declines() -> Result<()> {
     let mut test = start(SECURE).await?;
     submit(&test, "before").await?;
@@ -199,6 +201,7 @@ async fn a_run_reads_the_default_only_with_the_flag_and_for_its_own_declines() -
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_running_worker_notices_a_new_default_without_a_webhook() -> Result<()> {
     let mut test = start(FAILING).await?;
     let mut server = Server::start(&test).await?;
@@ -210,6 +213,7 @@ async fn a_running_worker_notices_a_new_default_without_a_webhook() -> Result<()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn webhooks_tell_of_a_closed_account_and_of_the_card_that_replaces_it() -> Result<()> {
     let mut test = start(VISA).await?;
     let account = set_default(&test.provider, "pm_usBankAccount_accountClosed").await?;
@@ -247,6 +251,7 @@ async fn webhooks_tell_of_a_closed_account_and_of_the_card_that_replaces_it() ->
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_new_default_replaces_no_named_method_and_no_retry_of_the_caller() -> Result<()> {
     let mut test = start(SECURE).await?;
     let mut server = Server::start(&test).await?;
@@ -267,6 +272,7 @@ async fn a_new_default_replaces_no_named_method_and_no_retry_of_the_caller() -> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_new_default_restarts_nothing_after_a_dispute_or_a_strike() -> Result<()> {
     let mut test = start(VISA).await?;
     let cluster = &test.cluster;
@@ -302,6 +308,7 @@ async fn a_new_default_restarts_nothing_after_a_dispute_or_a_strike() -> Result<
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_disputed_card_is_charged_only_if_a_call_names_it_or_an_operator_retries() -> Result<()> {
     let mut test = start(VISA).await?;
     let cluster = &test.cluster;

@@ -40,6 +40,7 @@ impl TestBed {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn nothing_is_charged_before_the_answer_and_all_that_is_owed_after_it() -> Result<()> {
     let (test, payers) = start().await?;
     let for_ana = test.stranger_pays("counts").await?;
@@ -76,6 +77,7 @@ async fn nothing_is_charged_before_the_answer_and_all_that_is_owed_after_it() ->
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn reconcile_calls_such_a_payment_neither_right_nor_a_second_one() -> Result<()> {
     let (test, payers) = start().await?;
     test.submit(&["paid"]).await?;
@@ -116,6 +118,7 @@ async fn a_debt_that_is_stated_for_the_customer_at_stripe_needs_no_payers() -> R
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_write_back_books_only_the_payers_money() -> Result<()> {
     let shop = Shop::sqlite()?;
     shop.admin(

@@ -171,6 +171,7 @@ fn has_terminal() -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn an_unknown_outcome_ends_with_one_payment() -> Result<()> {
     if !has_terminal() {
         return Ok(());
@@ -205,6 +206,7 @@ async fn an_unknown_outcome_ends_with_one_payment() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn no_refund_is_advised_before_the_question_about_separate_money() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let app = Application::default();
@@ -279,6 +281,7 @@ async fn begin_charges_after_a_retry_a_correction_or_a_missing_entry() -> Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn an_attempt_with_keys_is_continued_and_a_cancellation_waits_for_it() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let app = Application::default();
@@ -295,6 +298,7 @@ async fn an_attempt_with_keys_is_continued_and_a_cancellation_waits_for_it() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn reconcile_neither_misses_nor_repeats_an_applications_payment() -> Result<()> {
     let test = TestBed::start(&["--create-payers", "all"]).await?;
     let app = Application::default();
@@ -329,6 +333,7 @@ fn restore_step(begins: &str, id: &str) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn the_steps_after_a_restore_charge_each_invoice_once() -> Result<()> {
     if !has_terminal() {
         return Ok(());

@@ -90,6 +90,7 @@ async fn a_bootstrapping_node_is_ready_without_a_quorum_and_a_new_node_when_it_h
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_worker_is_ready_without_a_cluster_and_reports_its_totals() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let [node, raft, provider] = addresses()?;
@@ -121,6 +122,7 @@ async fn check_prefix(folder: &Path, prefix: &Path) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_archive_charges_from_any_folder_and_has_its_notices() -> Result<()> {
     if !billing_testkit::require_command("curl", &["--version"]) {
         return Ok(());
@@ -163,6 +165,7 @@ async fn the_archive_charges_from_any_folder_and_has_its_notices() -> Result<()>
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_package_charges_and_has_valid_settings_and_hardened_units() -> Result<()> {
     for tool in ["curl", "dpkg-shlibdeps", "systemd-analyze"] {
         if !billing_testkit::require_command(tool, &["--version"]) {

@@ -42,6 +42,7 @@ async fn connect(address: &str) -> Result<LeaseServiceClient<Channel>> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_leader_suspended_past_its_leader_lease_answers_no_stale_read_and_grants_nothing()
 -> Result<()> {
     let (_folder, mut cluster) = start_cluster(3, &[]).await?;

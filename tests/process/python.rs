@@ -55,36 +55,43 @@ async fn passes_with_one_node(file: &str) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn the_client_passes_its_tests_with_one_node() -> Result<()> {
     passes_with_one_node("one_node.py").await
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_holder_reports_a_forced_release_and_not_its_own_payment() -> Result<()> {
     passes_with_one_node("losses.py").await
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn tasks_exclude_each_other_and_a_cancelled_one_leaves_no_lease() -> Result<()> {
     passes_with_one_node("event_loop.py").await
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn threads_decorated_functions_and_forked_children_exclude_each_other() -> Result<()> {
     passes_with_one_node("threads.py").await
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn threads_charge_once_through_lost_requests_and_replies() -> Result<()> {
     passes_with_one_node("charge_once.py").await
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn tasks_charge_once_wherever_they_are_cancelled() -> Result<()> {
     passes_with_one_node("charge_once_async.py").await
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn green_threads_exclude_each_other() -> Result<()> {
     if python_with("gevent, eventlet").is_none() {
         return Ok(());
@@ -93,6 +100,7 @@ async fn green_threads_exclude_each_other() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn leases_go_on_while_tokens_are_distributed_and_replaced() -> Result<()> {
     let Some(mut python) = python_running("tokens.py") else {
         return Ok(());
@@ -115,6 +123,7 @@ async fn leases_go_on_while_tokens_are_distributed_and_replaced() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn an_endpoint_of_another_cluster_grants_no_lease() -> Result<()> {
     let Some(mut python) = python_running("other_cluster.py") else {
         return Ok(());
@@ -126,6 +135,7 @@ async fn an_endpoint_of_another_cluster_grants_no_lease() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_standby_outlasts_a_cluster_that_is_down_and_then_grants_nothing() -> Result<()> {
     let Some(mut python) = python_running("standby.py") else {
         return Ok(());
@@ -145,6 +155,7 @@ async fn a_standby_outlasts_a_cluster_that_is_down_and_then_grants_nothing() -> 
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_client_goes_on_with_a_new_cluster_at_its_endpoints() -> Result<()> {
     let Some(mut python) = python_running("new_cluster.py") else {
         return Ok(());
@@ -196,16 +207,19 @@ async fn keeps_its_lease(
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_lease_outlasts_a_killed_leader() -> Result<()> {
     keeps_its_lease("fail_over.py", None, Cluster::kill).await
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_charge_outlasts_a_killed_leader() -> Result<()> {
     keeps_its_lease("charge_fail_over.py", None, Cluster::kill).await
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_lease_outlasts_a_frozen_leader() -> Result<()> {
     keeps_its_lease("fail_over.py", None, |cluster, id| {
         cluster.node(id)?.signal(Signal::STOP)
@@ -225,11 +239,13 @@ async fn keeps_its_lease_through_a_cut(file: &str) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_lease_outlasts_a_leader_that_is_cut_off_from_the_other_nodes() -> Result<()> {
     keeps_its_lease_through_a_cut("fail_over.py").await
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn the_manuals_channel_leaves_a_node_that_is_cut_off() -> Result<()> {
     keeps_its_lease_through_a_cut("manual_channel.py").await
 }

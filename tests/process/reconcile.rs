@@ -126,6 +126,7 @@ impl TestBed {
 pub const POOR: &str = "pm_card_visa_chargeDeclinedInsufficientFunds";
 
 #[tokio::test]
+#[ignore = "long"]
 async fn every_kind_of_difference_is_reported_and_only_proved_ones_are_fixed() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let client = &test.cluster.client;
@@ -219,6 +220,7 @@ async fn every_kind_of_difference_is_reported_and_only_proved_ones_are_fixed() -
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn parts_of_a_payment_count_with_their_amounts_and_dates() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     test.submit(&["double", "goodwill"]).await?;
@@ -293,6 +295,7 @@ async fn a_payment_that_lists_two_invoices_counts_once_after_its_split() -> Resu
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn money_that_goes_back_is_found_at_any_age_of_its_payment() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     test.submit(&["first"]).await?;
@@ -333,6 +336,7 @@ async fn money_that_goes_back_is_found_at_any_age_of_its_payment() -> Result<()>
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn only_our_objects_that_no_invoice_needs_are_cancelled() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let client = &test.cluster.client;
@@ -376,6 +380,7 @@ async fn only_our_objects_that_no_invoice_needs_are_cancelled() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn consecutive_statements_see_across_their_boundary_and_verify_offline() -> Result<()> {
     let mut test = TestBed::start(&[]).await?;
     let key = test.worker("statement key key")?.expect(0, &["created"])?;
@@ -430,6 +435,7 @@ async fn consecutive_statements_see_across_their_boundary_and_verify_offline() -
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_running_worker_and_a_rate_limit_cause_no_false_alarm() -> Result<()> {
     let test = TestBed::start(&["--reply-delay-ms", "50..150", "--lose-reply-every", "9"]).await?;
     // More than one page of the provider's lists.
@@ -448,6 +454,7 @@ async fn a_running_worker_and_a_rate_limit_cause_no_false_alarm() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_incomplete_comparison_leaves_no_result_and_no_statement() -> Result<()> {
     let test = TestBed::start(&["--refuse-all", "403"]).await?;
     // A new leader's audit log is empty for a moment.

@@ -144,6 +144,7 @@ async fn after_recover_no_payment_of_the_lost_day_is_charged_again() -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_steps_of_earlier_manuals_are_as_safe() -> Result<()> {
     a_day_is_lost(async |test| {
         test.reconcile("--since yesterday --fix", &["short not_paid"])?;
@@ -153,6 +154,7 @@ async fn the_steps_of_earlier_manuals_are_as_safe() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_jobs_payment_is_found_by_its_own_key_and_the_providers_customer() -> Result<()> {
     let mut test = TestBed::restorable().await?;
     // A test payment counts only in a ledger that has charged in test mode.
@@ -174,6 +176,7 @@ async fn a_jobs_payment_is_found_by_its_own_key_and_the_providers_customer() -> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn instalments_are_recovered_and_another_customers_payment_is_a_question() -> Result<()> {
     let mut test = TestBed::restorable().await?;
     test.charge_again().await?;
@@ -208,6 +211,7 @@ async fn instalments_are_recovered_and_another_customers_payment_is_a_question()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_invoice_waits_for_a_debit_of_the_lost_day_until_it_ends() -> Result<()> {
     let mut test = TestBed::restorable().await?;
     test.submit(&["begun", "fails"]).await?;
@@ -258,6 +262,7 @@ async fn an_invoice_waits_for_a_debit_of_the_lost_day_until_it_ends() -> Result<
 
 /// Only here is the gate's search on. It protects a ledger on which `recover` did not run.
 #[tokio::test]
+#[ignore = "long"]
 async fn the_gate_waits_for_a_lost_debit_of_an_invoice_that_is_submitted_later() -> Result<()> {
     let mut test = TestBed::restorable().await?;
     let customer = test.post("/v1/customers", "").await?;
@@ -279,6 +284,7 @@ async fn the_gate_waits_for_a_lost_debit_of_an_invoice_that_is_submitted_later()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn charges_stay_forbidden_while_the_provider_may_hide_one() -> Result<()> {
     let mut test = TestBed::restorable().await?;
     test.submit(&["old"]).await?;
@@ -299,6 +305,7 @@ async fn charges_stay_forbidden_while_the_provider_may_hide_one() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_row_is_paid_only_by_the_payment_that_was_made_for_it() -> Result<()> {
     let mut test = TestBed::restorable().await?;
     let shop = Shop::sqlite()?.with_invoices(2).await?;
@@ -321,6 +328,7 @@ async fn a_row_is_paid_only_by_the_payment_that_was_made_for_it() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_second_payment_that_a_closed_row_lists_is_recovered() -> Result<()> {
     let mut test = TestBed::restorable().await?;
     let shop = Shop::sqlite()?;
@@ -345,6 +353,7 @@ async fn a_second_payment_that_a_closed_row_lists_is_recovered() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_invoice_that_has_changed_since_the_backup_waits_for_a_person() -> Result<()> {
     let mut test = TestBed::restorable().await?;
     test.submit(&["gone", "lower", "paid", "part", "same"])
@@ -397,6 +406,7 @@ async fn an_invoice_that_has_changed_since_the_backup_waits_for_a_person() -> Re
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_invoice_that_was_first_declined_after_the_backup_stays_listed() -> Result<()> {
     for provider in ["stripe", "stripe-charges"] {
         let mut test = TestBed::restorable().await?;
@@ -424,6 +434,7 @@ async fn an_invoice_that_was_first_declined_after_the_backup_stays_listed() -> R
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_payment_that_recover_cannot_record_holds_its_invoice() -> Result<()> {
     let mut test = TestBed::restorable().await?;
     test.submit(&["moved"]).await?;
@@ -449,6 +460,7 @@ async fn a_payment_that_recover_cannot_record_holds_its_invoice() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn recover_says_when_it_comes_too_late() -> Result<()> {
     let mut test = TestBed::restorable().await?;
     test.submit(&["paid"]).await?;
@@ -469,6 +481,7 @@ async fn recover_says_when_it_comes_too_late() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_debit_that_was_refused_after_the_backup_is_not_presented_again() -> Result<()> {
     let mut test = TestBed::restorable().await?;
     test.submit(&["refused"]).await?;
@@ -487,6 +500,7 @@ async fn a_debit_that_was_refused_after_the_backup_is_not_presented_again() -> R
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_second_restore_takes_no_cancellation_by_recover_for_a_change() -> Result<()> {
     let mut test = TestBed::restorable().await?;
     back_up(&test.cluster).await?;
@@ -505,6 +519,7 @@ async fn a_second_restore_takes_no_cancellation_by_recover_for_a_change() -> Res
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_wrong_booking_of_a_lost_invoice_needs_a_person_until_its_row_is_open() -> Result<()> {
     let mut test = TestBed::restorable().await?;
     let shop = Shop::sqlite()?.with_invoices(1).await?;
@@ -535,6 +550,7 @@ async fn a_wrong_booking_of_a_lost_invoice_needs_a_person_until_its_row_is_open(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_wrong_booking_of_a_known_invoice_is_not_given_up() -> Result<()> {
     let mut test = TestBed::restorable().await?;
     let shop = Shop::sqlite()?;
@@ -570,6 +586,7 @@ async fn a_wrong_booking_of_a_known_invoice_is_not_given_up() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_lost_split_of_a_payment_at_the_provider_needs_a_person() -> Result<()> {
     let mut test = TestBed::restorable().await?;
     let shop = Shop::sqlite()?.with_invoices(1).await?;

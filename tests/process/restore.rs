@@ -132,6 +132,7 @@ async fn expect_charges_refused(client: &Client) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_cluster_that_lost_every_disk_twice_charges_each_invoice_once() -> Result<()> {
     let (folder, mut cluster) = start_cluster(INVOICES).await?;
     let provider = Provider::start(folder.path(), &["--delay-ms", "20..80"]).await?;
@@ -194,6 +195,7 @@ async fn a_cluster_that_lost_every_disk_twice_charges_each_invoice_once() -> Res
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_unusable_backup_is_refused_and_no_file_is_changed() -> Result<()> {
     let (folder, mut cluster) = start_cluster(20).await?;
     back_up(&cluster).await?;
@@ -257,6 +259,7 @@ async fn an_unusable_backup_is_refused_and_no_file_is_changed() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn nodes_restored_from_different_backups_do_not_form_a_cluster() -> Result<()> {
     let (_folder, mut lost) = start_cluster(1).await?;
     back_up(&lost).await?;
@@ -322,6 +325,7 @@ async fn restoring_the_first_node_prints_the_restore_id_for_the_others() -> Resu
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_compressed_backup_is_known_by_its_content() -> Result<()> {
     let (folder, mut cluster) = start_nodes(1, &[]).await?;
     cluster.submit(invoices(500)).await?;

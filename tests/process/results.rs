@@ -17,6 +17,7 @@ async fn ids(cluster: &Cluster, filter: &str) -> Result<String> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn unpaid_invoices_are_listed_explained_and_changed_together() -> Result<()> {
     let mut test = TestBed::start(&[]).await?;
     let cluster = &test.cluster;
@@ -72,6 +73,7 @@ async fn unpaid_invoices_are_listed_explained_and_changed_together() -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_long_list_is_complete_and_has_the_same_payment_dates_as_a_short_one() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     cluster.submit(invoices(1_100)).await?;

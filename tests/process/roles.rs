@@ -123,6 +123,7 @@ async fn actors_of(client: &Client, what: &str) -> Result<String> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn every_method_and_every_pipelined_request_needs_its_documented_role() -> Result<()> {
     let bed = TestBed::start(1).await?;
     let channel = bed.channel().await?;
@@ -229,6 +230,7 @@ async fn a_worker_records_a_transfer_and_only_an_operator_takes_it_back() -> Res
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_clerk_decides_about_money_at_any_node_and_reports_no_payment() -> Result<()> {
     use v1::act_request::Action;
 
@@ -283,6 +285,7 @@ async fn a_clerk_decides_about_money_at_any_node_and_reports_no_payment() -> Res
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn only_an_operator_or_a_node_reads_the_hashes_of_the_tokens() -> Result<()> {
     let bed = TestBed::start(1).await?;
     let file = fs::read_to_string(bed.folder.path().join("hashes"))?;
@@ -296,6 +299,7 @@ async fn only_an_operator_or_a_node_reads_the_hashes_of_the_tokens() -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn sessions_and_leases_keep_their_owner_across_nodes_and_restarts() -> Result<()> {
     let mut bed = TestBed::start(3).await?;
     let open = v1::OpenSessionRequest {
@@ -414,6 +418,7 @@ async fn sessions_and_leases_keep_their_owner_across_nodes_and_restarts() -> Res
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_worker_charges_and_a_node_joins_with_their_own_roles() -> Result<()> {
     let mut bed = TestBed::start(1).await?;
     let provider = Provider::start(bed.folder.path(), &[]).await?;
@@ -433,6 +438,7 @@ async fn a_worker_charges_and_a_node_joins_with_their_own_roles() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn revoking_a_token_ends_its_streams_and_a_broken_file_opens_nothing() -> Result<()> {
     let mut bed = TestBed::start(1).await?;
     bed.billingctl("whoami --token-file ben")?
@@ -503,6 +509,7 @@ fn check_config_reads_the_token_file() -> Result<()> {
 const PAUSE: &str = "cluster pause-charges --reason test";
 
 #[tokio::test]
+#[ignore = "long"]
 async fn billingctl_finds_the_operator_token_of_each_leader() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(3, &["--operator-token"]).await?;
     let leader = cluster.wait_for_agreement().await?.0;
@@ -540,6 +547,7 @@ async fn billingctl_finds_the_operator_token_of_each_leader() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn billingctl_with_a_token_has_only_its_roles() -> Result<()> {
     let bed = TestBed::start(1).await?;
     let socket = format!("\0billingd/operator-1/{}", bed.cluster.endpoint(1));
@@ -554,6 +562,7 @@ async fn billingctl_with_a_token_has_only_its_roles() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn without_the_operator_token_a_worker_charges_and_corrects_nothing() -> Result<()> {
     let flag = "--operator-token".to_owned();
     let test = common::TestBed::with_options(&[], |options| options.flags.push(flag)).await?;
@@ -641,6 +650,7 @@ async fn without_the_operator_token_a_worker_charges_and_corrects_nothing() -> R
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn another_unix_user_is_neither_operator_nor_node() -> Result<()> {
     const NODE_USER: u32 = 64_001;
     const OTHER_USER: u32 = 64_002;

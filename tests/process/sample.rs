@@ -167,6 +167,7 @@ fn summary(running: &Dev) -> Result<String> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_month_has_each_kind_is_charged_once_and_outlasts_a_restart() -> Result<()> {
     if !require_command("curl", &["--version"]) {
         return Ok(());
@@ -199,6 +200,7 @@ fn start_for_program(folder: &Path) -> Result<Process> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_interrupted_month_begins_afresh() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let data = folder.path().join("billingd-dev");

@@ -188,6 +188,7 @@ impl Rolling {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_worker_takes_only_a_key_of_its_own_account_and_mode() -> Result<()> {
     let mut test = Rolling::start().await?;
     let folder = tempfile::tempdir()?;
@@ -225,6 +226,7 @@ async fn a_worker_takes_only_a_key_of_its_own_account_and_mode() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn after_a_revocation_the_new_key_continues_each_charge_once() -> Result<()> {
     let mut test = Rolling::start().await?;
     test.accounts.state().revokes_in_mid_charge = true;

@@ -44,6 +44,7 @@ fn addresses(cluster: &Cluster, id: usize) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_single_voter_goes_on_without_its_standby_which_catches_up_by_itself() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(1, &["--snapshot-every", "100"]).await?;
     let standby = add_standby(&mut cluster).await?;
@@ -84,6 +85,7 @@ fn a_standby_neither_bootstraps_nor_asks_for_a_vote() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_single_node_takes_its_new_address_into_the_cluster_with_its_standby() -> Result<()> {
     let (folder, mut old) = start_cluster(1, &[]).await?;
     old.stop().await?;
@@ -153,6 +155,7 @@ async fn only_the_newest_survivor_of_a_lost_cluster_is_restored() -> Result<()> 
 /// A leader without a majority has entries that it cannot apply. A follower has such entries too,
 /// for a moment after each commit.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_restore_keeps_the_entries_that_the_survivor_has_not_applied() -> Result<()> {
     let flags = ["--election-timeout-max", "5s"];
     let (folder, mut lost) = start_cluster(3, &flags).await?;
@@ -190,6 +193,7 @@ async fn a_restore_keeps_the_entries_that_the_survivor_has_not_applied() -> Resu
 /// The ledger archives its audit records beyond 50,000: some before the survivor's snapshot, and
 /// some in the log after it.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_restore_has_the_whole_archive_or_is_refused() -> Result<()> {
     let (folder, mut lost) = start_cluster(1, &[]).await?;
     let standby = add_standby(&mut lost).await?;

@@ -78,6 +78,7 @@ async fn shop_behind_proxy() -> Result<Option<(Shop, [String; 1])>> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_slow_bank_delays_no_stop_and_the_next_worker_books_its_charge() -> Result<()> {
     let shop = Shop::sqlite()?.with_invoices(1).await?;
     let billing = Billing::start(&shop).await?;
@@ -96,6 +97,7 @@ async fn a_slow_bank_delays_no_stop_and_the_next_worker_books_its_charge() -> Re
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_hanging_database_delays_no_stop() -> Result<()> {
     let Some((shop, server)) = shop_behind_proxy().await? else {
         return Ok(());
@@ -121,6 +123,7 @@ async fn a_hanging_database_delays_no_stop() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn without_its_database_a_worker_serves_calls_and_charges_no_row() -> Result<()> {
     let Some((shop, server)) = shop_behind_proxy().await? else {
         return Ok(());
@@ -148,6 +151,7 @@ async fn without_its_database_a_worker_serves_calls_and_charges_no_row() -> Resu
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn a_database_that_comes_late_still_needs_the_confirmation() -> Result<()> {
     let Some((shop, server)) = shop_behind_proxy().await? else {
         return Ok(());

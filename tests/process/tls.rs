@@ -182,6 +182,7 @@ async fn expect_not_forwarded(site: &Site, cluster: &Cluster, id: usize) -> Resu
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn charges_continue_while_the_authority_is_replaced_without_a_restart() -> Result<()> {
     let site = Site::new()?;
     let mut cluster = site.start(site.options("data", 3)).await?;
@@ -239,6 +240,7 @@ async fn doctor_warns_of_a_certificate_that_expires_soon() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_role_backup_writes_to_a_pipe_and_a_folder_and_changes_nothing() -> Result<()> {
     let site = Site::new()?;
     site.check(
@@ -325,6 +327,7 @@ fn a_bundle_has_valid_settings_and_only_the_keys_of_its_machine() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_plain_cluster_switches_to_tls_replaces_a_node_and_is_restored() -> Result<()> {
     let site = Site::new()?;
     (1..=3).try_for_each(|id| fs::write(site.path(&format!("{id}.toml")), ""))?;
@@ -398,6 +401,7 @@ async fn a_plain_cluster_switches_to_tls_replaces_a_node_and_is_restored() -> Re
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_certificate_gives_its_roles_and_its_name_to_the_audit_log() -> Result<()> {
     let site = Site::new()?;
     let cluster = site.start(site.options("data", 1)).await?;
@@ -425,6 +429,7 @@ async fn a_certificate_gives_its_roles_and_its_name_to_the_audit_log() -> Result
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn callers_without_the_right_credentials_are_told_at_once() -> Result<()> {
     let site = Site::new()?;
     let token = site.run("billingctl token create --hashes hashes --name ben --roles reader")?;
@@ -484,6 +489,7 @@ async fn callers_without_the_right_credentials_are_told_at_once() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn silent_sockets_time_out_and_a_wrong_key_is_reported_once() -> Result<()> {
     let site = Site::new()?;
     let mut options = site.options("data", 1);
@@ -554,6 +560,7 @@ fn the_authority_is_never_overwritten_and_settings_are_checked_offline() -> Resu
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn rsa_certificates_from_openssl_work_with_an_intermediate() -> Result<()> {
     if !billing_testkit::require_command("openssl", &["list", "-providers"]) {
         return Ok(());
@@ -570,6 +577,7 @@ async fn rsa_certificates_from_openssl_work_with_an_intermediate() -> Result<()>
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn python_connects_with_a_certificate() -> Result<()> {
     let Some(python) = python_with("grpc") else {
         return Ok(());
@@ -589,6 +597,7 @@ async fn python_connects_with_a_certificate() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn the_python_client_loads_new_certificates() -> Result<()> {
     let Some(mut python) = python_with_client() else {
         return Ok(());
@@ -605,6 +614,7 @@ async fn the_python_client_loads_new_certificates() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn the_python_client_leases_with_a_certificate_or_a_token() -> Result<()> {
     const PROGRAM: &str = "
 import billingd, sys

@@ -100,6 +100,7 @@ async fn a_charge_is_one_trace_through_worker_provider_and_node() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_collector_that_never_answers_stops_no_charge() -> Result<()> {
     let silent = TcpListener::bind("127.0.0.1:0").await?;
     charge_run(&silent.local_addr()?.to_string()).await

@@ -96,6 +96,7 @@ async fn an_undone_payment_returns_the_invoice_to_its_schedule_after_an_hour() -
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_undo_needs_the_whole_id_and_asks_if_money_has_moved_since() -> Result<()> {
     let test = start(&["a"]).await?;
     ctl(
@@ -120,6 +121,7 @@ async fn an_undo_needs_the_whole_id_and_asks_if_money_has_moved_since() -> Resul
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_strike_starts_no_charge_and_it_and_a_cancellation_can_be_undone() -> Result<()> {
     let test = start(&["a"]).await?;
     ctl(&test, "invoice paid a --reference t1", 0, &[])?;
@@ -143,6 +145,7 @@ async fn a_strike_starts_no_charge_and_it_and_a_cancellation_can_be_undone() -> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_transfer_is_corrected_under_its_reference_also_after_a_strike() -> Result<()> {
     let test = start(&["a", "b"]).await?;
     let typo = "invoice paid a --reference 'KA 88/3' --amount 8.00";
@@ -175,6 +178,7 @@ async fn a_transfer_is_corrected_under_its_reference_also_after_a_strike() -> Re
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_repeated_file_brings_back_nothing_that_was_struck_undone_or_corrected() -> Result<()> {
     let test = start(&["a", "b", "c"]).await?;
     let file = test.write("paid.csv", "invoice_id,reference\na,t1\nb,t2\nc,t3\n")?;
@@ -205,6 +209,7 @@ async fn a_repeated_file_brings_back_nothing_that_was_struck_undone_or_corrected
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_typed_day_is_that_day_in_every_time_zone() -> Result<()> {
     let test = start(&["a"]).await?;
     let berlin = "--time-zone Europe/Berlin";
@@ -224,6 +229,7 @@ async fn a_typed_day_is_that_day_in_every_time_zone() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_mistyped_split_is_corrected_or_undone() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     ctl(
@@ -257,6 +263,7 @@ async fn a_mistyped_split_is_corrected_or_undone() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_overpayment_waits_for_the_next_invoice() -> Result<()> {
     let test = start(&["jan"]).await?;
     ctl(
@@ -280,6 +287,7 @@ async fn an_overpayment_waits_for_the_next_invoice() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_credit_note_that_is_meant_after_the_payment_makes_a_sum_to_refund() -> Result<()> {
     let test = start(&["a"]).await?;
     pay_in_shop(&test, "a", "pi_1").await?;
@@ -309,6 +317,7 @@ async fn a_credit_note_that_is_meant_after_the_payment_makes_a_sum_to_refund() -
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn no_command_advises_a_refund_until_the_dispute_is_decided() -> Result<()> {
     let test = start(&["a"]).await?;
     pay_in_shop(&test, "a", "pi_1").await?;
@@ -370,6 +379,7 @@ async fn advice_names_the_safest_payment_and_warns_of_a_debit() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_operator_says_what_a_refund_was_for_and_can_take_that_back() -> Result<()> {
     let test = start(&["a"]).await?;
     ctl(

@@ -207,6 +207,7 @@ fn with(event: &Value, field: &str, value: Value) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_returned_debit_stays_unpaid_until_an_operator_retries_it() -> Result<()> {
     for (profile, kind) in [
         ("stripe", SUCCEEDED),
@@ -232,6 +233,7 @@ async fn a_returned_debit_stays_unpaid_until_an_operator_retries_it() -> Result<
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_struck_payment_is_not_charged_again_unless_its_dispute_is_lost() -> Result<()> {
     for (profile, status) in [("stripe", "won"), ("stripe-charges", "under_review")] {
         let mut test = TestBed::start(profile, "pm_card_visa", Status::Paid).await?;
@@ -250,6 +252,7 @@ async fn a_struck_payment_is_not_charged_again_unless_its_dispute_is_lost() -> R
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_payment_intent_and_its_charge_are_one_payment() -> Result<()> {
     let mut test = TestBed::start("stripe", SECURE_CARD, Status::Failed).await?;
     let failure = test.event(FAILED).await?;
@@ -296,6 +299,7 @@ async fn a_return_may_overtake_the_success() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_failure_ends_its_own_attempt_and_no_later_one() -> Result<()> {
     for (profile, kind) in [("stripe", FAILED), ("stripe-charges", "charge.failed")] {
         let mut test = TestBed::start(profile, FAILING_DEBIT, Status::Waiting).await?;
@@ -320,6 +324,7 @@ async fn a_failure_ends_its_own_attempt_and_no_later_one() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_failure_completes_an_operators_cancellation() -> Result<()> {
     let mut test = TestBed::start("stripe", FAILING_DEBIT, Status::Waiting).await?;
     let failure = test.event(FAILED).await?;
@@ -339,6 +344,7 @@ async fn a_failure_completes_an_operators_cancellation() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_cancellation_ends_only_the_attempt_with_its_object() -> Result<()> {
     let mut test = TestBed::start("stripe", FAILING_DEBIT, Status::Waiting).await?;
     let failure = test.event(FAILED).await?;
@@ -354,6 +360,7 @@ async fn a_cancellation_ends_only_the_attempt_with_its_object() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_shops_payments_refunds_and_disputes_give_one_balance_in_either_order() -> Result<()> {
     for backwards in [false, true] {
         let mut test = TestBed::start("stripe", SECURE_CARD, Status::Failed).await?;
@@ -392,6 +399,7 @@ async fn the_shops_payments_refunds_and_disputes_give_one_balance_in_either_orde
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_payment_that_lists_two_invoices_is_recorded_once_and_stops_the_other() -> Result<()> {
     let mut test = TestBed::start("stripe", SECURE_CARD, Status::Failed).await?;
     test.cluster.submit([invoice("RE 2", "cus_1", 800)]).await?;
@@ -405,6 +413,7 @@ async fn a_payment_that_lists_two_invoices_is_recorded_once_and_stops_the_other(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_payment_counts_if_only_the_row_knows_its_customer_at_stripe() -> Result<()> {
     let bed = common::TestBed::start(&["--create-payers", "all"]).await?;
     let shop = Shop::sqlite()?;
@@ -445,6 +454,7 @@ async fn a_payment_counts_if_only_the_row_knows_its_customer_at_stripe() -> Resu
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn another_customers_payment_is_a_question_and_never_returns_after_the_answer() -> Result<()>
 {
     for (method, status) in [
@@ -472,6 +482,7 @@ async fn another_customers_payment_is_a_question_and_never_returns_after_the_ans
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn thin_events_record_payments_refunds_and_disputes() -> Result<()> {
     for (profile, kind) in [
         ("stripe", SUCCEEDED),
@@ -500,6 +511,7 @@ async fn thin_events_record_payments_refunds_and_disputes() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn thin_events_end_an_attempt_only_as_stripe_shows_it() -> Result<()> {
     let mut test = TestBed::start("stripe", FAILING_DEBIT, Status::Waiting).await?;
     let failure = thin(&test.event(FAILED).await?);
@@ -524,6 +536,7 @@ async fn thin_events_end_an_attempt_only_as_stripe_shows_it() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_thin_event_names_only_an_object_of_the_workers_own_account() -> Result<()> {
     let mut test = TestBed::start("stripe", DEBIT, Status::Waiting).await?;
     let success = thin(&test.event(SUCCEEDED).await?);
@@ -557,6 +570,7 @@ async fn a_thin_event_names_only_an_object_of_the_workers_own_account() -> Resul
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_event_pays_the_instalment_that_its_keys_name() -> Result<()> {
     let bed = common::TestBed::start(&["--create-payers", "all"]).await?;
     bed.cluster.submit([invoice(INVOICE, "ana", 4_200)]).await?;
@@ -582,6 +596,7 @@ async fn an_event_pays_the_instalment_that_its_keys_name() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_refund_ends_a_review_until_it_fails() -> Result<()> {
     let mut test = TestBed::start("stripe", "pm_card_visa", Status::Paid).await?;
     let second = test
@@ -606,6 +621,7 @@ async fn a_refund_ends_a_review_until_it_fails() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn forged_and_foreign_events_pay_nothing() -> Result<()> {
     let mut test = TestBed::start("stripe", DEBIT, Status::Waiting).await?;
     let success = test.event(SUCCEEDED).await?;
@@ -661,6 +677,7 @@ async fn forged_and_foreign_events_pay_nothing() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn limits_and_outages_lose_no_event() -> Result<()> {
     let mut test = TestBed::start("stripe", DEBIT, Status::Waiting).await?;
     let success = test.event(SUCCEEDED).await?;
@@ -685,6 +702,7 @@ async fn limits_and_outages_lose_no_event() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn slow_senders_do_not_delay_an_event() -> Result<()> {
     let mut test = TestBed::start("stripe", DEBIT, Status::Waiting).await?;
     let success = test.event(SUCCEEDED).await?;
@@ -705,6 +723,7 @@ async fn slow_senders_do_not_delay_an_event() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_stopping_worker_answers_the_event_that_it_is_recording() -> Result<()> {
     let mut test = TestBed::start("stripe", FAILING_DEBIT, Status::Waiting).await?;
     let failure = test.event(FAILED).await?;
@@ -723,6 +742,7 @@ async fn a_stopping_worker_answers_the_event_that_it_is_recording() -> Result<()
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_signature_of_stripes_python_library_is_accepted() -> Result<()> {
     let import = "import sys, stripe; sign = stripe.WebhookSignature.generate_signature_header";
     let usable = |python: &String| billing_testkit::require_command(python, &["-c", import]);

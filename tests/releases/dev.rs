@@ -170,6 +170,7 @@ async fn refund_by_webhook(api: &str, sandbox: &str) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_folder_of_billingctl_dev_gives_the_same_answers_and_charges_on() -> Result<()> {
     for release in since(HTTP_API) {
         let folder = tempfile::tempdir()?;
@@ -213,6 +214,7 @@ async fn check_csv(cluster: &Cluster, subcommand: &str, recorded: &Path) -> Resu
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_backup_of_billingctl_dev_keeps_every_balance() -> Result<()> {
     for release in since(HTTP_API) {
         let folder = tempfile::tempdir()?;
@@ -227,6 +229,7 @@ async fn the_backup_of_billingctl_dev_keeps_every_balance() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_compressed_backup_of_billingctl_dev_keeps_every_movement() -> Result<()> {
     for release in since(JOURNAL) {
         let folder = tempfile::tempdir()?;

@@ -105,6 +105,7 @@ fn the_lease_routes_of_every_release_are_still_there() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn only_additions_that_no_caller_notices_are_allowed() -> Result<()> {
     let released: Value = serde_json::from_str(TODAY)?;
     let events = "/paths/~1v1~1events/get";

@@ -253,6 +253,7 @@ async fn outputs(release: &Path) -> Result<Facts> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn commands_print_what_the_release_printed_for_its_data() -> Result<()> {
     for release in since(FACTS) {
         let outputs = outputs(&release.folder()).await?;

@@ -52,6 +52,7 @@ async fn run_released_tests(release: &Release, client: &Path) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_client_keeps_its_names_signatures_and_exceptions() -> Result<()> {
     let Some(mut python) = python_with_client(Path::new(TODAYS_CLIENT))? else {
         return Ok(());
@@ -65,6 +66,7 @@ fn the_client_keeps_its_names_signatures_and_exceptions() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_program_for_a_released_client_works_with_todays_client() -> Result<()> {
     for release in since(PYTHON_CLIENT) {
         run_released_tests(release, Path::new(TODAYS_CLIENT))
@@ -75,6 +77,7 @@ async fn a_program_for_a_released_client_works_with_todays_client() -> Result<()
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_released_client_works_with_todays_node() -> Result<()> {
     for release in since(PYTHON_CLIENT) {
         run_released_tests(release, &release.folder().join("python"))

@@ -45,6 +45,7 @@ fn a_file_of_version_1_proves_the_token_and_not_its_hash() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn concurrent_edits_keep_all_tokens_the_owner_the_mode_and_the_link() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let path = folder.path().join("tokens");
@@ -125,6 +126,7 @@ fn no_id_leads_to_the_session_of_another_caller() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_program_presents_only_a_token_file_of_the_nodes_user() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let path = folder.path().join("operator-token");

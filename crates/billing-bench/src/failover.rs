@@ -251,8 +251,7 @@ async fn measure(
             let mut options = ClusterOptions::new(folder.path().join("nodes"));
             "warn".clone_into(&mut options.log);
             if kind == Fault::Busy {
-                let installed = FaultyDisks::install(&mut options)?;
-                disks = Some(installed.context("slow syncs need a C compiler")?);
+                disks = Some(FaultyDisks::install(&mut options)?);
             }
             Servers::billingd(options, lan).await?
         }

@@ -413,6 +413,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
+    #[ignore = "long"]
     fn a_map_matches_a_btree_map_and_its_clones_never_change() {
         let mut map = CowMap::default();
         let mut model = BTreeMap::new();

@@ -134,6 +134,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "long"]
     fn it_behaves_like_a_btree_set_and_a_clone_never_changes() {
         let mut set = KeySet::default();
         let mut wanted = BTreeSet::new();

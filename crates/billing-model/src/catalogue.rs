@@ -284,7 +284,7 @@ const fn smaller(config: SearchConfig) -> SearchConfig {
     }
 }
 
-/// Searches that take more than a few seconds. `cargo test` skips them, `make model` runs them.
+/// Searches that take more than a few seconds. The tests skip them, `make model` runs them.
 pub const SLOW: &[&str] = &[
     "object",
     "object/500",

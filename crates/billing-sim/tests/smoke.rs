@@ -1,12 +1,11 @@
 //! A few seeds of some scenarios, each in a process of its own, and seeds twice to compare the
-//! traces.
+//! traces. `make test` runs fewer of them, because its build is not optimized.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-
-const SEEDS: [u64; 6] = [1, 2, 3, 5, 8, 13];
+use billing_testkit::by_size;
 
 /// Runs the seeds, and returns their output.
 fn run(scenario: &str, seeds: &[u64]) -> Result<Vec<String>> {
@@ -39,14 +38,15 @@ fn run(scenario: &str, seeds: &[u64]) -> Result<Vec<String>> {
 
 #[test]
 fn three_nodes_survive_a_partition_and_a_crash() -> Result<()> {
-    let lines = run("smoke", &SEEDS)?;
+    let seeds = by_size(vec![1], vec![1, 2, 3, 5, 8, 13]);
+    let lines = run("smoke", &seeds)?;
     let hashes: BTreeSet<_> = lines
         .iter()
         .filter_map(|line| line.split_once(" trace="))
         .map(|(_, hash)| hash)
         .collect();
     ensure!(
-        hashes.len() == SEEDS.len(),
+        hashes.len() == seeds.len(),
         "every seed gives another trace: {lines:#?}"
     );
     Ok(())
@@ -54,7 +54,11 @@ fn three_nodes_survive_a_partition_and_a_crash() -> Result<()> {
 
 #[test]
 fn the_same_seed_gives_the_same_trace_in_another_process() -> Result<()> {
-    for (scenario, seed) in [("smoke", 7), ("shop_stories", 16)] {
+    let runs = by_size(
+        vec![("broken_disk", 1)],
+        vec![("smoke", 7), ("shop_stories", 16)],
+    );
+    for (scenario, seed) in runs {
         let lines = run(scenario, &[seed, seed])?;
         ensure!(lines[0] == lines[1], "{lines:#?}");
         ensure!(lines[0].contains("trace="), "{lines:#?}");
@@ -63,6 +67,7 @@ fn the_same_seed_gives_the_same_trace_in_another_process() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn recording_the_log_does_not_change_a_run() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let log = folder.path().join("log");
@@ -84,8 +89,8 @@ fn a_node_whose_disk_fails_ends_and_the_others_continue() -> Result<()> {
 
 #[test]
 fn clients_can_believe_what_they_are_told_about_leases() -> Result<()> {
-    for scenario in ["lease_beliefs", "waits", "tunnel"] {
-        run(scenario, &[1, 2])?;
+    for scenario in by_size(vec!["tunnel"], vec!["lease_beliefs", "waits", "tunnel"]) {
+        run(scenario, &by_size(vec![1], vec![1, 2]))?;
     }
     Ok(())
 }

@@ -33,6 +33,7 @@ fn bytes_in(folder: &Path) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_purged_log_frees_its_disk_space() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("node");

@@ -2,7 +2,7 @@
 //! compares the ledger with the provider's own records, `fuzz` tries decoders with bad input, `http`
 //! sends requests, `fake` is a gRPC server with injected faults, and `clock` hides a machine's
 //! stalls from a test. Each is behind the feature of its name, `books` behind `harness`.
-//! [`require`] needs none.
+//! [`require`] and [`by_size`] need none.
 
 #[cfg(feature = "harness")]
 pub mod books;
@@ -17,5 +17,7 @@ pub mod harness;
 #[cfg(feature = "http")]
 pub mod http;
 mod require;
+mod size;
 
 pub use require::{python_with, report_skipped, require, require_command};
+pub use size::by_size;

@@ -4,15 +4,20 @@ use std::{env, fs::File, io::Write, process::Command};
 
 /// Returns `present`. If it is false, the caller skips what needs `tool`.
 ///
-/// The skip is appended to the file that `SKIPPED_TESTS` names, which `make test` prints at its
+/// The skip is appended to the file that `SKIPPED_TESTS` names, which `make test-all` prints at its
 /// end. Without that variable it goes to standard error.
 ///
 /// # Panics
 ///
-/// If the tool is missing and the variable `CI` is set.
+/// If the tool is missing and the variable `CI` is set. Always in `make test`, which promises to
+/// need no tool: the calling test must be an ignored one.
 #[must_use]
 #[track_caller]
 pub fn require(tool: &str, present: bool) -> bool {
+    assert!(
+        !crate::size::needs_no_tools(),
+        "this test needs {tool}, so `make test` must leave it out: give it the attribute `ignore`"
+    );
     assert!(
         present || env::var_os("CI").is_none_or(|value| value.is_empty()),
         "this test needs {tool}. No test is skipped while the variable CI is set"

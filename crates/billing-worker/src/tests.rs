@@ -125,6 +125,7 @@ impl Shop {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_embedded_worker_charges_a_table_reconciles_and_stops() -> Result<()> {
     let shop = Shop::start().await?;
     let net = Arc::new(NotingNet::default());

@@ -52,6 +52,7 @@ async fn without_tokens_only_programs_of_this_machine_are_served() -> Result<()>
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn over_tls_an_application_charges_and_only_accounting_credits() -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;
     test.at_desk("cluster init-tls --dir tls --node 1=127.0.0.1")?;
@@ -91,6 +92,7 @@ async fn over_tls_an_application_charges_and_only_accounting_credits() -> Result
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_hanging_provider_blocks_only_charges_and_the_metrics_show_it() -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;
     let metrics = format!("127.0.0.1:{}", free_ports(1)?[0]);
@@ -128,6 +130,7 @@ async fn a_hanging_provider_blocks_only_charges_and_the_metrics_show_it() -> Res
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_worker_whose_key_is_refused_is_not_ready_until_a_charge_succeeds() -> Result<()> {
     let mut test = TestBed::start(&[]).await?;
     let address = &test.addresses[0];

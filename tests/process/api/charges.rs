@@ -77,6 +77,7 @@ async fn the_details_reach_stripe_and_leave_the_ledger() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_declined_method_is_tried_again_only_on_purpose() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let declined = |attempt| json!({"decline_code": "insufficient_funds", "invoice": {"status": "pending", "attempt": attempt}});
@@ -100,6 +101,7 @@ async fn a_declined_method_is_tried_again_only_on_purpose() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_declined_call_does_not_report_another_call_s_payment_as_new() -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;
     let proxy = test.add_worker_behind_proxy().await?;
@@ -123,6 +125,7 @@ async fn a_declined_call_does_not_report_another_call_s_payment_as_new() -> Resu
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_charge_goes_on_without_its_caller_and_without_its_worker() -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;
     let proxy = test.add_worker_behind_proxy().await?;
@@ -156,6 +159,7 @@ async fn a_charge_goes_on_without_its_caller_and_without_its_worker() -> Result<
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_call_goes_before_the_invoices_that_were_due_earlier() -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;
     test.cluster.submit(invoices(200)).await?;
@@ -168,6 +172,7 @@ async fn a_call_goes_before_the_invoices_that_were_due_earlier() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn credits_cancellations_and_debits_show_in_the_balance_and_the_events() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     test.decline("inv-1", POOR).await?;
@@ -236,6 +241,7 @@ async fn credits_cancellations_and_debits_show_in_the_balance_and_the_events() -
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_unknown_outcome_and_a_pause_are_503_and_never_a_decline() -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;
     let proxy = test.add_worker_behind_proxy().await?;
@@ -263,6 +269,7 @@ async fn an_unknown_outcome_and_a_pause_are_503_and_never_a_decline() -> Result<
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_repeated_call_does_not_charge_a_struck_payment_again() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let paid = test.charge("inv-1", json!({})).await?.is(200, json!({}));

@@ -33,6 +33,7 @@ async fn a_late_fee_corrects_the_debt_and_a_late_request_does_not_undo_it() -> R
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_payer_changes_only_if_the_former_one_has_paid_nothing() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let step = |step| json!({"next_step": step});
@@ -55,6 +56,7 @@ async fn the_payer_changes_only_if_the_former_one_has_paid_nothing() -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn money_and_a_cancellation_can_come_before_the_first_call() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let id = "Nº 2026/17";
@@ -94,6 +96,7 @@ async fn a_customer_whom_stripe_does_not_know_leaves_nothing_behind() -> Result<
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_operator_retries_with_the_default_method() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     test.decline("inv-1", POOR).await?;

@@ -73,6 +73,7 @@ async fn an_event_keeps_the_customer_and_the_amounts_of_its_time() -> Result<()>
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_decline_names_a_next_attempt_only_if_a_worker_makes_one() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     test.decline("scheduled", POOR).await?;
@@ -104,6 +105,7 @@ async fn a_decline_names_a_next_attempt_only_if_a_worker_makes_one() -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn full_pages_have_the_details_of_every_invoice() -> Result<()> {
     const INVOICES: usize = 600;
     let mut test = TestBed::without_workers(1, &[]).await?;

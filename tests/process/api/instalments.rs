@@ -63,6 +63,7 @@ impl TestBed {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn each_instalment_is_charged_once_with_the_jobs_own_metadata() -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;
     test.add_worker(&KEYS).await?;
@@ -113,6 +114,7 @@ async fn an_instalment_that_was_paid_before_the_switch_is_not_charged_again() ->
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_payment_without_its_instalment_stops_the_call_until_it_names_one() -> Result<()> {
     let test = TestBed::with_both_workers().await?;
     let through_billingd = test.paid_at(0, "invoice_id=a").await?;
@@ -134,6 +136,7 @@ async fn a_payment_without_its_instalment_stops_the_call_until_it_names_one() ->
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_transfer_for_the_whole_invoice_stops_the_retry_of_a_declined_instalment() -> Result<()> {
     let test = TestBed::with_both_workers().await?;
     let metadata = "invoice_id=a part=1";
@@ -152,6 +155,7 @@ async fn a_transfer_for_the_whole_invoice_stops_the_retry_of_a_declined_instalme
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_worker_without_the_keys_charges_no_instalment_again() -> Result<()> {
     let test = TestBed::with_both_workers().await?;
     test.paid_at(1, "invoice_id=a part=1").await?;
@@ -169,6 +173,7 @@ async fn a_worker_without_the_keys_charges_no_instalment_again() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_change_of_the_keys_charges_no_instalment_again() -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;
     let metadata = "order_id=7 year=2026 month=1";
@@ -193,6 +198,7 @@ async fn a_change_of_the_keys_charges_no_instalment_again() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_worker_without_the_keys_sees_an_instalment_that_no_job_has_paid() -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;
     test.switch_to(Some(KEYS[1])).await?;
@@ -215,6 +221,7 @@ async fn a_worker_without_the_keys_sees_an_instalment_that_no_job_has_paid() -> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_transfer_for_the_whole_invoice_stops_an_instalment_that_no_bank_has_declined()
 -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;

@@ -169,6 +169,7 @@ async fn behind_restricted_key() -> Result<(TestBed, RestrictedKey)> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_returned_payment_is_no_success_and_each_named_way_collects_the_debt() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     for id in ["same", "default", "form"] {
@@ -254,6 +255,7 @@ async fn a_payment_is_a_success_until_all_of_it_is_refunded() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_job_records_an_open_dispute_and_keeps_its_payment() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let paid = test.pay("inv-1", 8000, VISA).await?;
@@ -265,6 +267,7 @@ async fn a_job_records_an_open_dispute_and_keeps_its_payment() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_job_never_gets_another_customer_s_payment() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     // The metadata names our customer, so the ledger counts this payment.
@@ -283,6 +286,7 @@ async fn a_job_never_gets_another_customer_s_payment() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_repeat_with_other_metadata_replays_and_needs_a_person_once() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let instalment = async |nth: u32| {
@@ -321,6 +325,7 @@ async fn a_repeat_with_other_metadata_replays_and_needs_a_person_once() -> Resul
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn racing_calls_and_running_debits_need_a_person_only_if_they_differ() -> Result<()> {
     let test = TestBed::start(&["--confirm-delay-ms", "200"]).await?;
     for (id, second, need) in [
@@ -341,6 +346,7 @@ async fn racing_calls_and_running_debits_need_a_person_only_if_they_differ() -> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_payment_carries_the_details_of_the_call_that_paid() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let details = |nth: u32| {
@@ -366,6 +372,7 @@ async fn a_payment_carries_the_details_of_the_call_that_paid() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn after_a_decline_a_job_pays_exactly_its_lower_amount() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let differs = json!({"error": {"type": "idempotency_error"}});
@@ -400,6 +407,7 @@ async fn after_a_decline_a_job_pays_exactly_its_lower_amount() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_caller_that_retries_waits_half_a_day_and_a_schedule_a_whole_one() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     for _ in 0..3 {
@@ -419,6 +427,7 @@ async fn a_caller_that_retries_waits_half_a_day_and_a_schedule_a_whole_one() -> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_failed_debit_frees_its_invoice_in_a_call_or_a_read() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let failed_debit = async |id| {
@@ -450,6 +459,7 @@ async fn a_failed_debit_frees_its_invoice_in_a_call_or_a_read() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn every_answer_is_read_in_the_job_s_version_or_in_none() -> Result<()> {
     let (test, stripe) = behind_restricted_key().await?;
     for version in [None, Some("2020-08-27")] {
@@ -474,6 +484,7 @@ async fn every_answer_is_read_in_the_job_s_version_or_in_none() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_refused_expansion_hides_neither_the_payment_nor_the_other_expansions() -> Result<()> {
     let (test, stripe) = behind_restricted_key().await?;
     let expand = "expand[0]=latest_charge.balance_transaction&expand[1]=customer";
@@ -497,6 +508,7 @@ async fn a_refused_expansion_hides_neither_the_payment_nor_the_other_expansions(
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn stripe_s_python_library_raises_the_errors_that_a_job_expects() -> Result<()> {
     let Some(python) = python_with("stripe") else {
         return Ok(());

@@ -113,6 +113,7 @@ fn assert_mails(mails: &[String], texts: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_example_sends_each_mail_once_through_failures_and_a_restore() -> Result<()> {
     let mut test = TestBed::start(&[]).await?;
     let customers = json!({"cus_42": "ana@example.org"});
@@ -160,6 +161,7 @@ async fn the_example_sends_each_mail_once_through_failures_and_a_restore() -> Re
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_bad_address_holds_no_mail_up_and_an_invoice_id_stays_text() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let customers = json!({

@@ -33,6 +33,7 @@ async fn no_call_charges_an_invoice_that_its_application_charges() -> Result<()>
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_customer_pays_the_declined_object_while_charges_wait() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let declined = test.decline("inv-1", SECURE).await?;
@@ -86,6 +87,7 @@ async fn the_customer_pays_the_declined_object_while_charges_wait() -> Result<()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_transfer_ends_the_secret_and_the_next_one_is_for_the_rest() -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;
     test.add_worker(&["--payment-method", SECURE]).await?;
@@ -113,6 +115,7 @@ async fn a_transfer_ends_the_secret_and_the_next_one_is_for_the_rest() -> Result
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_debit_from_the_form_is_processing() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     test.decline("inv-1", SECURE).await?;
@@ -130,6 +133,7 @@ async fn a_debit_from_the_form_is_processing() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn after_a_credit_note_only_the_customer_gives_up_a_chosen_transfer() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     test.decline("inv-1", SECURE).await?;

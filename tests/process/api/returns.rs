@@ -203,6 +203,7 @@ async fn late_reports_of_a_refund_and_a_loss_do_not_hide_the_debt() -> Result<()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_late_win_of_a_part_is_not_charged_again() -> Result<()> {
     for hears_of_the_win in [true, false] {
         let shop = Shop::start().await?;
@@ -223,6 +224,7 @@ async fn a_late_win_of_a_part_is_not_charged_again() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_late_win_brings_back_a_payment_that_was_all_lost() -> Result<()> {
     for way in ["webhook", "reconcile", "search"] {
         let shop = Shop::start().await?;
@@ -244,6 +246,7 @@ async fn a_late_win_brings_back_a_payment_that_was_all_lost() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn only_one_paid_event_of_a_debt_is_the_first() -> Result<()> {
     let mut shop = Shop::start().await?;
     shop.type_transfer("t-1", 8000).await?;
@@ -267,6 +270,7 @@ async fn only_one_paid_event_of_a_debt_is_the_first() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_open_dispute_is_an_event_with_its_amount_and_needs_a_person() -> Result<()> {
     let shop = Shop::start().await?;
     let payment = shop.pay(CARD).await?;
@@ -283,6 +287,7 @@ async fn an_open_dispute_is_an_event_with_its_amount_and_needs_a_person() -> Res
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_win_outlasts_a_slower_report_of_the_loss() -> Result<()> {
     let shop = Shop::start().await?;
     let payment = shop.pay(CARD).await?;
@@ -296,6 +301,7 @@ async fn a_win_outlasts_a_slower_report_of_the_loss() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn no_refund_is_advised_until_a_dispute_or_an_inquiry_has_ended() -> Result<()> {
     for (opened, ended, by_webhook) in [
         ("needs_response", "lost", true),
@@ -331,6 +337,7 @@ async fn no_refund_is_advised_until_a_dispute_or_an_inquiry_has_ended() -> Resul
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_debit_that_is_returned_after_its_refund_is_due_again() -> Result<()> {
     let shop = Shop::start().await?;
     let debit = shop.pay("pm_usBankAccount").await?;
@@ -353,6 +360,7 @@ async fn a_debit_that_is_returned_after_its_refund_is_due_again() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_struck_payment_comes_back_with_all_its_returns() -> Result<()> {
     for by_webhook in [true, false] {
         let shop = Shop::start().await?;
@@ -372,6 +380,7 @@ async fn a_struck_payment_comes_back_with_all_its_returns() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_strike_of_a_transfer_does_not_make_a_gift_due() -> Result<()> {
     let shop = Shop::start().await?;
     let payment = shop.pay(CARD).await?;
@@ -387,6 +396,7 @@ async fn the_strike_of_a_transfer_does_not_make_a_gift_due() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_failure_of_a_debit_that_was_resolved_as_charged_reopens_the_invoice() -> Result<()> {
     for by_webhook in [true, false] {
         let shop = Shop::start().await?;
@@ -410,6 +420,7 @@ async fn the_failure_of_a_debit_that_was_resolved_as_charged_reopens_the_invoice
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_refund_that_the_provider_shows_counts_although_it_was_undone() -> Result<()> {
     for by_webhook in [true, false] {
         let shop = Shop::start().await?;
@@ -432,6 +443,7 @@ async fn a_refund_that_the_provider_shows_counts_although_it_was_undone() -> Res
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_payment_counts_although_a_transfer_with_its_id_was_undone() -> Result<()> {
     for by_webhook in [true, false] {
         let shop = Shop::start().await?;
@@ -448,6 +460,7 @@ async fn a_payment_counts_although_a_transfer_with_its_id_was_undone() -> Result
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_transfer_that_the_provider_shows_can_no_longer_be_undone() -> Result<()> {
     let shop = Shop::start().await?;
     let payment = shop.pay_in_shop(8000).await?;
@@ -459,6 +472,7 @@ async fn a_transfer_that_the_provider_shows_can_no_longer_be_undone() -> Result<
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_mistyped_refund_gets_the_amount_that_the_provider_shows() -> Result<()> {
     for by_webhook in [true, false] {
         let shop = Shop::start().await?;
@@ -472,6 +486,7 @@ async fn a_mistyped_refund_gets_the_amount_that_the_provider_shows() -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn reconcile_is_not_clean_while_a_strike_hides_a_loss() -> Result<()> {
     let shop = Shop::start().await?;
     let payment = shop.pay(CARD).await?;
@@ -485,6 +500,7 @@ async fn reconcile_is_not_clean_while_a_strike_hides_a_loss() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn reconcile_is_clean_once_an_operator_has_dealt_with_a_second_payment() -> Result<()> {
     for way in [
         "refunded by hand",
@@ -522,6 +538,7 @@ async fn reconcile_is_clean_once_an_operator_has_dealt_with_a_second_payment() -
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn nothing_is_charged_in_the_hour_after_an_undo_and_no_repeat_undoes_it() -> Result<()> {
     let shop = Shop::start().await?;
     let transfer = async || shop.test.credit(ID, "t-1", "transfer", 8000).await;
@@ -547,6 +564,7 @@ async fn nothing_is_charged_in_the_hour_after_an_undo_and_no_repeat_undoes_it() 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_credit_note_keeps_its_day_and_follows_a_payment_only_if_it_is_meant() -> Result<()> {
     let shop = Shop::start().await?;
     shop.pay(CARD).await?;

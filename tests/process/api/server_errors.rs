@@ -16,6 +16,7 @@ async fn send_through_outage(test: &TestBed, fault: &str, request: Request) -> R
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_charge_call_is_paid_once_after_a_500_at_the_creation() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let call = charge_request("inv-1", json!({}));

@@ -32,6 +32,7 @@ pub(super) fn assert_advises(refusal: &Response, step: &str, words: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_public_job_charges_once_or_learns_all_that_it_lacks() -> Result<()> {
     let mut test = TestBed::without_workers(1, &[]).await?;
     let jobs: serde_json::Map<String, Value> = toml::from_str(include_str!("jobs.toml"))?;
@@ -85,6 +86,7 @@ async fn after_a_deposit_a_job_gets_the_amount_that_it_asks_for_or_nothing() -> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_job_gets_another_program_s_payment_of_its_amount() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let ask = async |id, more: &str| test.ask(id, 1000, more).await;
@@ -110,6 +112,7 @@ async fn a_job_gets_another_program_s_payment_of_its_amount() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_job_states_no_debt_over_money_that_has_come_first() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     for (id, kind, whole, taken) in [
@@ -132,6 +135,7 @@ async fn a_job_states_no_debt_over_money_that_has_come_first() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_job_gets_a_rest_that_is_smaller_than_the_deposit_without_an_operator() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     test.pay_in_shop("inv-1", "pm_card_visa").await?;
@@ -147,6 +151,7 @@ async fn a_job_gets_a_rest_that_is_smaller_than_the_deposit_without_an_operator(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn billingd_s_own_payment_is_never_taken_for_a_deposit() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     test.pay_in_shop("inv-1", "pm_card_visa").await?;
@@ -164,6 +169,7 @@ async fn billingd_s_own_payment_is_never_taken_for_a_deposit() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_mandate_reaches_stripe_on_both_routes_also_after_a_call_without_it() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let mut debit = json!({"payment_method": "pm_sandbox_acssDebit", "currency": "CAD"});
@@ -179,6 +185,7 @@ async fn a_mandate_reaches_stripe_on_both_routes_also_after_a_call_without_it() 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_declined_job_can_name_another_kind_of_method() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let by = |method, kind| format!("&payment_method={method}&payment_method_types[]={kind}");
@@ -203,6 +210,7 @@ async fn a_mandate_does_not_lift_the_decline_of_a_card() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_job_gets_stripe_s_objects_and_errors() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let create = async |form: String| test.send(Request::new(CREATE).form(&form)).await;

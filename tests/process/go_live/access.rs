@@ -35,6 +35,7 @@ async fn changed_site() -> Result<Site> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_does_not_join_with_a_revoked_token_or_a_ca_that_the_cluster_lacks() -> Result<()> {
     let mut site = changed_site().await?;
     site.add_machine("--node 2=$NETWORK.2")?;
@@ -59,6 +60,7 @@ async fn a_node_does_not_join_with_a_revoked_token_or_a_ca_that_the_cluster_lack
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_new_voter_standby_and_worker_get_the_present_tokens_and_cas() -> Result<()> {
     let mut site = changed_site().await?;
     site.add_machine("--node 2=$NETWORK.2")?;
@@ -88,6 +90,7 @@ async fn a_new_voter_standby_and_worker_get_the_present_tokens_and_cas() -> Resu
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn doctor_names_a_token_and_a_ca_that_only_the_standby_still_accepts() -> Result<()> {
     let mut site = changed_site().await?;
     site.add_machine("--standby 2=$NETWORK.2")?;
@@ -109,6 +112,7 @@ async fn doctor_names_a_token_and_a_ca_that_only_the_standby_still_accepts() -> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_restore_on_a_new_machine_accepts_no_token_of_its_bundle() -> Result<()> {
     let mut site = changed_site().await?;
     site.add_machine("--node 2=$NETWORK.2 --worker $NETWORK.2")?;

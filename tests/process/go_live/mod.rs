@@ -57,6 +57,7 @@ async fn rehearsal(machines: usize, nodes: &[usize], workers: &[usize]) -> Resul
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_run_waits_for_one_real_payment_and_the_total_of_the_books() -> Result<()> {
     let Some(site) = rehearsal(1, &[1], &[1]).await? else {
         return Ok(());
@@ -105,6 +106,7 @@ async fn a_run_waits_for_one_real_payment_and_the_total_of_the_books() -> Result
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_ledger_that_may_have_real_money_stays_as_it_is() -> Result<()> {
     let Some(site) = rehearsal(2, &[1], &[2]).await? else {
         return Ok(());
@@ -138,6 +140,7 @@ async fn a_ledger_that_may_have_real_money_stays_as_it_is() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn no_worker_charges_in_the_other_ledger_while_only_some_machines_are_live() -> Result<()> {
     let Some(site) = rehearsal(4, &[1, 2, 3], &[1, 4]).await? else {
         return Ok(());
@@ -211,6 +214,7 @@ async fn rehearsal_with_rows(workers: &[usize], setting: &str) -> Result<Option<
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_forgotten_test_worker_submits_no_row_to_the_live_ledger() -> Result<()> {
     // Without a provider the worker opens no session, so only its scans meet the new ledger.
     let no_provider = "BILLING_WORKER_PROVIDER_URL=http://$HOST:1";
@@ -225,6 +229,7 @@ async fn a_forgotten_test_worker_submits_no_row_to_the_live_ledger() -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_live_worker_takes_no_row_before_the_operator_has_confirmed_the_database() -> Result<()> {
     let Some(site) = rehearsal_with_rows(&[1], "").await? else {
         return Ok(());
@@ -291,11 +296,13 @@ async fn check_interruptions(boots: bool) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_interrupted_go_live_is_repeated_and_loses_nothing() -> Result<()> {
     check_interruptions(false).await
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_machine_may_boot_between_any_two_steps_of_its_go_live() -> Result<()> {
     check_interruptions(true).await
 }

@@ -40,6 +40,7 @@ async fn live_site() -> Result<Option<Site>> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_interrupted_restore_of_a_standby_is_repeated_and_loses_nothing() -> Result<()> {
     let Some(site) = live_site().await? else {
         return Ok(());
@@ -98,6 +99,7 @@ async fn an_interrupted_restore_of_a_standby_is_repeated_and_loses_nothing() -> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_backup_replaces_newer_data_only_on_request_and_the_standby_joins_again() -> Result<()> {
     let Some(site) = live_site().await? else {
         return Ok(());

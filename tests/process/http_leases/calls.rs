@@ -14,6 +14,7 @@ use crate::node_setup::NodeSetup;
 const REQUEST_ID: &str = "0b5ad2c6-41f7-4d0e-9c55-8f3a7e1d6b24";
 
 #[tokio::test]
+#[ignore = "long"]
 async fn any_text_is_an_id_at_any_node() -> Result<()> {
     let (_folder, cluster) = start(3, &[]).await?;
     let [one, two, three] = [1, 2, 3].map(|id| cluster.http_address(id));
@@ -46,6 +47,7 @@ async fn any_text_is_an_id_at_any_node() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_repeated_acquire_gets_the_first_answer_and_never_a_second_lease() -> Result<()> {
     let (_folder, cluster) = start(3, &[]).await?;
     let [one, two] = [1, 2].map(|id| cluster.http_address(id));
@@ -196,6 +198,7 @@ async fn a_cluster_that_grants_nothing_yet_says_for_how_long() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_follower_without_peers_answers_before_the_call_time_out() -> Result<()> {
     let (_folder, mut cluster) = start(3, &[]).await?;
     let (leader, _) = cluster.wait_for_agreement().await?;

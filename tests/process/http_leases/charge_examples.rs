@@ -132,11 +132,13 @@ async fn sends_each_charge_once(program: &str, file: &str) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Node"]
 async fn the_node_example_sends_each_charge_once() -> Result<()> {
     sends_each_charge_once("node", "charge_once.mjs").await
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_java_example_sends_each_charge_once() -> Result<()> {
     sends_each_charge_once("java", "ChargeOnce.java").await
 }

@@ -35,6 +35,7 @@ async fn finish(node: &str, report: &Value) -> Result<Value> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn only_the_first_begin_and_its_marked_repeat_have_status_200() -> Result<()> {
     let (_folder, cluster) = start(3, &[]).await?;
     let [one, two, three] = [1, 2, 3].map(|id| cluster.http_address(id));
@@ -109,6 +110,7 @@ async fn each_outcome_leads_to_its_state() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_look_up_without_a_payment_counts_only_after_the_wait() -> Result<()> {
     let (_folder, cluster) = start(1, &[]).await?;
     let node = &cluster.http_address(1);
@@ -140,6 +142,7 @@ async fn a_look_up_without_a_payment_counts_only_after_the_wait() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_lease_shows_the_open_attempt_and_its_holder_continues_it_only_with_keys() -> Result<()> {
     let (_folder, cluster) = start(1, &[]).await?;
     let node = &cluster.http_address(1);
@@ -225,6 +228,7 @@ async fn a_begin_that_could_mean_wrong_money_is_refused() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn no_text_refuses_a_report_but_a_doubtful_amount_does() -> Result<()> {
     let (_folder, cluster) = start(1, &[]).await?;
     let node = &cluster.http_address(1);

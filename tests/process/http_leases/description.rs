@@ -24,6 +24,7 @@ def before_call(context, case, **options):
 "#;
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn the_answers_fit_the_openapi_file() -> Result<()> {
     let setup = NodeSetup::new()?;
     let create = "billingctl token create --hashes hashes --name ana --roles worker,gate";

@@ -193,17 +193,20 @@ async fn outlast(fault: fn(&mut Cluster, usize) -> Result<()>) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn they_outlast_a_killed_leader() -> Result<()> {
     outlast(Cluster::kill).await
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn they_outlast_a_frozen_leader() -> Result<()> {
     outlast(freeze).await
 }
 
 /// The examples still reach that node.
 #[tokio::test]
+#[ignore = "long"]
 async fn they_outlast_a_leader_that_is_cut_off_from_the_other_nodes() -> Result<()> {
     let lan = VirtualNetwork::create(3);
     if !has_tools()
@@ -263,17 +266,20 @@ async fn stop_in_time(fault: fn(&mut Cluster, usize) -> Result<()>) -> Result<()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn they_stop_in_time_when_all_nodes_are_killed() -> Result<()> {
     stop_in_time(Cluster::kill).await
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn they_stop_in_time_when_all_nodes_are_frozen() -> Result<()> {
     stop_in_time(freeze).await
 }
 
 /// The work goes on until the next renewal, or ends before it.
 #[tokio::test]
+#[ignore = "long"]
 async fn they_report_a_forced_release() -> Result<()> {
     if !has_tools() {
         return Ok(());
@@ -299,6 +305,7 @@ async fn they_report_a_forced_release() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs curl, jq and Node"]
 async fn a_signal_to_the_script_stops_the_children_of_its_command() -> Result<()> {
     if !has_tools() {
         return Ok(());
@@ -319,6 +326,7 @@ async fn a_signal_to_the_script_stops_the_children_of_its_command() -> Result<()
 
 /// Ctrl-Z reaches only the script's process group, so the command would work on without renewals.
 #[tokio::test]
+#[ignore = "needs curl, jq and Node"]
 async fn the_script_ignores_ctrl_z_and_leaves_no_child_behind() -> Result<()> {
     if !has_tools() {
         return Ok(());
@@ -336,6 +344,7 @@ async fn the_script_ignores_ctrl_z_and_leaves_no_child_behind() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn they_wait_for_the_lease_and_pass_over_a_dead_node() -> Result<()> {
     if !has_tools() {
         return Ok(());
@@ -363,6 +372,7 @@ async fn they_wait_for_the_lease_and_pass_over_a_dead_node() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn they_run_as_the_page_says() -> Result<()> {
     if !has_tools() || !require_command("shellcheck", &["--version"]) {
         return Ok(());

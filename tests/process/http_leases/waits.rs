@@ -35,6 +35,7 @@ fn waits(part: &str, result: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_caller_that_hangs_up_gets_no_lease_and_its_repeat_keeps_its_place() -> Result<()> {
     let (_folder, cluster) = start(3, &[]).await?;
     let [one, two] = [1, 2].map(|id| cluster.http_address(id));
@@ -151,6 +152,7 @@ async fn the_metrics_count_the_time_waited_over_http_and_grpc() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_metrics_count_each_expired_lease_once() -> Result<()> {
     const EXPIRED: &str = "leases_expired_total";
     let (_folder, mut cluster) = start(3, &[]).await?;

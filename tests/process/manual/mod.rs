@@ -229,17 +229,20 @@ async fn check(dev_flags: &str, pages: &[Page]) -> Result<()> {
 
 /// The order is that of the manual's table of contents.
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn the_examples_run_in_the_order_of_the_pages() -> Result<()> {
     let flags = make_dev_flags(README.text).context("the README does not run `make dev`")?;
     check(flags, &[README, OWN_CHARGE, START, HTTP, PYTHON, GRPC]).await
 }
 
 #[tokio::test]
+#[ignore = "needs curl"]
 async fn the_start_page_works_alone() -> Result<()> {
     check("", &[START]).await
 }
 
 #[tokio::test]
+#[ignore = "needs jq"]
 async fn the_leases_page_works_alone() -> Result<()> {
     if !require_command("jq", &["--version"]) {
         return Ok(());
@@ -248,16 +251,19 @@ async fn the_leases_page_works_alone() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs curl"]
 async fn the_http_page_works_alone() -> Result<()> {
     check("", &[HTTP]).await
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn the_python_page_works_alone() -> Result<()> {
     check("", &[PYTHON]).await
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn the_grpc_page_works_alone() -> Result<()> {
     check("", &[GRPC]).await
 }

@@ -37,6 +37,7 @@ async fn a_node_starts_without_its_default_port_but_not_without_a_named_one() ->
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_default_port_is_left_to_a_member() -> Result<()> {
     let one = NodeSetup::new()?;
     let mut two = NodeSetup::new()?;
@@ -103,6 +104,7 @@ async fn a_node_is_alive_and_not_ready_while_it_ends_and_while_it_loads() -> Res
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn connections_their_silence_and_their_headers_are_bounded() -> Result<()> {
     let setup = NodeSetup::new()?;
     let _node = setup.serve("--bootstrap").await?;

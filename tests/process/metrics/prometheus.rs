@@ -175,6 +175,7 @@ async fn serve_task_metrics(folder: &Path) -> Result<String> {
 }
 
 #[test]
+#[ignore = "long"]
 fn each_alert_passes_its_unit_test() -> Result<()> {
     let tests = shipped("alerts.test.yml")?;
     for rule in shipped("alerts.yml")?.split("- alert: ").skip(1) {
@@ -217,6 +218,7 @@ async fn metrics_need_a_reader_and_probes_do_not() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Result<()> {
     if is_missing("prometheus") || is_missing("promtool") {
         return Ok(());

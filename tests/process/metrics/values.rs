@@ -112,6 +112,7 @@ async fn unfinished_invoices_are_counted_by_case_and_reason() -> Result<()> {
 
 /// The critical alerts of `alerts.yml` read these series.
 #[tokio::test]
+#[ignore = "long"]
 async fn the_refusal_of_a_payer_counts_as_no_failure_of_provider_account_or_api() -> Result<()> {
     let test = TestBed::with_http(1, &[]).await?;
     for customer in ["cus_ana", "cus_deleted"] {
@@ -177,6 +178,7 @@ async fn pauses_and_snapshots_are_reported() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_worker_reports_its_troubles_with_provider_and_cluster() -> Result<()> {
     let faults = ["--rate", "4", "--lose-reply-every", "2"];
     let mut test = TestBed::with_http(1, &faults).await?;

@@ -45,6 +45,7 @@ fn books(cluster: &Cluster) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_second_instance_does_not_charge_after_the_first_has_died() -> Result<()> {
     let Some(python) = python_with("grpc_reflection") else {
         return Ok(());
@@ -67,6 +68,7 @@ async fn a_second_instance_does_not_charge_after_the_first_has_died() -> Result<
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_late_fee_is_not_charged_until_the_total_is_corrected() -> Result<()> {
     let Some(python) = python_with("grpc_reflection") else {
         return Ok(());

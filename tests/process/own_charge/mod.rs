@@ -102,6 +102,7 @@ fn exactly_the_right_money() -> Tally {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_lease_alone_charges_twice_after_each_crash_and_lost_reply() -> Result<()> {
     let Some(application) = python("lease_alone.py", "0") else {
         return Ok(());
@@ -118,6 +119,7 @@ async fn a_lease_alone_charges_twice_after_each_crash_and_lost_reply() -> Result
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn without_keys_lost_outcomes_are_listed_and_true_answers_finish_them() -> Result<()> {
     let Some(application) = python("with_block.py", "0") else {
         return Ok(());
@@ -134,6 +136,7 @@ async fn without_keys_lost_outcomes_are_listed_and_true_answers_finish_them() ->
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn with_keys_lost_outcomes_need_no_person() -> Result<()> {
     let Some(application) = python("with_block.py", "86400") else {
         return Ok(());
@@ -199,6 +202,7 @@ async fn rust_charges_once_despite_a_crash() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_shell_charges_once_despite_a_crash() -> Result<()> {
     if !require_command("curl", &["--version"]) {
         return Ok(());
@@ -213,6 +217,7 @@ async fn the_shell_charges_once_despite_a_crash() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn node_charges_once_despite_a_crash() -> Result<()> {
     if !require_command("node", &["--version"]) {
         return Ok(());
@@ -226,6 +231,7 @@ async fn node_charges_once_despite_a_crash() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn java_charges_once_despite_a_crash() -> Result<()> {
     if !require_command("javac", &["--version"]) {
         return Ok(());

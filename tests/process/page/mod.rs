@@ -61,6 +61,7 @@ async fn attempt(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the browser"]
 async fn a_team_watches_a_run_and_corrects_invoices() -> Result<()> {
     if !has_browser() {
         return Ok(());
@@ -96,6 +97,7 @@ async fn a_team_watches_a_run_and_corrects_invoices() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the browser"]
 async fn a_clerk_answers_for_an_application_that_charges_by_itself() -> Result<()> {
     if !has_browser() {
         return Ok(());
@@ -118,6 +120,7 @@ async fn a_clerk_answers_for_an_application_that_charges_by_itself() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the browser"]
 async fn a_follower_shows_declines_and_a_lost_node() -> Result<()> {
     if !has_browser() {
         return Ok(());
@@ -150,6 +153,7 @@ async fn a_follower_shows_declines_and_a_lost_node() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the browser"]
 async fn a_viewer_sees_sums_names_and_the_mode() -> Result<()> {
     if !has_browser() {
         return Ok(());
@@ -180,6 +184,7 @@ async fn a_viewer_sees_sums_names_and_the_mode() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the browser"]
 async fn a_clerk_works_through_a_day() -> Result<()> {
     if !has_browser() {
         return Ok(());
@@ -252,6 +257,7 @@ async fn put_into_review(cluster: &Cluster) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the browser"]
 async fn a_clerk_undoes_slips_and_sees_disputes() -> Result<()> {
     if !has_browser() {
         return Ok(());
@@ -308,6 +314,7 @@ async fn add_troubled_payments(cluster: &Cluster) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the browser"]
 async fn a_clerk_reads_five_currencies_and_every_status() -> Result<()> {
     if !has_browser() {
         return Ok(());
@@ -435,6 +442,7 @@ async fn add_rare_cases(cluster: &Cluster, worker: &Worker) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs the browser"]
 async fn tokens_and_certificates_decide_what_a_viewer_may_do() -> Result<()> {
     if !has_browser() {
         return Ok(());

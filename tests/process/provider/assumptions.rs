@@ -118,6 +118,7 @@ async fn every_assumption_holds_at_the_sandbox_and_nothing_is_left_behind() -> R
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn each_broken_promise_fails_its_row() -> Result<()> {
     for (sandbox, names) in [
         ("--defect second-success", "one-success confirm-race"),
@@ -190,6 +191,7 @@ async fn a_live_key_is_refused_before_anything_is_sent() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_provider_that_does_not_answer_neither_passes_nor_fails() -> Result<()> {
     let nobody = format!("127.0.0.1:{}", free_ports(1)?[0]);
     run(&mut check_at(&nobody, "")?)?.expect(2, &["no connection"])?;

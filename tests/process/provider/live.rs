@@ -68,6 +68,7 @@ impl LiveSite {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_live_worker_holds_an_invoice_back_until_it_has_payers() -> Result<()> {
     let mut site = LiveSite::start().await?;
     let held = "charged nothing; held back 80.00 EUR (1 invoice)";
@@ -100,6 +101,7 @@ async fn a_live_worker_holds_an_invoice_back_until_it_has_payers() -> Result<()>
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_live_key_of_another_account_is_refused_at_the_start() -> Result<()> {
     let mut site = LiveSite::start().await?;
     let payers = site

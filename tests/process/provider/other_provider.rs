@@ -191,11 +191,13 @@ async fn expect_one_charge_each(flags: &[&str]) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_third_party_provider_charges_each_invoice_once() -> Result<()> {
     expect_one_charge_each(&[]).await
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn without_idempotency_keys_the_single_use_object_prevents_a_second_charge() -> Result<()> {
     expect_one_charge_each(&["--no-idempotency"]).await
 }

@@ -25,6 +25,7 @@ async fn a_rehearsal_charges_payers_with_real_ids_and_not_one_with_a_typing_erro
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_worker_below_its_limit_says_that_it_waits_or_ends_with_until_empty() -> Result<()> {
     let mut test = TestBed::start(&[]).await?;
     test.cluster

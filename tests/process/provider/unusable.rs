@@ -64,6 +64,7 @@ async fn check(folder: &Path, endpoints: &str, case: &str) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_unusable_provider_is_reported_with_its_cause_and_the_invoice_stays_pending()
 -> Result<()> {
     let mut test = TestBed::start(&[]).await?;

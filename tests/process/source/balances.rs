@@ -9,7 +9,10 @@ use billing_testkit::harness::{Cluster, Signal, TIMEOUT, invoice, wait_until};
 use super::shop::{Billing, Shop, on_all_databases};
 use crate::common::{back_up, one_node, restore};
 
-on_all_databases!(each_payment_and_dispute_is_booked_with_its_own_amount_and_date);
+on_all_databases!(
+    #[ignore = "long"]
+    each_payment_and_dispute_is_booked_with_its_own_amount_and_date
+);
 
 const SCHEMA: &str = "
     CREATE TABLE invoices (id integer PRIMARY KEY, cents integer DEFAULT 8000,
@@ -137,6 +140,7 @@ impl Billing<'_> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_hidden_row_is_not_payable_unless_on_failed_has_hidden_it() -> Result<()> {
     for state in ["state = ", "# state = "] {
         let shop = Shop::sqlite()?;
@@ -155,6 +159,7 @@ async fn a_hidden_row_is_not_payable_unless_on_failed_has_hidden_it() -> Result<
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_operator_answers_for_a_table_that_lists_no_payments() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, &[DECLINED]).await?;
@@ -189,6 +194,7 @@ async fn an_operator_answers_for_a_table_that_lists_no_payments() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_dispute_that_the_operator_has_booked_as_advised_is_not_booked_again() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, &[DECLINED]).await?;
@@ -215,6 +221,7 @@ async fn a_dispute_that_the_operator_has_booked_as_advised_is_not_booked_again()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_booked_transfer_that_is_corrected_or_undone_leaves_its_rest_due() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, &[DECLINED, DECLINED]).await?;
@@ -254,6 +261,7 @@ async fn a_booked_transfer_that_is_corrected_or_undone_leaves_its_rest_due() -> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn reconcile_says_to_book_a_returned_payment_that_counts_again() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, &[DECLINED]).await?;
@@ -287,6 +295,7 @@ async fn reconcile_says_to_book_a_returned_payment_that_counts_again() -> Result
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_booked_debit_that_fails_is_taken_out_of_the_table() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, &[DEBIT]).await?;
@@ -313,6 +322,7 @@ async fn a_booked_debit_that_fails_is_taken_out_of_the_table() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn reconcile_takes_no_payment_after_our_charge_for_a_deposit() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, &["pm_card_visa"]).await?;
@@ -395,6 +405,7 @@ async fn each_payment_and_dispute_is_booked_with_its_own_amount_and_date(shop: S
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn columns_get_the_date_of_a_payment_and_only_its_disputed_part_is_charged() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, &[DECLINED]).await?;
@@ -422,6 +433,7 @@ async fn columns_get_the_date_of_a_payment_and_only_its_disputed_part_is_charged
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_second_source_needs_a_name_and_leaves_the_first_ones_invoices_alone() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, &["pm_card_visa", DECLINED, "pm_card_visa", DECLINED]).await?;
@@ -522,6 +534,7 @@ async fn a_test_worker_leaves_a_live_ledger_and_its_table_alone() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_running_worker_changes_nothing_after_a_restore_until_charges_are_allowed() -> Result<()>
 {
     let shop = Shop::sqlite()?;
@@ -571,6 +584,7 @@ async fn a_running_worker_changes_nothing_after_a_restore_until_charges_are_allo
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn reconcile_takes_no_payment_that_a_worker_has_booked_for_a_deposit() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, &["pm_card_visa"]).await?;

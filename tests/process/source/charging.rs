@@ -7,9 +7,12 @@ use billing_testkit::harness::{Signal, invoice};
 use super::shop::{Billing, Shop, on_both_databases};
 
 on_both_databases!(
+    #[ignore = "long"]
     the_first_hour,
     a_row_that_changes_after_its_submission_is_not_charged_wrongly,
+    #[ignore = "long"]
     later_rows_and_later_results_are_followed,
+    #[ignore = "long"]
     killed_workers_charge_and_write_each_row_once,
 );
 
@@ -228,6 +231,7 @@ async fn killed_workers_charge_and_write_each_row_once(shop: Shop) -> Result<()>
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_chosen_row_is_confirmed_checked_and_charged_alone() -> Result<()> {
     let shop = Shop::sqlite()?.with_invoices(4).await?;
     shop.sql("UPDATE invoices SET status = 'draft' WHERE id = 4")

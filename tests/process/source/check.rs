@@ -9,7 +9,9 @@ use crate::common::command;
 
 on_all_databases!(
     check_shows_three_payers_the_oldest_row_and_duplicates,
+    #[ignore = "long"]
     a_number_that_other_documents_share_is_charged_if_each_statement_says_which,
+    #[ignore = "long"]
     a_document_that_gets_the_number_after_the_charge_stays_as_it_is,
     check_finds_what_would_stop_a_worker_or_its_booking,
 );
@@ -259,6 +261,7 @@ async fn sqlite_ids_that_no_search_finds_are_held() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn postgres_refuses_values_that_only_a_real_row_has() -> Result<()> {
     let Some(shop) = Shop::postgres(None).await? else {
         return Ok(());
@@ -289,6 +292,7 @@ async fn postgres_refuses_values_that_only_a_real_row_has() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_role_that_only_reads_passes_and_one_with_half_the_privileges_fails() -> Result<()> {
     for shop in [Shop::postgres(None).await?, Shop::mariadb().await?] {
         let Some(mut shop) = shop else { continue };

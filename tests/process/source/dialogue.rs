@@ -60,6 +60,7 @@ impl<'a> Terminal<'a> {
 }
 
 #[tokio::test]
+#[ignore = "needs script"]
 async fn the_dialogue_ends_with_a_command_that_writes_the_same_file() -> Result<()> {
     let shop = Shop::sqlite()?;
     shop.sql(PRACTICE).await?;
@@ -105,6 +106,7 @@ async fn the_dialogue_ends_with_a_command_that_writes_the_same_file() -> Result<
 }
 
 #[tokio::test]
+#[ignore = "needs script"]
 async fn a_clear_payer_is_confirmed_too_and_a_wrong_value_is_asked_again() -> Result<()> {
     let shop = Shop::sqlite()?;
     shop.sql(PLAIN).await?;
@@ -121,6 +123,7 @@ async fn a_clear_payer_is_confirmed_too_and_a_wrong_value_is_asked_again() -> Re
 }
 
 #[tokio::test]
+#[ignore = "needs script"]
 async fn an_interrupted_dialogue_leaves_the_file_as_it_was() -> Result<()> {
     for (key, code, words) in [("\x03", 130, ""), ("\x04", 2, "nothing was written")] {
         let shop = Shop::sqlite()?;
@@ -138,6 +141,7 @@ async fn an_interrupted_dialogue_leaves_the_file_as_it_was() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs script"]
 async fn a_new_run_offers_the_stored_answers() -> Result<()> {
     let shop = Shop::sqlite()?;
     shop.sql(PLAIN).await?;

@@ -13,12 +13,16 @@ use super::shop::{Billing, Shop, on_all_databases, on_both_databases};
 use crate::common::certificate;
 
 on_both_databases!(
+    #[ignore = "long"]
     columns_survive_a_restore,
+    #[ignore = "long"]
     ignored_columns_hold_a_row_until_the_user_decides,
 );
 on_all_databases!(
+    #[ignore = "long"]
     queries_survive_a_restore,
     an_id_of_two_rows_and_an_update_that_misses_book_nothing,
+    #[ignore = "long"]
     a_migration_stops_the_charges_and_shows_in_the_probes,
 );
 
@@ -130,6 +134,7 @@ async fn check_restore(shop: &Shop, config: &str, forget: &str) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_reopened_failure_is_reported() -> Result<()> {
     for config in [COLUMNS, QUERIES] {
         let shop = &Shop::sqlite()?;
@@ -223,6 +228,7 @@ async fn a_live_worker_books_no_test_payment() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn columns_allow_an_application_to_remove_paid_rows() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, COLUMNS, "(1, 'ana')").await?;
@@ -308,6 +314,7 @@ async fn a_migration_stops_the_charges_and_shows_in_the_probes(shop: Shop) -> Re
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn refused_payments_stop_the_charges() -> Result<()> {
     let shop = Shop::sqlite()?;
     let rows: Vec<_> = (1..=20).map(|id| format!("({id}, 'ana')")).collect();
@@ -336,6 +343,7 @@ async fn refused_payments_stop_the_charges() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn postgres_that_cannot_take_the_result_gets_no_charge() -> Result<()> {
     let Some(mut shop) = Shop::postgres(None).await? else {
         return Ok(());
@@ -397,6 +405,7 @@ async fn postgres_that_cannot_take_the_result_gets_no_charge() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn a_server_that_has_become_a_replica_gets_no_charge() -> Result<()> {
     let Some(shop) = Shop::mariadb().await? else {
         return Ok(());
@@ -479,6 +488,7 @@ async fn the_files_of_the_last_release_keep_their_confirmation() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_moved_database_needs_its_fingerprint_and_its_lost_rows_are_noticed() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, QUERIES, "(1, 'ana')").await?;
@@ -511,6 +521,7 @@ async fn a_moved_database_needs_its_fingerprint_and_its_lost_rows_are_noticed() 
 
 /// The role's search path stands for all facts that tell apart two databases at one address.
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn a_worker_with_its_state_file_takes_no_copy_for_an_edit() -> Result<()> {
     let Some(shop) = Shop::postgres(None).await? else {
         return Ok(());

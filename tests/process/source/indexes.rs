@@ -131,6 +131,7 @@ async fn an_index_that_does_not_fit_is_no_excuse(shop: Shop) -> Result<()> {
 
 /// PostgreSQL makes no index for a foreign key.
 #[tokio::test]
+#[ignore = "long"]
 async fn check_and_the_worker_name_the_index_that_a_drafted_file_lacks() -> Result<()> {
     const CREATE: &str = r#"CREATE INDEX CONCURRENTLY ON "public"."payments" ("invoice_id");"#;
     let Some(shop) = Shop::postgres(None).await? else {
@@ -169,6 +170,7 @@ async fn check_and_the_worker_name_the_index_that_a_drafted_file_lacks() -> Resu
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_index_of_a_partitioned_table_is_named_once() -> Result<()> {
     let Some(shop) = Shop::postgres(None).await? else {
         return Ok(());

@@ -12,7 +12,9 @@ const PLAIN: &str = "id integer PRIMARY KEY, customer_id varchar(9) DEFAULT 'ada
     currency char(3) DEFAULT 'EUR', status varchar(20)";
 
 on_all_databases!(
+    #[ignore = "long"]
     a_draft_books_a_payment_and_its_return,
+    #[ignore = "long"]
     all_questions_come_in_one_run,
     names_and_values_stay_text,
     no_status_is_invented,
@@ -21,9 +23,13 @@ on_all_databases!(
     a_row_without_days_to_pay_is_a_bad_row,
     a_partly_paid_row_without_a_total_is_a_bad_row,
     no_statement_sets_a_generated_column,
+    #[ignore = "long"]
     each_schema_charges_what_is_owed_or_asks,
 );
-on_both_databases!(version_1_guesses_nothing);
+on_both_databases!(
+    #[ignore = "long"]
+    version_1_guesses_nothing
+);
 
 /// Expects exactly one question for each of `questions`, which is a part of it, and no list.
 /// Returns stderr.
@@ -317,6 +323,7 @@ async fn version_1_guesses_nothing(mut shop: Shop) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn version_2_derives_what_version_1_must_ask() -> Result<()> {
     for (columns, rows, question, right) in [
         (

@@ -175,6 +175,7 @@ async fn only_rows_that_are_due_in_the_files_zone_are_read(mut shop: Shop) -> Re
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn mariadb_reads_and_binds_ids_of_16_bytes() -> Result<()> {
     let Some(shop) = Shop::mariadb().await? else {
         return Ok(());
@@ -202,6 +203,7 @@ async fn mariadb_reads_and_binds_ids_of_16_bytes() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn mariadb_with_a_certificate_without_a_name_is_not_asked_for_its_ca() -> Result<()> {
     let key = rcgen::KeyPair::generate()?;
     let certificate = rcgen::CertificateParams::default().self_signed(&key)?.pem();
@@ -217,6 +219,7 @@ async fn mariadb_with_a_certificate_without_a_name_is_not_asked_for_its_ca() -> 
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn postgres_gives_new_tables_to_no_public_role_and_warns_of_open_ones() -> Result<()> {
     let Some(shop) = Shop::postgres(None).await? else {
         return Ok(());
@@ -260,6 +263,7 @@ async fn amounts_and_dates_are_exact_or_reported() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn postgres_with_quoted_names_its_own_types_and_tls() -> Result<()> {
     let [certificate, key] = certificate("localhost")?;
     let Some(mut shop) = Shop::postgres(Some([&certificate, &key])).await? else {

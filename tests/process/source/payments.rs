@@ -6,9 +6,13 @@ use super::shop::{Billing, Shop, on_all_databases};
 use super::trial::ShopCopy;
 
 on_all_databases!(
+    #[ignore = "long"]
     a_payment_gets_a_header_and_an_entry,
+    #[ignore = "long"]
     init_asks_for_the_columns_that_it_cannot_fill,
+    #[ignore = "long"]
     a_payment_in_a_journal_gets_its_counter_entry,
+    #[ignore = "long"]
     a_payment_in_another_unit_needs_its_conversion,
     only_a_trigger_that_may_book_again_keeps_the_insert_a_comment,
 );

@@ -10,13 +10,19 @@ use crate::common::certificate;
 
 on_all_databases!(
     a_view_of_sums_is_charged_and_hostile_text_stays_text,
+    #[ignore = "long"]
     only_the_one_row_of_an_id_is_charged_and_only_once,
+    #[ignore = "long"]
     each_event_runs_once_through_kills_and_a_lost_state_file,
+    #[ignore = "long"]
     the_statements_of_an_event_commit_together,
     a_source_for_reading_refuses_a_query_that_writes,
     an_older_table_of_results_learns_the_source_of_each_row,
 );
-on_both_databases!(a_payment_that_version_1_has_booked_is_not_booked_again);
+on_both_databases!(
+    #[ignore = "long"]
+    a_payment_that_version_1_has_booked_is_not_booked_again
+);
 
 /// The journal has no unique key, so a statement that runs twice leaves two lines.
 const SCHEMA: &str = "
@@ -323,6 +329,7 @@ async fn the_statements_of_an_event_commit_together(shop: Shop) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_open_attempt_is_resolved_while_its_row_is_missing() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, 1).await?;
@@ -390,6 +397,7 @@ async fn a_payment_that_version_1_has_booked_is_not_booked_again(shop: Shop) -> 
 
 /// SQLite needs no such lock, because its transactions lock the whole file.
 #[tokio::test]
+#[ignore = "long"]
 async fn on_paid_waits_for_the_shops_transaction() -> Result<()> {
     for shop in [Shop::postgres(None).await?, Shop::mariadb().await?] {
         let Some(shop) = shop else { continue };
@@ -413,6 +421,7 @@ async fn on_paid_waits_for_the_shops_transaction() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn mariadb_tables_without_transactions_are_refused() -> Result<()> {
     let Some(shop) = Shop::mariadb().await? else {
         return Ok(());
@@ -453,6 +462,7 @@ async fn mariadb_tables_without_transactions_are_refused() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn mariadb_with_tls_and_a_password_that_no_output_shows() -> Result<()> {
     let [certificate, key] = certificate("localhost")?;
     let Some(mut shop) = Shop::mariadb_with(Some([&certificate, &key])).await? else {

@@ -12,6 +12,7 @@ const RECONCILE: &str = "reconcile --since 1d --wait 0s --source billing.toml";
 const ADD_FEE: &str = "UPDATE invoices SET cents = 8500, card = 'pm_card_visa'";
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_late_fee_is_charged_after_one_answer() -> Result<()> {
     for has_columns in [false, true] {
         let shop = Shop::sqlite()?;
@@ -43,6 +44,7 @@ async fn a_late_fee_is_charged_after_one_answer() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_file_accepts_a_fee_up_to_its_limit() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, &[DECLINED, DECLINED]).await?;
@@ -61,6 +63,7 @@ async fn the_file_accepts_a_fee_up_to_its_limit() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_fee_that_was_paid_by_transfer_is_not_to_be_refunded() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop(&shop, &[DECLINED]).await?;
@@ -98,6 +101,7 @@ async fn reissue<'a>(shop: &'a Shop, status: &str, cents: u32) -> Result<Billing
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_copy_waits_for_the_answer_about_its_void_row() -> Result<()> {
     for (has_columns, cents, answer, statuses, charges) in [
         (false, 8000, "--move-to 2", "Cancelled Paid", "1:8000"),
@@ -139,6 +143,7 @@ async fn a_copy_waits_for_the_answer_about_its_void_row() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_copy_waits_while_the_transfer_of_its_void_row_is_struck() -> Result<()> {
     const STRIKE: &str = "charge strike 1 --reference wire --evidence slip";
     for (was_paid, charges) in [(true, ""), (false, "2:8000")] {
@@ -183,6 +188,7 @@ async fn a_copy_waits_while_the_transfer_of_its_void_row_is_struck() -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_age_of_a_void_rows_payment_counts_from_the_due_date_of_the_copy() -> Result<()> {
     for (due, code, status) in [("2021-04-14", 1, "Review"), ("2021-04-17", 0, "Paid")] {
         let shop = Shop::sqlite()?;
@@ -205,6 +211,7 @@ async fn the_age_of_a_void_rows_payment_counts_from_the_due_date_of_the_copy() -
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_archived_or_missing_row_asks_nothing() -> Result<()> {
     for has_columns in [false, true] {
         let shop = Shop::sqlite()?;
@@ -239,6 +246,7 @@ async fn add_due_dates(shop: &Shop) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn without_state_a_row_that_looks_like_a_paid_one_waits_for_an_answer() -> Result<()> {
     for (answer, statuses, charges) in [
         ("--move-to 3", "Cancelled Paid", "1:8000"),
@@ -276,6 +284,7 @@ async fn without_state_a_row_that_looks_like_a_paid_one_waits_for_an_answer() ->
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn without_state_equal_rows_are_charged_while_the_table_lists_their_payments() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop_without_state(&shop).await?;
@@ -288,6 +297,7 @@ async fn without_state_equal_rows_are_charged_while_the_table_lists_their_paymen
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn without_state_daily_invoices_are_charged_although_no_payment_is_listed() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop_without_state(&shop).await?;
@@ -304,6 +314,7 @@ async fn without_state_daily_invoices_are_charged_although_no_payment_is_listed(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn check_and_worker_ask_for_the_query_state_which_frees_a_held_row() -> Result<()> {
     const WARNING: &str = "has no query `state`";
     let shop = Shop::sqlite()?;

@@ -26,9 +26,10 @@ struct Recipe {
 
 /// Defines one test for each recipe, and a test that no recipe lacks one.
 macro_rules! recipes {
-    ($($name:ident on $shop:expr => $recipe:expr;)*) => {
+    ($($(#[$attribute:meta])* $name:ident on $shop:expr => $recipe:expr;)*) => {
         $(
             #[tokio::test]
+            $(#[$attribute])*
             async fn $name() -> Result<()> {
                 match $shop {
                     Some(shop) => check(stringify!($name), &shop, &$recipe).await,
@@ -103,6 +104,7 @@ recipes! {
         listed: "",
         returned: &[("3:PAID", "3:PENDING")],
     };
+    #[ignore = "needs a database server"]
     nextjs on Shop::postgres(None).await? => Recipe {
         owed: "00000000-0000-4000-8000-00000000000a:14250:USD \
             00000000-0000-4000-8000-00000000000b:725:USD",
@@ -112,6 +114,7 @@ recipes! {
         listed: "",
         returned: &[("725:paid", "725:pending")],
     };
+    #[ignore = "needs a database server"]
     prisma on Shop::postgres(None).await? => Recipe {
         owed: "part:5000:EUR plain:10000:EUR",
         balances: r#"SELECT concat_ws(':', id, status, "amountPaid", "updatedAt" > '2024-01-01')
@@ -134,6 +137,7 @@ recipes! {
         listed: "PAY-1",
         returned: &[("2:COMPLETED:PAID:0", "2:SENT:PARTIALLY_PAID:5000"), (" payment:2:5000", "")],
     };
+    #[ignore = "needs a database server"]
     lago on Shop::postgres(None).await? => Recipe {
         owed: "1:10000:EUR 2:5000:EUR",
         balances: "SELECT concat_ws(':', id, payment_status, total_paid_amount_cents)
@@ -146,6 +150,7 @@ recipes! {
         listed: "pi_deposit",
         returned: &[("2:1:20000", "2:2:15000"), ("succeeded:2:5000", "failed:2:5000")],
     };
+    #[ignore = "needs a database server"]
     killbill on Shop::postgres(None).await? => Recipe {
         owed: "a:10000:EUR d:5000:EUR",
         balances: "SELECT concat_ws(':', invoice_id, type, round(amount, 2), currency)
@@ -155,6 +160,7 @@ recipes! {
         listed: "p2",
         returned: &[("d:ATTEMPT:50.00:EUR", "d:ATTEMPT:50.00:EUR d:CHARGED_BACK:-50.00:EUR")],
     };
+    #[ignore = "needs a database server"]
     odoo on Shop::postgres(None).await? => Recipe {
         owed: "1:10000:EUR 2:5000:EUR 8:80000:USD",
         balances: "SELECT concat_ws(':', id, payment_state, trim_scale(amount_residual))
@@ -165,6 +171,7 @@ recipes! {
         listed: "pi_deposit",
         returned: &[("2:paid:0", "2:partial:50")],
     };
+    #[ignore = "needs a database server"]
     erpnext on Shop::mariadb().await? => Recipe {
         owed: "S-1:10000:EUR S-2:5000:EUR",
         balances: "SELECT concat_ws(':', name, status, round(outstanding_amount, 2))
@@ -175,6 +182,7 @@ recipes! {
         listed: "pi_deposit",
         returned: &[("S-2:Paid:0.00", "S-2:Overdue:50.00")],
     };
+    #[ignore = "needs a database server"]
     invoiceninja on Shop::mariadb().await? => Recipe {
         owed: "1:10000:EUR 2:5000:EUR 3:3010:USD",
         balances: r"SELECT concat_ws(':', id, status_id, balance + 0e0, paid_to_date + 0e0)
@@ -198,6 +206,7 @@ recipes! {
             ("ledger:1:-150", "ledger:1:-100"),
         ],
     };
+    #[ignore = "needs a database server"]
     akaunting on Shop::mariadb().await? => Recipe {
         owed: "1:10010:EUR 2:5010:EUR",
         balances: "SELECT concat_ws(':', d.id, status, round(sum(t.amount), 2)) FROM ak_documents d
@@ -209,6 +218,7 @@ recipes! {
         listed: "transaction-2 transaction-3",
         returned: &[("2:paid:200.30", "2:partial:150.20")],
     };
+    #[ignore = "needs a database server"]
     invoiceplane on Shop::mariadb().await? => Recipe {
         owed: "1:10000:EUR 2:5000:EUR",
         balances: "SELECT concat_ws(':', invoice_id, invoice_status_id, invoice_paid, invoice_balance)

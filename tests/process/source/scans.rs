@@ -6,6 +6,7 @@ use billing_source::{BATCH_ROWS, RowState};
 use super::shop::{Billing, Shop, on_all_databases};
 
 on_all_databases!(
+    #[ignore = "long"]
     a_scan_of_several_batches_submits_each_row_once,
     each_of_many_rows_has_its_own_state_and_payments,
 );
@@ -141,6 +142,7 @@ async fn postgres_shop() -> Result<Option<Shop>> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_lateral_join_returns_what_each_query_returns_alone() -> Result<()> {
     let Some(shop) = postgres_shop().await? else {
         return Ok(());
@@ -164,6 +166,7 @@ async fn a_lateral_join_returns_what_each_query_returns_alone() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn a_query_whose_index_needs_the_id_itself_is_not_joined() -> Result<()> {
     let Some(shop) = postgres_shop().await? else {
         return Ok(());

@@ -11,14 +11,22 @@ use billing_testkit::harness::{
 
 use crate::common::{billingctl, command, end_sessions, one_node, start_in, worker_command};
 
-/// Runs each story on SQLite and on PostgreSQL, the databases of version 1 files.
+/// Runs each story on SQLite and on PostgreSQL, the databases of version 1 files. The attributes of a
+/// story apply to SQLite, which is the only database of `make test`.
 macro_rules! on_both_databases {
-    (@ $story:ident: $($database:ident = $shop:expr),*) => {
+    (@ $(#[$attribute:meta])* $story:ident: $($server:ident = $shop:expr),*) => {
         mod $story {
             use crate::source::shop::Shop;
+
+            #[tokio::test]
+            $(#[$attribute])*
+            async fn sqlite() -> anyhow::Result<()> {
+                super::$story(Shop::sqlite()?).await
+            }
             $(
                 #[tokio::test]
-                async fn $database() -> anyhow::Result<()> {
+                #[ignore = "needs a database server"]
+                async fn $server() -> anyhow::Result<()> {
                     match $shop {
                         Some(shop) => super::$story(shop).await,
                         None => Ok(()),
@@ -27,17 +35,16 @@ macro_rules! on_both_databases {
             )*
         }
     };
-    ($($story:ident),* $(,)?) => {$(
-        on_both_databases!(@ $story: sqlite = Some(Shop::sqlite()?),
-            postgres = Shop::postgres(None).await?);
+    ($($(#[$attribute:meta])* $story:ident),* $(,)?) => {$(
+        on_both_databases!(@ $(#[$attribute])* $story: postgres = Shop::postgres(None).await?);
     )*};
 }
 pub(crate) use on_both_databases;
 
-/// Runs each story on SQLite, PostgreSQL and MariaDB.
+/// Like `on_both_databases`, and also on MariaDB.
 macro_rules! on_all_databases {
-    ($($story:ident),* $(,)?) => {$(
-        crate::source::shop::on_both_databases!(@ $story: sqlite = Some(Shop::sqlite()?),
+    ($($(#[$attribute:meta])* $story:ident),* $(,)?) => {$(
+        crate::source::shop::on_both_databases!(@ $(#[$attribute])* $story:
             postgres = Shop::postgres(None).await?, mariadb = Shop::mariadb().await?);
     )*};
 }

@@ -223,6 +223,7 @@ async fn a_trial_refuses_the_files_own_database(shop: Shop) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn a_trial_stays_out_of_mysql_tables_that_it_cannot_roll_back_or_must_not_touch() -> Result<()>
 {
     let Some(shop) = Shop::mariadb().await? else {
@@ -241,6 +242,7 @@ async fn a_trial_stays_out_of_mysql_tables_that_it_cannot_roll_back_or_must_not_
 }
 
 #[tokio::test]
+#[ignore = "needs a database server"]
 async fn a_trial_refuses_a_copy_with_a_foreign_table() -> Result<()> {
     let Some(shop) = Shop::postgres(None).await? else {
         return Ok(());

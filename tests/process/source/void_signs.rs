@@ -62,6 +62,7 @@ async fn a_void_row_has_a_sign_and_a_filed_one_has_none(shop: Shop) -> Result<()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_copy_with_another_amount_and_date_waits_for_an_answer() -> Result<()> {
     for (void, answer, charges) in [
         ("status = 'void'", "--move-to 2", "1:8000 2:1000"),
@@ -92,6 +93,7 @@ async fn a_copy_with_another_amount_and_date_waits_for_an_answer() -> Result<()>
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn monthly_invoices_are_charged_although_the_application_files_the_paid_ones() -> Result<()> {
     let shop = Shop::sqlite()?;
     shop.admin(SCHEMA).await?;

@@ -50,6 +50,7 @@ fn check(python: &str, example: &str, column: usize, variable: Option<(&str, &st
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_cron_loop_is_safe_only_while_a_stable_key_lasts() -> Result<()> {
     let Some(python) = python_with("stripe") else {
         return Ok(());
@@ -58,6 +59,7 @@ fn the_cron_loop_is_safe_only_while_a_stable_key_lasts() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn billingd_cures_the_cron_loop() -> Result<()> {
     python_with("stripe").map_or(Ok(()), |python| {
         check(&python, "cron_loop.py", THROUGH_BILLINGD, None)
@@ -65,6 +67,7 @@ fn billingd_cures_the_cron_loop() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_redis_lock_prevents_only_the_overlap_and_billingd_the_rest() -> Result<()> {
     let Some(python) = python_with("stripe, redis")
         .filter(|_| billing_testkit::require_command("redis-server", &["--version"]))
@@ -86,6 +89,7 @@ async fn a_redis_lock_prevents_only_the_overlap_and_billingd_the_rest() -> Resul
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_row_lock_prevents_only_the_overlap_and_billingd_the_rest() -> Result<()> {
     let Some(python) = python_with("stripe, psycopg") else {
         return Ok(());

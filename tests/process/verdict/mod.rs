@@ -74,6 +74,7 @@ async fn check_library(interpreter: &str, script: &str) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn stripes_python_library_works_with_the_sandbox() -> Result<()> {
     match python_with("stripe") {
         Some(python) => check_library(&python, "library.py").await,
@@ -82,6 +83,7 @@ async fn stripes_python_library_works_with_the_sandbox() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Node"]
 async fn stripes_node_library_works_with_the_sandbox() -> Result<()> {
     if has_node_library() {
         check_library("node", "library.js").await
@@ -91,6 +93,7 @@ async fn stripes_node_library_works_with_the_sandbox() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Node"]
 fn a_node_job_that_creates_and_then_confirms_is_caught() -> Result<()> {
     if has_node_library() {
         let folder = tempfile::tempdir()?;
@@ -102,6 +105,7 @@ fn a_node_job_that_creates_and_then_confirms_is_caught() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Node"]
 fn billingd_cures_a_node_job_that_charges_with_one_request() -> Result<()> {
     if has_node_library() {
         let folder = tempfile::tempdir()?;
@@ -112,6 +116,7 @@ fn billingd_cures_a_node_job_that_charges_with_one_request() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn billing_worker_charges_once_even_after_its_keys_expire() -> Result<()> {
     let (folder, mut cluster) = start_cluster(1, &[]).await?;
     cluster.submit(invoices(20)).await?;

@@ -32,6 +32,7 @@ fn check(flags: &str, script: &str, code: i32, words: &[&str]) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn the_text_shows_the_requests_that_charged_twice() -> Result<()> {
     let text = "inv-4 was charged 2 times
   run 2  POST /v1/charges  no key  CHARGED, slow reply
@@ -41,6 +42,7 @@ Verdict: 4 of 4 invoices charged more than once.";
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_job_that_was_not_fully_tested_gets_no_verdict() -> Result<()> {
     for (flags, script, why) in [
         ("", "true", "sent no request"),
@@ -64,12 +66,14 @@ fn a_job_that_was_not_fully_tested_gets_no_verdict() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_lock_that_outlasts_the_other_faults_does_not_hide_the_second_charge() -> Result<()> {
     let script = "echo >> runs; case $(wc -l < runs) in 1|5) pay 1;; esac; once 2; once 3; once 4";
     check("", script, 1, &["run 5  POST", "1 of 4"])
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_job_that_never_asks_again_passes_only_with_the_flag() -> Result<()> {
     let script = "claim() { mkdir claimed-$1 && pay $1; }; all claim; true";
     check("--patience 0s", script, 2, &["missed the reply for inv-1"])?;
@@ -82,6 +86,7 @@ fn a_job_that_never_asks_again_passes_only_with_the_flag() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn the_invoice_of_a_charge_is_never_guessed() -> Result<()> {
     let script = "FIELD=description; all pay";
     check("", script, 2, &["--invoice-from", r#"description="inv-1""#])?;
@@ -101,6 +106,7 @@ fn the_invoice_of_a_charge_is_never_guessed() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn billingd_cures_a_job_with_a_metadata_key_of_its_own() -> Result<()> {
     let flags = "--through-billingd --invoice-from metadata.order";
     check(
@@ -112,6 +118,7 @@ fn billingd_cures_a_job_with_a_metadata_key_of_its_own() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_key_that_changes_with_each_run_does_not_pass_by_its_own_count() -> Result<()> {
     let flags = "--through-billingd --invoice-metadata-key run --allow-unresolved --patience 0s";
     check(
@@ -123,6 +130,7 @@ fn a_key_that_changes_with_each_run_does_not_pass_by_its_own_count() -> Result<(
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn billingd_cannot_cure_a_job_whose_invoice_ids_change() -> Result<()> {
     if !billing_testkit::require_command("curl", &["--version"]) {
         return Ok(());
@@ -142,12 +150,14 @@ fn billingd_cannot_cure_a_job_whose_invoice_ids_change() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_request_that_billingd_refuses_is_named() -> Result<()> {
     let words = ["billingd refused POST /v1/charges", "No verdict."];
     check("--through-billingd", "all pay", 2, &words)
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn live_keys_are_replaced_or_refused() -> Result<()> {
     check("", "echo has $SHOP_KEY", 2, &["has sk_test_verdict"])?;
     check("", "true --key=rk_live_made_up", 2, &["was not started"])?;
@@ -156,6 +166,7 @@ fn live_keys_are_replaced_or_refused() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_process_that_survives_the_kill_is_reported() -> Result<()> {
     check("", "WRAPPER=setsid; all once", 2, &["survived the kill"])
 }

@@ -20,6 +20,7 @@ use crate::fake::{
 const TTL: Duration = Duration::from_secs(30);
 
 #[test]
+#[ignore = "long"]
 fn threads_of_one_process_exclude_each_other() -> anyhow::Result<()> {
     contend_in_threads(false).context("over a Pipeline")?;
     contend_in_threads(true).context("with a call for each request")

@@ -13,6 +13,7 @@ fn invoices(count: usize) -> impl Iterator<Item = v1::Invoice> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn progress_counts_acknowledged_invoices() -> anyhow::Result<()> {
     let (_fake, client) = Fake::with_client(1)?;
     let mut seen = Vec::new();

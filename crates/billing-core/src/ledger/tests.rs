@@ -476,6 +476,7 @@ fn a_clone_does_not_change_with_the_ledger() {
 }
 
 #[test]
+#[ignore = "long"]
 fn every_flipped_bit_and_every_cut_makes_a_snapshot_unreadable() {
     let good = bytes(&with_balances());
     for cut in 0..good.len() {

@@ -2,8 +2,9 @@
 //! silence. `story.rs` draws what happens in the world, `oracle.rs` says what the customer then
 //! owes, `delivery.rs` tells it to a ledger in four ways, and `properties.rs` compares the two.
 //!
-//! Environment variables: `JOURNAL_STORIES` is the number of stories (3,000). `JOURNAL_SEED` runs
-//! one story. A failure prints the shortest stories, each with the command that repeats it.
+//! Environment variables: `JOURNAL_STORIES` is the number of stories, which `TEST_SIZE=full` makes
+//! 3,000. `JOURNAL_SEED` runs one story. A failure prints the shortest stories, each with the command
+//! that repeats it.
 
 #![allow(clippy::expect_used, reason = "a test: what is drawn is in bounds")]
 #![allow(
@@ -25,6 +26,7 @@ mod tally;
 mod transcript;
 
 use billing_core::InvoiceStatus;
+use billing_testkit::by_size;
 use delivery::{Courier, Delivery, Outcome};
 use dice::Dice;
 use mistakes::RemedyKind;
@@ -34,6 +36,7 @@ use story::Story;
 use tally::{FailedStory, Tally};
 
 const STORIES: u64 = 3_000;
+const STORIES_SMALL: u64 = 40;
 const THREADS_MAX: usize = 4;
 /// For each property.
 const FAILURES_PRINTED_MAX: usize = 4;
@@ -62,7 +65,7 @@ fn env_number(name: &str) -> Option<u64> {
 
 #[test]
 fn order_repetition_and_mended_mistakes_change_no_sum_in_silence() {
-    let stories = env_number("JOURNAL_STORIES").unwrap_or(STORIES);
+    let stories = env_number("JOURNAL_STORIES").unwrap_or(by_size(STORIES_SMALL, STORIES));
     let only_seed = env_number("JOURNAL_SEED");
     let seeds = only_seed.map_or(1..=stories, |seed| seed..=seed);
     let threads = std::thread::available_parallelism()

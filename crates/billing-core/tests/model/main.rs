@@ -3,8 +3,8 @@
 //! code with the ledger. `balances` and `today` judge the other rules about money. A failure prints
 //! the command that repeats it.
 //!
-//! Environment variables: `MODEL_COMMANDS` is the number of commands (1,000,000). `MODEL_STORIES`
-//! is the number of stories in `balances` (3,000). `MODEL_SEED` runs one seed.
+//! Environment variables: `MODEL_COMMANDS` is the number of commands, and `MODEL_STORIES` the number
+//! of stories. `TEST_SIZE=full` makes them 1,000,000 and 3,000. `MODEL_SEED` runs one seed.
 
 #![allow(clippy::expect_used, reason = "a test: what is drawn is in bounds")]
 #![allow(
@@ -32,11 +32,16 @@ use std::sync::mpsc;
 use std::time::Instant;
 
 use billing_core::limits::RELEASE;
+use billing_testkit::by_size;
 
 use run::{Checks, run};
 use tally::Tally;
 
 const COMMANDS: u64 = 1_000_000;
+/// One seed for each test.
+const COMMANDS_SMALL: u64 = COMMANDS_PER_SEED;
+const STORIES: u64 = 3_000;
+const STORIES_SMALL: u64 = 10;
 const COMMANDS_PER_SEED: u64 = 10_000;
 /// How often each expected command, answer and rule must occur in a million commands.
 const TIMES_MIN: u64 = 20;
@@ -49,6 +54,11 @@ fn env_number(name: &str) -> Option<u64> {
         Ok(number) => Some(number),
         Err(_) => panic!("{name} must be a number, not {text:?}"),
     }
+}
+
+/// How many random stories a test plays.
+fn stories() -> u64 {
+    env_number("MODEL_STORIES").unwrap_or(by_size(STORIES_SMALL, STORIES))
 }
 
 #[test]
@@ -79,7 +89,8 @@ fn the_providers_books_show_one_charge_under_the_newest_release() {
 
 /// Runs the commands of a full run, divided by `divisor`. `test` selects the calling test.
 fn run_seeds(test: &str, checks: Checks, release: u32, divisor: u64) {
-    let commands = env_number("MODEL_COMMANDS").unwrap_or(COMMANDS) / divisor;
+    let commands =
+        env_number("MODEL_COMMANDS").unwrap_or(by_size(COMMANDS_SMALL, COMMANDS)) / divisor;
     let seeds = match env_number("MODEL_SEED") {
         Some(seed) => seed..=seed,
         None => 1..=commands.div_ceil(COMMANDS_PER_SEED),

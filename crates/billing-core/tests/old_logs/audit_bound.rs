@@ -65,6 +65,7 @@ fn in_memory(ledger: &Ledger) -> usize {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_million_audit_records_leave_the_memory_a_chunk_at_a_time() {
     let mut ledger = filled(DEBTS, AUDIT_RECORDS_MAX - 1_000);
     let mut archived = apply(&mut ledger, 0, start(JOURNAL, AUDIT_RECORDS_KEPT));

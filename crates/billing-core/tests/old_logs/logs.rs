@@ -98,11 +98,13 @@ fn replay_all(release: u32) -> usize {
 }
 
 #[test]
+#[ignore = "needs xz"]
 fn the_logs_of_release_4_replay_to_the_same_state_hashes() {
     assert_eq!(replay_all(DEBTS), 29_481);
 }
 
 #[test]
+#[ignore = "needs xz"]
 fn the_logs_of_release_5_replay_to_the_same_state_hashes() {
     assert_eq!(replay_all(JOURNAL), 13_249);
 }

@@ -171,6 +171,7 @@ fn a_fee_after_a_part_payment_raises_only_the_rest() {
 }
 
 #[test]
+#[ignore = "long"]
 fn daily_interest_never_fills_the_journal() {
     let day = |day: u64| {
         format!(

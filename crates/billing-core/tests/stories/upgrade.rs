@@ -147,6 +147,7 @@ fn the_undo_of_an_old_transfer_starts_no_charge_after_a_decline() {
 
 /// Stories with the state hashes that the ledgers of 0.3, 0.4 and 0.5 gave them.
 #[test]
+#[ignore = "long"]
 fn old_logs_replay_to_the_state_of_their_release() {
     let recorded = std::fs::read_to_string(concat!(
         env!("CARGO_MANIFEST_DIR"),

@@ -321,6 +321,7 @@ async fn a_key_that_was_declined_with_another_amount_before_the_restore_costs_no
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn nothing_is_charged_while_another_payment_cannot_be_recorded() {
     let (world, customer, gate) = invoiced(false).await;
     for number in 0..64 {

@@ -147,6 +147,7 @@ async fn a_lost_dispute_blocks_the_card_until_an_operator_retries() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_blocked_invoice_keeps_its_retries_and_takes_few_requests_in_a_month() {
     let shop = Shop::new(VISA).await;
     let world = &shop.world;

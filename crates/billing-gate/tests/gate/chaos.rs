@@ -54,6 +54,7 @@ async fn random_faults_never_charge_an_invoice_twice() {
 /// them after its retention time. The cases differ in whether it stores declines, can look charges
 /// up, and keeps keys.
 #[tokio::test]
+#[ignore = "long"]
 async fn one_charge_by_key_while_keys_are_kept_and_at_most_one_without() {
     let kinds = [
         (true, true, true),

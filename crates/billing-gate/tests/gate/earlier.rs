@@ -49,6 +49,7 @@ async fn an_invoice_that_a_pilot_ledger_charged_is_adopted_and_not_charged_again
 /// other's object and the customer is not charged yet. Otherwise one of them charges. They never
 /// both charge.
 #[tokio::test]
+#[ignore = "long"]
 async fn two_ledgers_that_charge_at_the_same_moment_charge_once() {
     let first = World::new().await;
     let second = first.other_ledger("second");
@@ -172,6 +173,7 @@ async fn only_an_object_with_a_ledgers_key_of_the_invoice_is_cancelled() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_page_of_payments_that_is_too_large_is_read_in_parts() {
     let (world, customer, gate) = invoiced(false).await;
     world.shop_payment(&customer, BY_CARD).await;

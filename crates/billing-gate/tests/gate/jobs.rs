@@ -54,6 +54,7 @@ async fn pay(world: &World, api: &str, fields: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_search_and_an_event_agree_on_which_payment_counts() {
     for (fields, counts) in [
         ("cus_ana invoice_id=inv-1", true),
@@ -160,6 +161,7 @@ async fn a_payment_that_names_two_debts_pays_one_and_stops_the_other() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn at_the_rate_limit_a_direct_charge_is_found_if_it_is_new_old_or_behind_many_others() {
     // The last count needs more pages than one charge reads.
     for (age_s, newer) in [(0, 0), (7_200, 0), (0, 110), (0, 410)] {

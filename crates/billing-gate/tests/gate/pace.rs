@@ -155,18 +155,21 @@ async fn charge_all(gates: usize, method: &str) -> (f64, f64) {
 /// A charge takes 4.2 of the account's 100 requests a second, which allows 95.2 % without any
 /// margin.
 #[tokio::test(start_paused = true)]
+#[ignore = "long"]
 async fn a_run_with_default_methods_uses_93_percent_of_the_limit_and_is_never_refused() {
     let (used, refused) = charge_all(1, "").await;
     assert!(used >= 0.93 && refused == 0.0, "{used}, {refused} refused");
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long"]
 async fn a_burst_at_three_gates_uses_85_percent_with_under_1_percent_refused() {
     let (used, refused) = urgently(charge_all(3, "")).await;
     assert!(used >= 0.85 && refused < 0.01, "{used}, {refused} refused");
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long"]
 async fn a_run_with_named_methods_uses_95_percent_of_the_limit_and_is_never_refused() {
     let (used, refused) = charge_all(1, "pm_card_visa").await;
     assert!(used >= 0.95 && refused == 0.0, "{used}, {refused} refused");

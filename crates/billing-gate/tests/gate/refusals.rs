@@ -182,6 +182,7 @@ async fn a_missing_object_names_the_command_that_frees_the_invoice() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn only_an_error_of_the_whole_account_stops_the_run_and_none_uses_up_an_attempt() {
     const INVALID: &str = "invalid_request_error";
     for (path, status, kind, code) in [

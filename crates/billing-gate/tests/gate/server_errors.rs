@@ -260,6 +260,7 @@ async fn the_next_holder_does_not_count_the_decline_of_an_earlier_attempt() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn each_failed_request_costs_a_second_and_the_wait_grows_during_an_outage() {
     let requests: [(_, PathFilter); 5] = [
         ("default method", |path| path.contains("/customers/")),
@@ -318,6 +319,7 @@ async fn charge_among_errors(seed: u64) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn with_2_percent_of_server_errors_every_invoice_is_paid_once_within_two_minutes() {
     join_all((0..3).map(charge_among_errors)).await;
 }

@@ -11,6 +11,7 @@ use crate::world::World;
 const MONTH: Duration = Duration::from_secs(30 * 86_400);
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_invoice_that_waits_for_a_month_takes_few_reads() {
     for (default, method, reads_max) in [
         ("", "", 160),

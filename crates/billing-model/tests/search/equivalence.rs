@@ -111,12 +111,14 @@ fn small(name: &str, workers: u8, abandoned_max: u8) -> SearchConfig {
 }
 
 #[test]
+#[ignore = "long"]
 fn keys_with_kept_declines() {
     check(small("sticky", 2, 1));
     check(small("sticky/no-look-up", 2, 1));
 }
 
 #[test]
+#[ignore = "long"]
 fn keys_without_kept_declines() {
     check(small("not-sticky", 2, 1));
     check(SearchConfig {
@@ -131,6 +133,7 @@ fn no_keys() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_restore() {
     for name in [
         "sticky/restore",
@@ -147,6 +150,7 @@ fn a_restore() {
 }
 
 #[test]
+#[ignore = "long"]
 fn objects() {
     // Without normalizing, forgotten objects keep their slots, and the search would soon run out of
     // them.
@@ -169,6 +173,7 @@ fn server_errors() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_missing_rule() {
     for name in [
         "sticky/look-up-any-token",

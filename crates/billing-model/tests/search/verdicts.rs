@@ -26,16 +26,19 @@ fn check(profile: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn objects_charge_once_without_any_clock() {
     check("object");
 }
 
 #[test]
+#[ignore = "long"]
 fn kept_declines_charge_once_while_no_send_outlives_its_key() {
     check("sticky");
 }
 
 #[test]
+#[ignore = "long"]
 fn declines_that_are_not_kept_need_a_proof() {
     check("not-sticky");
 }

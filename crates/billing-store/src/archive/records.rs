@@ -104,6 +104,7 @@ mod tests {
     const KEY: &[u8] = b"key";
 
     #[test]
+    #[ignore = "long"]
     fn a_value_is_compressed_only_if_that_saves_room() -> Result<(), StoreError> {
         for (value, is_compressed) in [
             (Vec::new(), false),

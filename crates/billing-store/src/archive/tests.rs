@@ -133,6 +133,7 @@ fn an_index_of_version_0_4_is_built_again_and_keeps_its_own_position() -> Result
 }
 
 #[test]
+#[ignore = "long"]
 fn an_index_that_lags_continues_after_a_restart_and_counts_each_row_once() -> Result<(), StoreError>
 {
     let folder = tempfile::tempdir().expect("a folder");

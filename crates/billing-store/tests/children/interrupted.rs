@@ -193,6 +193,7 @@ impl Scene {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_folder_opens_after_any_interrupted_start() {
     let scene = Scene::new();
     let killed = scene.temporary.path().join("killed");
@@ -204,6 +205,7 @@ async fn a_folder_opens_after_any_interrupted_start() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_folder_can_be_created_after_any_interrupted_creation() {
     Scene::new().interrupt_everywhere(None);
 }

@@ -383,6 +383,7 @@ fn a_full_disk_is_reported_and_loses_nothing_acknowledged() {
 /// sled's recovery checks only the last two segments, and the last may just have begun. So a power
 /// cut may only affect data in those two.
 #[test]
+#[ignore = "long"]
 fn sled_never_writes_a_segment_between_two_syncs() {
     let scene = Scene::shimmed("log/db");
     let child = scene.start("purge");
@@ -392,6 +393,7 @@ fn sled_never_writes_a_segment_between_two_syncs() {
 }
 
 #[test]
+#[ignore = "long"]
 fn many_small_changes_do_not_write_a_segment_between_two_syncs() {
     let scene = Scene::shimmed("log/db");
     let child = scene.start("little");

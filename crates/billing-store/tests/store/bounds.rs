@@ -39,6 +39,7 @@ async fn large_entries_fill_the_queue_by_their_bytes() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn reads_are_right_while_truncations_and_appends_are_queued() {
     for device in Device::all() {
         let disk = device.create().expect("creates");

@@ -238,6 +238,7 @@ promises! {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn random_operations_agree_with_a_naive_model() {
     for seed in 0..4 {
         random_operations(Device::sled(), seed).await;

@@ -177,6 +177,7 @@ async fn an_acknowledged_append_survives_a_crash_and_others_are_complete_or_abse
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_crash_at_any_moment_loses_nothing_acknowledged() {
     for seed in 0..60 {
         println!("seed {seed}");
@@ -247,6 +248,7 @@ async fn after_the_first_failure_nothing_is_acknowledged_and_the_failure_is_repo
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn every_flipped_bit_of_a_snapshot_is_noticed_and_the_older_snapshot_stays() {
     let (device, disk) = Device::sim().created();
     write_snapshot(&disk, 10, vec![10; 100]).await;
@@ -365,6 +367,7 @@ async fn flipped_everywhere(device: &Device, appends: u64) -> (usize, usize, usi
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_high_file_shows_that_sled_opened_a_damaged_log_too_short() {
     let device = lived(&Device::sled(), 200, Ended::Closed).await;
     let (shorter, ..) = flipped_everywhere(&device, 200).await;
@@ -372,6 +375,7 @@ async fn the_high_file_shows_that_sled_opened_a_damaged_log_too_short() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn damage_in_sleds_file_is_noticed_after_a_crash_too() {
     // With the small journal, most of the log is in sled when the process is killed.
     let device = lived(&Device::sled_small(), 200, Ended::Killed).await;
@@ -398,6 +402,7 @@ fn used_bytes(path: &Path) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_shortened_file_is_noticed() {
     let killed = lived(&Device::sled(), 50, Ended::Killed).await;
     let closed = lived(&Device::sled(), 50, Ended::Closed).await;
@@ -445,6 +450,7 @@ async fn every_flipped_bit_of_the_identity_is_noticed() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn sled_never_writes_a_value_into_a_file_of_its_own() {
     let (device, disk) = Device::sled().created();
     // The worst case: all packs have the maximum size, and truncations and purges make sled split

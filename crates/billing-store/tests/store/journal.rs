@@ -36,6 +36,7 @@ fn journal(folder: &Path) -> Vec<u8> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_acknowledged_entry_survives_a_crash_before_sled_writes_it() {
     let (device, disk) = Device::sled().created();
     let db = fs::read(device.node().join("log/db")).expect("reads");
@@ -62,6 +63,7 @@ async fn an_acknowledged_entry_survives_a_crash_before_sled_writes_it() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_bad_record_before_a_good_one_is_damage() {
     let (device, disk) = Device::sled().created();
     for index in 1..=12 {
@@ -168,6 +170,7 @@ async fn a_crash_right_after_a_recovery_loses_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_crash_loses_nothing_while_the_journal_is_often_full() {
     let (device, disk) = Device::sled_small().created();
     let mut epochs = std::collections::BTreeSet::new();

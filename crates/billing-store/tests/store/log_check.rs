@@ -76,6 +76,7 @@ async fn each_small_file_is_repaired_by_the_first_step() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn damage_that_cannot_be_repaired_is_reported_once_and_the_log_goes_on() {
     type Damage = fn(&Path);
     let remove: Damage = |path| fs::remove_file(path).expect("removes");
@@ -129,6 +130,7 @@ async fn an_older_segment_is_checked_too() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_log_that_is_written_purged_and_killed_shows_no_damage() {
     let (device, disk) = Device::sled().created();
     let writing = async {

@@ -25,8 +25,9 @@ pub use allocated::{CountingAllocator, peak_of};
 pub use mutate::{Input, hex, inputs};
 pub use proptest;
 
-/// Inputs for each decoder unless `FUZZ_CASES` is set. All decoders together take a few seconds.
+/// Inputs for each decoder in the full size, unless `FUZZ_CASES` is set.
 pub const CASES: u32 = 1_024;
+const CASES_SMALL: u32 = 64;
 const SHRINKS_MAX: u32 = 20_000;
 
 /// The most memory that a decoder may hold at once: `fixed` bytes plus `per_byte` for each byte of
@@ -70,7 +71,9 @@ fn runner(name: &str) -> TestRunner {
     for (nth, byte) in name.bytes().enumerate() {
         seed[8 + nth % 24] ^= byte;
     }
-    let cases = setting("FUZZ_CASES").map_or(CASES, |cases| cases.try_into().unwrap_or(u32::MAX));
+    let cases = setting("FUZZ_CASES").map_or(crate::by_size(CASES_SMALL, CASES), |cases| {
+        cases.try_into().unwrap_or(u32::MAX)
+    });
     let config = Config {
         cases,
         max_shrink_iters: SHRINKS_MAX,

@@ -52,14 +52,9 @@ pub fn copy_folder(from: &Path, to: &Path) -> Result<()> {
     execute(Command::new("cp").arg("-r").arg(from).arg(to))
 }
 
-/// Compiles a C file to a library for `LD_PRELOAD`. Returns false if the test must be skipped for
-/// lack of a C compiler.
-pub fn compile_library(source: &Path, library: &Path) -> Result<bool> {
-    if !crate::require_command("cc", &["--version"]) {
-        return Ok(false);
-    }
+/// Compiles a C file to a library for `LD_PRELOAD`. `cc` is there, because Rust links with it.
+pub fn compile_library(source: &Path, library: &Path) -> Result<()> {
     let mut compiler = Command::new("cc");
     compiler.args(["-shared", "-fPIC", "-o"]);
-    execute(compiler.arg(library).arg(source))?;
-    Ok(true)
+    execute(compiler.arg(library).arg(source))
 }

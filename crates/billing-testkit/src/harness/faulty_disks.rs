@@ -13,18 +13,15 @@ pub struct FaultyDisks {
 }
 
 impl FaultyDisks {
-    /// Compiles the library, and sets the hosts of `options` so that each node preloads it. Returns
-    /// `None` without a C compiler.
-    pub fn install(options: &mut ClusterOptions) -> Result<Option<FaultyDisks>> {
+    /// Compiles the library, and sets the hosts of `options` so that each node preloads it.
+    pub fn install(options: &mut ClusterOptions) -> Result<FaultyDisks> {
         fs::create_dir_all(&options.folder)?;
         // The library compares this path with the kernel's name for each file.
         let folder = options.folder.canonicalize()?;
         let source = folder.join("disk_faults.c");
         let library = folder.join("disk_faults.so");
         fs::write(&source, include_str!("disk_faults.c"))?;
-        if !compile_library(&source, &library)? {
-            return Ok(None);
-        }
+        compile_library(&source, &library)?;
         let disks = FaultyDisks { folder };
         fs::write(disks.slow_syncs_file(), "")?;
         let host = |id: usize| {
@@ -38,7 +35,7 @@ impl FaultyDisks {
             ])
         };
         options.hosts = (1..=options.nodes).map(host).collect();
-        Ok(Some(disks))
+        Ok(disks)
     }
 
     /// Sets the state of node `id`'s disk: `ok`, `eio`, `full` or `slow MS`.

@@ -188,9 +188,6 @@ fn compile_programs(source: &Path, own_target: &Path) -> Result<PathBuf> {
         .env("RUSTC_WORKSPACE_WRAPPER", "env")
         // Our manifest's profiles replace the release's. Cargo ignores its other tables here.
         .args(["--config", &format!("{REPOSITORY}/Cargo.toml")])
-        // These programs run for a minute.
-        .args(["--config", "profile.dev.package.billing-core.opt-level=0"])
-        .args(["--config", "profile.dev.package.billing-raft.opt-level=0"])
         .env("CARGO_INCREMENTAL", "0");
     Ok(compile(build, source)?.join("debug"))
 }

@@ -288,6 +288,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "long"]
     fn every_changed_byte_and_every_cut_is_noticed() {
         for position in 0..STATEMENT.len() {
             let mut bytes = STATEMENT.as_bytes().to_vec();

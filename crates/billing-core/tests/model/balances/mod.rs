@@ -13,10 +13,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use billing_core::limits::RELEASE;
 
 use crate::dice::Dice;
-use crate::env_number;
+use crate::{STORIES, env_number, stories};
 use story::Story;
 
-const STORIES: u64 = 3_000;
 const TIMES_MIN: u64 = 10;
 
 /// The verbs and answers that every full run must reach.
@@ -48,8 +47,7 @@ const EXPECTED: [(&str, &str); 23] = [
 
 #[test]
 fn balances_agree_with_the_true_payments() {
-    let stories = env_number("MODEL_STORIES").unwrap_or(STORIES);
-    let seeds = env_number("MODEL_SEED").map_or(1..=stories, |seed| seed..=seed);
+    let seeds = env_number("MODEL_SEED").map_or(1..=stories(), |seed| seed..=seed);
     let is_full = seeds.clone().count() as u64 >= STORIES;
     let mut met = BTreeMap::from(EXPECTED.map(|pair| (pair, 0)));
     for seed in seeds {

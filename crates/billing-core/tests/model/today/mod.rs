@@ -8,7 +8,7 @@ use billing_core::{Config, limits};
 
 use crate::check::Play;
 use crate::dice::Dice;
-use crate::env_number;
+use crate::stories;
 
 trait ReferenceModel: Default {
     /// Draws a step and applies it. Returns its lines, and whether the ledger must accept them.
@@ -19,7 +19,7 @@ trait ReferenceModel: Default {
 }
 
 fn follow<Model: ReferenceModel>() {
-    for seed in 1..=env_number("MODEL_STORIES").unwrap_or(3_000) {
+    for seed in 1..=stories() {
         let mut dice = Dice::new(seed);
         let mut model = Model::default();
         let mut play = Play::new(Config::default(), limits::RELEASE, false);

@@ -226,6 +226,7 @@ async fn the_gate_reads_the_sandboxs_answer_in_each_situation() {
 }
 
 #[tokio::test]
+#[ignore = "needs recordings of Stripe"]
 async fn the_gate_reads_each_recording_and_the_sandbox_answers_alike() -> std::io::Result<()> {
     let Some(folder) = std::env::var_os("STRIPE_RECORDINGS").filter(|folder| !folder.is_empty())
     else {

@@ -318,6 +318,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "long"]
     fn large_answers_arrive_in_several_messages_and_in_order() {
         let answers: Vec<Answer> = (0..20)
             .map(|nth| Err(CallError::unknown(nth.to_string().repeat(500_000))))

@@ -30,6 +30,7 @@ fn impatient(config: &mut NodeConfig) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn without_a_quorum_a_proposed_command_is_unknown_and_a_later_one_is_not_applied()
 -> Result<()> {
     let mut cluster = Cluster::tuned(3, impatient).await?;
@@ -61,6 +62,7 @@ async fn without_a_quorum_a_proposed_command_is_unknown_and_a_later_one_is_not_a
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn answers_of_many_commands_are_positional() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let node = cluster.node(cluster.follower().await?);

@@ -44,6 +44,7 @@ async fn ends_for_its_state(cluster: &Cluster, node: u64) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn two_that_differ_end_nobody_until_the_third_is_back() -> Result<()> {
     let mut cluster = with_snapshots().await?;
     let odd = cluster.follower().await?;

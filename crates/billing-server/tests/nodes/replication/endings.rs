@@ -24,6 +24,7 @@ async fn leads(node: &Node) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_stopping_leader_hands_over_to_a_live_voter() -> Result<()> {
     let mut cluster = Cluster::tuned(3, patient_with_successors).await?;
     let leader = cluster.leader().await?;
@@ -50,6 +51,7 @@ async fn a_stopping_leader_hands_over_to_a_live_voter() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_successor_that_cannot_be_reached_is_passed_over() -> Result<()> {
     let mut cluster = Cluster::tuned(3, patient_with_successors).await?;
     let (leader, others) = cluster.leader_and_followers().await?;
@@ -131,11 +133,13 @@ async fn all_is_answered(at_leader: bool) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_stopping_leader_answers_its_queued_commands() -> Result<()> {
     all_is_answered(true).await
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_stopping_follower_answers_its_queued_commands() -> Result<()> {
     all_is_answered(false).await
 }

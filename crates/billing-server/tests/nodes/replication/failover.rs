@@ -14,6 +14,7 @@ use crate::harness::{Cluster, Fault, until};
 const QUIET: Duration = Duration::from_secs(3);
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_killed_leader_is_replaced_before_its_lease_has_passed() -> Result<()> {
     let (mut cluster, first) = with_session(patient).await?;
     let before = grant(cluster.node(first), 1).await?.token;
@@ -37,6 +38,7 @@ async fn a_killed_leader_is_replaced_before_its_lease_has_passed() -> Result<()>
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_killed_follower_costs_nothing() -> Result<()> {
     let mut cluster = Cluster::tuned(3, patient).await?;
     let leader = cluster.leader().await?;
@@ -52,6 +54,7 @@ async fn a_killed_follower_costs_nothing() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_paused_leader_is_not_replaced_and_goes_on() -> Result<()> {
     let cluster = Cluster::tuned(3, patient).await?;
     let leader = cluster.leader().await?;
@@ -76,6 +79,7 @@ fn probing(config: &mut NodeConfig) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_frozen_leader_is_replaced_before_its_lease_has_passed() -> Result<()> {
     let (cluster, frozen) = with_session(probing).await?;
     let before = grant(cluster.node(frozen), 1).await?.token;
@@ -89,6 +93,7 @@ async fn a_frozen_leader_is_replaced_before_its_lease_has_passed() -> Result<()>
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_call_to_a_frozen_leader_ends_when_another_node_leads() -> Result<()> {
     let cluster = Cluster::tuned(3, probing).await?;
     let (frozen, others) = cluster.leader_and_followers().await?;
@@ -108,6 +113,7 @@ async fn a_call_to_a_frozen_leader_ends_when_another_node_leads() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_refusal_seen_by_one_follower_starts_no_election() -> Result<()> {
     let cluster = Cluster::tuned(3, patient).await?;
     let leader = cluster.leader().await?;
@@ -125,6 +131,7 @@ async fn a_refusal_seen_by_one_follower_starts_no_election() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_live_leader_that_refuses_all_followers_costs_one_election() -> Result<()> {
     let (cluster, first) = with_session(patient).await?;
     let mut granted = grant(cluster.node(first), 1).await?.token;

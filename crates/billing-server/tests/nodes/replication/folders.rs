@@ -6,6 +6,7 @@ use super::commands::*;
 use crate::harness::{Cluster, peer};
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_that_lost_its_disk_never_votes_again() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let lost = cluster.follower().await?;
@@ -40,6 +41,7 @@ async fn a_node_that_lost_its_disk_never_votes_again() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn initial_members_must_agree_who_they_are() -> Result<()> {
     let mut cluster = Cluster::new(3)?;
     for id in 1..=3 {
@@ -63,6 +65,7 @@ async fn initial_members_must_agree_who_they_are() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_second_node_with_the_same_id_is_refused() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let twin_of = cluster.follower().await?;

@@ -150,6 +150,7 @@ async fn a_dead_node_is_replaced_by_a_new_id_and_never_comes_back() -> Result<()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_leader_that_is_removed_hands_over_first_and_answers() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     for node in [4, 5] {
@@ -178,6 +179,7 @@ async fn a_leader_that_is_removed_hands_over_first_and_answers() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_id_stays_used_through_snapshots_and_restarts() -> Result<()> {
     let mut cluster = Cluster::tuned(1, short_log).await?;
     let leader = cluster.leader().await?;
@@ -244,6 +246,7 @@ async fn until_purged(node: &Node) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_new_node_catches_up_over_a_slow_link_while_the_log_is_purged() -> Result<()> {
     let mut cluster = Cluster::tuned(1, short_log).await?;
     let leader = cluster.leader().await?;
@@ -270,6 +273,7 @@ async fn a_new_node_catches_up_over_a_slow_link_while_the_log_is_purged() -> Res
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_leadership_does_not_go_to_a_voter_that_was_just_killed() -> Result<()> {
     let (mut cluster, leader) = with_session(defaults).await?;
     let dead = cluster.follower().await?;
@@ -289,6 +293,7 @@ async fn the_leadership_does_not_go_to_a_voter_that_was_just_killed() -> Result<
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_membership_counts_not_the_configured_peers() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     cluster.launch_empty(4).await?;
@@ -320,6 +325,7 @@ async fn the_membership_counts_not_the_configured_peers() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_change_that_a_dead_leader_left_half_made_is_finished_by_the_next() -> Result<()> {
     let (mut cluster, first) = with_session(defaults).await?;
     let replaced = cluster.follower().await?;

@@ -187,6 +187,7 @@ fn write_backup(path: &std::path::Path, upgrade: Option<FinishUpgrade>) -> Resul
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn restored_nodes_take_part_once_all_have_met() -> Result<()> {
     let mut site = Site::new()?;
     site.restore_all(FIRST)?;
@@ -214,6 +215,7 @@ async fn a_cluster_restored_as_a_single_node_starts_at_once() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_folder_restored_in_place_of_one_that_others_met_never_votes() -> Result<()> {
     let mut site = Site::new()?;
     site.restore_all(FIRST)?;
@@ -241,6 +243,7 @@ async fn a_folder_restored_in_place_of_one_that_others_met_never_votes() -> Resu
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_restored_without_the_id_is_refused_and_ends_no_node() -> Result<()> {
     let mut site = Site::new()?;
     let first = site.restore(1, &[])?;
@@ -269,6 +272,7 @@ async fn a_node_restored_without_the_id_is_refused_and_ends_no_node() -> Result<
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_of_an_earlier_restore_ends_no_node() -> Result<()> {
     let mut site = Site::new()?;
     site.restore_all(FIRST)?;
@@ -293,6 +297,7 @@ async fn a_node_of_an_earlier_restore_ends_no_node() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_outdated_folder_under_the_same_id_ends_only_itself() -> Result<()> {
     let mut site = Site::new()?;
     site.restore_all(FIRST)?;
@@ -319,6 +324,7 @@ async fn an_outdated_folder_under_the_same_id_ends_only_itself() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_member_that_is_lost_after_the_meeting_holds_up_no_node() -> Result<()> {
     let mut site = Site::new()?;
     site.cluster.tune = patient;

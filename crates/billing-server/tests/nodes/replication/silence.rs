@@ -12,6 +12,7 @@ use crate::harness::{Cluster, Fault, until};
 const CUT_TIMEOUTS: u32 = 2;
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_leader_that_hears_no_majority_lets_the_others_elect_another() -> Result<()> {
     let (cluster, first) = with_session(defaults).await?;
     let others = cluster.others(first);
@@ -27,6 +28,7 @@ async fn a_leader_that_hears_no_majority_lets_the_others_elect_another() -> Resu
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_silent_leader_sends_again_when_only_it_can_lead() -> Result<()> {
     let (mut cluster, leader) = with_session(defaults).await?;
     let others = cluster.others(leader);

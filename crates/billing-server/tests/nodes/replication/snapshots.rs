@@ -62,6 +62,7 @@ fn all_kept(config: &mut NodeConfig) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_damaged_snapshot_is_replaced_while_the_log_reaches_the_one_before() -> Result<()> {
     let (mut cluster, leader) = with_session(all_kept).await?;
     let hurt = cluster.follower().await?;
@@ -94,6 +95,7 @@ async fn without_snapshots() -> Result<(Cluster, u64)> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_whose_snapshots_are_damaged_behind_its_log_fetches_one() -> Result<()> {
     let (mut cluster, hurt) = without_snapshots().await?;
     let leader = cluster.leader().await?;
@@ -106,6 +108,7 @@ async fn a_node_whose_snapshots_are_damaged_behind_its_log_fetches_one() -> Resu
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_that_gets_no_snapshot_from_the_others_ends_and_says_what_to_do() -> Result<()> {
     let (mut cluster, hurt) = without_snapshots().await?;
     cluster.tune = |config| config.lost_snapshot_patience = std::time::Duration::ZERO;

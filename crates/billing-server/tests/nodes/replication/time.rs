@@ -12,6 +12,7 @@ use super::membership::transferred;
 use crate::harness::{Cluster, until};
 
 #[tokio::test]
+#[ignore = "long"]
 async fn leader_changes_never_count_time_twice() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let first = cluster.leader().await?;
@@ -38,6 +39,7 @@ async fn leader_changes_never_count_time_twice() -> Result<()> {
 const HOUR_MS: u64 = 3_600_000;
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_leader_whose_wall_clock_is_off_stamps_the_majority_s() -> Result<()> {
     let ahead = 3;
     let mut cluster = Cluster::new(3)?;

@@ -41,6 +41,7 @@ async fn five_paid(nodes: u64) -> Result<Cluster> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_archived_invoice_is_found_and_never_charged_again() -> Result<()> {
     let cluster = five_paid(3).await?;
     for at in 1..=3 {
@@ -84,6 +85,7 @@ async fn a_list_has_archived_invoices_in_order() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_that_joins_and_a_backup_get_the_archive() -> Result<()> {
     let mut cluster = five_paid(1).await?;
     let mut operators = cluster.operators(1);
@@ -124,6 +126,7 @@ async fn a_node_that_joins_and_a_backup_get_the_archive() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn archived_audit_records_are_read_and_verified() -> Result<()> {
     let cluster = Cluster::tuned(1, |config| config.audit_kept = 2 * 1_024).await?;
     cluster.leased(1, "first", "ana").await?;
@@ -157,6 +160,7 @@ async fn archived_audit_records_are_read_and_verified() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn audit_records_are_compressed_also_on_a_node_that_joins() -> Result<()> {
     let mut cluster = Cluster::tuned(1, |config| {
         config.audit_kept = 2 * 1_024;
@@ -181,6 +185,7 @@ async fn audit_records_are_compressed_also_on_a_node_that_joins() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_search_that_runs_out_of_time_continues_on_the_next_page() -> Result<()> {
     let mut cluster = Cluster::new(1)?;
     cluster.limits.search_time_max = Duration::ZERO;

@@ -81,6 +81,7 @@ fn ids(shown: &[v1::InvoiceBalance]) -> Vec<&str> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_remainder_of_a_part_payment_is_charged_through_a_follower() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let follower = cluster.follower().await?;

@@ -169,6 +169,7 @@ fn damage_record(cluster: &Cluster, at: u64, nth: usize) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn three_nodes_with_different_damaged_records_repair_each_other() -> Result<()> {
     let cluster = archived(3, checked).await?;
     let right = answers(&cluster, 1).await?;
@@ -185,11 +186,13 @@ async fn three_nodes_with_different_damaged_records_repair_each_other() -> Resul
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_single_node_names_the_restore_and_serves_its_other_records() -> Result<()> {
     lose_a_record_everywhere(1).await
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn nodes_that_all_lose_a_record_name_the_restore_and_serve_the_others() -> Result<()> {
     lose_a_record_everywhere(3).await
 }
@@ -242,6 +245,7 @@ fn replace_record(cluster: &Cluster, at: u64, nth: usize, value: Vec<u8>) -> Res
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn neither_an_undecodable_copy_nor_a_silent_node_holds_up_a_repair() -> Result<()> {
     let cluster = archived(3, unchecked).await?;
     let right = answers(&cluster, 1).await?;
@@ -281,6 +285,7 @@ async fn the_oldest_audit_records_are_given_up_and_their_file_is_kept() -> Resul
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn reads_backups_and_joins_that_meet_damage_use_another_copy() -> Result<()> {
     // As in billingd, threads of their own read the archive. Paused time would not wait for them.
     let mut cluster = Cluster::new(2)?;
@@ -370,6 +375,7 @@ fn damage_randomly(folder: &Path, below: &mut impl FnMut(usize) -> usize) -> Res
 
 /// `DAMAGES=200` makes a longer run.
 #[tokio::test]
+#[ignore = "long"]
 async fn random_damage_changes_no_answer() -> Result<()> {
     let damages: u64 = std::env::var("DAMAGES").map_or(Ok(8), |count| count.parse())?;
     let mut drawn = blake3::Hasher::new().finalize_xof();
@@ -406,6 +412,7 @@ async fn random_damage_changes_no_answer() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_background_check_repairs_small_files_and_reports_a_damaged_log() -> Result<()> {
     let mut cluster = Cluster::tuned(3, checked).await?;
     for (at, name) in [(1, "identity"), (2, "log/conf"), (3, "journal")] {

@@ -27,6 +27,7 @@ fn leader_named(metadata: &MetadataMap) -> Option<(u64, String)> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn only_the_leader_reports_how_far_each_log_reaches() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;
@@ -48,6 +49,7 @@ async fn only_the_leader_reports_how_far_each_log_reaches() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn every_node_answers_and_every_answer_names_the_leader() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;
@@ -88,6 +90,7 @@ async fn every_node_answers_and_every_answer_names_the_leader() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_cancelled_acquire_leaves_the_queue_and_is_never_granted() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let (_, followers) = cluster.leader_and_followers().await?;
@@ -101,6 +104,7 @@ async fn a_cancelled_acquire_leaves_the_queue_and_is_never_granted() -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_client_that_waits_on_a_stopping_node_keeps_its_place_in_the_queue() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;
@@ -126,6 +130,7 @@ async fn a_client_that_waits_on_a_stopping_node_keeps_its_place_in_the_queue() -
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_acquire_that_waited_too_long_is_refused_with_the_holder() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let (_, followers) = cluster.leader_and_followers().await?;
@@ -151,6 +156,7 @@ async fn bridge(listener: TcpListener, env: Env, node: u64) -> Result<()> {
 
 /// A client without generated code.
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_python_client_calls_every_node_through_reflection() -> Result<()> {
     let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".to_owned());
     if !billing_testkit::require_command(&python, &["-c", "import grpc, grpc_reflection"]) {

@@ -46,6 +46,7 @@ async fn one_bad_invoice_is_refused_by_itself_and_the_stream_goes_on() -> Result
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_stream_of_thousands_keeps_its_order_and_is_listed_in_pages() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let ids: Vec<String> = (0..2_500).map(|n| format!("inv-{n:04}")).collect();
@@ -223,6 +224,7 @@ async fn fill_history(cluster: &Cluster, invoice: &str, times: usize) -> Result<
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_history_of_any_length_is_read_in_pages_and_the_first_has_the_newest_records()
 -> Result<()> {
     let cluster = Cluster::start(1).await?;

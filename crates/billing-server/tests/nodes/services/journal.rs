@@ -44,6 +44,7 @@ fn transfer(invoice: &str, id: &str, amount_minor: i64) -> ActRequest {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn two_forms_for_one_version_count_once_at_two_nodes() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     submit(&cluster, vec![invoice("a", 8_000)]).await?;

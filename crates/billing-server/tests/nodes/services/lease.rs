@@ -265,6 +265,7 @@ fn rounded_up(lease: &v1::Lease) -> v1::Lease {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn leader_and_follower_refuse_a_token_that_was_never_granted() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     submit(&cluster, vec![invoice("inv-7", 100)]).await?;
@@ -303,6 +304,7 @@ async fn leader_and_follower_refuse_a_token_that_was_never_granted() -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_that_lags_behind_a_grant_accepts_its_token() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;
@@ -404,6 +406,7 @@ async fn a_batch_whose_caller_has_left_keeps_only_leases_that_a_repeat_can_get()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_repeat_gets_its_lease_although_the_first_caller_has_left() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let leases = cluster.leases(1);

@@ -108,6 +108,7 @@ async fn transferred(cluster: &Cluster, at: u64, to: u64) -> Result<u64> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_follower_adds_promotes_and_removes_a_node() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let (_, followers) = cluster.leader_and_followers().await?;
@@ -154,6 +155,7 @@ enum Change {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn every_node_refuses_a_harmful_change_with_its_reason() -> Result<()> {
     use Change::{Add, Promote, Remove, Transfer};
     let cluster = Cluster::start(3).await?;
@@ -229,6 +231,7 @@ async fn a_request_outside_its_bounds_is_refused_by_field() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_voter_that_the_majority_needs_cannot_be_removed() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;
@@ -264,6 +267,7 @@ async fn a_single_voter_can_neither_leave_nor_hand_over() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn any_node_transfers_the_leadership_to_the_chosen_node() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;
@@ -306,6 +310,7 @@ async fn a_second_change_is_refused_while_one_is_in_progress() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_joining_node_that_has_a_vote_already_replaces_no_other() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let join = JoinArgs {

@@ -57,6 +57,7 @@ async fn fill_the_share(cluster: &Cluster, prefix: &str) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn ended_leases_sessions_and_waits_keep_no_invoice_out() -> Result<()> {
     let cluster = Cluster::tuned(1, |config| config.memory_max = Some(MEMORY_MAX)).await?;
     for round in 0..ROUNDS {
@@ -68,6 +69,7 @@ async fn ended_leases_sessions_and_waits_keep_no_invoice_out() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn paid_invoices_make_room_for_new_ones() -> Result<()> {
     let cluster = Cluster::tuned(1, |config| config.memory_max = Some(MEMORY_MAX)).await?;
     fill_the_share(&cluster, "first").await?;

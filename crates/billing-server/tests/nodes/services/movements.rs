@@ -151,6 +151,7 @@ async fn check_sums(cluster: &Cluster, now: WallTime) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn archived_invoices_are_listed_and_summed_also_after_their_index_is_lost() -> Result<()> {
     let (mut cluster, now) = shop().await?;
     check_lists(&cluster, now).await?;
@@ -169,6 +170,7 @@ async fn archived_invoices_are_listed_and_summed_also_after_their_index_is_lost(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_win_that_overtakes_its_lost_dispute_gives_the_same_months() -> Result<()> {
     let (cluster, now) = shop().await?;
     let mut journals = JournalServiceClient::new(cluster.channel(1));

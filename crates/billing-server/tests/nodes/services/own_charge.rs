@@ -90,6 +90,7 @@ fn with_token<T>(token: &str, message: T) -> Result<Request<T>> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_invoice_is_charged_once_through_followers() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let (_, followers) = cluster.leader_and_followers().await?;
@@ -113,6 +114,7 @@ async fn an_invoice_is_charged_once_through_followers() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn only_a_marked_repeat_gets_the_permission_from_the_next_leader() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let first_leader = cluster.leader().await?;
@@ -161,6 +163,7 @@ async fn an_archived_invoice_stays_paid_and_takes_a_repeated_report() -> Result<
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn both_calls_need_both_roles_and_a_permission_belongs_to_its_identity() -> Result<()> {
     let mut tokens = TokenFile::default();
     let random = Env::real().random;
@@ -213,6 +216,7 @@ async fn both_calls_need_both_roles_and_a_permission_belongs_to_its_identity() -
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn neither_call_is_applied_before_release_6() -> Result<()> {
     let mut cluster = without_node_3_at_release(5).await?;
     let report = charged("demo.1.inv-7", 0, "pay_1");

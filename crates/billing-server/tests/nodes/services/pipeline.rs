@@ -292,6 +292,7 @@ async fn a_message_that_is_too_large_ends_the_stream_after_earlier_answers() -> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn requests_beyond_the_bound_are_read_later_and_all_answered() -> Result<()> {
     const REQUESTS: u64 = 10_000;
     let cluster = Cluster::start(1).await?;
@@ -310,6 +311,7 @@ async fn requests_beyond_the_bound_are_read_later_and_all_answered() -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_follower_names_the_leader_in_its_answers() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, followers) = cluster.leader_and_followers().await?;

@@ -322,6 +322,7 @@ pub async fn take_snapshot(cluster: &Cluster) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn sums_and_lists_follow_the_invoices_into_the_archive_and_back() -> Result<()> {
     let cluster = shop().await?;
     let paid = "a-cash b-test c-live d-struck g-part h-over";
@@ -361,6 +362,7 @@ async fn sums_and_lists_follow_the_invoices_into_the_archive_and_back() -> Resul
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_that_applies_its_log_again_counts_no_invoice_twice() -> Result<()> {
     let mut cluster = shop().await?;
     take_snapshot(&cluster).await?;
@@ -372,6 +374,7 @@ async fn a_node_that_applies_its_log_again_counts_no_invoice_twice() -> Result<(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn sums_that_were_read_from_the_disk_follow_later_changes() -> Result<()> {
     let mut cluster = shop().await?;
     take_snapshot(&cluster).await?;
@@ -384,6 +387,7 @@ async fn sums_that_were_read_from_the_disk_follow_later_changes() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_that_joins_and_a_restored_one_have_the_same_answers() -> Result<()> {
     let mut cluster = shop().await?;
     correct(&cluster).await?;
@@ -462,6 +466,7 @@ pub fn spoil_second_record(row: &mut ArchiveRow) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_archive_without_an_index_gets_one() -> Result<()> {
     let mut cluster = shop().await?;
     correct(&cluster).await?;
@@ -472,6 +477,7 @@ async fn an_archive_without_an_index_gets_one() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn while_the_index_lags_lists_are_complete_and_sums_are_refused() -> Result<()> {
     let mut cluster = shop().await?;
     correct(&cluster).await?;

@@ -111,6 +111,7 @@ async fn pairs(cluster: &Cluster, count: usize) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_watch_from_an_index_gives_the_same_events_on_every_node() -> Result<()> {
     let cluster = Cluster::start(3).await?;
     pair(&cluster, "inv-0").await?;
@@ -190,6 +191,7 @@ async fn a_watch_of_one_invoice_reports_progress_without_events() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_watch_gets_the_same_events_from_the_archive_as_from_memory() -> Result<()> {
     let cluster = Cluster::tuned(1, |config| config.audit_kept = 2 * 1_024).await?;
     let mut live = watch(&cluster, 1, "", 0).await?;
@@ -230,6 +232,7 @@ async fn a_watch_from_an_index_that_does_not_exist_is_refused() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_watch_whose_client_does_not_read_ends_with_index_purged() -> Result<()> {
     let cluster = Cluster::with_limits(1, |limits| limits.watch_lag_max = 1_000).await?;
     let mut slow = watch(&cluster, 1, "", 0).await?;
@@ -262,6 +265,7 @@ async fn one_watcher_too_many_is_refused_until_another_ends() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_watch_continues_at_another_node_after_its_node_stops() -> Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let mut parts = watch(&cluster, 1, "", 0).await?;

@@ -613,6 +613,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "long"]
     fn a_crash_between_any_two_steps_of_a_checkpoint_loses_nothing() {
         let folder = tempfile::tempdir().expect("a folder");
         let node = folder.path().join("node");

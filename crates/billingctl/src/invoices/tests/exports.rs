@@ -34,6 +34,7 @@ pub fn check_owed(file: impl AsRef<[u8]>, flags: &str, expected: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn each_export_gives_what_is_owed_or_a_question() {
     let mut file = String::new();
     let lines = include_str!("exports.txt").lines();

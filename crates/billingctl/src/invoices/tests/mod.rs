@@ -94,6 +94,7 @@ fn check_rows(header: &str, cases: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn every_ordinary_form_gives_the_result_of_the_clean_file() {
     let clean = format!("{HEADER}{ROWS}");
     assert_eq!(
