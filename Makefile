@@ -77,7 +77,7 @@ example: ## three instances of an application charge the same invoices; one is k
 test: export TEST_SIZE := small
 test: debug ## every crate and every promise in a small size, with real processes and a short simulation
 	@status=0; $(RUN_TESTS) || status=$$?; \
-	$(if $(NEXTEST),$(CARGO) test --locked --workspace --doc || status=$$?;) \
+	$(if $(NEXTEST),$(CARGO) test --locked --doc || status=$$?;) \
 	printf '%s\n' '' 'Left out, and run by `make test-all`:' \
 	'  the full size of the random tests and searches, and the long tests with real processes;' \
 	'  PostgreSQL and MariaDB, the browser, and the Python client;' \
@@ -159,7 +159,7 @@ test-packages: test-programs target/tools/python/installed target/tools/page/ins
 
 test-programs:
 	@missing=$$(tests/missing-programs); [ -z "$$missing" ] || \
-	{ printf '%s\n' '`make test-all` needs these programs, each after its Debian package. `make test` needs none of them.' "$$missing" >&2; exit 1; }
+	{ printf '%s\n' '`make test-all` needs these programs, each after its Debian package.' "$$missing" >&2; exit 1; }
 
 # The tests import our own client from its folder. It is installed to show that it installs.
 target/tools/python/installed: tests/requirements.txt crates/billing-sandbox/examples/requirements.txt proto/python/pyproject.toml
@@ -292,12 +292,13 @@ image: image-files ## the container image billingd:VERSION, also saved in target
 	set -o pipefail; docker save '$(IMAGE)' | gzip -n >'$(FILE_image).partial'
 	mv '$(FILE_image).partial' '$(FILE_image)'
 
+# NOTICES names the licence notices of programs that were built elsewhere.
 image-files: $(BUILD_PROGRAMS)
 	rm -rf target/image/programs
 	mkdir -p target/image/programs target/image/notices
 	for program in billingd billingctl billing-worker billing-sandbox; do \
 	strip -o target/image/programs/$$program '$(PROGRAMS)'/$$program || exit; done
-	crates/billing-server/packaging/third-party-licenses >target/image/notices/THIRD-PARTY-LICENSES
+	$(if $(NOTICES),cat '$(NOTICES)',crates/billing-server/packaging/third-party-licenses) >target/image/notices/THIRD-PARTY-LICENSES
 
 release-check: wheel-version ## fails unless TAG=v0.6.0 and the Python client have the programs' version
 	@[ "$$TAG" = 'v$(VERSION)' ] || { echo "the tag is '$$TAG', and must be v$(VERSION)" >&2; exit 1; }

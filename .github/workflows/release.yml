@@ -56,7 +56,7 @@ jobs:
           path: target
       - name: Unpack the archive, whose programs go into the image
         run: mkdir target/unpacked && tar -xf target/dist/*.tar.gz -C target/unpacked --strip-components 1
-      - run: make image PROGRAMS=target/unpacked/bin
+      - run: make image PROGRAMS=target/unpacked/bin NOTICES=target/unpacked/THIRD-PARTY-LICENSES
       - run: make checksums
       - uses: actions/upload-artifact@v4
         with:

@@ -165,7 +165,7 @@ async fn the_archive_charges_from_any_folder_and_has_its_notices() -> Result<()>
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[ignore = "needs dpkg and systemd"]
 async fn the_package_charges_and_has_valid_settings_and_hardened_units() -> Result<()> {
     for tool in ["curl", "dpkg-shlibdeps", "systemd-analyze"] {
         if !billing_testkit::require_command(tool, &["--version"]) {

@@ -126,7 +126,6 @@ impl TestBed {
 pub const POOR: &str = "pm_card_visa_chargeDeclinedInsufficientFunds";
 
 #[tokio::test]
-#[ignore = "long"]
 async fn every_kind_of_difference_is_reported_and_only_proved_ones_are_fixed() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     let client = &test.cluster.client;

@@ -133,6 +133,7 @@ async fn check_journals(cluster: &Cluster) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs xz"]
 async fn the_data_folder_of_every_release_opens_without_loss() -> Result<()> {
     for release in &RELEASES {
         let folder = tempfile::tempdir()?;

@@ -1,11 +1,10 @@
 //! The manual's copy of the OpenAPI file, and schemathesis against that file.
 
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use billing_testkit::harness::run;
+use billing_testkit::harness::{Process, run};
 use billing_testkit::http::Request;
 
 use crate::common::{python_with, run_in};
@@ -23,28 +22,43 @@ def before_call(context, case, **options):
         case.body["wait_ms"] = 1
 "#;
 
-#[tokio::test]
-#[ignore = "needs Python"]
-async fn the_answers_fit_the_openapi_file() -> Result<()> {
-    let setup = NodeSetup::new()?;
+const COPY: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/docs/reference/openapi-leases.json"
+);
+
+/// Starts a node that checks roles, and returns a token for all calls.
+async fn serve(setup: &NodeSetup) -> Result<(Process, String)> {
     let create = "billingctl token create --hashes hashes --name ana --roles worker,gate";
     let token = run_in(setup.folder(), create)?.expect(0, &[])?;
     let flags = "--bootstrap --no-prior-charges --token-hashes hashes";
-    let _node = setup.serve(flags).await?;
+    Ok((setup.serve(flags).await?, token))
+}
+
+#[tokio::test]
+async fn the_manual_has_the_served_openapi_file() -> Result<()> {
+    let setup = NodeSetup::new()?;
+    let (_node, _token) = serve(&setup).await?;
     let served = Request::new("GET /openapi.json").send(&setup.http).await?;
     let served = serde_json::to_string_pretty(&served.ok()?.json()?)? + "\n";
-    let copy = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/openapi-leases.json");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        fs::write(&copy, &served)?;
+        fs::write(COPY, &served)?;
     }
     ensure!(
-        fs::read_to_string(&copy)? == served,
+        fs::read_to_string(COPY)? == served,
         "run this test with UPDATE_GOLDEN=1"
     );
+    Ok(())
+}
 
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn the_answers_fit_the_openapi_file() -> Result<()> {
     let Some(python) = python_with("schemathesis") else {
         return Ok(());
     };
+    let setup = NodeSetup::new()?;
+    let (_node, token) = serve(&setup).await?;
     fs::write(setup.path("hooks.py"), SHORT_WAITS)?;
     let token = token.trim();
     let settings = format!("headers = {{ Authorization = \"Bearer {token}\" }}");
@@ -52,7 +66,7 @@ async fn the_answers_fit_the_openapi_file() -> Result<()> {
     let mut command = Command::new(python);
     command.current_dir(setup.folder());
     let main = "from schemathesis.cli import schemathesis; schemathesis()";
-    command.args(["-c", main, "run"]).arg(&copy);
+    command.args(["-c", main, "run"]).arg(COPY);
     command.env("SCHEMATHESIS_HOOKS", "hooks");
     command.args(["--url", &format!("http://{}", setup.http)]);
     command.args(["--seed", "1", "--max-examples", "20"]);

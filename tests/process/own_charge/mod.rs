@@ -12,7 +12,7 @@ use billing_testkit::harness::{Cluster, ClusterOptions, binary, run};
 use billing_testkit::require_command;
 use tempfile::TempDir;
 
-use crate::common::python_with_client;
+use crate::common::{python_with_client, run_in};
 
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/own_charge");
 const EXAMPLES: &str = concat!(
@@ -195,6 +195,14 @@ async fn check_crash_after_the_charge(application: impl Fn() -> Command + 'stati
     Ok(())
 }
 
+/// The run of `make example`, which also kills the leader.
+#[test]
+fn the_readmes_example_charges_each_invoice_once() -> Result<()> {
+    let last_line = "books: 60 paid once, 0 listed for a person, 0 charged twice or wrongly";
+    run_in(".", "billing-demo own-charges")?.expect(0, &["killed the leader", last_line])?;
+    Ok(())
+}
+
 #[tokio::test]
 async fn rust_charges_once_despite_a_crash() -> Result<()> {
     let example = binary("examples/charge_once")?;
@@ -202,7 +210,7 @@ async fn rust_charges_once_despite_a_crash() -> Result<()> {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[ignore = "needs curl"]
 async fn the_shell_charges_once_despite_a_crash() -> Result<()> {
     if !require_command("curl", &["--version"]) {
         return Ok(());
@@ -217,7 +225,7 @@ async fn the_shell_charges_once_despite_a_crash() -> Result<()> {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[ignore = "needs Node"]
 async fn node_charges_once_despite_a_crash() -> Result<()> {
     if !require_command("node", &["--version"]) {
         return Ok(());
@@ -231,7 +239,7 @@ async fn node_charges_once_despite_a_crash() -> Result<()> {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[ignore = "needs Java"]
 async fn java_charges_once_despite_a_crash() -> Result<()> {
     if !require_command("javac", &["--version"]) {
         return Ok(());

@@ -30,7 +30,6 @@ fn impatient(config: &mut NodeConfig) {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn without_a_quorum_a_proposed_command_is_unknown_and_a_later_one_is_not_applied()
 -> Result<()> {
     let mut cluster = Cluster::tuned(3, impatient).await?;

@@ -14,7 +14,6 @@ use crate::harness::{Cluster, Fault, until};
 const QUIET: Duration = Duration::from_secs(3);
 
 #[tokio::test]
-#[ignore = "long"]
 async fn a_killed_leader_is_replaced_before_its_lease_has_passed() -> Result<()> {
     let (mut cluster, first) = with_session(patient).await?;
     let before = grant(cluster.node(first), 1).await?.token;
