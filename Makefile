@@ -74,6 +74,7 @@ example: ## three instances of an application charge the same invoices; one is k
 	$(DEBUG_BUILD) --bin billingd --bin billing-demo --example charge_once
 	@target/debug/billing-demo own-charges
 
+# The doc tests leave billing-sim out, because `--doc` ignores its `doctest = false`.
 test: export TEST_SIZE := small
 test: debug ## every crate and every promise in a small size, with real processes and a short simulation
 	@status=0; $(RUN_TESTS) || status=$$?; \
