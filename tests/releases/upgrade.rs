@@ -402,13 +402,18 @@ impl Upgrade {
     /// ledgers must be the same. Returns one of the files.
     async fn compare_nodes(&self, folder: &Path) -> Result<PathBuf> {
         wait_for("all nodes have the same entries", TIMEOUT, async || {
-            let mut states = Vec::new();
+            // All backups start together. Each takes seconds, in which the leader may add an entry.
+            let mut backups = Vec::new();
             for id in 1..=3 {
                 let mut backup = Command::new(binary("billingctl")?);
                 backup.args(["--endpoints", &self.cluster.endpoint(id), "-o", "json"]);
                 backup.args([CTL_TIMEOUT, "cluster", "backup", "--force", "--out"]);
-                let printed = run(backup.arg(folder.join(format!("{id}.backup"))))?;
-                let printed: Value = serde_json::from_str(&printed.expect(0, &[])?)?;
+                backup.arg(folder.join(format!("{id}.backup")));
+                backups.push(tokio::task::spawn_blocking(move || run(&mut backup)));
+            }
+            let mut states = Vec::new();
+            for backup in backups {
+                let printed: Value = serde_json::from_str(&backup.await??.expect(0, &[])?)?;
                 states.push((
                     printed["applied_index"].clone(),
                     printed["state_hash"].clone(),
