@@ -338,6 +338,8 @@ pub fn to_wire(view: InvoiceView, applied_index: u64) -> v1::InvoiceBalance {
         next_step: next_step_to_wire(&view),
         journal: view.journal.as_ref().map(Into::into),
         collection: view.collection.as_ref().map(Into::into),
+        decline_code: Some(text_or_empty(view.declined.as_ref())),
+        review_reason: view.review.map_or(0, WireEnum::number),
         former_payers: former_payers.map(Into::into).collect(),
         invoice: Some(invoice_to_wire(view, applied_index)),
     }

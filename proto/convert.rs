@@ -8,8 +8,8 @@ use billing_core::{
     Charged, Claimed, ClaimedInvoice, Currency, CustomerId, DeclineCode, Detail, Finality,
     Fingerprint, InFlightMs, InvoiceId, InvoiceStatus, InvoiceView, LeaseView, Leased,
     MembershipReason, NextStepKind, NotCharged, ObjectId, OutOfBounds, Owner, PersonReason,
-    Priority, ProviderId, Reference, Retry, RetryInMs, RetryWaits, SessionView, StopReason,
-    SubmitInvoice, Terms, UndoWarning, UnpaidCause, ValidForMs, VoidReason, WallTime,
+    Priority, ProviderId, Reference, Retry, RetryInMs, RetryWaits, ReviewReason, SessionView,
+    StopReason, SubmitInvoice, Terms, UndoWarning, UnpaidCause, ValidForMs, VoidReason, WallTime,
 };
 use prost_types::Timestamp;
 
@@ -120,6 +120,10 @@ wire_enums! {
         ResolveAttempt Refund ConfirmOrStrike ListPayment CheckDispute RecordLostEntries StateDebt
         SplitPayment TakeShare KeepOrRefund ExplainRefund AwaitDispute AcceptNewRules
         CheckRepeats CheckLostChange
+    }
+    ReviewReason = v1::ReviewReason {
+        Unanswered SecondCharge OtherSum AttemptNotOpen WasCancelled NotSubmitted RowRaised VoidRow
+        LostChange
     }
     VoidReason = v1::VoidReason { Struck Undone Reversed OtherCustomer }
     ActionKind = v1::ActionKind {

@@ -6,8 +6,8 @@ use billing_core::{
     VoidReason,
 };
 
-/// Returns the invoice's note: its facts, separated by `; `. Clients read the code of a decline
-/// from the last one.
+/// Returns the invoice's note: its facts, separated by `; `. Clients before 0.6 read the code of a
+/// decline from the last one, and the reason of a review from the first, so the texts never change.
 pub(crate) fn note(view: &InvoiceView) -> String {
     let mut notes = Vec::new();
     // Such a payment may have exactly the sum that the row showed.
