@@ -58,6 +58,22 @@ impl InvoiceFacts {
         self.customer_attempt && !self.debit_running
     }
 
+    /// Whether the open attempt is a debit that the bank has not decided. The provider shows such a
+    /// payment for days before it fails, so only the provider can say that it has succeeded.
+    pub fn is_debit_running(&self) -> bool {
+        // A cluster before release 4 shows a debit only by the status.
+        let is_waiting = self.status == Some(InvoiceStatus::Waiting) && !self.has_payment_form();
+        self.open_attempt.is_some()
+            && (is_waiting || self.debit_running || self.message().attempt_was_pending)
+    }
+
+    /// Returns how long the provider's records may lack a request of the open attempt, or 0.
+    pub fn in_flight_ms(&self) -> u64 {
+        let attempt = self.invoice_message().open_attempt.as_ref();
+        let terms = attempt.and_then(|attempt| attempt.terms.as_ref());
+        terms.map_or(0, |terms| terms.in_flight_max_ms)
+    }
+
     /// Whether an application has stated the debt, and has not asked for its charge.
     pub fn awaits_call(&self) -> bool {
         self.owner == Some(Owner::Api) && self.order.is_none()

@@ -6,6 +6,8 @@ pub mod attempt;
 pub mod audience;
 pub mod audit;
 pub mod balance;
+pub mod cause;
+pub mod choices;
 pub mod collection;
 pub mod csv;
 pub mod decline;

@@ -53,8 +53,15 @@ impl InvoiceFacts {
     }
 }
 
+impl EntryFacts {
+    /// Returns the key of the payment's attempt, if the payment has that key as its id.
+    pub(crate) fn key(&self) -> Option<IdempotencyKey> {
+        self.id.as_str().parse().ok().filter(|_| self.own)
+    }
+}
+
 fn key_of(entry: &EntryFacts) -> Option<IdempotencyKey> {
-    entry.id.as_str().parse().ok().filter(|_| entry.own)
+    entry.key()
 }
 
 /// Names an entry so that a person finds it at the provider: `"pay_1" (80.00 EUR)`.

@@ -5,6 +5,7 @@
 //! the provider is decided by its readers. What follows for an operator is in [`crate::balance`].
 
 mod action_id;
+pub(crate) mod older_node;
 mod parse;
 #[cfg(test)]
 mod tests;
@@ -13,8 +14,8 @@ use std::sync::LazyLock;
 
 use billing_core::{
     AttemptNumber, Awaited, Balance, Bill, Currency, CustomerId, Day, DeclineCode, InvoiceId,
-    InvoiceStatus, LostChange, MethodId, ObjectId, Owner, ProviderAccount, Reference, SourceId,
-    StopReason, SubmitInvoice, WallTime,
+    InvoiceStatus, LostChange, MethodId, ObjectId, Owner, ProviderAccount, Reference, ReviewReason,
+    SourceId, StopReason, SubmitInvoice, WallTime,
 };
 use billing_proto::v1::{self, EntryKind};
 
@@ -103,7 +104,11 @@ pub struct InvoiceFacts {
     /// The step that the ledger asks an operator to take, even if this version does not know its
     /// kind. A node older than 0.4 names none: [`InvoiceFacts::step`] also works for such a node.
     pub named_step: Option<StepFacts>,
-    /// What an operator should know, in the ledger's words. May be empty.
+    /// Why the invoice is in REVIEW. `None` also if this version does not know the reason.
+    pub review_reason: Option<ReviewReason>,
+    /// The code of the newest decline.
+    pub decline_code: Option<DeclineCode>,
+    /// What an operator should know, in the ledger's words. May be empty. Only to be shown.
     pub note: String,
     /// Why the last attempt failed or the invoice was postponed, in a worker's words. May be empty.
     pub reason: String,

@@ -5,8 +5,8 @@
 //! - `attempt_outdated`: a worker must cancel the open attempt, because the amount due has changed.
 
 use billing_core::{
-    Awaited, Balance, Bill, Currency, Day, Owner, Priority, ProviderAccount, Reference, StopReason,
-    WallTime,
+    Awaited, Balance, Bill, Currency, Day, Owner, Priority, ProviderAccount, Reference,
+    ReviewReason, StopReason, WallTime,
 };
 use billing_proto::convert::{WireEnum, status_from_wire, wall_time};
 use billing_proto::v1;
@@ -15,7 +15,7 @@ use serde::de::{DeserializeOwned, IntoDeserializer, value};
 
 use super::{
     ActionFacts, ActionId, AttemptFacts, DeclineFacts, DisputeFacts, EntryFacts, InvoiceFacts,
-    JournalFacts, OrderFacts, RiseFacts, RuleChangeFacts, StepFacts,
+    JournalFacts, OrderFacts, RiseFacts, RuleChangeFacts, StepFacts, older_node,
 };
 
 /// Replaces a currency that is not three letters, which no node sends. ISO 4217 has no such code,
@@ -27,6 +27,16 @@ impl From<v1::InvoiceBalance> for InvoiceFacts {
         let no_invoice = v1::GetInvoiceResponse::default();
         let invoice = message.invoice.as_ref().unwrap_or(&no_invoice);
         let entries = message.balance.iter().flat_map(|balance| &balance.entries);
+        let (decline_code, review_reason) = match &message.decline_code {
+            Some(code) => (
+                code.as_str(),
+                ReviewReason::from_number(message.review_reason),
+            ),
+            None => (
+                older_node::decline_code(invoice),
+                older_node::review_reason(invoice),
+            ),
+        };
         InvoiceFacts {
             id: invoice
                 .invoice
@@ -64,6 +74,8 @@ impl From<v1::InvoiceBalance> for InvoiceFacts {
             row_closed: message.row_closed,
             stop_reason: StopReason::from_number(message.stop_reason),
             named_step: message.next_step.as_ref().map(StepFacts::from),
+            review_reason,
+            decline_code: id_or_none(decline_code),
             note: invoice.note.clone(),
             reason: invoice.reason.clone(),
             message,

@@ -1,0 +1,146 @@
+//! Decides why an invoice waits for a person's answer. Pure, and without words: [`crate::story`]
+//! has those, and [`crate::choices`] has the answers.
+
+use billing_core::NextStepKind;
+use billing_proto::convert::WireEnum;
+
+use crate::facts::{InvoiceFacts, StepFacts};
+
+/// Why the ledger asks about an invoice. It is finer than the kind of the next step, which has one
+/// value for several questions. The step has the entry, the amount and the other invoice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// A worker's attempt has no answer, and the provider cannot be asked.
+    Unanswered,
+    /// An application that charges by itself has not reported the outcome.
+    Unreported,
+    /// The review has neither an open attempt nor a payment any more.
+    NothingLeft,
+    /// The customer has paid too much.
+    Overpaid,
+    /// The payments that an application has reported are too much. Two of them may be one.
+    ReportedTooMuch,
+    /// The customer has paid too much, and a dispute may still take that money.
+    OverpaidInDispute,
+    /// The entry has another amount or currency, or has expected another debt.
+    UnexpectedEntry,
+    /// An application has reported a payment that contradicts its permission or another report.
+    UnexpectedReport,
+    /// As `UnexpectedReport`, and the payment is one too many. It may repeat another one.
+    SurplusReport,
+    /// Another customer has made the payment.
+    OtherPayer,
+    /// The row may or may not count the payment.
+    PaymentMayBeCounted,
+    /// The row may or may not count the dispute.
+    DisputeMayBeCounted,
+    /// No entry covers a part of the debt that billingd's charge has left out.
+    Gap,
+    /// The provider shows that a restore has lost a change.
+    LostChange,
+    /// A restore has lost the whole invoice, which had no money.
+    LostInvoice,
+    /// Entries or a hold wait for the first statement of the debt.
+    NoDebt,
+    /// A job has lowered the debt, and may have subtracted the entry already.
+    MaybeSubtracted,
+    /// billingd's payment took more than the debt, so a restore may have lost a correction.
+    AboveDebt,
+    /// The payment may also pay the other invoice.
+    MayPayOther,
+    /// A payment of the other invoice may also pay this one.
+    MayBePaidByOther,
+    /// The payment is dated before the cancellation, and was reported after it.
+    PaidBeforeCancellation,
+    /// The refund may have been a gift, or may have returned an overpayment.
+    RefundUnexplained,
+    /// An upgrade has changed the sums.
+    SumsChanged,
+    /// A job's calls with other metadata have got the payment of an earlier call.
+    RepeatsDiffer,
+    /// The row asks for more than before.
+    RowRaised,
+    /// The row is void and still has money, and the other invoice may be its copy.
+    VoidRow,
+    /// The invoice may be the copy of the other one, whose void row still has money.
+    MayBeCopy,
+    /// A newer node asks a question that this version does not know.
+    Unknown,
+}
+
+impl InvoiceFacts {
+    /// Returns why the invoice waits for an answer, with its next step. `None`: it asks nothing.
+    pub fn question(&self) -> Option<(Cause, StepFacts)> {
+        let step = self.step()?;
+        Some((cause(self, &step), step))
+    }
+
+    /// As [`InvoiceFacts::question`], without the step.
+    pub fn cause(&self) -> Option<Cause> {
+        self.question().map(|(cause, _)| cause)
+    }
+}
+
+fn cause(state: &InvoiceFacts, step: &StepFacts) -> Cause {
+    // The ledger's enum is exhaustive, unlike the wire's, so a new kind does not compile here.
+    let Some(kind) = NextStepKind::from_number(step.kind.into()) else {
+        return Cause::Unknown;
+    };
+    match kind {
+        NextStepKind::ResolveAttempt if state.open_attempt.is_none() => Cause::NothingLeft,
+        NextStepKind::ResolveAttempt if state.has_own_charges() => Cause::Unreported,
+        NextStepKind::ResolveAttempt => Cause::Unanswered,
+        NextStepKind::Refund if state.has_own_charges() => Cause::ReportedTooMuch,
+        NextStepKind::Refund => Cause::Overpaid,
+        NextStepKind::AwaitDispute => Cause::OverpaidInDispute,
+        NextStepKind::ConfirmOrStrike => cause_of_entry(state, step),
+        NextStepKind::ListPayment => Cause::PaymentMayBeCounted,
+        NextStepKind::CheckDispute => Cause::DisputeMayBeCounted,
+        NextStepKind::RecordLostEntries => Cause::Gap,
+        NextStepKind::CheckLostChange => Cause::LostChange,
+        NextStepKind::StateDebt => cause_of_debt(state, step),
+        NextStepKind::SplitPayment => Cause::MayPayOther,
+        NextStepKind::TakeShare => Cause::MayBePaidByOther,
+        NextStepKind::KeepOrRefund => Cause::PaidBeforeCancellation,
+        NextStepKind::ExplainRefund => Cause::RefundUnexplained,
+        NextStepKind::AcceptNewRules => Cause::SumsChanged,
+        NextStepKind::CheckRepeats => Cause::RepeatsDiffer,
+        NextStepKind::AcceptRise => Cause::RowRaised,
+        NextStepKind::DecideVoidRow => Cause::VoidRow,
+        NextStepKind::AwaitVoidRow => Cause::MayBeCopy,
+    }
+}
+
+fn cause_of_entry(state: &InvoiceFacts, step: &StepFacts) -> Cause {
+    let Some(entry) = state.entry(step.entry_id()) else {
+        return Cause::UnexpectedEntry;
+    };
+    if entry.is_of_other_customer() && entry.provider_customer.is_some() {
+        return Cause::OtherPayer;
+    }
+    // During a dispute nothing may be refunded, so a report is treated like any other entry.
+    if !(state.has_own_charges() && entry.own && state.open_disputes().is_empty()) {
+        return Cause::UnexpectedEntry;
+    }
+    let is_surplus = state.kept_minor(entry) > 0
+        && state.sums().to_refund > 0
+        && state.payments.len() > 1
+        && entry.currency == state.currency;
+    if is_surplus {
+        Cause::SurplusReport
+    } else {
+        Cause::UnexpectedReport
+    }
+}
+
+fn cause_of_debt(state: &InvoiceFacts, step: &StepFacts) -> Cause {
+    if state.lost_change().is_some() && state.entries.is_empty() {
+        Cause::LostInvoice
+    } else if step.entry.is_none() {
+        Cause::NoDebt
+    } else if state.is_from_outside(step.entry_id()) {
+        Cause::MaybeSubtracted
+    } else {
+        Cause::AboveDebt
+    }
+}

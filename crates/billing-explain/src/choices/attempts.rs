@@ -1,0 +1,75 @@
+//! The answers about an attempt whose outcome the ledger lacks.
+
+use super::common::{id, receipts};
+use super::vocabulary::{Action, Choice, Condition, Event, Warning};
+use crate::facts::InvoiceFacts;
+
+/// Returns the open attempt's key, and how long a request with it may still succeed.
+fn key_and_wait(state: &InvoiceFacts) -> (String, u64) {
+    let attempt = state.open_attempt.as_ref();
+    attempt
+        .map(|attempt| (attempt.idempotency_key.clone(), attempt.look_up_in_ms))
+        .unwrap_or_default()
+}
+
+fn charged(state: &InvoiceFacts, key: &str) -> Action {
+    Action::ResolveCharged {
+        invoice: id(state),
+        key: key.to_owned(),
+    }
+}
+
+fn not_charged(state: &InvoiceFacts, key: &str) -> Choice {
+    Choice::otherwise(Action::ResolveNotCharged {
+        invoice: id(state),
+        key: key.to_owned(),
+    })
+}
+
+pub(super) fn unanswered(state: &InvoiceFacts) -> Vec<Choice> {
+    let (key, for_ms) = key_and_wait(state);
+    let is_debit = state.is_debit_running();
+    let found = Condition::AttemptCharged { key: key.clone() };
+    let warning = is_debit.then_some(Warning::DebitCanFail);
+    let mut choices = vec![Choice::new(found, charged(state, &key)).warn(warning)];
+    if is_debit || for_ms > 0 {
+        let wait = Action::Wait(Event::AttemptEnded);
+        choices.push(Choice::new(Condition::AttemptMaySucceed { for_ms }, wait));
+    }
+    choices.push(not_charged(state, &key));
+    choices
+}
+
+/// The application may not have given the key to its provider, so a search for the key alone proves
+/// nothing. Nor does a search while the holder can still send its request.
+pub(super) fn unreported(state: &InvoiceFacts) -> Vec<Choice> {
+    let (key, for_ms) = key_and_wait(state);
+    let holder = state.own_charge().map_or("", |own| &own.holder);
+    let found = Condition::PaymentUnrecorded {
+        recorded: receipts(state),
+    };
+    let warning = Warning::OwnCharge {
+        holder: holder.to_owned(),
+        key: key.clone(),
+    };
+    let may_send = Condition::HolderMaySend {
+        holder: holder.to_owned(),
+        in_flight_ms: state.in_flight_ms(),
+        for_ms,
+    };
+    vec![
+        Choice::new(found, charged(state, &key)).warn([warning]),
+        Choice::new(may_send, Action::Wait(Event::HolderStopped)),
+        not_charged(state, &key),
+    ]
+}
+
+pub(super) fn nothing_left(state: &InvoiceFacts) -> Vec<Choice> {
+    vec![
+        Choice::new(
+            Condition::AnythingOwed,
+            Action::Requeue { invoice: id(state) },
+        ),
+        Choice::otherwise(Action::Cancel { invoice: id(state) }),
+    ]
+}

@@ -1,0 +1,138 @@
+//! The answers about an entry that may not pay this invoice, or not only this one.
+
+use billing_core::Owner;
+
+use super::common::{
+    confirm, id, receipt, receipts, record_if_missing, strike_if_misplaced, strike_repeats,
+};
+use super::refunds::refund_by_books;
+use super::vocabulary::{Action, Amount, Choice, Condition, Confirmation, Warning};
+use crate::facts::{InvoiceFacts, StepFacts};
+
+/// A confirmation is final: it keeps a slip, keeps an excess, and can give up the rest. So it comes
+/// after a check for each.
+pub(super) fn unexpected(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
+    let entry_id = step.entry_id();
+    let entry = state.entry(entry_id);
+    let open = state.open_minor().unsigned_abs();
+    let mut choices = vec![strike_if_misplaced(state, entry_id)];
+    if let Some(typed) = entry.filter(|_| state.is_typed_transfer(entry_id)) {
+        let correct = Action::CorrectEntry {
+            invoice: id(state),
+            entry: entry_id.to_owned(),
+        };
+        let entry = receipt(state, typed);
+        choices.push(Choice::new(
+            Condition::EntryAmountDiffers { entry },
+            correct,
+        ));
+    }
+    let has_rest = open > 0 && state.open_minor() != state.amount_minor();
+    if has_rest {
+        choices.push(record_if_missing(state, Some(open)));
+    }
+    // Once a credit note is confirmed, the ledger itself knows what is too much.
+    if entry.is_some_and(|entry| entry.is_receipt()) {
+        choices.extend(refund_by_books(state, entry_id));
+    }
+    // An early transfer of 30 then counts as 30. A charge of another sum closes the invoice.
+    let is_early = entry.is_some_and(|entry| !entry.own && entry.currency == state.currency);
+    let warning = (has_rest && !is_early).then_some(Warning::GivesUpRest { amount: open });
+    choices.push(Choice::otherwise(confirm(state, entry_id, Confirmation::Belongs)).warn(warning));
+    choices
+}
+
+/// The ledger does not keep the report that has contradicted the payment, so the provider may show
+/// another amount, no payment, or two.
+pub(super) fn unexpected_report(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
+    let entry_id = step.entry_id();
+    let replace = || Action::ReplaceEntry {
+        invoice: id(state),
+        entry: entry_id.to_owned(),
+    };
+    let further = Condition::PaymentUnrecorded {
+        recorded: receipts(state),
+    };
+    let record = Action::RecordTransfers { invoice: id(state) };
+    let mut choices = vec![Choice::new(further, record)];
+    if let Some(entry) = state.entry(entry_id) {
+        let entry = receipt(state, entry);
+        choices.push(Choice::new(
+            Condition::EntryAmountDiffers { entry },
+            replace(),
+        ));
+    }
+    if state.sums().to_refund > 0 {
+        choices.extend(refund_by_books(state, entry_id));
+    }
+    let amount = state.open_minor().unsigned_abs();
+    if amount > 0 {
+        choices.push(Choice::new(Condition::StillOwed { amount }, replace()));
+    }
+    let warning = (amount > 0).then_some(Warning::GivesUpRest { amount });
+    choices.push(Choice::otherwise(confirm(state, entry_id, Confirmation::Belongs)).warn(warning));
+    choices
+}
+
+/// If the confirmed payment is too much, its refund is the next question.
+pub(super) fn other_payer(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
+    let payment = step.entry_id();
+    let payer = state
+        .entry(payment)
+        .and_then(|entry| entry.provider_customer.as_ref());
+    let is_for_customer = Condition::PaidForCustomer {
+        payment: payment.to_owned(),
+        payer: payer.map(ToString::to_string).unwrap_or_default(),
+        customer: state.customer_id().to_owned(),
+    };
+    // The payment has never counted, and pays another debt.
+    let strike = Action::Strike {
+        invoice: id(state),
+        entry: payment.to_owned(),
+        is_harmless: true,
+    };
+    vec![
+        Choice::new(
+            is_for_customer,
+            confirm(state, payment, Confirmation::Belongs),
+        ),
+        Choice::otherwise(strike).warn([Warning::DebtStaysOwed]),
+    ]
+}
+
+/// The step's amount is what the invoice `to` lacks.
+fn split(from: &str, step: &StepFacts, to: &str, then_call: bool) -> Choice {
+    Choice::otherwise(Action::Split {
+        invoice: from.to_owned(),
+        payment: step.entry_id().to_owned(),
+        to: to.to_owned(),
+        amount: match step.amount {
+            0 => Amount::FromBooks,
+            lacking => Amount::AtMost(lacking),
+        },
+        then_call,
+    })
+}
+
+pub(super) fn may_pay_other(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
+    // Otherwise the other invoice would be PAID by money that has never come.
+    let mut choices = strike_repeats(state, step.entry_id());
+    choices.push(split(
+        state.invoice_id(),
+        step,
+        step.other_invoice_id(),
+        false,
+    ));
+    choices
+}
+
+pub(super) fn may_be_paid_by_other(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
+    let holder = step.other_invoice_id();
+    // Only the payment's own invoice shows whether it repeats another entry.
+    if state.has_own_charges() {
+        let invoice = holder.to_owned();
+        return vec![Choice::otherwise(Action::AnswerOther { invoice })];
+    }
+    let then_call = state.owner == Some(Owner::Api);
+    vec![split(holder, step, state.invoice_id(), then_call)]
+}

@@ -1,0 +1,64 @@
+//! Decides the answers to an invoice's question. Pure, and without words. `billingctl`, the web UI
+//! and the simulated operator all follow [`choices`], and decide nothing about a question themselves.
+//!
+//! A person takes the first choice whose condition is true, and then reads the invoice again. So a
+//! check that prevents a loss comes before the answer that it guards. For example, "the entry is
+//! not for this invoice" comes before its refund, and the refund before the confirmation that would
+//! keep the money.
+
+mod attempts;
+pub(crate) mod common;
+mod debts;
+mod entries;
+mod refunds;
+mod rows;
+mod vocabulary;
+
+pub use vocabulary::{
+    Action, Amount, Choice, Condition, Confirmation, Event, Receipt, ReceiptName, RefundRoute,
+    Statement, Warning,
+};
+
+use crate::cause::Cause;
+use crate::facts::InvoiceFacts;
+
+/// Returns the answers to the invoice's question, in the order in which a person checks them. The
+/// last one has [`Condition::Always`]. Empty: the invoice asks no question.
+pub fn choices(state: &InvoiceFacts) -> Vec<Choice> {
+    let Some((cause, step)) = state.question() else {
+        return Vec::new();
+    };
+    let invoice = state.invoice_id();
+    let other = step.other_invoice_id();
+    match cause {
+        Cause::Unanswered => attempts::unanswered(state),
+        Cause::Unreported => attempts::unreported(state),
+        Cause::NothingLeft => attempts::nothing_left(state),
+        Cause::Overpaid | Cause::ReportedTooMuch => refunds::overpaid(state, &step),
+        Cause::SurplusReport => refunds::surplus_report(state, &step),
+        Cause::OverpaidInDispute => vec![Choice::otherwise(refunds::await_dispute(state, &step))],
+        Cause::PaidBeforeCancellation => refunds::paid_before_cancellation(state, &step),
+        Cause::RefundUnexplained => refunds::unexplained(state, &step),
+        Cause::UnexpectedEntry => entries::unexpected(state, &step),
+        Cause::UnexpectedReport => entries::unexpected_report(state, &step),
+        Cause::OtherPayer => entries::other_payer(state, &step),
+        Cause::MayPayOther => entries::may_pay_other(state, &step),
+        Cause::MayBePaidByOther => entries::may_be_paid_by_other(state, &step),
+        Cause::NoDebt | Cause::LostInvoice => debts::unstated(state),
+        Cause::MaybeSubtracted => debts::maybe_subtracted(state, &step),
+        Cause::AboveDebt => debts::above_debt(state, &step),
+        Cause::Gap => debts::gap(state, &step),
+        Cause::LostChange => debts::lost_change(state, &step),
+        Cause::SumsChanged => debts::sums_changed(state),
+        Cause::RepeatsDiffer => debts::repeats_differ(state, &step),
+        Cause::PaymentMayBeCounted => rows::payment_may_be_counted(state, &step),
+        Cause::DisputeMayBeCounted => rows::dispute_may_be_counted(state, &step),
+        Cause::RowRaised => rows::raised(state, &step),
+        Cause::VoidRow => rows::void_row(invoice, other),
+        Cause::MayBeCopy => rows::void_row(other, invoice),
+        Cause::Unknown => {
+            let invoice = invoice.to_owned();
+            vec![Choice::otherwise(Action::UseNewerVersion { invoice })]
+        }
+    }
+}

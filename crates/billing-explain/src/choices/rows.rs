@@ -1,0 +1,119 @@
+//! The answers about what a row of the merchant's table means.
+//!
+//! An answer about a row's amount holds for the amount that billingd has last read. After a person
+//! has changed the row, it must wait for a worker. For example, the person books 30 on a row of 80.
+//! "The row has the 30 deducted" would then make billingd charge 80.
+
+use billing_proto::balance::row_counting;
+
+use super::common::{cancel_if_given_up, confirm, id, recorded, strike_if_misplaced};
+use super::refunds::refund_by_books;
+use super::vocabulary::{Action, Choice, Condition, Confirmation, Event, Warning};
+use crate::facts::{InvoiceFacts, StepFacts};
+
+fn book_if_lacking(state: &InvoiceFacts, entry: &str) -> Choice {
+    let book = Action::BookInTable {
+        invoice: id(state),
+        entry: entry.to_owned(),
+    };
+    let entry = entry.to_owned();
+    Choice::new(Condition::RowLacks { entry }, book)
+}
+
+pub(super) fn payment_may_be_counted(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
+    let payment = step.entry_id();
+    let mut choices = vec![strike_if_misplaced(state, payment)];
+    if state.row_closed {
+        // A confirmation would give up the money that a bank has taken back.
+        if state.sums().disputed > 0 {
+            let reopen = Action::ReopenRow { invoice: id(state) };
+            choices.push(Choice::new(Condition::AnythingOwed, reopen));
+        }
+        choices.extend(refund_by_books(state, payment));
+        choices.push(Choice::otherwise(confirm(
+            state,
+            payment,
+            Confirmation::Belongs,
+        )));
+        return choices;
+    }
+    choices.push(book_if_lacking(state, payment));
+    if row_counting(state.message(), payment).is_ok() {
+        let counts = Condition::RowCounts {
+            payment: payment.to_owned(),
+            open: state.row_open,
+        };
+        let count = Action::CountPayment {
+            invoice: id(state),
+            payment: payment.to_owned(),
+        };
+        choices.push(Choice::new(counts, count));
+    }
+    choices.push(Choice::otherwise(Action::ListInTable {
+        invoice: id(state),
+        payment: payment.to_owned(),
+    }));
+    choices
+}
+
+pub(super) fn dispute_may_be_counted(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
+    let book = book_if_lacking(state, step.entry_id());
+    let requeue = Action::Requeue { invoice: id(state) };
+    let open = match (state.row_closed, state.row_open) {
+        (true, _) => 0,
+        // A node before 0.4 does not say what the row has shown.
+        (false, 0) => return vec![book, Choice::otherwise(requeue)],
+        (false, open) => open,
+    };
+    let warning = state.row_closed.then_some(Warning::ChargesNothing);
+    vec![
+        book,
+        Choice::new(Condition::RowShows { open }, requeue).warn(warning),
+        Choice::otherwise(Action::Wait(Event::RowRead)),
+    ]
+}
+
+pub(super) fn raised(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
+    let mut choices = Vec::new();
+    // A lost payment also raises a row. Once the ledger knows of it, no question is left.
+    if !state.payments.is_empty() {
+        let recorded = recorded(state);
+        let record = Action::RecordLoss { invoice: id(state) };
+        choices.push(Choice::new(Condition::LossUnrecorded { recorded }, record));
+    }
+    let amount = step.amount;
+    let accept = Action::AcceptRise {
+        invoice: id(state),
+        amount,
+    };
+    choices.push(Choice::new(Condition::BooksAskFor { amount }, accept));
+    if state.row_closed {
+        choices.extend(refund_by_books(state, ""));
+    } else if state.open_minor() > 0 {
+        choices.push(cancel_if_given_up(state));
+    }
+    choices.push(Choice::otherwise(Action::CorrectRow { invoice: id(state) }));
+    choices
+}
+
+pub(super) fn void_row(void: &str, copy: &str) -> Vec<Choice> {
+    let void = || void.to_owned();
+    let copy = || copy.to_owned();
+    vec![
+        Choice::new(
+            Condition::CopyReplaces {
+                void: void(),
+                copy: copy(),
+            },
+            Action::MoveMoney {
+                void: void(),
+                copy: copy(),
+            },
+        ),
+        Choice::new(
+            Condition::MoneyGoesBack { void: void() },
+            Action::RefundVoidRow { void: void() },
+        ),
+        Choice::otherwise(Action::ArchiveVoidRow { void: void() }),
+    ]
+}

@@ -1,0 +1,420 @@
+//! The types of a choice. Each amount is in minor units of the invoice's currency, unless its type
+//! has a currency. Ids are as the ledger has them.
+
+use crate::facts::RuleChangeFacts;
+
+/// One answer to an invoice's question.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Choice {
+    /// The choice is right if this is true, and the condition of no earlier choice is.
+    pub when: Condition,
+    pub action: Action,
+    pub warnings: Vec<Warning>,
+}
+
+/// A statement about the world outside billingd, which a person can look up: in the merchant's
+/// books, in the table, at the bank or at the provider. It is about the invoice that asks, unless it
+/// names another.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Condition {
+    /// True. The last choice of each question has it, and no other.
+    Always,
+
+    /// The provider has a successful payment under this idempotency key.
+    AttemptCharged { key: String },
+    /// The provider is still processing a payment under the open attempt's key, or a request with
+    /// that key can still reach it. That is so for `for_ms` at least.
+    AttemptMaySucceed { for_ms: u64 },
+    /// The application's provider has a payment for the invoice that is none of `recorded`, under
+    /// any idempotency key or none.
+    PaymentUnrecorded { recorded: Vec<Receipt> },
+    /// The holder of the permission was running at some time in the `in_flight_ms` before the
+    /// person searched the provider's records, or `for_ms` is not over yet.
+    HolderMaySend {
+        holder: String,
+        in_flight_ms: u64,
+        for_ms: u64,
+    },
+    /// The provider's payment or object has paid the invoice, or still can.
+    PaymentMayPay { payment: String },
+    /// Stripe shows an open dispute of one of the invoice's payments.
+    DisputeOpen,
+    /// A bank has taken back a payment or a part of it, and that loss is none of `recorded`.
+    LossUnrecorded { recorded: Vec<String> },
+
+    /// The entry is not for this invoice: it is for another debt, or it never happened. A payment
+    /// that was made for this invoice, and is too much, is for this invoice.
+    EntryNotForInvoice { entry: String },
+    /// The provider's customer `payer` has made the payment for this invoice of `customer`.
+    PaidForCustomer {
+        payment: String,
+        payer: String,
+        customer: String,
+    },
+    /// The bank or the provider shows the entry with another amount than it is recorded with, or
+    /// does not show it. For an entry that never happened, `EntryNotForInvoice` comes first
+    /// wherever the action is a correction.
+    EntryAmountDiffers { entry: Receipt },
+    /// The entry is no money of its own: it was never paid, or it is one of `others` under another
+    /// name.
+    NoSeparateMoney {
+        entry: Receipt,
+        others: Vec<Receipt>,
+    },
+    /// The books have a transfer or a credit note for the invoice that is none of `recorded`. With
+    /// `open`, they also show less than that amount as unpaid. So a transfer that a row's open
+    /// amount has deducted already is not missing.
+    EntriesMissing {
+        recorded: Vec<String>,
+        open: Option<u64>,
+    },
+
+    /// By the books, the customer has paid more than is owed, after all refunds and lost disputes.
+    PaidTooMuch,
+    /// The books show at least this amount as unpaid, beyond any payment that is still running.
+    StillOwed { amount: u64 },
+    /// The books show some amount as unpaid.
+    AnythingOwed,
+    /// By the books, the whole debt before any payment or credit note is not `stated`.
+    DebtDiffers { stated: u64 },
+    /// The merchant has cancelled the invoice, or given up its unpaid rest.
+    DebtCancelled,
+    /// An application still asks for the debt. With `or_open_row`, an open row in the table is
+    /// enough.
+    DebtHasOwner { or_open_row: bool },
+    /// The cancellation gave up only what was unpaid: the books count the payment, or a part of it,
+    /// as owed.
+    CancelledOnlyRest { payment: String },
+    /// This much of the refund was a gift, and has not returned an overpayment.
+    WasGift { refund: String, amount: u64 },
+    /// The books do not agree with the new sums. `None`: the node has not sent them.
+    SumsDiffer { change: Option<RuleChangeFacts> },
+    /// One of the calls that got this payment as its answer was for another debt, and that debt has
+    /// no invoice id of its own yet.
+    CallWasForOtherDebt { payment: String },
+
+    /// The table has not booked this payment or dispute. For a payment, it is also true if the table
+    /// has not booked a loss of any of the invoice's payments.
+    RowLacks { entry: String },
+    /// The row's open amount is `open` now, as billingd has last read it. 0: the row is closed.
+    RowShows { open: u64 },
+    /// The table has no query `payments`. The row's open amount is `open` now and has the payment
+    /// deducted, so the customer still owes all of `open`.
+    RowCounts { payment: String, open: u64 },
+    /// The row's higher amount is right by the books, as after a late fee. It is the row's open
+    /// amount, so it may include a payment that the table has not booked yet.
+    BooksAskFor { amount: u64 },
+    /// The invoice `copy` replaces `void`, still lacks money, and its amount does not have the money
+    /// of `void` deducted.
+    CopyReplaces { void: String, copy: String },
+    /// Nothing is owed for the void invoice, and the customer gets its money back.
+    MoneyGoesBack { void: String },
+}
+
+/// A recorded payment or transfer, with all by which a person finds it at the provider or bank.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Receipt {
+    pub id: String,
+    /// In minor units of `currency`. 0: it was never reported.
+    pub amount: u64,
+    pub currency: String,
+    pub name: ReceiptName,
+}
+
+/// What the id of a [`Receipt`] is.
+#[derive(Clone, Debug, PartialEq)]
+pub enum ReceiptName {
+    /// The provider's id, or a person's reference.
+    Reference,
+    /// The key of its attempt, because the application has reported no id.
+    Key,
+    /// As `Key`, and a later report has named this id of the provider.
+    KeyOf(String),
+}
+
+/// How much an action moves.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Amount {
+    /// billingd advises exactly this amount.
+    Exact(u64),
+    /// The person takes the amount from the books, and no more than this.
+    AtMost(u64),
+    /// The person takes the amount from the books, and billingd knows no bound in the invoice's
+    /// currency.
+    FromBooks,
+}
+
+/// What a person does. Afterwards, the person reads the invoice's choices again.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Action {
+    /// Records the payment that the provider shows as the result of the attempt.
+    ResolveCharged {
+        invoice: String,
+        key: String,
+    },
+    /// Ends the attempt without a payment.
+    ResolveNotCharged {
+        invoice: String,
+        key: String,
+    },
+    /// Lets billingd collect the invoice again. After a question about a dispute, it says that the
+    /// row's amount includes the dispute.
+    Requeue {
+        invoice: String,
+    },
+    Cancel {
+        invoice: String,
+    },
+
+    /// Confirms a recorded entry. The three purposes are one call, `ResolveCharge`.
+    Confirm {
+        invoice: String,
+        entry: String,
+        purpose: Confirmation,
+    },
+    /// Takes the entry out of the balance, which moves no money.
+    Strike {
+        invoice: String,
+        entry: String,
+        /// False for a payment that has moved money. If that is struck by mistake, a retry takes
+        /// the money again, so the person gets no command to copy.
+        is_harmless: bool,
+    },
+    /// Gives a typed entry the amount that the bank shows.
+    CorrectEntry {
+        invoice: String,
+        entry: String,
+    },
+    /// Strikes the entry, and records what was really paid, if anything, under a new reference.
+    ReplaceEntry {
+        invoice: String,
+        entry: String,
+    },
+    /// Records each payment that is missing as a transfer, with its amount from the books.
+    RecordTransfers {
+        invoice: String,
+    },
+    /// Records each transfer and credit note that is missing, with its amount from the books.
+    RecordEntries {
+        invoice: String,
+    },
+    /// Gives money of this payment back. Unless the amount is exact, it is what the customer has
+    /// paid too much by the books.
+    Refund {
+        invoice: String,
+        payment: String,
+        amount: Amount,
+        route: RefundRoute,
+    },
+    /// Gives the part of `invoice`'s payment that is meant for the invoice `to` to that invoice. The
+    /// part may be 0.
+    Split {
+        invoice: String,
+        payment: String,
+        to: String,
+        amount: Amount,
+        /// If a rest is then due on `to`, its application must repeat its charge call.
+        then_call: bool,
+    },
+    /// Says what a refund was for.
+    ExplainRefund {
+        invoice: String,
+        refund: String,
+        was_gift: bool,
+    },
+    /// Says that exactly this amount is still owed.
+    ConfirmDue {
+        invoice: String,
+        amount: u64,
+        /// The application must then repeat its charge call.
+        then_call: bool,
+    },
+    /// Accepts exactly this amount of the row.
+    AcceptRise {
+        invoice: String,
+        amount: u64,
+    },
+    /// Accepts the sums of an upgrade.
+    AcceptNewSums {
+        invoice: String,
+    },
+    /// Says that a job's calls with other metadata are checked.
+    AcceptRepeats {
+        invoice: String,
+    },
+    /// Says that the row's open amount has the payment deducted.
+    CountPayment {
+        invoice: String,
+        payment: String,
+    },
+    /// Moves the money of a void row to its copy.
+    MoveMoney {
+        void: String,
+        copy: String,
+    },
+    /// Makes the money of a void row an overpayment. Its refund is the next question.
+    RefundVoidRow {
+        void: String,
+    },
+    /// Says that a void row keeps its money.
+    ArchiveVoidRow {
+        void: String,
+    },
+
+    /// States the debt for the first time, with its whole amount from the books.
+    Submit {
+        invoice: String,
+    },
+    /// Cancels the id, and then submits it with its whole amount from the books. Its entries then
+    /// count, and nothing is charged.
+    SubmitCancelled {
+        invoice: String,
+    },
+    /// States the whole debt again as the books have it, even if it is the same.
+    StateDebt {
+        invoice: String,
+        by: Statement,
+    },
+    /// Lets the application repeat its call, or a worker read the open row.
+    LetOwnerState {
+        invoice: String,
+    },
+
+    /// Books the payment or dispute in the table, and each loss that the table lacks.
+    BookInTable {
+        invoice: String,
+        entry: String,
+    },
+    /// Lets the query `payments` list the payment under this id, if the table has that query, and
+    /// waits until a worker has read the row.
+    ListInTable {
+        invoice: String,
+        payment: String,
+    },
+    /// Opens the row again with the amount that is still owed, by booking its losses.
+    ReopenRow {
+        invoice: String,
+    },
+    /// Gives the row the amount of the books.
+    CorrectRow {
+        invoice: String,
+    },
+    /// Records the loss: `reconcile --fix` for a dispute at Stripe, a strike for a transfer.
+    RecordLoss {
+        invoice: String,
+    },
+    /// Runs `billing-worker reconcile --fix`, which records a payment once it has succeeded.
+    Reconcile,
+    /// Records the entries that are missing, and undoes the wrong ones.
+    MendEntries {
+        invoice: String,
+    },
+    /// Charges the other debt under an invoice id of its own.
+    ChargeUnderOwnId,
+    /// Answers the question of this other invoice first.
+    AnswerOther {
+        invoice: String,
+    },
+    /// Does nothing until this has happened.
+    Wait(Event),
+    /// Reads the invoice with the programs of the cluster's version.
+    UseNewerVersion {
+        invoice: String,
+    },
+}
+
+/// What the confirmation of an entry says.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Confirmation {
+    /// The entry is for this invoice.
+    Belongs,
+    /// The merchant keeps all that was paid, although it is more than the debt.
+    KeepsOverpayment,
+    /// The merchant keeps a payment from before the cancellation.
+    KeepsPayment,
+}
+
+/// How money goes back, and how the ledger learns of that.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum RefundRoute {
+    /// The person refunds at Stripe. A webhook or a reconciliation records that.
+    AtStripe,
+    /// The person pays the money back, and records the refund.
+    ByHand,
+    /// The node knows no refunds. The person refunds the whole payment, and strikes it.
+    ThenStrike,
+}
+
+/// Who states a debt again, and how.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Statement {
+    /// The application sends a `PUT` with this revision.
+    Put { revision: u32 },
+    /// An operator submits the invoice of this customer with `--correct-attempted`.
+    Submit { customer: String },
+    /// The merchant corrects the row.
+    Row,
+}
+
+/// What a person waits for.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Event {
+    /// The bank decides a dispute.
+    DisputeDecided {
+        /// `None`: the ledger does not know of it yet.
+        dispute: Option<String>,
+        /// No worker reads the provider, so the program that has reported the dispute must also
+        /// report the decision.
+        needs_report: bool,
+    },
+    /// The open attempt can no longer succeed. The person then searches the provider again.
+    AttemptEnded,
+    /// The holder of the permission has been stopped for long enough. The person stops it, and then
+    /// searches the provider again.
+    HolderStopped,
+    /// A worker reads the row's new amount.
+    RowRead,
+}
+
+/// What a person must know before the action. No warning asks for a further action on this invoice.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Warning {
+    /// The attempt is a bank debit, which the provider shows for days before it fails.
+    DebitCanFail,
+    /// The application may have sent the charge without this key, and for another amount.
+    OwnCharge { holder: String, key: String },
+    /// The customer's bank can still return this debit. `is_refunded`: the refund is of that debit.
+    DebitCanReturn { debit: String, is_refunded: bool },
+    /// A bank has refused a debit, and may allow no further one.
+    DebitRefused,
+    /// The confirmation closes the invoice, although this amount is unpaid.
+    GivesUpRest { amount: u64 },
+    /// The struck entry must be recorded on the invoice that it is for, if there is one.
+    RecordElsewhere,
+    /// The money stays with its payer's own debt, and this whole debt stays owed.
+    DebtStaysOwed,
+    /// The row is closed, so the action starts no charge.
+    ChargesNothing,
+    /// If the restore has lost a correction of the customer, that must be repeated first.
+    CustomerMayDiffer,
+}
+
+impl Choice {
+    pub(super) fn new(when: Condition, action: Action) -> Choice {
+        Choice {
+            when,
+            action,
+            warnings: Vec::new(),
+        }
+    }
+
+    /// Builds the last choice of a question.
+    pub(super) fn otherwise(action: Action) -> Choice {
+        Choice::new(Condition::Always, action)
+    }
+
+    pub(super) fn warn(mut self, warnings: impl IntoIterator<Item = Warning>) -> Choice {
+        self.warnings.extend(warnings);
+        self
+    }
+}
