@@ -147,7 +147,7 @@ fn follow(cluster: &Cluster, id: &str, cue: &str, status: &str) -> Result<()> {
 
 /// Waits until "not charged" needs only its confirmation, and answers the question in a terminal.
 async fn answer_not_charged(cluster: &Cluster, id: &str, answer: &str) -> Result<Finished> {
-    let line = advised(cluster, id, "if there is still none")?;
+    let line = advised(cluster, id, "search again; otherwise")?;
     let is_asked = async || {
         let refused = shell(cluster, &line)?;
         Ok(refused.expect(1, &["app/1", "in a terminal"]).is_ok())
@@ -185,7 +185,7 @@ async fn an_unknown_outcome_ends_with_one_payment() -> Result<()> {
     let json = ["\"own_charge\": {", "\"holder\": \"app/1\""];
     billingctl(&cluster, "invoice get lost -o json", 0, &json).await?;
 
-    let charged = advised(&cluster, "found", "if there is one")?;
+    let charged = advised(&cluster, "found", "under any key or none")?;
     shell(&cluster, &charged.replace("PAYMENT_ID", "pay_0"))?.expect(0, &["PAID"])?;
     let declined = answer_not_charged(&cluster, "lost", "n").await?;
     declined.expect(1, &["app/1 was permitted", "not confirmed"])?;
@@ -212,8 +212,8 @@ async fn no_refund_is_advised_before_the_question_about_separate_money() -> Resu
     let app = Application::default();
     // An id such as `pi_2` must not send the operator to Stripe.
     for (id, second, cue) in [
-        ("renamed", "ch_1", "one payment under two names"),
-        ("twice", "pi_2", "otherwise refund 80.00 EUR"),
+        ("renamed", "ch_1", "or was never paid"),
+        ("twice", "pi_2", "refund 80.00 EUR of"),
     ] {
         app.charge(&cluster, id, Fate::Charged).await?;
         let key = format!("local.1.{id}");
@@ -224,8 +224,8 @@ async fn no_refund_is_advised_before_the_question_about_separate_money() -> Resu
     app.charge(&cluster, "keyed", Fate::ChargedWithoutId)
         .await?;
     let paid = "invoice paid keyed --reference pay_2 --amount 80.00";
-    billingctl(&cluster, paid, 0, &["REVIEW", "really separate money"]).await?;
-    follow(&cluster, "keyed", "one payment under two names", "PAID")?;
+    billingctl(&cluster, paid, 0, &["REVIEW", "only repeats"]).await?;
+    follow(&cluster, "keyed", "or was never paid", "PAID")?;
 
     // The provider has taken 70 of 80, and the operator wants the rest.
     let short = |_| async {
@@ -238,7 +238,7 @@ async fn no_refund_is_advised_before_the_question_about_separate_money() -> Resu
     cluster.client.charge_once(&charge, "app/1", short).await?;
     ensure!(explain(&cluster, "short")?.contains("gives up the other 10.00 EUR"));
     let paid = advised(&cluster, "short", "under a new reference")?;
-    follow(&cluster, "short", "collect the rest", "FAILED")?;
+    follow(&cluster, "short", "10.00 EUR is still owed", "FAILED")?;
     shell(&cluster, &paid.replace("AMOUNT", "70.00"))?.expect(0, &["10.00 EUR"])?;
     follow(&cluster, "short", "For the operator: ", "PENDING")?;
     let rest = charge.amount_minor(1_000);
@@ -291,9 +291,9 @@ async fn an_attempt_with_keys_is_continued_and_a_cancellation_waits_for_it() -> 
     ensure!(explain(&cluster, "inv")?.contains("with the same key"));
     let cancel = "invoice cancel inv --reason void";
     billingctl(&cluster, cancel, 3, &["waits for that outcome"]).await?;
-    let charged = advised(&cluster, "inv", "if there is one")?;
+    let charged = advised(&cluster, "inv", "under any key or none")?;
     shell(&cluster, &charged.replace("PAYMENT_ID", "pay_0"))?.expect(0, &["REVIEW"])?;
-    follow(&cluster, "inv", "otherwise refund 80.00 EUR", "CANCELLED")?;
+    follow(&cluster, "inv", "refund 80.00 EUR of", "CANCELLED")?;
     cluster.stop().await
 }
 
@@ -387,7 +387,7 @@ async fn the_steps_after_a_restore_charge_each_invoice_once() -> Result<()> {
     // The seeming overpayment has stopped the customer's other invoices, and must pay none of them.
     let share = advised(&cluster, "never", "may only repeat")?;
     assert_eq!(share, "billingctl invoice explain old-keyed");
-    follow(&cluster, "old-keyed", "one payment under two names", "PAID")?;
+    follow(&cluster, "old-keyed", "or was never paid", "PAID")?;
     let confirmed = answer_not_charged(&cluster, "open-unpaid", "y").await?;
     confirmed.expect(0, &["PENDING"])?;
     for id in ["never", "new-never", "void"] {

@@ -444,6 +444,43 @@ fn nothing_in_the_ledger_avoids_its_determinism_lints() -> anyhow::Result<()> {
     report(&wrong)
 }
 
+/// A sentence changes its words sooner or later. A fact that decides something needs a field.
+#[test]
+fn only_one_file_takes_a_note_or_a_reason_apart() -> anyhow::Result<()> {
+    let texts = ["note", "reason", "detail"];
+    let methods = [
+        "contains",
+        "starts_with",
+        "ends_with",
+        "strip_",
+        "split",
+        "rsplit",
+        "find",
+    ];
+    let mut wrong = Vec::new();
+    for name in [
+        "billing-explain",
+        "billing-page",
+        "billing-worker",
+        "billingctl",
+    ] {
+        for (path, text) in sources(format!("crates/{name}/src"))? {
+            if is_test_file(&path) || path.ends_with("billing-explain/src/prose.rs") {
+                continue;
+            }
+            let code: String = product_code(&text).split_whitespace().collect();
+            let calls = texts
+                .iter()
+                .flat_map(|text| methods.map(|method| format!(".{text}.{method}")));
+            for call in calls.filter(|call| code.contains(call)) {
+                let path = path.display();
+                wrong.push(format!("{path} has `{call}`: send that fact as a field"));
+            }
+        }
+    }
+    report(&wrong)
+}
+
 #[test]
 fn restricted_words_stay_in_their_crates() -> anyhow::Result<()> {
     let mut wrong = Vec::new();

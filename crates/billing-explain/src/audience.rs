@@ -1,16 +1,11 @@
 //! Adapts a text that a program has written, such as a worker's reason, to its reader.
 
+use billing_proto::v1::UnpaidCause;
+
+use crate::prose::is_technical;
 use crate::text::with_customer_names;
 
-/// The words for billingd's own machinery, in the singular.
-const TECHNICAL_WORDS: [&str; 6] = [
-    "attempt",
-    "billingctl",
-    "cluster",
-    "lease",
-    "revision",
-    "worker",
-];
+const FOR_OPERATOR: &str = "a technical problem, for an operator to check";
 
 /// Who reads a sentence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,29 +17,45 @@ pub enum Audience {
 }
 
 impl Audience {
-    /// Returns a worker's reason with each percent-encoded customer id as its name. A clerk gets a
-    /// general phrase in place of a reason that [is technical](is_technical).
+    /// Names an entry in a sentence. Its id may be a customer's text from a bank statement, and must
+    /// not read as advice. So it is quoted, unless an operator reads it and it is one word.
+    pub(crate) fn reference(self, id: &str) -> String {
+        if self == Audience::Operator && !id.contains(' ') {
+            id.to_owned()
+        } else {
+            format!("\"{id}\"")
+        }
+    }
+
+    /// Returns why an invoice is unpaid. An operator gets the worker's reason. A clerk gets a phrase
+    /// for the cause, unless only the reason tells what it is.
+    pub fn unpaid_reason(self, cause: UnpaidCause, reason: &str) -> String {
+        match clerk_phrase(cause) {
+            Some(phrase) if self == Audience::Clerk => phrase.to_owned(),
+            Some(_) | None => self.reason(reason),
+        }
+    }
+
+    /// Returns a reason whose cause is not known, as in an audit record, with each percent-encoded
+    /// customer id as its name. A clerk gets a general phrase in place of a technical reason.
     pub fn reason(self, reason: &str) -> String {
         if self == Audience::Clerk && is_technical(reason) {
-            return "a technical problem, for an operator to check".to_owned();
+            return FOR_OPERATOR.to_owned();
         }
         with_customer_names(reason)
     }
 }
 
-/// Whether a text names a command-line flag or a part of billingd's machinery.
-pub fn is_technical(text: &str) -> bool {
-    let is_technical_word = |word: &str| {
-        let singular = word.strip_suffix('s').unwrap_or(word);
-        TECHNICAL_WORDS.contains(&singular)
-    };
-    // A customer id such as `City%20Lease%20Ltd` is one word.
-    let lower_case = text.to_lowercase();
-    let mut words = lower_case
-        .split_whitespace()
-        .map(|word| word.trim_end_matches("'s"))
-        .map(|word| word.trim_matches(|c: char| !c.is_alphabetic()));
-    text.contains(" --") || text.contains("billing-worker") || words.any(is_technical_word)
+fn clerk_phrase(cause: UnpaidCause) -> Option<&'static str> {
+    Some(match cause {
+        UnpaidCause::NoMethod => "the customer has no payment method",
+        UnpaidCause::UnknownCustomer => "the provider does not know the customer",
+        UnpaidCause::MethodBlocked => "billingd no longer charges this payment method",
+        UnpaidCause::AmountRefused => "the provider refuses this amount or currency",
+        UnpaidCause::OtherPaymentRunning => "another payment may still pay the invoice",
+        UnpaidCause::AccountRefused | UnpaidCause::Temporary => FOR_OPERATOR,
+        _ => return None,
+    })
 }
 
 #[cfg(test)]
@@ -59,9 +70,14 @@ mod tests {
         );
         let technical = "the search has failed, and --skip-search charges without it";
         assert_eq!(Audience::Operator.reason(technical), technical);
-        assert!(!is_technical(&Audience::Clerk.reason(technical)));
-        assert!(is_technical("Workers stopped"));
-        assert!(!is_technical("please release it"));
-        assert!(!is_technical("customer City%20Lease%20Ltd has no card"));
+        assert_eq!(Audience::Clerk.reason(technical), FOR_OPERATOR);
+    }
+
+    #[test]
+    fn a_known_cause_decides_what_a_clerk_reads_whatever_the_words() {
+        let reason = "the worker finds no card";
+        let read = |audience: Audience| audience.unpaid_reason(UnpaidCause::NoMethod, reason);
+        assert_eq!(read(Audience::Clerk), "the customer has no payment method");
+        assert_eq!(read(Audience::Operator), reason);
     }
 }

@@ -164,7 +164,7 @@ impl InvoiceFacts {
     /// For example, if 50 are too much and the payment has 30 left, the amount is 30. The next step
     /// then names the other 20. Without a payment in the invoice's currency, returns the step's own
     /// entry and amount.
-    pub fn refund_for<'a>(&'a self, step: &'a StepFacts) -> (&'a str, i64) {
+    pub(crate) fn refund_for<'a>(&'a self, step: &'a StepFacts) -> (&'a str, i64) {
         let part = |entry: &EntryFacts| self.kept_minor(entry).min(step.amount.cast_signed());
         let receipts = self
             .receipts()
@@ -186,29 +186,26 @@ impl InvoiceFacts {
         sums.paid.cast_signed() - sums.refunded.cast_signed()
     }
 
-    /// Returns the overpayment that the merchant would keep by confirming this step's payment, if
-    /// that is only a part of the payment. For example, we charged 90 and the row asks for 2, so
-    /// that is 88.
-    pub fn partial_excess(&self, step: &StepFacts) -> Option<i64> {
-        let excess = self.net_paid_minor() - self.sums().owed.cast_signed();
-        (1..step.amount.cast_signed())
-            .contains(&excess)
-            .then_some(excess)
+    /// Returns the provider's id of the customer who has made this payment. Empty: not known.
+    pub fn payer_of(&self, payment: &str) -> &str {
+        let payer = self
+            .entry(payment)
+            .and_then(|entry| entry.provider_customer.as_ref());
+        payer.map_or("", |payer| payer.as_str())
     }
 
-    /// Returns the provider's id of the customer who has made this step's payment, if the step asks
-    /// whether that customer pays the invoice.
-    pub fn other_customer(&self, step: &StepFacts) -> Option<&str> {
-        let entry = self.entry(step.entry_id())?;
-        let customer = entry.provider_customer.as_ref()?;
-        (step.kind == NextStepKind::ConfirmOrStrike && entry.is_of_other_customer())
-            .then_some(customer.as_str())
+    /// Returns a debit that its bank can still return after a refund of the payment `refunded`. That
+    /// is the payment itself if it is a debit.
+    pub fn debit_at_risk(&self, refunded: &str) -> Option<&EntryFacts> {
+        self.receipts()
+            .filter(|receipt| receipt.is_debit)
+            .max_by_key(|debit| debit.id.as_str() == refunded)
     }
 
     /// Whether one of the payments was made at Stripe. A bank can still take that back, so a refund
     /// by hand must wait. For example, a card and a transfer have each paid 80. If the merchant
     /// returns the transfer and the bank then takes the card's 80, nothing is paid.
-    pub fn may_lose_payment(&self) -> bool {
+    pub(crate) fn may_lose_payment(&self) -> bool {
         self.receipts()
             .any(|receipt| self.is_at_stripe(receipt.id.as_str()))
     }
@@ -217,7 +214,7 @@ impl InvoiceFacts {
     /// overpayment is none. For example, after a deposit of 50 a job's first call asks for the
     /// other 30, or repeats that after a restore. True if an application has stated the debt once,
     /// the sum `owed` still equals it, and the invoice has a payment that billingd did not start.
-    pub fn may_be_rest(&self) -> bool {
+    pub(crate) fn may_be_rest(&self) -> bool {
         self.owner == Some(Owner::Api)
             && self.revision == 1
             && self.sums().owed.cast_signed() == self.amount_minor()
@@ -227,7 +224,7 @@ impl InvoiceFacts {
     /// Whether a seeming overpayment may be a late fee that no worker has seen. For example, a row
     /// of 80 rises to 85, and is paid and closed before the next scan. True if the closed row counts
     /// the invoice's only payment, and billingd did not start that payment.
-    pub fn may_be_unseen_fee(&self) -> bool {
+    pub(crate) fn may_be_unseen_fee(&self) -> bool {
         self.row_closed
             && self.payments.len() == 1
             && (self.receipts()).all(|receipt| !receipt.own && receipt.counted_by_source)
@@ -236,7 +233,7 @@ impl InvoiceFacts {
     /// Returns the newest transfer or credit note that counts. Only such an entry can have a
     /// mistyped invoice id, so only it is offered for a strike. If our payment of 80 were struck, a
     /// worker would take 80 again.
-    pub fn last_typed_entry(&self) -> Option<&EntryFacts> {
+    pub(crate) fn last_typed_entry(&self) -> Option<&EntryFacts> {
         let is_typed = |kind| matches!(kind, EntryKind::Transfer | EntryKind::CreditNote);
         self.standing_entries().rfind(|entry| is_typed(entry.kind))
     }

@@ -1,4 +1,4 @@
-//! Decides why an invoice waits for a person's answer. Pure, and without words: [`crate::story`]
+//! Decides why an invoice waits for a person's answer. Pure, and without words: [`crate::question`]
 //! has those, and [`crate::choices`] has the answers.
 
 use billing_core::NextStepKind;
@@ -30,8 +30,10 @@ pub enum Cause {
     SurplusReport,
     /// Another customer has made the payment.
     OtherPayer,
-    /// The row may or may not count the payment.
+    /// The open row may or may not count the payment.
     PaymentMayBeCounted,
+    /// The row is closed, and does not list the payment.
+    PaymentOnClosedRow,
     /// The row may or may not count the dispute.
     DisputeMayBeCounted,
     /// No entry covers a part of the debt that billingd's charge has left out.
@@ -94,6 +96,7 @@ fn cause(state: &InvoiceFacts, step: &StepFacts) -> Cause {
         NextStepKind::Refund => Cause::Overpaid,
         NextStepKind::AwaitDispute => Cause::OverpaidInDispute,
         NextStepKind::ConfirmOrStrike => cause_of_entry(state, step),
+        NextStepKind::ListPayment if state.row_closed => Cause::PaymentOnClosedRow,
         NextStepKind::ListPayment => Cause::PaymentMayBeCounted,
         NextStepKind::CheckDispute => Cause::DisputeMayBeCounted,
         NextStepKind::RecordLostEntries => Cause::Gap,

@@ -191,7 +191,7 @@ pub fn reason_sentence(audience: Audience, reason: PersonReason) -> &'static str
 }
 
 /// Says what a person does about any invoice with this reason. A clerk gets sentences. An operator
-/// gets a text that begins in lower case and has no full stop, like [`crate::advice`].
+/// gets a text that begins in lower case and has no full stop, like [`advice_for`].
 pub fn reason_step(audience: Audience, reason: PersonReason) -> &'static str {
     match audience {
         Audience::Clerk => words(reason).for_clerk,
@@ -595,7 +595,7 @@ fn awaits_other_payment(state: &InvoiceFacts) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::audience::is_technical;
+    use crate::prose::is_technical;
 
     /// An application's invoice that needs a person for this reason.
     fn needing(reason: PersonReason, status: InvoiceStatus) -> v1::InvoiceBalance {

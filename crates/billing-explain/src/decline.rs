@@ -1,10 +1,13 @@
 //! Tells the merchant why an invoice is unpaid, and what can still pay it. The provider's own
 //! message for a decline is written for the cardholder.
 
+use billing_core::DeclineCode;
 use billing_proto::v1::UnpaidCause;
 
+use crate::audience::Audience;
 use crate::facts::InvoiceFacts;
 use crate::invoice::is_by_bank;
+use crate::prose;
 
 /// What can pay an invoice after a decline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,9 +52,9 @@ fn meaning(code: &str) -> (&'static str, Remedy) {
     }
 }
 
-/// The code of the newest decline. The server sends it as the last part of the note.
+/// The code of the newest decline.
 pub fn last_decline(state: &InvoiceFacts) -> Option<&str> {
-    state.note.rsplit("; ").next()?.strip_prefix("declined: ")
+    state.decline_code.as_ref().map(DeclineCode::as_str)
 }
 
 /// Returns the code of the newest decline, if a bank gave it. None also if a payment was struck or
@@ -77,19 +80,27 @@ pub fn sentence(state: &InvoiceFacts) -> Option<String> {
     bank_decline(state).map(|code| format!("{} ({code}).", meaning(code).0))
 }
 
-/// Returns the invoice's `reason`, unless [`sentence`] says the same. Without a reason, returns the
-/// code of a decline for which there is no such sentence. The ledger does not store who wrote the
-/// reason. It counts as the same if it names the decline's code, as a worker does, or has the word
-/// "your", as the provider's message to the cardholder does.
-pub fn other_reason(state: &InvoiceFacts) -> Option<&str> {
-    let is_replaced = |reason: &str| {
-        let says_your = reason
-            .split(' ')
-            .any(|word| word.eq_ignore_ascii_case("your"));
-        bank_decline(state).is_some_and(|code| says_your || reason.contains(&format!("({code}")))
-    };
-    match state.reason.as_str() {
-        "" => last_decline(state).filter(|_| bank_decline(state).is_none()),
-        reason => Some(reason).filter(|reason| !is_replaced(reason)),
+/// Returns the invoice's `reason` for this reader, unless [`sentence`] says the same. Without a
+/// reason, returns the code of a decline for which there is no such sentence.
+pub fn other_reason(audience: Audience, state: &InvoiceFacts) -> Option<String> {
+    if state.reason.is_empty() {
+        let code = last_decline(state).filter(|_| bank_decline(state).is_none());
+        return code.map(str::to_owned);
     }
+    let cause = state.unpaid_cause();
+    // The ledger stores the cause with each reason, and forgets it at a retry.
+    let is_decline = |code| match cause {
+        // The reason is the application's own text.
+        _ if state.has_own_charges() => false,
+        UnpaidCause::Unspecified => prose::repeats_decline(&state.reason, code),
+        UnpaidCause::Declined
+        | UnpaidCause::LackOfFunds
+        | UnpaidCause::AuthenticationNeeded
+        | UnpaidCause::MethodCondemned => true,
+        _ => false,
+    };
+    if bank_decline(state).is_some_and(is_decline) {
+        return None;
+    }
+    Some(audience.unpaid_reason(cause, &state.reason))
 }

@@ -218,12 +218,8 @@ pub fn check_against_balance(state: &InvoiceFacts, action: &RecordAction) -> Res
         let amount = entry_amount(known);
         return Err(Mistake::Recorded { reference, amount });
     }
-    let uncovered = state.uncovered_minor();
-    let is_limited = new.kind() == EntryKind::CreditNote && !action.even_if_paid;
-    if is_limited && state.is_submitted() && new.amount_minor > uncovered {
-        let credit = state.amount_text(new.amount_minor);
-        let open = state.amount_text(uncovered);
-        return Err(Mistake::CreditAboveOpen { credit, open });
+    if new.kind() == EntryKind::CreditNote && !action.even_if_paid {
+        check_credit(state, new.amount_minor)?;
     }
     let refunded = state
         .receipts()
@@ -231,6 +227,17 @@ pub fn check_against_balance(state: &InvoiceFacts, action: &RecordAction) -> Res
     if refunded.is_some_and(|payment| state.kept_minor(payment) < new.amount_minor) {
         let payment = new.payment_id.clone();
         return Err(Mistake::RefundAboveKept { payment });
+    }
+    Ok(())
+}
+
+/// Refuses to lower a stated debt by more than is open, because money would then have to go back.
+pub fn check_credit(state: &InvoiceFacts, credit_minor: i64) -> Result<(), Mistake> {
+    let uncovered = state.uncovered_minor();
+    if state.is_submitted() && credit_minor > uncovered {
+        let credit = state.amount_text(credit_minor);
+        let open = state.amount_text(uncovered);
+        return Err(Mistake::CreditAboveOpen { credit, open });
     }
     Ok(())
 }

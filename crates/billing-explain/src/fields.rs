@@ -19,6 +19,7 @@ use crate::{
     invoice::{due, payments, terms},
     journal::{action_name, dispute_amount, grace_sentence, refund_reason},
     json::{self, Json, enum_name, object, status, time},
+    prose::has_only_decline,
     schedule::{next_attempt, next_attempt_in_ms},
     text::{customer_name, decimal, local, with_customer_names},
 };
@@ -404,7 +405,7 @@ impl InvoiceRow {
     pub fn reason(&self) -> &str {
         let state = &self.state;
         match (state.api_status(), state.reason.as_str()) {
-            (_, "") if state.note.starts_with("declined: ") => "",
+            (_, "") if has_only_decline(&state.note) => "",
             (InvoiceStatus::Review, _) | (_, "") => &state.note,
             (_, reason) => reason,
         }

@@ -2,10 +2,11 @@
 //! the wait after an undo, the actions that can be undone, and why money is to be refunded.
 
 use billing_core::{InvoiceStatus, Reference, StopReason};
-use billing_proto::v1::{self, ActionKind, EntryKind, UndoWarning};
+use billing_proto::v1::{ActionKind, EntryKind, UndoWarning};
 use jiff::tz::TimeZone;
 
 use crate::balance::kind_name;
+use crate::cause::Cause;
 use crate::facts::{ActionFacts, DisputeFacts, InvoiceFacts, RuleChangeFacts};
 use crate::text::{local, money, span};
 
@@ -110,29 +111,12 @@ pub fn grace_sentence(state: &InvoiceFacts, now_ms: u64, zone: &TimeZone) -> Opt
     })
 }
 
-/// Warns that a bank can still return a debit of this invoice, in lower case and without a full
-/// stop. `refunded` is the payment that is to be refunded. `None`: the invoice has no such debit.
-pub fn debit_warning(state: &InvoiceFacts, refunded: &str) -> Option<String> {
-    let debit = state
-        .receipts()
-        .filter(|receipt| receipt.is_debit)
-        .max_by_key(|debit| debit.id.as_str() == refunded)?;
-    let consequence = if debit.id.as_str() == refunded {
-        "even after its refund, and you would then lose the money twice"
-    } else {
-        "and the refunded amount would then be missing"
-    };
-    Some(format!(
-        "{} is a bank debit: the customer's bank can still return it, {consequence}",
-        debit.id
-    ))
-}
-
 /// Says why money is to be refunded, with the sums that lead to it. `None`: nothing is to be
 /// refunded, or another question comes first.
 pub fn refund_reason(state: &InvoiceFacts) -> Option<String> {
     let sums = state.sums();
-    if sums.to_refund == 0 || state.step()?.kind != v1::NextStepKind::Refund {
+    let is_asked = matches!(state.cause()?, Cause::Overpaid | Cause::ReportedTooMuch);
+    if sums.to_refund == 0 || !is_asked {
         return None;
     }
     let sum = |minor: u64| money(minor.into(), state.currency_code());
@@ -167,8 +151,8 @@ pub fn refund_reason(state: &InvoiceFacts) -> Option<String> {
 }
 
 /// Compares the sums before and after an upgrade, in lower case and without a full stop.
-pub fn rule_change_clause(state: &InvoiceFacts, change: &RuleChangeFacts) -> String {
-    let sum = |minor: u64| money(minor.into(), state.currency_code());
+pub fn rule_change_clause(currency: &str, change: &RuleChangeFacts) -> String {
+    let sum = |minor: u64| money(minor.into(), currency);
     let sums = |due, to_refund| match (due, to_refund) {
         (0, 0) => "nothing open or to refund".to_owned(),
         (due, 0) => format!("{} open", sum(due)),

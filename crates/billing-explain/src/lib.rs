@@ -1,7 +1,7 @@
 //! An invoice as programs and people see it: typed in [`facts`], as JSON and CSV in [`fields`], and
-//! in sentences in [`story`].
+//! in sentences in [`story`]. [`choices`] decides the answers to its question.
 
-mod advice;
+pub mod advice;
 pub mod attempt;
 pub mod audience;
 pub mod audit;
@@ -19,9 +19,12 @@ pub mod journal;
 pub mod json;
 pub mod movements;
 pub mod own_charge;
+pub mod prose;
+pub mod question;
 pub mod refusal;
 pub mod schedule;
+pub mod slips;
 pub mod story;
 pub mod text;
 
-pub use advice::{advice, advice_for, strike_advice};
+pub use advice::{advice_for, advice_for_step, strike_advice};

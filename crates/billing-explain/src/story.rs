@@ -3,20 +3,21 @@
 
 use billing_core::{
     ActionKind, AuditEvent, AuditRecord, CHAIN_START, EntryKind, FencingToken, Reference,
-    Resolution, ReviewReason, VoidRowAnswer,
+    Resolution, VoidRowAnswer,
 };
-use billing_proto::note::review_reason;
-use billing_proto::v1::{self, InvoiceStatus, NextStepKind};
+use billing_proto::v1::{self, InvoiceStatus};
 use jiff::tz::TimeZone;
 
 use crate::advice::advice_for;
 use crate::audience::Audience;
+use crate::cause::Cause;
 use crate::collection::{case_sentence, invoice_step};
 use crate::decline::{self, Remedy, last_decline};
 use crate::facts::InvoiceFacts;
 use crate::invoice::{due, is_by_bank};
-use crate::journal::{dispute_sentence, grace_sentence, refund_reason, rule_change_clause};
+use crate::journal::{dispute_sentence, grace_sentence, refund_reason};
 use crate::own_charge;
+use crate::question::{key_list, plain_reason, question};
 use crate::schedule::{next_charge, next_charge_sentence};
 use crate::text::{customer_name, local, local_stamp, money, quoted, span};
 
@@ -268,10 +269,9 @@ fn sentence(
         AuditEvent::Requeued { reason } => citing("The invoice was reopened for charging", reason),
         AuditEvent::RetriedNow { reason } => citing("The retry was brought forward", reason),
         AuditEvent::PutInReview { reason } => {
-            let reason = review_reason(reason);
             format!(
                 "The invoice was set aside for review: {}.",
-                plain_cause(&reason)
+                plain_reason(reason)
             )
         }
         AuditEvent::EntryRecorded {
@@ -452,7 +452,6 @@ pub fn summary(state: &InvoiceFacts) -> Vec<String> {
     sentences.push(status_sentence(Audience::Operator, state));
     sentences.extend(refund_reason(state));
     sentences.extend(balance_sentences(state));
-    sentences.extend(repeats_sentence(state));
     let disputes = state.open_disputes().iter();
     sentences.extend(disputes.map(|dispute| dispute_sentence(state, dispute)));
     if state.receipts().any(|entry| entry.test) {
@@ -471,7 +470,7 @@ pub fn status_sentence(audience: Audience, state: &InvoiceFacts) -> String {
                 0 => "It is not paid",
                 _ => "It is paid in part",
             };
-            let reason = decline::other_reason(state).map(|reason| audience.reason(reason));
+            let reason = decline::other_reason(audience, state);
             let mut sentences = vec![citing(unpaid, reason)];
             sentences.extend(decline::sentence(state));
             sentences.join(" ")
@@ -501,29 +500,9 @@ pub fn status_sentence(audience: Audience, state: &InvoiceFacts) -> String {
     }
 }
 
-/// Says in which metadata keys a job's calls differed from the payment that they got. None: the
-/// next step is another one.
-pub fn repeats_sentence(state: &InvoiceFacts) -> Option<String> {
-    let step = state.step()?;
-    (step.kind == NextStepKind::CheckRepeats).then(|| {
-        format!(
-            "A job's calls with other values of {} got payment {} as their answer, and collected \
-             nothing.",
-            key_list(&step.metadata_keys),
-            step.entry_id()
-        )
-    })
-}
-
-/// Lists metadata keys in quotes. They are an application's text, and must not read as advice.
-fn key_list(keys: &[impl std::fmt::Display]) -> String {
-    let keys: Vec<_> = keys.iter().map(|key| format!("\"{key}\"")).collect();
-    keys.join(", ")
-}
-
 /// Says why an invoice is WAITING. The status alone does not mean that money is on its way.
 pub fn waits_for(state: &InvoiceFacts) -> &'static str {
-    if state.awaits_debt() && state.entries.is_empty() && state.lost_change().is_some() {
+    if state.cause() == Some(Cause::LostInvoice) {
         "A restore has lost the invoice, so it must be submitted again."
     } else if state.awaits_debt() {
         "Its entries wait for the invoice."
@@ -531,80 +510,6 @@ pub fn waits_for(state: &InvoiceFacts) -> &'static str {
         "The customer has a payment form. No payment is known yet."
     } else {
         "The provider is processing the payment. That can take days."
-    }
-}
-
-/// Replaces the one cause of a review that the ledger words in its own terms. Released clients read
-/// those words in the invoice's note, so they stay there.
-fn plain_cause(cause: &str) -> &str {
-    if cause == ReviewReason::AttemptNotOpen.to_string() {
-        "a payment arrived that billingd did not expect"
-    } else {
-        cause
-    }
-}
-
-/// Says why an invoice is in REVIEW, beginning in lower case and with a full stop.
-pub fn question(state: &InvoiceFacts) -> String {
-    let step = state.step().unwrap_or_default();
-    let entry = step.entry_id();
-    let other = step.other_invoice_id();
-    let is_counted = "it is not known whether the open amount in your database counts";
-    let sum = state.amount_text(step.amount.cast_signed());
-    match step.kind {
-        NextStepKind::Refund if state.has_own_charges() => {
-            format!("the recorded payments are {sum} too much.")
-        }
-        NextStepKind::Refund if step.amount > 0 => format!(
-            "the customer has paid {} too much.",
-            state.amount_text(state.sums().to_refund.cast_signed())
-        ),
-        NextStepKind::ListPayment => format!("{is_counted} payment {entry}."),
-        NextStepKind::CheckDispute => format!("{is_counted} chargeback {entry}."),
-        NextStepKind::SplitPayment => format!("\"{entry}\" may also pay invoice {other}."),
-        NextStepKind::TakeShare => format!("\"{entry}\" of invoice {other} may pay it too."),
-        NextStepKind::KeepOrRefund => {
-            format!("\"{entry}\" was paid before the cancellation, but reported after it.")
-        }
-        NextStepKind::ExplainRefund => format!(
-            "it is not known whether {sum} of refund \"{entry}\" were a gift or returned an \
-             overpayment."
-        ),
-        NextStepKind::AwaitDispute => {
-            format!("the customer has paid {sum} too much, but the dispute {entry} is still open.")
-        }
-        NextStepKind::AcceptRise => {
-            format!("its amount in your database has risen to {sum}, perhaps by a late fee.")
-        }
-        NextStepKind::CheckLostChange => match state.lost_change() {
-            Some(change) => format!("a restore may have lost a change: {change}."),
-            None => "a restore may have lost a change.".to_owned(),
-        },
-        NextStepKind::DecideVoidRow => format!(
-            "it is void in your database but still has {sum}, and invoice {other} may replace it."
-        ),
-        NextStepKind::AwaitVoidRow => {
-            format!("it may replace invoice {other}, which is paid and now void in your database.")
-        }
-        NextStepKind::AcceptNewRules => match state.rule_change() {
-            Some(change) => format!(
-                "an upgrade has changed its sums: {}.",
-                rule_change_clause(state, change)
-            ),
-            None => "an upgrade has changed its sums.".to_owned(),
-        },
-        NextStepKind::ResolveAttempt if state.has_own_charges() && state.open_attempt.is_some() => {
-            "its application may have charged the customer.".to_owned()
-        }
-        // The note says "charged a second time", which is the very question.
-        NextStepKind::ConfirmOrStrike if state.surplus_own_payment(&step).is_some() => {
-            format!("\"{entry}\" may be too much, or another name of a recorded payment.")
-        }
-        // The rest of the note repeats the balance.
-        _ => {
-            let cause = state.note.split("; ").next().unwrap_or_default();
-            format!("{}.", plain_cause(cause))
-        }
     }
 }
 

@@ -1,10 +1,11 @@
 //! The operator's actions: for which invoices each has a form, and which ones answer an invoice's
 //! next step. The ledger has the rules about money, and may still refuse an action.
 
-use billing_core::Owner;
+use billing_explain::cause::Cause;
+use billing_explain::choices::{self, Confirmation, RefundRoute, Statement, choices};
 use billing_explain::decline::{self, Remedy};
 use billing_explain::facts::{ActionFacts, EntryFacts, InvoiceFacts};
-use billing_proto::v1::{ActionKind, EntryKind, InvoiceStatus, NextStepKind};
+use billing_proto::v1::{ActionKind, EntryKind, InvoiceStatus};
 
 use crate::visit::{Visit, version_of};
 
@@ -206,7 +207,7 @@ impl Action {
 
     /// Returns the recorded entries of which the operator picks one. Empty: the action needs none,
     /// or none suits it.
-    pub fn choices(self, state: &InvoiceFacts) -> Vec<&EntryFacts> {
+    pub fn entries_to_pick(self, state: &InvoiceFacts) -> Vec<&EntryFacts> {
         let asked = state.step().unwrap_or_default().entry;
         // Another customer's payment is void while it is in question.
         let standing = state
@@ -235,8 +236,9 @@ impl Action {
         let attempt = state.open_attempt.as_ref();
         let is_open = state.is_submitted() && state.uncancelled_minor() > 0;
         let step = state.step().unwrap_or_default();
+        let cause = state.cause();
         let asks_about_row = state.rise().is_some() || state.void_row_and_copy().is_some();
-        let asks_about_debt = asks_about_row || step.kind == NextStepKind::CheckLostChange;
+        let asks_about_debt = asks_about_row || cause == Some(Cause::LostChange);
         let asks_about_money =
             !state.payments.is_empty() || step.entry.is_some() || asks_about_debt;
         // A requeue, a cancellation or "paid" would end such a review without an answer.
@@ -246,7 +248,7 @@ impl Action {
         let names_method = attempt.is_none() && state.named_method().is_some();
         let remedy = decline::remedy(state).filter(|_| attempt.is_none());
         let is_next = next_actions(state).contains(&self);
-        let has_choice = !self.choices(state).is_empty();
+        let has_choice = !self.entries_to_pick(state).is_empty();
         let has_journal = state.journal.is_some();
         match self {
             Action::Pause | Action::Resume | Action::Allow => false,
@@ -260,16 +262,17 @@ impl Action {
                 may_retry && remedy == Some(Remedy::OtherMethod) && !names_method
             }
             Action::RetryWithDefault => may_retry && names_method,
-            Action::Requeue if step.kind == NextStepKind::CheckDispute => true,
+            Action::Requeue if cause == Some(Cause::DisputeMayBeCounted) => true,
             Action::Requeue => owed && attempt.is_none() && matches!(status, Cancelled | Review),
-            Action::Charged if is_debit_running(state) => false,
+            Action::Charged if state.is_debit_running() => false,
             Action::Charged | Action::NotCharged => attempt.is_some() && !state.is_leased,
-            // The ledger accepts too much money only from a single payment.
-            Action::Keep => is_next && state.payments.len() == 1,
-            Action::KeepPayment | Action::Confirm | Action::Counted => is_next && has_choice,
-            Action::Split if step.kind == NextStepKind::TakeShare => true,
+            Action::Keep | Action::KeepPayment | Action::Confirm | Action::Counted => {
+                is_next && has_choice
+            }
+            Action::Split if cause == Some(Cause::MayBePaidByOther) => true,
             Action::Split => {
-                let may_split = is_next || (has_journal && state.is_submitted());
+                let may_split =
+                    is_next || state.sums().to_refund > 0 || (has_journal && state.is_submitted());
                 may_split && divisible(state).next().is_some()
             }
             Action::StateDebt
@@ -277,10 +280,11 @@ impl Action {
             | Action::AcceptNewRules
             | Action::AcceptRepeats
             | Action::AcceptRise
-            | Action::ConfirmDue
             | Action::MoveToCopy
             | Action::RefundVoidRow
             | Action::KeepVoidRow => is_next,
+            // A cluster without journals takes no answer.
+            Action::ConfirmDue => is_next && has_journal,
             Action::MarkPaid => owed,
             Action::Transfer => state.is_submitted() || state.awaits_debt(),
             // A table lowers the amount of its row instead.
@@ -300,15 +304,6 @@ impl Action {
             }
         }
     }
-}
-
-/// Whether the open attempt is a debit that the bank has not decided. The provider shows such a
-/// payment for days before it fails, so only the provider can say that it has succeeded.
-pub fn is_debit_running(state: &InvoiceFacts) -> bool {
-    // A cluster before release 4 shows a debit only by the status.
-    let is_waiting = state.api_status() == InvoiceStatus::Waiting && !state.has_payment_form();
-    state.open_attempt.is_some()
-        && (is_waiting || state.debit_running || state.message().attempt_was_pending)
 }
 
 /// Whether an operator may give this entry another amount or date.
@@ -339,72 +334,78 @@ pub fn recording_of<'a>(state: &'a InvoiceFacts, entry_id: &str) -> Option<&'a A
     })
 }
 
-/// Returns the actions that answer the ledger's next step, or else the usual way to settle an open
-/// invoice. The caller must still check [`Action::fits`].
-pub fn next_actions(state: &InvoiceFacts) -> &'static [Action] {
-    use Action::{
-        AcceptNewRules, AcceptRepeats, Cancel, Charged, Confirm, ConfirmDue, Counted, Credit,
-        ExplainRefund, Keep, KeepPayment, NotCharged, Refund, Requeue, Retry, RetryWithDefault,
-        Split, StateDebt, Strike, Transfer,
-    };
-    let Some(step) = state.step() else {
+/// Returns the actions that answer the invoice's question, in the order of its choices, or else the
+/// usual way to settle an open invoice. The caller must still check [`Action::fits`].
+pub fn next_actions(state: &InvoiceFacts) -> Vec<Action> {
+    let choices = choices(state);
+    if choices.is_empty() {
         return match decline::remedy(state) {
-            Some(Remedy::Retry) => &[Retry, RetryWithDefault],
-            Some(Remedy::OtherMethod | Remedy::PayNow) => &[Transfer],
-            None if state.open_minor() == 0 || state.open_attempt.is_some() => &[],
-            None => &[Transfer],
+            Some(Remedy::Retry) => vec![Action::Retry, Action::RetryWithDefault],
+            Some(Remedy::OtherMethod | Remedy::PayNow) => vec![Action::Transfer],
+            None if state.open_minor() == 0 || state.open_attempt.is_some() => Vec::new(),
+            None => vec![Action::Transfer],
         };
-    };
-    // Only its owner corrects a debt, unless its application charges it without a worker.
-    let may_correct = state.owner == Some(Owner::Operator) || state.has_own_charges();
-    match step.kind {
-        NextStepKind::ResolveAttempt if state.open_attempt.is_some() => &[Charged, NotCharged],
-        NextStepKind::ResolveAttempt => &[Requeue, Cancel],
-        NextStepKind::Refund if state.has_own_charges() => &[Strike, Refund, Keep, Split],
-        NextStepKind::ConfirmOrStrike if state.surplus_own_payment(&step).is_some() => {
-            &[Strike, Refund]
+    }
+    let mut actions = Vec::new();
+    for action in choices.iter().flat_map(|choice| forms_of(&choice.action)) {
+        if !actions.contains(action) {
+            actions.push(*action);
         }
-        NextStepKind::Refund => &[Refund, Keep, Split],
-        NextStepKind::ConfirmOrStrike if state.other_customer(&step).is_some() => {
-            &[Confirm, Strike]
-        }
-        NextStepKind::ConfirmOrStrike if state.partial_excess(&step).is_some() => {
-            &[Refund, Confirm, Strike]
-        }
-        NextStepKind::ConfirmOrStrike => &[Confirm, Strike],
-        NextStepKind::ListPayment if state.row_closed => &[Refund, Confirm],
-        NextStepKind::ListPayment => &[Counted, Strike],
-        NextStepKind::CheckDispute => &[Requeue],
-        // A cluster without journals takes no answer.
-        NextStepKind::RecordLostEntries if state.journal.is_none() && may_correct => {
-            &[Transfer, Credit, StateDebt]
-        }
-        NextStepKind::RecordLostEntries if state.journal.is_none() => &[Transfer, Credit],
-        NextStepKind::RecordLostEntries if may_correct => {
-            &[Transfer, Credit, StateDebt, ConfirmDue]
-        }
-        NextStepKind::RecordLostEntries => &[Transfer, Credit, ConfirmDue],
-        NextStepKind::CheckLostChange => &[Transfer, Credit, Cancel, ConfirmDue],
-        NextStepKind::StateDebt if step.entry.is_none() => match state.last_typed_entry() {
-            Some(_) => &[StateDebt, Strike],
-            None => &[StateDebt],
+    }
+    actions
+}
+
+/// Returns the forms with which a viewer takes the action of a choice. Empty: a person takes it
+/// outside of billingd.
+fn forms_of(action: &choices::Action) -> &'static [Action] {
+    use choices::Action as Chosen;
+    match action {
+        Chosen::ResolveCharged { .. } => &[Action::Charged],
+        Chosen::ResolveNotCharged { .. } => &[Action::NotCharged],
+        Chosen::Requeue { .. } => &[Action::Requeue],
+        Chosen::Cancel { .. } | Chosen::SubmitCancelled { .. } => &[Action::Cancel],
+        Chosen::Confirm { purpose, .. } => match purpose {
+            Confirmation::Belongs => &[Action::Confirm],
+            Confirmation::KeepsOverpayment => &[Action::Keep],
+            Confirmation::KeepsPayment => &[Action::KeepPayment],
         },
-        NextStepKind::StateDebt if may_correct => &[StateDebt],
-        NextStepKind::StateDebt if state.is_from_outside(step.entry_id()) => &[Confirm],
-        NextStepKind::StateDebt => &[Confirm, Refund],
-        NextStepKind::SplitPayment if state.has_own_charges() => &[Strike, Split],
-        NextStepKind::SplitPayment | NextStepKind::TakeShare => &[Split],
-        NextStepKind::KeepOrRefund => &[KeepPayment, Refund],
-        NextStepKind::ExplainRefund => &[ExplainRefund],
-        NextStepKind::AcceptNewRules => &[AcceptNewRules],
-        NextStepKind::CheckRepeats => &[AcceptRepeats],
-        NextStepKind::AcceptRise => &[Action::AcceptRise, Cancel],
-        NextStepKind::DecideVoidRow | NextStepKind::AwaitVoidRow => &[
-            Action::MoveToCopy,
-            Action::RefundVoidRow,
-            Action::KeepVoidRow,
-        ],
-        _ => &[],
+        Chosen::Strike { .. } | Chosen::ReplaceEntry { .. } => &[Action::Strike],
+        Chosen::CorrectEntry { .. } => &[Action::Correct],
+        Chosen::RecordTransfers { .. } => &[Action::Transfer],
+        Chosen::RecordEntries { .. } => &[Action::Transfer, Action::Credit],
+        Chosen::Refund { route, .. } => match route {
+            RefundRoute::AtStripe | RefundRoute::ByHand | RefundRoute::OutsideStripe => {
+                &[Action::Refund]
+            }
+            RefundRoute::ThenStrike => &[Action::Strike],
+        },
+        Chosen::Split { .. } => &[Action::Split],
+        Chosen::ExplainRefund { .. } => &[Action::ExplainRefund],
+        Chosen::ConfirmDue { .. } => &[Action::ConfirmDue],
+        Chosen::AcceptRise { .. } => &[Action::AcceptRise],
+        Chosen::AcceptNewSums { .. } => &[Action::AcceptNewRules],
+        Chosen::AcceptRepeats { .. } => &[Action::AcceptRepeats],
+        Chosen::CountPayment { .. } => &[Action::Counted],
+        Chosen::MoveMoney { .. } => &[Action::MoveToCopy],
+        Chosen::RefundVoidRow { .. } => &[Action::RefundVoidRow],
+        Chosen::ArchiveVoidRow { .. } => &[Action::KeepVoidRow],
+        Chosen::Submit { .. } => &[Action::StateDebt],
+        Chosen::StateDebt { by, .. } => match by {
+            Statement::Submit { .. } => &[Action::StateDebt],
+            Statement::Put { .. } | Statement::Row => &[],
+        },
+        Chosen::LetOwnerState { .. }
+        | Chosen::BookInTable { .. }
+        | Chosen::ListInTable { .. }
+        | Chosen::ReopenRow { .. }
+        | Chosen::CorrectRow { .. }
+        | Chosen::RecordLoss { .. }
+        | Chosen::Reconcile
+        | Chosen::MendEntries { .. }
+        | Chosen::ChargeUnderOwnId
+        | Chosen::AnswerOther { .. }
+        | Chosen::Wait(_)
+        | Chosen::UseNewerVersion { .. } => &[],
     }
 }
 

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use billing_explain::choices::{self, Amount, choices};
 use billing_explain::facts::{ActionFacts, EntryFacts, InvoiceFacts};
 use billing_explain::text::decimal;
-use billing_proto::v1::NextStepKind;
 use jiff::ZonedDateTime;
 
 use crate::actions::Action;
@@ -103,36 +103,51 @@ impl Form {
     /// reference that the invoice suggests. It suggests no amount that only a bank or the
     /// merchant's accounts show.
     pub fn suggest(&mut self, action: Action, state: &InvoiceFacts, now: &ZonedDateTime) {
-        let step = state.step().unwrap_or_default();
         self.date = now.date().to_string();
-        if let [only] = action.choices(state)[..] {
+        if let [only] = action.entries_to_pick(state)[..] {
             self.entry = only.id.to_string();
         }
-        match (action, step.kind) {
-            (Action::Refund, NextStepKind::Refund | NextStepKind::KeepOrRefund)
-                if state.open_disputes().is_empty() =>
-            {
-                let (payment, minor) = state.refund_for(&step);
-                self.entry = payment.into();
-                self.amount = decimal(minor, state.currency_code());
-            }
-            (Action::Refund, NextStepKind::ConfirmOrStrike) => {
-                if let Some((payment, minor)) = state.surplus_own_payment(&step) {
-                    self.entry = payment.into();
-                    self.amount = decimal(minor, state.currency_code());
-                }
-            }
-            (Action::Strike, NextStepKind::ConfirmOrStrike) => {
-                self.entry = step.entry_id().to_owned();
-            }
-            (Action::Charged, _) => self.reference = state.object_id().to_owned(),
-            (Action::Correct, _) => {
+        match action {
+            Action::Refund => self.suggest_refund(state),
+            Action::Strike => self.suggest_strike(state),
+            Action::Charged => self.reference = state.object_id().to_owned(),
+            Action::Correct => {
                 if let Some(entry) = self.picked_entry(state) {
                     self.amount = decimal(entry.amount.cast_signed(), entry.currency_code());
                     self.date = entry_day(entry, now.time_zone());
                 }
             }
             _ => {}
+        }
+    }
+
+    fn suggest_refund(&mut self, state: &InvoiceFacts) {
+        for choice in choices(state) {
+            if let choices::Action::Refund {
+                payment, amount, ..
+            } = choice.action
+            {
+                self.entry = payment;
+                if let Amount::Exact(minor) = amount {
+                    self.amount = decimal(minor.cast_signed(), state.currency_code());
+                }
+            }
+        }
+    }
+
+    /// Picks no entry if the choices name several.
+    fn suggest_strike(&mut self, state: &InvoiceFacts) {
+        let mut named = Vec::new();
+        for choice in choices(state) {
+            if let choices::Action::Strike { entry, .. }
+            | choices::Action::ReplaceEntry { entry, .. } = choice.action
+            {
+                named.push(entry);
+            }
+        }
+        named.dedup();
+        if let [only] = named.as_slice() {
+            self.entry.clone_from(only);
         }
     }
 

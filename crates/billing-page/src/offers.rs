@@ -1,6 +1,7 @@
 //! Decides which buttons an invoice's page has. It offers only an action that the viewer may take,
 //! that the ledger would accept, and that can have the effect which its name promises.
 
+use billing_explain::choices::{self, Amount, Choice, choices};
 use billing_explain::decline::{self, Remedy};
 use billing_explain::facts::InvoiceFacts;
 use billing_proto::Failure;
@@ -16,8 +17,10 @@ use crate::visit::Visit;
 /// The actions for one invoice, by their place on its page.
 #[derive(Default)]
 pub struct Offers {
-    /// The answers to the next step. The first is the primary button.
+    /// The answers to the next step.
     pub next: Vec<Action>,
+    /// The answer that gets the primary button, if it is offered.
+    pub recommended: Option<Action>,
     pub others: Vec<Action>,
     /// The retries that work only once the customer has another payment method. The ledger cannot
     /// know that, so the page asks.
@@ -28,6 +31,8 @@ pub struct Offers {
     pub technical: Vec<Action>,
     /// The answers to the next step that a clerk must leave to an operator.
     pub for_operator: Vec<Action>,
+    /// The answers to the next step for which this invoice has no form.
+    pub without_form: Vec<Action>,
 }
 
 impl Offers {
@@ -42,9 +47,14 @@ impl Offers {
             .into_iter()
             .filter(|action| !answers.contains(action));
         let actions: Vec<_> = answers.iter().copied().chain(rest).collect();
+        let choices = choices(state);
+        let asks = !choices.is_empty();
         let needs_new_method = needs_new_method(state);
         for action in actions {
-            // `views::changes` has a button for each earlier action.
+            if asks && answers.contains(&action) && !action.fits(state) {
+                offers.without_form.push(action);
+            }
+            // Their buttons name an earlier action or entry.
             if matches!(action, Action::Correct | Action::Undo)
                 || !action.fits(state)
                 || is_futile(action, state)
@@ -65,7 +75,31 @@ impl Offers {
             };
             place.push(action);
         }
+        offers.recommended = if asks {
+            recommended(&choices, &answers)
+        } else {
+            offers.next.first().copied()
+        };
         offers
+    }
+}
+
+/// Returns the only answer that has a form, or a refund whose amount the ledger knows and which no
+/// other form precedes. Between other answers only the books can decide, so none is recommended.
+fn recommended(choices: &[Choice], answers: &[Action]) -> Option<Action> {
+    let has_exact_refund = choices.iter().any(|choice| {
+        matches!(
+            choice.action,
+            choices::Action::Refund {
+                amount: Amount::Exact(_),
+                ..
+            }
+        )
+    });
+    match answers {
+        [only] => Some(*only),
+        [Action::Refund, ..] if has_exact_refund => Some(Action::Refund),
+        _ => None,
     }
 }
 

@@ -6,6 +6,7 @@ use billing_core::{Reference, limits::ALL_PROVIDERS};
 use billing_env::within;
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::invoice::id;
+use billing_explain::slips::pays_other_invoice;
 use billing_proto::{Failure, v1};
 use tonic::Status;
 
@@ -16,7 +17,7 @@ use crate::preview::{form_version, is_stale, new_entry, preview};
 use crate::request::{Part, Request, checked_reason};
 use crate::split::Split;
 use crate::visit::{Fields, Visit, version_of};
-use crate::warnings::{suspicions, warning};
+use crate::warnings::{suspicion, suspicions, warning};
 
 /// After this time, the operator decides whether to record a reference that was not checked.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(25);
@@ -163,11 +164,7 @@ async fn other_invoice_paid_by(
         reference: reference.to_owned(),
         ..Default::default()
     };
-    // After a split, several invoices have the same payment.
-    let own = visit.api.invoice(own_id, false).await?;
-    if own.has_payment(reference) {
-        return Ok(None);
-    }
+    let mut holders = Vec::new();
     loop {
         let page = visit
             .api
@@ -175,12 +172,10 @@ async fn other_invoice_paid_by(
             .find_invoices(request.clone())
             .await?
             .into_inner();
-        if let Some(other) = page.invoices.iter().map(id).find(|id| id != own_id) {
-            let why = format!("The reference {reference} is the payment of invoice {other}.");
-            return Ok(Some(why));
-        }
+        holders.extend(page.invoices.iter().map(id));
         if page.next_page_token.is_empty() {
-            return Ok(None);
+            let slip = pays_other_invoice(own_id, reference, &holders);
+            return Ok(slip.as_ref().map(suspicion));
         }
         request.page_token = page.next_page_token;
     }

@@ -115,7 +115,7 @@ pub fn form_version(request: &Request<'_>, preview: Option<&Preview>) -> String 
         version_of((after.invoice_id(), invoice_version(before), figures))
     };
     let shown = preview.map(|invoices| invoices.iter().map(result).collect::<Vec<_>>());
-    let has_choice = !request.action.choices(request.state).is_empty();
+    let has_choice = !request.action.entries_to_pick(request.state).is_empty();
     let entry = has_choice.then_some(&request.form.entry);
     let holder = request.split.map(|split| invoice_version(&split.holder));
     let result = version_of((entry, holder, shown));

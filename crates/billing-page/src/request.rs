@@ -12,6 +12,7 @@ use billing_explain::entry::{
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::own_charge::stop_question;
 use billing_explain::schedule::newest_key;
+use billing_explain::slips::{NewMoney, Slip, slips};
 use billing_explain::text::{customer_id, money};
 use billing_proto::balance::row_counting;
 use billing_proto::v1::act_request::Action as Act;
@@ -20,7 +21,7 @@ use billing_proto::v1::resolve_charge_request::{Charged, NotCharged, Word};
 use billing_proto::v1::{self, EntryKind, InvoiceStatus};
 use jiff::ZonedDateTime;
 
-use crate::actions::{Action, is_correctable, is_debit_running, recording_of};
+use crate::actions::{Action, is_correctable, recording_of};
 use crate::error::ActionError;
 use crate::form::{Form, GIFT, OVERPAYMENT};
 use crate::split::Split;
@@ -132,7 +133,7 @@ impl Request<'_> {
             state,
             ..
         } = *self;
-        let choices = action.choices(state);
+        let choices = action.entries_to_pick(state);
         let picked = choices
             .iter()
             .find(|choice| choice.id.as_str() == form.entry);
@@ -246,9 +247,6 @@ impl Request<'_> {
     /// A voided or undone entry with the same reference is replaced.
     fn record(&self, kind: EntryKind) -> Result<Change, ActionError> {
         let Request { form, state, .. } = *self;
-        if is_debit_running(state) && form.reference == state.object_id() {
-            return Err(ActionError::DebitRunning);
-        }
         let typed = TypedEntry {
             kind,
             reference: &form.reference,
@@ -261,6 +259,10 @@ impl Request<'_> {
             },
         };
         let mut record = typed.parse(state, self.now)?;
+        let new = record.entry.as_ref().map(NewMoney::from);
+        if new.is_some_and(|new| slips(state, new).contains(&Slip::DebitRunning)) {
+            return Err(ActionError::DebitRunning);
+        }
         record.even_if_paid = kind == EntryKind::CreditNote && state.journal.is_some();
         let known = state.entry(&form.reference);
         let is_replacement =

@@ -6,7 +6,8 @@ use billing_explain::collection::reason_label;
 use billing_explain::decline::{self, Remedy};
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::invoice::due;
-use billing_explain::story::{question, waits_for};
+use billing_explain::question::question;
+use billing_explain::story::waits_for;
 use billing_explain::text::{clean, customer_name, folded, short};
 use billing_proto::v1::InvoiceStatus;
 use jiff::tz::TimeZone;
@@ -112,9 +113,12 @@ fn why(state: &InvoiceFacts) -> String {
 fn why_unpaid(state: &InvoiceFacts) -> String {
     let mut sentences: Vec<_> = decline::sentence(state).into_iter().collect();
     sentences.extend(
-        match (decline::other_reason(state), decline::remedy(state)) {
+        match (
+            decline::other_reason(Audience::Clerk, state),
+            decline::remedy(state),
+        ) {
             (Some(code), _) if state.reason.is_empty() => Some(format!("Not charged: {code}")),
-            (Some(reason), _) => Some(sentence(&Audience::Clerk.reason(reason))),
+            (Some(reason), _) => Some(sentence(&reason)),
             (None, Some(Remedy::PayNow)) => Some("Ask the customer to pay.".to_owned()),
             (None, Some(Remedy::OtherMethod)) => Some("Ask for another payment method.".to_owned()),
             (None, Some(Remedy::Retry) | None) => None,

@@ -3,16 +3,17 @@
 //! A *warning* follows from the preview, so the form shows it at once. A *suspicion* is about the
 //! reference of a new entry, so it comes when the form is sent.
 
-use billing_explain::balance::entry_amount;
+use billing_explain::entry::{Mistake, check_credit};
 use billing_explain::facts::EntryFacts;
 use billing_explain::journal::undo_warning;
 use billing_explain::own_charge::stop_question;
-use billing_explain::text::{customer_name, folded};
-use billing_proto::v1::NextStepKind;
+use billing_explain::slips::{NewMoney, Slip, slips};
+use billing_explain::text::customer_name;
 
 use crate::actions::Action;
 use crate::preview::Preview;
 use crate::request::Request;
+use crate::words::sentence;
 
 /// Returns the consequence that the operator must confirm, if the action has one.
 pub fn warning(request: &Request<'_>, preview: &Preview) -> Option<String> {
@@ -28,15 +29,16 @@ pub fn warning(request: &Request<'_>, preview: &Preview) -> Option<String> {
 fn credit_after_payment(preview: &Preview) -> Option<String> {
     let (before, after) = preview.first()?;
     let credit = after.sums().credited.cast_signed() - before.sums().credited.cast_signed();
-    let open = match before.uncovered_minor() {
-        open if credit <= open => return None,
-        0 => "nothing is open".to_owned(),
-        open => format!("only {} are open", before.amount_text(open)),
+    let Err(Mistake::CreditAboveOpen { credit, open }) = check_credit(before, credit) else {
+        return None;
+    };
+    let open = match open.as_str() {
+        "" => "nothing is open".to_owned(),
+        open => format!("only {open} are open"),
     };
     Some(format!(
-        "This lowers the invoice by {}, and {open}. You then owe the customer any money that was \
-         paid too much.",
-        before.amount_text(credit)
+        "This lowers the invoice by {credit}, and {open}. You then owe the customer any money that \
+         was paid too much."
     ))
 }
 
@@ -55,61 +57,35 @@ fn part_for_unknown_invoice(request: &Request<'_>, preview: &Preview) -> Option<
     ))
 }
 
-/// Returns a sentence for each sign that the `new` entry is a mistake: it replaces a voided entry,
-/// it resembles a recorded one, it may be a share of another invoice's payment, it is not the open
-/// attempt's payment, or it is a refund that billingd also reads at Stripe.
+/// Returns the words for each sign that the `new` entry is a mistake.
 pub fn suspicions(request: &Request<'_>, new: &EntryFacts) -> Vec<String> {
-    let Request {
-        action,
-        form,
-        state,
-        ..
-    } = *request;
-    let typed = &form.reference;
-    let object = state.object_id();
-    let step = state.step().unwrap_or_default();
-    let mut found = Vec::new();
-    if let Some(old) = state.entry(typed).filter(|old| old.struck) {
-        found.push(format!(
-            "\"{typed}\" was recorded with {}, and then voided or undone. This entry replaces it.",
-            entry_amount(old)
-        ));
-    }
-    if step.kind == NextStepKind::TakeShare && new.is_receipt() {
-        found.push(format!(
-            "If this money is a part of \"{}\" on invoice {}, split that payment instead.",
-            step.entry_id(),
-            step.other_invoice_id()
-        ));
-    }
-    if action == Action::Charged && !object.is_empty() && object != typed.as_str() {
-        found.push(format!(
-            "The open charge pays through {object}, not through {typed}."
-        ));
-    }
-    if action == Action::Refund && state.is_at_stripe(&form.entry) {
-        found.push(format!(
-            "billingd reads the refunds of {} at Stripe. A refund there counts twice unless you \
-             record it under Stripe's id, which begins with re_.",
-            form.entry
-        ));
-    }
-    for known in state.standing_entries() {
-        let is_same_kind = known.kind == new.kind || (known.is_receipt() && new.is_receipt());
-        // Two clerks name one transfer differently, but not its amount.
-        let is_alike = known.amount == new.amount || resembles(known.id.as_str(), typed);
-        if is_same_kind && is_alike {
-            let id = &known.id;
-            let amount = entry_amount(known);
-            found.push(format!("\"{id}\" is recorded already, with {amount}."));
-        }
-    }
-    found
+    let new = NewMoney {
+        kind: new.kind,
+        reference: &request.form.reference,
+        amount: new.amount,
+        payment: &request.form.entry,
+    };
+    slips(request.state, new).iter().map(suspicion).collect()
 }
 
-/// `4715` resembles `Transfer 4715`.
-fn resembles(one: &str, other: &str) -> bool {
-    let one = folded(one);
-    let other = folded(other);
-    one.contains(&other) || other.contains(&one)
+/// Describes a slip, and what follows from it.
+pub fn suspicion(slip: &Slip) -> String {
+    // An id that begins a sentence must keep its letter case.
+    match slip {
+        Slip::PaysOtherInvoice { .. } => format!("The reference {slip}."),
+        Slip::RefundAtStripe { .. } => format!(
+            "{slip}. A refund there counts twice unless you record it under Stripe's id, which \
+             begins with re_."
+        ),
+        Slip::Replaces { .. } => format!("{slip}. This entry replaces it."),
+        Slip::MayBeShare { .. } => {
+            format!(
+                "{} If it is, split that payment instead.",
+                sentence(&slip.to_string())
+            )
+        }
+        Slip::OtherObject { .. } | Slip::DebitRunning | Slip::Resembles { .. } => {
+            sentence(&slip.to_string())
+        }
+    }
 }

@@ -37,7 +37,7 @@ test("the overview has the money and then the work, and each count is that of it
 
 test("an excess is kept by picking its payment, and a typed one is refused", async (t) => {
   const page = await open(t, "/invoice?id=keep");
-  assert.deepEqual(await offered(page), ["Record a refund", "Keep the overpayment", "Split the payment"]);
+  assert.deepEqual(await offered(page), ["Record a refund", "Keep the overpayment"]);
   await checkAccessible(page);
   await begin(page, "keep", "Split the payment", { other_invoice: "secure", amount: "20.00" });
   assert((await preview(page)).includes("Paid 0.00 20.00"), "another customer can get the excess");
@@ -104,7 +104,7 @@ test("no step is offered that would guess a sum or charge it again", async (t) =
   const page = await open(t, "/");
   for (const [id, steps] of [
     // The row's 50 may be what the payment of 50 has left.
-    ["half", ["The payment is already deducted", "Void an entry"]],
+    ["half", ["Void an entry", "The payment is already deducted"]],
     ["unknown", ["Enter the invoice amount"]],
   ]) {
     await page.goto(`/invoice?id=${id}`);

@@ -1,6 +1,8 @@
 //! Uses the web page of real nodes in headless Chromium. The scripts beside this file hold the
 //! checks. Needs `chromium` on the PATH, and the packages of package.json in NODE_PATH.
 
+mod both_tools;
+
 use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -27,9 +27,9 @@ test("not charged needs the word that the holder has stopped", async (t) => {
 
 test("a second id is voided or refunded, and cannot be confirmed", async (t) => {
   const page = await openInvoice(t, "twice");
-  await sees(page, "are really separate money");
+  await sees(page, "only repeats");
   const buttons = await page.locator("#next-actions a").allTextContents();
-  assert.deepEqual(buttons, ["Void an entry", "Record a refund"]);
+  assert.deepEqual(buttons, ["Void an entry", "Record a refund", "Enter the invoice amount"]);
   await follow(page, "Record a refund");
   await fill(page, { reference: "back-1" });
   await confirm(page);

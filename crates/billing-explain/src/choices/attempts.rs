@@ -28,16 +28,14 @@ fn not_charged(state: &InvoiceFacts, key: &str) -> Choice {
 
 pub(super) fn unanswered(state: &InvoiceFacts) -> Vec<Choice> {
     let (key, for_ms) = key_and_wait(state);
-    let is_debit = state.is_debit_running();
     let found = Condition::AttemptCharged { key: key.clone() };
-    let warning = is_debit.then_some(Warning::DebitCanFail);
-    let mut choices = vec![Choice::new(found, charged(state, &key)).warn(warning)];
-    if is_debit || for_ms > 0 {
-        let wait = Action::Wait(Event::AttemptEnded);
-        choices.push(Choice::new(Condition::AttemptMaySucceed { for_ms }, wait));
-    }
-    choices.push(not_charged(state, &key));
-    choices
+    let warning = state.is_debit_running().then_some(Warning::DebitCanFail);
+    let wait = Action::Wait(Event::AttemptEnded);
+    vec![
+        Choice::new(found, charged(state, &key)).warn(warning),
+        Choice::new(Condition::AttemptMaySucceed { for_ms }, wait),
+        not_charged(state, &key),
+    ]
 }
 
 /// The application may not have given the key to its provider, so a search for the key alone proves
@@ -48,17 +46,13 @@ pub(super) fn unreported(state: &InvoiceFacts) -> Vec<Choice> {
     let found = Condition::PaymentUnrecorded {
         recorded: receipts(state),
     };
-    let warning = Warning::OwnCharge {
-        holder: holder.to_owned(),
-        key: key.clone(),
-    };
     let may_send = Condition::HolderMaySend {
         holder: holder.to_owned(),
         in_flight_ms: state.in_flight_ms(),
         for_ms,
     };
     vec![
-        Choice::new(found, charged(state, &key)).warn([warning]),
+        Choice::new(found, charged(state, &key)).warn([Warning::PaymentsMayDiffer]),
         Choice::new(may_send, Action::Wait(Event::HolderStopped)),
         not_charged(state, &key),
     ]

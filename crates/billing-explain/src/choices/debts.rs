@@ -20,13 +20,12 @@ pub(super) fn unstated(state: &InvoiceFacts) -> Vec<Choice> {
     // No worker states the debt of a row after another program's payment was taken back.
     let is_left_by_workers = state.entries.iter().all(|entry| !entry.own)
         && (state.entries.iter()).any(|entry| entry.kind == EntryKind::Dispute);
-    let has_owner = Condition::DebtHasOwner {
-        or_open_row: !is_left_by_workers && !state.has_own_charges(),
+    let or_open_row = !is_left_by_workers && !state.has_own_charges();
+    let leave = Action::LetOwnerState {
+        invoice: id(state),
+        or_worker: or_open_row,
     };
-    choices.push(Choice::new(
-        has_owner,
-        Action::LetOwnerState { invoice: id(state) },
-    ));
+    choices.push(Choice::new(Condition::DebtHasOwner { or_open_row }, leave));
     choices.push(record_if_missing(state, None));
     choices.push(if state.entries.is_empty() {
         cancel_if_given_up(state)

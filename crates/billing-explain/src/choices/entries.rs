@@ -77,12 +77,9 @@ pub(super) fn unexpected_report(state: &InvoiceFacts, step: &StepFacts) -> Vec<C
 /// If the confirmed payment is too much, its refund is the next question.
 pub(super) fn other_payer(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     let payment = step.entry_id();
-    let payer = state
-        .entry(payment)
-        .and_then(|entry| entry.provider_customer.as_ref());
     let is_for_customer = Condition::PaidForCustomer {
         payment: payment.to_owned(),
-        payer: payer.map(ToString::to_string).unwrap_or_default(),
+        payer: state.payer_of(payment).to_owned(),
         customer: state.customer_id().to_owned(),
     };
     // The payment has never counted, and pays another debt.

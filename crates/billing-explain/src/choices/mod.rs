@@ -12,8 +12,11 @@ mod debts;
 mod entries;
 mod refunds;
 mod rows;
+#[cfg(test)]
+mod tests;
 mod vocabulary;
 
+pub use rows::void_row;
 pub use vocabulary::{
     Action, Amount, Choice, Condition, Confirmation, Event, Receipt, ReceiptName, RefundRoute,
     Statement, Warning,
@@ -52,6 +55,7 @@ pub fn choices(state: &InvoiceFacts) -> Vec<Choice> {
         Cause::SumsChanged => debts::sums_changed(state),
         Cause::RepeatsDiffer => debts::repeats_differ(state, &step),
         Cause::PaymentMayBeCounted => rows::payment_may_be_counted(state, &step),
+        Cause::PaymentOnClosedRow => rows::payment_on_closed_row(state, &step),
         Cause::DisputeMayBeCounted => rows::dispute_may_be_counted(state, &step),
         Cause::RowRaised => rows::raised(state, &step),
         Cause::VoidRow => rows::void_row(invoice, other),

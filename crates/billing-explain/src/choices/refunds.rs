@@ -21,16 +21,17 @@ pub(super) fn await_dispute(state: &InvoiceFacts, step: &StepFacts) -> Action {
 }
 
 fn route(state: &InvoiceFacts, payment: &str) -> RefundRoute {
-    // Stripe refunds no payment of which a bank has taken a part back.
     let is_disputed = state
         .standing_entries()
         .any(|entry| entry.kind == EntryKind::Dispute && entry.takes_from(payment));
     if state.balance.is_none() {
         RefundRoute::ThenStrike
-    } else if state.is_at_stripe(payment) && !is_disputed {
-        RefundRoute::AtStripe
-    } else {
+    } else if !state.is_at_stripe(payment) {
         RefundRoute::ByHand
+    } else if is_disputed {
+        RefundRoute::OutsideStripe
+    } else {
+        RefundRoute::AtStripe
     }
 }
 
@@ -43,18 +44,17 @@ fn refund(state: &InvoiceFacts, when: Condition, payment: &str, amount: Amount) 
     let route = route(state, payment);
     let mut choices = Vec::new();
     // Without a webhook, billingd hears of a dispute only at the next reconciliation.
-    if route == RefundRoute::ByHand && state.may_lose_payment() {
+    let is_by_hand = matches!(route, RefundRoute::ByHand | RefundRoute::OutsideStripe);
+    if is_by_hand && state.may_lose_payment() {
         let wait = wait_for_bank(state, None);
         choices.push(Choice::new(Condition::DisputeOpen, wait));
     }
-    let debit = state
-        .receipts()
-        .filter(|receipt| receipt.is_debit)
-        .max_by_key(|debit| debit.id.as_str() == payment);
-    let warning = debit.map(|debit| Warning::DebitCanReturn {
-        debit: debit.id.to_string(),
-        is_refunded: debit.id.as_str() == payment,
-    });
+    let warning = state
+        .debit_at_risk(payment)
+        .map(|debit| Warning::DebitCanReturn {
+            debit: debit.id.to_string(),
+            is_refunded: debit.id.as_str() == payment,
+        });
     let refund = Action::Refund {
         invoice: id(state),
         payment: payment.to_owned(),

@@ -20,24 +20,29 @@ fn book_if_lacking(state: &InvoiceFacts, entry: &str) -> Choice {
     Choice::new(Condition::RowLacks { entry }, book)
 }
 
-pub(super) fn payment_may_be_counted(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
+pub(super) fn payment_on_closed_row(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     let payment = step.entry_id();
     let mut choices = vec![strike_if_misplaced(state, payment)];
-    if state.row_closed {
-        // A confirmation would give up the money that a bank has taken back.
-        if state.sums().disputed > 0 {
-            let reopen = Action::ReopenRow { invoice: id(state) };
-            choices.push(Choice::new(Condition::AnythingOwed, reopen));
-        }
-        choices.extend(refund_by_books(state, payment));
-        choices.push(Choice::otherwise(confirm(
-            state,
-            payment,
-            Confirmation::Belongs,
-        )));
-        return choices;
+    // A confirmation would give up the money that a bank has taken back.
+    if state.sums().disputed > 0 {
+        let reopen = Action::ReopenRow { invoice: id(state) };
+        choices.push(Choice::new(Condition::AnythingOwed, reopen));
     }
-    choices.push(book_if_lacking(state, payment));
+    choices.extend(refund_by_books(state, payment));
+    choices.push(Choice::otherwise(confirm(
+        state,
+        payment,
+        Confirmation::Belongs,
+    )));
+    choices
+}
+
+pub(super) fn payment_may_be_counted(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
+    let payment = step.entry_id();
+    let mut choices = vec![
+        strike_if_misplaced(state, payment),
+        book_if_lacking(state, payment),
+    ];
     if row_counting(state.message(), payment).is_ok() {
         let counts = Condition::RowCounts {
             payment: payment.to_owned(),
@@ -96,7 +101,8 @@ pub(super) fn raised(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     choices
 }
 
-pub(super) fn void_row(void: &str, copy: &str) -> Vec<Choice> {
+/// Returns the answers about the money of the void row `void`, of which `copy` may be the copy.
+pub fn void_row(void: &str, copy: &str) -> Vec<Choice> {
     let void = || void.to_owned();
     let copy = || copy.to_owned();
     vec![

@@ -275,9 +275,10 @@ pub enum Action {
         invoice: String,
         by: Statement,
     },
-    /// Lets the application repeat its call, or a worker read the open row.
+    /// Lets the application repeat its call. With `or_worker`, a worker may read the open row instead.
     LetOwnerState {
         invoice: String,
+        or_worker: bool,
     },
 
     /// Books the payment or dispute in the table, and each loss that the table lacks.
@@ -341,6 +342,8 @@ pub enum RefundRoute {
     AtStripe,
     /// The person pays the money back, and records the refund.
     ByHand,
+    /// As `ByHand`, for a payment that Stripe does not refund, because a bank has taken a part back.
+    OutsideStripe,
     /// The node knows no refunds. The person refunds the whole payment, and strikes it.
     ThenStrike,
 }
@@ -376,13 +379,13 @@ pub enum Event {
     RowRead,
 }
 
-/// What a person must know before the action. No warning asks for a further action on this invoice.
+/// What a person must know besides the action.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Warning {
     /// The attempt is a bank debit, which the provider shows for days before it fails.
     DebitCanFail,
-    /// The application may have sent the charge without this key, and for another amount.
-    OwnCharge { holder: String, key: String },
+    /// The application may have charged another amount, or more than once.
+    PaymentsMayDiffer,
     /// The customer's bank can still return this debit. `is_refunded`: the refund is of that debit.
     DebitCanReturn { debit: String, is_refunded: bool },
     /// A bank has refused a debit, and may allow no further one.

@@ -5,7 +5,6 @@
 //! the provider is decided by its readers. What follows for an operator is in [`crate::balance`].
 
 mod action_id;
-pub(crate) mod older_node;
 mod parse;
 #[cfg(test)]
 mod tests;

@@ -15,8 +15,9 @@ use serde::de::{DeserializeOwned, IntoDeserializer, value};
 
 use super::{
     ActionFacts, ActionId, AttemptFacts, DeclineFacts, DisputeFacts, EntryFacts, InvoiceFacts,
-    JournalFacts, OrderFacts, RiseFacts, RuleChangeFacts, StepFacts, older_node,
+    JournalFacts, OrderFacts, RiseFacts, RuleChangeFacts, StepFacts,
 };
+use crate::prose;
 
 /// Replaces a currency that is not three letters, which no node sends. ISO 4217 has no such code,
 /// so it equals the currency of no call, row or payment.
@@ -33,8 +34,8 @@ impl From<v1::InvoiceBalance> for InvoiceFacts {
                 ReviewReason::from_number(message.review_reason),
             ),
             None => (
-                older_node::decline_code(invoice),
-                older_node::review_reason(invoice),
+                prose::decline_code(&invoice.note),
+                prose::review_reason(&invoice.note),
             ),
         };
         InvoiceFacts {

@@ -1,6 +1,6 @@
 //! Answers of today's nodes, of older ones and of newer ones, and the facts that each gives.
 
-use billing_core::{Awaited, InvoiceStatus, Owner, Reference, StopReason};
+use billing_core::{Awaited, InvoiceStatus, Owner, Reference, ReviewReason, StopReason};
 use billing_proto::v1::{self, EntryKind};
 
 use super::InvoiceFacts;
@@ -220,4 +220,30 @@ fn a_plain_answer_about_a_leased_id_names_that_id() {
     assert_eq!(facts.id, None);
     assert_eq!(facts.invoice_id(), "inv-1");
     assert_eq!(facts.currency_code(), "");
+}
+
+#[test]
+fn only_an_older_nodes_note_gives_the_decline_and_the_reason() {
+    let mut message = pending_80();
+    let invoice = message.invoice.get_or_insert_default();
+    invoice.note = "paid although cancelled; refund 80.00 EUR; declined: expired_card".into();
+    let read = |message: &v1::InvoiceBalance| {
+        let facts = InvoiceFacts::from(message.clone());
+        let code = facts.decline_code.map(|code| code.to_string());
+        (facts.review_reason, code.unwrap_or_default())
+    };
+    assert_eq!(
+        read(&message),
+        (Some(ReviewReason::WasCancelled), "expired_card".into())
+    );
+
+    // A struck payment with the reference `x; declined: expired_card` would give the same note.
+    message.decline_code = Some(String::new());
+    assert_eq!(read(&message), (None, String::new()));
+    message.decline_code = Some("lost_card".into());
+    message.set_review_reason(v1::ReviewReason::OtherSum);
+    assert_eq!(
+        read(&message),
+        (Some(ReviewReason::OtherSum), "lost_card".into())
+    );
 }

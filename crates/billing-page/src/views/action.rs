@@ -20,7 +20,7 @@ use super::buttons::{effect_on, wording};
 use super::inputs::{inputs, reason_input};
 use super::parts::{banner, dispute_banners, fact, history};
 use super::{layout, refusal::explain};
-use crate::actions::{Action, is_debit_running};
+use crate::actions::Action;
 use crate::error::ActionError;
 use crate::form::Form;
 use crate::perform::perform;
@@ -59,7 +59,7 @@ pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Re
     let newest = visit.api.history(id, 1, "").await?;
     let seen = newest.records.last().map_or(0, |record| record.index);
     let state = visit.api.invoice(id, true).await?;
-    if named == Action::Charged && is_debit_running(&state) {
+    if named == Action::Charged && state.is_debit_running() {
         return look_again(visit, ActionError::DebitRunning, fields).await;
     }
     let fitting = Action::ALL

@@ -2,9 +2,9 @@
 //! asks for a new preview when one changes.
 
 use billing_core::limits::{EVIDENCE_BYTES_MAX, TEXT_BYTES_MAX};
+use billing_explain::advice::debit_warning;
 use billing_explain::balance::entry_amount;
 use billing_explain::facts::InvoiceFacts;
-use billing_explain::journal::debit_warning;
 use billing_explain::text::{clean, money};
 use maud::{Markup, html};
 
@@ -60,7 +60,7 @@ pub fn inputs(visit: &Visit<'_>, request: &Request<'_>) -> Markup {
 }
 
 fn entry_choice(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
-    let choices = action.choices(state);
+    let choices = action.entries_to_pick(state);
     html! {
         @if !choices.is_empty() {
             fieldset {

@@ -1,8 +1,8 @@
 //! Pieces that several views use.
 
-use billing_explain::audience::is_technical;
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::journal::dispute_sentence;
+use billing_explain::prose::is_technical;
 use billing_explain::story::Event;
 use billing_explain::text::{clean, customer_name, time};
 use billing_proto::v1::InvoiceStatus;

@@ -1,7 +1,7 @@
 //! Tells a clerk why an action was not made, and whether anything has changed.
 
 use billing_core::Rejection;
-use billing_explain::audience::is_technical;
+use billing_explain::prose::is_technical;
 use billing_explain::refusal::{Currencies, in_words_with};
 use billing_explain::text::clean;
 use billing_proto::Failure;

@@ -14,7 +14,7 @@ use billing_core::release::{BALANCES, DEBTS, JOURNAL};
 use billing_core::{InvoiceId, InvoiceStatus, ObjectId, Reference};
 use billing_gate::{ChargeState, ReturnKind};
 
-pub use self::repairs::{HOLD_FOR, HOLD_REASON, RepairAction};
+pub use self::repairs::{HOLD_FOR, RepairAction};
 use super::case::{ChargeWithReturns, InvoiceCase, Unmatched};
 use super::ledger::ComparedInvoice;
 use super::next_step::{OperatorStep, misplaced_payment_advice};

@@ -84,7 +84,7 @@ impl OperatorStep {
     pub fn advice(&self, invoice_id: &str) -> String {
         let id = quoted(invoice_id);
         match self {
-            OperatorStep::Ledger { step, currency } => billing_explain::advice(invoice_id, currency, step),
+            OperatorStep::Ledger { step, currency } => billing_explain::advice_for_step(invoice_id, currency, step),
             OperatorStep::Fix => "run `billing-worker reconcile --fix`. If this stays, its log says why".to_owned(),
             OperatorStep::Wait => "collect nothing and give nothing back until the running payment or the dispute has ended".to_owned(),
             OperatorStep::Strike { entry_id } => format!(

@@ -8,11 +8,12 @@ use anyhow::Context;
 use billing_client::{AcquireOptions, Client, Failure, LeaseGuard, Rejection, v1};
 use billing_core::limits::TTL_MS_MIN;
 use billing_core::{AttemptNumber, CustomerId, IdempotencyKey, InvoiceId, ObjectId, OutOfBounds};
+use billing_explain::prose::HOLD_REASON;
 use billing_gate::{BooksError, Closed, EventError, Gate};
 use billing_source::{Debt, RowState, Source};
 
 use super::case::{ChargeWithReturns, InvoiceCase};
-use super::judge::{HOLD_FOR, HOLD_REASON, InvoiceJudge, RepairAction};
+use super::judge::{HOLD_FOR, InvoiceJudge, RepairAction};
 use super::ledger::ComparedInvoice;
 use crate::source::error::SourceError;
 use crate::source::ledger::history;

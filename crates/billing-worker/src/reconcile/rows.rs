@@ -230,7 +230,14 @@ fn finding(planned: &RowPlan, gate: &Gate) -> Option<Finding> {
         RowQuestion::VoidWithPayment(_) => (NotBooked, OperatorStep::DecideVoidRow),
         // The ledger asks only after the attempt.
         RowQuestion::Raised(_) if invoice?.facts.open_attempt.is_some() => return None,
-        RowQuestion::Raised(_) => (OtherAmount, step_for_rise(invoice?)),
+        RowQuestion::Raised(_) => {
+            let mut finding = found(OtherAmount, question.to_string(), step_for_rise(invoice?))?;
+            // The invoice's entries decide which checks come before the answer.
+            if matches!(finding.next_step, Some(OperatorStep::Ledger { .. })) {
+                finding.advice = Some(billing_explain::advice_for(&invoice?.facts));
+            }
+            return Some(finding);
+        }
         RowQuestion::LossNotInRow => (BookedOnly, OperatorStep::ReopenRow),
         RowQuestion::CorrectionNotInRow(..) => {
             let facts = &invoice?.facts;

@@ -9,6 +9,7 @@ use anyhow::anyhow;
 use billing_client::v1;
 use billing_client::{AcquireOptions, Failure, FencingToken};
 use billing_core::StopReason;
+use billing_explain::prose::REPEAT_REASON;
 use billing_source::{BATCH_ROWS, Config, Debt};
 use futures::TryStreamExt;
 
@@ -16,7 +17,7 @@ use super::Source;
 use super::error::SourceError;
 use super::ledger::is_payment;
 use super::plan::{RowQuestion, RowStep};
-use super::released::{REPEAT_REASON, was_stopped_as_repeat};
+use super::released::was_stopped_as_repeat;
 use super::rows::RowPlan;
 use super::state::SourceState;
 

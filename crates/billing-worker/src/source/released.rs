@@ -2,14 +2,10 @@
 //! reasons in audit records.
 
 use billing_client::{Client, Failure};
-use billing_core::ledger::ROW_CLOSED;
 use billing_core::{InvoiceStatus, Owner, StopReason};
+use billing_explain::prose;
 
 use super::ledger::{StatedInvoice, history};
-
-/// Begins the reason with which a worker cancels a row that may repeat a lost one. Workers before
-/// 0.4 recognize the cancellation by these words.
-pub const REPEAT_REASON: &str = "it may repeat a paid invoice that the database has lost";
 
 /// Sets `due_s` and `row_open` where the ledger has not stored them: for an invoice from before
 /// 0.4, and for one whose row no source has reported.
@@ -61,18 +57,15 @@ pub async fn read_cancellation(
     }
     invoice.facts.reason = reason.clone().unwrap_or_default();
     invoice.had_failed = had_failed && invoice.facts.entries.is_empty();
-    invoice.facts.stop_reason = match reason {
-        Some(words) if words == ROW_CLOSED => Some(StopReason::RowClosed),
-        Some(words) if words.starts_with(REPEAT_REASON) => Some(StopReason::RowRepeated),
-        Some(_) | None => invoice.facts.stop_reason,
-    };
+    let stop_reason = reason.as_deref().and_then(prose::stop_reason);
+    invoice.facts.stop_reason = stop_reason.or(invoice.facts.stop_reason);
     Ok(())
 }
 
-/// Whether the audit log shows that a worker has cancelled the invoice with [`REPEAT_REASON`].
+/// Whether the audit log shows that a worker has cancelled the invoice as a possible repeat.
 pub async fn was_stopped_as_repeat(client: &Client, id: &str) -> Result<bool, Failure> {
     let records = history(client, id).await?;
     Ok(records
         .iter()
-        .any(|record| record.detail.starts_with(REPEAT_REASON)))
+        .any(|record| prose::stop_reason(&record.detail) == Some(StopReason::RowRepeated)))
 }

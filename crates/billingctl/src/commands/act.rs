@@ -4,8 +4,9 @@
 use billing_client::{Client, Failure, Rejection};
 use billing_explain::{
     fields::all_sums,
+    question::question,
     refusal::{Currencies, in_words_with},
-    story::{open_at_provider, question},
+    story::open_at_provider,
 };
 use billing_proto::v1::{
     self, ActRequest, InvoiceStatus, act_request::Action, preview_change_request::Change,

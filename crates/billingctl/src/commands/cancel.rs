@@ -1,7 +1,7 @@
 //! `billingctl invoice cancel`. While a charge attempt is open, a worker cancels the payment at the
 //! provider first, and the money may move before that: the exit code is 0 only for CANCELLED.
 
-use billing_explain::story::question;
+use billing_explain::question::question;
 use billing_proto::v1::{CancelAction, InvoiceStatus, act_request};
 
 use super::{

@@ -2,9 +2,9 @@
 //! decisions about them. References are checked before they are recorded.
 
 use billing_client::{Failure, Rejection};
-use billing_explain::invoice::same_kind;
+use billing_explain::slips::{NewMoney, slips};
 use billing_proto::v1::{
-    ActRequest, ActionKind, InvoiceStatus, ResolveChargeRequest, StrikePaymentRequest,
+    ActRequest, ActionKind, EntryKind, InvoiceStatus, ResolveChargeRequest, StrikePaymentRequest,
     act_request::Action,
     resolve_charge_request::{Charged, NotCharged, Word},
 };
@@ -13,7 +13,7 @@ use futures::{StreamExt, TryStreamExt};
 use super::{
     act,
     context::{Context, list_request, page_size},
-    paid::refuse_used_reference,
+    slips::{Overrides, heed, refuse_used_reference},
 };
 use crate::{
     args::{Charge as Verb, Resolve},
@@ -164,23 +164,25 @@ async fn resolve(
         evidence,
         tls_key: _,
     } = resolve;
-    if let Some(reference) = charged.as_ref().filter(|_| !other_reference) {
-        refuse_used_reference(context.cluster, &invoice_id, reference).await?;
-        refuse_other_object(context, &invoice_id, key.as_deref(), reference).await?;
+    if let Some(reference) = &charged {
+        let new = NewMoney {
+            kind: EntryKind::Payment,
+            reference,
+            amount: amount.unwrap_or_default().unsigned_abs(),
+            payment: "",
+        };
+        check_payment(context, &invoice_id, key.as_deref(), new, other_reference).await?;
     }
     let key = match key {
         Some(key) => key,
         None => newest_key(context.cluster, &invoice_id).await?,
     };
     let word = match charged {
-        Some(reference) => {
-            warn_of_running_debit(context, &invoice_id, &key).await;
-            Word::Charged(Charged {
-                reference,
-                amount_minor: amount.unwrap_or_default(),
-                currency: currency.unwrap_or_default(),
-            })
-        }
+        Some(reference) => Word::Charged(Charged {
+            reference,
+            amount_minor: amount.unwrap_or_default(),
+            currency: currency.unwrap_or_default(),
+        }),
         None => Word::NotCharged(NotCharged {}),
     };
     let request = ResolveChargeRequest {
@@ -217,59 +219,33 @@ fn confirm_stop(context: &mut Context<'_, '_>, question: &str) -> Result<(), Pro
     ))
 }
 
-/// Warns if the attempt with this key is a bank debit that has not ended. It does not ask, because
-/// released scripts run this command on terminals too.
-async fn warn_of_running_debit(context: &mut Context<'_, '_>, invoice_id: &str, key: &str) {
-    let Ok(state) = context.cluster.invoice(invoice_id).await else {
-        return;
-    };
-    let attempt = state.open_attempt.as_ref();
-    let is_open = attempt.is_some_and(|attempt| attempt.idempotency_key == key);
-    let is_pending =
-        state.api_status() == InvoiceStatus::Waiting || state.message().attempt_was_pending;
-    if is_open && is_pending && !state.has_payment_form() {
-        context.say(
-            "warning: the provider is still processing this payment, and a bank debit can fail days \
-             later; the invoice counts as paid until a webhook or billing-worker reconcile --fix \
-             reports such a failure",
-        );
-    }
-}
-
-/// Refuses a reference that names another object of the same kind than the open attempt's: this
-/// attempt can only move money through its own object. An id of another kind may belong to that
-/// object, as a charge (ch_) belongs to its payment intent (pi_). `key` may name an earlier
-/// attempt, whose object the cluster does not show.
-async fn refuse_other_object(
+/// Refuses a payment that looks like a slip, or warns of it. It asks nothing, because released
+/// scripts run this command on terminals too.
+async fn check_payment(
     context: &mut Context<'_, '_>,
     invoice_id: &str,
     key: Option<&str>,
-    reference: &str,
+    new: NewMoney<'_>,
+    other_reference: bool,
 ) -> Result<(), Problem> {
-    let state = context.cluster.invoice(invoice_id).await?;
-    let recorded = state.has_payment(reference);
-    let Some(attempt) = state.open_attempt else {
-        return Ok(());
+    if !other_reference {
+        refuse_used_reference(context, invoice_id, new.reference).await?;
+    }
+    let mut state = match context.cluster.invoice(invoice_id).await {
+        Ok(state) => state,
+        // With the flag, the ledger also records the payment of an invoice that it does not know.
+        Err(_) if other_reference => return Ok(()),
+        Err(unread) => return Err(unread.into()),
     };
-    let other_attempt = key.is_some_and(|key| key != attempt.idempotency_key);
-    let object = attempt.object.as_ref().map_or("", |object| object.as_str());
-    if other_attempt || recorded || object.is_empty() || object == reference {
-        return Ok(());
-    }
-    if same_kind(object, reference) {
-        return Err(Problem::refused(
-            format!(
-                "the open attempt of invoice {invoice_id} pays through {object}, not through {reference}"
-            ),
-            format!(
-                "look for {object} at the provider; to record {reference} all the same, add --other-reference"
-            ),
-        ));
-    }
-    context.say(&format!(
-        "note: the open attempt pays through {object}; check at the provider that {reference} belongs to it"
-    ));
-    Ok(())
+    // `key` may name an earlier attempt, whose object the cluster does not show.
+    state
+        .open_attempt
+        .take_if(|attempt| key.is_some_and(|key| key != attempt.idempotency_key));
+    let overrides = Overrides {
+        other_reference,
+        ..Overrides::default()
+    };
+    heed(context, &slips(&state, new), overrides)
 }
 
 /// The key of the open attempt, or else of the last one. The ledger records a payment under a key

@@ -4,6 +4,7 @@
 use billing_client::{Failure, Rejection};
 use billing_core::release::DEBTS;
 use billing_explain::entry::{Mistake, TypedEntry, check_against_balance, share_minor};
+use billing_explain::slips::slips;
 use billing_proto::v1::{
     ActionKind, EntryKind, GetInvoiceResponse, InvoiceStatus, RecordAction, SplitAction,
     act_request::Action,
@@ -13,6 +14,7 @@ use super::{
     act::{self, Proposal, require_journal, say_next},
     cancellation::has_open_payment,
     context::Context,
+    slips::{Overrides, heed},
 };
 use crate::{
     args::{Credit, Entry, Refunded, Split, Zone},
@@ -85,7 +87,7 @@ pub async fn credit(mut context: Context<'_, '_>, credit: Credit) -> Result<Exit
     let typed = typed(EntryKind::CreditNote, &credit.entry, "");
     let mut action = parse(&mut context, &state, &typed, &credit.entry.zone)?;
     action.even_if_paid = credit.even_if_paid;
-    record(context, &state, action).await
+    record(context, &state, action, Overrides::default()).await
 }
 
 /// Gives a part of a payment to another invoice, or corrects that part. Prints that invoice, and
@@ -161,16 +163,13 @@ pub async fn refunded(mut context: Context<'_, '_>, refunded: Refunded) -> Resul
             return Err(Problem::refused(what, "name one with --payment"));
         }
     };
-    // Under another id than Stripe's, the refund would count twice when a worker reads it.
-    if state.is_at_stripe(payment) && !refunded.outside_stripe {
-        return Err(Problem::refused(
-            format!("{payment} is a payment at Stripe, whose refunds billingd reads there"),
-            "run billing-worker reconcile --fix; if the money went back another way, add --outside-stripe",
-        ));
-    }
     let typed = typed(EntryKind::Refund, &refunded.entry, payment);
     let action = parse(&mut context, &state, &typed, &refunded.entry.zone)?;
-    record(context, &state, action).await
+    let overrides = Overrides {
+        outside_stripe: refunded.outside_stripe,
+        ..Overrides::default()
+    };
+    record(context, &state, action, overrides).await
 }
 
 /// Builds the action that records a typed entry, with its date in the zone of `--time-zone`.
@@ -192,10 +191,12 @@ pub async fn record(
     mut context: Context<'_, '_>,
     before: &InvoiceFacts,
     action: RecordAction,
+    overrides: Overrides,
 ) -> Result<Exit, Problem> {
     let invoice_id = before.invoice_id().to_owned();
     check_against_balance(before, &action).map_err(|mistake| refused(&mistake, before))?;
     let entry = action.entry.clone().unwrap_or_default();
+    heed(&mut context, &slips(before, (&entry).into()), overrides)?;
     let client = context.cluster.client().await?;
     let now = act::send(&client, Action::Record(action)).await;
     let repeat = "repeat the command: the same reference is recorded only once";

@@ -34,6 +34,7 @@ mod rehearsal_check;
 mod retry;
 mod setup;
 mod signals;
+mod slips;
 mod source;
 mod submit;
 mod token;

@@ -9,7 +9,7 @@ use std::{
 
 use billing_client::Rejection;
 use billing_core::{Currency, InvoiceId};
-use billing_explain::entry::TypedEntry;
+use billing_explain::{entry::TypedEntry, slips::pays_other_invoice};
 use billing_proto::v1::{EntryKind, InvoiceStatus};
 use billing_sheets::Totals;
 use futures::StreamExt;
@@ -23,6 +23,7 @@ use super::{
     context::{Context, call_each},
     entry,
     lines::{Input, RefusedLine, Reporter, broken_json, unreadable},
+    slips::{Overrides, refuse_used_reference},
 };
 use crate::{
     args::{Paid, Selection},
@@ -117,7 +118,7 @@ pub async fn run(mut context: Context<'_, '_>, paid: Paid) -> Result<Exit, Probl
     action.check()?;
     if !other_reference {
         let invoice_id = selection.invoice_id.as_deref().unwrap_or_default();
-        refuse_used_reference(context.cluster, invoice_id, &reference).await?;
+        refuse_used_reference(&mut context, invoice_id, &reference).await?;
     }
     let Some(invoice_id) = selection.single() else {
         return bulk::run(context, &selection, action, Duration::ZERO).await;
@@ -131,35 +132,7 @@ pub async fn run(mut context: Context<'_, '_>, paid: Paid) -> Result<Exit, Probl
         payment: "",
     };
     let action = entry::parse(&mut context, &state, &typed, &selection.zone)?;
-    entry::record(context, &state, action).await
-}
-
-/// Refuses a reference that has paid another invoice: that is more often a typing error than one
-/// payment for several invoices. Accepts it if `invoice_id` has it too, as after a split.
-pub async fn refuse_used_reference(
-    cluster: &Cluster,
-    invoice_id: &str,
-    reference: &str,
-) -> Result<(), Problem> {
-    let mut found = Box::pin(cluster.client().await?.find_invoices(reference, ""));
-    let mut first = None;
-    while let Some(state) = found.next().await.transpose()? {
-        // After a split, several invoices have the same payment.
-        if id(&state) == invoice_id {
-            return Ok(());
-        }
-        first.get_or_insert(id(&state));
-    }
-    let Some(other) = first else { return Ok(()) };
-    Err(Problem::refused(
-        paid_another(reference, &other),
-        "look for this invoice's own payment; if it pays both, use billingctl invoice split, or add \
-         --other-reference if the other invoice has only its own part",
-    ))
-}
-
-fn paid_another(reference: &str, other: &str) -> String {
-    format!("{reference} is the payment of invoice {other}")
+    entry::record(context, &state, action, Overrides::default()).await
 }
 
 async fn file(
@@ -424,15 +397,16 @@ fn refuse_used_references(
 ) -> Vec<Payment> {
     let mut accepted = Vec::new();
     for payment in new {
-        let invoice = paid_by
+        let holder = paid_by
             .entry(payment.reference.clone())
             .or_insert_with(|| payment.invoice_id.clone());
-        if *invoice == payment.invoice_id {
-            accepted.push(payment);
-        } else {
-            let what = paid_another(&payment.reference, invoice);
-            let message = Message::new(what, "--other-reference records it for both");
-            report.refuse(reporter, payment, message);
+        let holders = std::slice::from_ref(holder);
+        match pays_other_invoice(&payment.invoice_id, &payment.reference, holders) {
+            None => accepted.push(payment),
+            Some(slip) => {
+                let next = "--other-reference records it for both";
+                report.refuse(reporter, payment, Message::new(slip.to_string(), next));
+            }
         }
     }
     accepted

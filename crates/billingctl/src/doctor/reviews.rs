@@ -2,7 +2,8 @@
 //! such as a second one. The ledger's count of charge alarms never falls, so an alarm counts here
 //! only while its invoice is in REVIEW.
 
-use billing_proto::v1::{GetStatusResponse, InvoiceStatus, NextStepKind};
+use billing_explain::cause::Cause;
+use billing_proto::v1::{GetStatusResponse, InvoiceStatus};
 
 use super::{Check, Level, check::listed};
 use crate::{
@@ -20,28 +21,39 @@ pub type Reviews = Result<Vec<InvoiceFacts>, String>;
 /// row, a job or a payer, are no alarm: `needs.rs` warns of them. But the step about a row or a
 /// payer comes before the step about an unexpected payment, and must not hide that alarm.
 pub fn has_check(invoice: &InvoiceFacts) -> bool {
-    use NextStepKind::{
-        AcceptNewRules, AcceptRise, AwaitVoidRow, CheckDispute, ConfirmOrStrike, DecideVoidRow,
-        ExplainRefund, KeepOrRefund, ListPayment, RecordLostEntries, Refund, ResolveAttempt,
-        SplitPayment, StateDebt, TakeShare,
-    };
     if invoice.api_status() != InvoiceStatus::Review {
         return false;
     }
-    let step = invoice.step().unwrap_or_default();
-    match step.kind {
-        AcceptRise | AwaitVoidRow | DecideVoidRow => has_unexpected_payment(invoice),
-        ConfirmOrStrike if invoice.other_customer(&step).is_some() => {
+    invoice.cause().is_some_and(|cause| match cause {
+        Cause::RowRaised | Cause::VoidRow | Cause::MayBeCopy | Cause::OtherPayer => {
             has_unexpected_payment(invoice)
         }
-        // The ledger asks this about an entry from outside only after a job has lowered the debt.
-        StateDebt => invoice.entry(step.entry_id()).is_none_or(|entry| entry.own),
-        AcceptNewRules | CheckDispute | ConfirmOrStrike | ExplainRefund | KeepOrRefund
-        | ListPayment | RecordLostEntries | Refund | ResolveAttempt | SplitPayment | TakeShare => {
-            true
-        }
-        _ => false,
-    }
+        Cause::Unanswered
+        | Cause::Unreported
+        | Cause::NothingLeft
+        | Cause::Overpaid
+        | Cause::ReportedTooMuch
+        | Cause::UnexpectedEntry
+        | Cause::UnexpectedReport
+        | Cause::SurplusReport
+        | Cause::PaymentMayBeCounted
+        | Cause::PaymentOnClosedRow
+        | Cause::DisputeMayBeCounted
+        | Cause::Gap
+        | Cause::LostInvoice
+        | Cause::NoDebt
+        | Cause::AboveDebt
+        | Cause::MayPayOther
+        | Cause::MayBePaidByOther
+        | Cause::PaidBeforeCancellation
+        | Cause::RefundUnexplained
+        | Cause::SumsChanged => true,
+        Cause::OverpaidInDispute
+        | Cause::LostChange
+        | Cause::MaybeSubtracted
+        | Cause::RepeatsDiffer
+        | Cause::Unknown => false,
+    })
 }
 
 /// Whether more was paid than is owed, or an entry that counts is in question. The sum to refund
@@ -54,7 +66,7 @@ fn has_unexpected_payment(invoice: &InvoiceFacts) -> bool {
 /// Warns of the invoices whose sums an upgrade has changed. Says nothing if there are none.
 pub fn changed_sums(reviews: &Reviews) -> Option<Check> {
     let invoices: Vec<_> = (reviews.iter().flatten())
-        .filter(|invoice| invoice.names_step(NextStepKind::AcceptNewRules))
+        .filter(|invoice| invoice.cause() == Some(Cause::SumsChanged))
         .collect();
     let why = "sums that an upgrade has changed";
     (!invoices.is_empty()).then(|| waiting("sums", Level::Warn, &invoices, why))
@@ -80,7 +92,7 @@ pub fn checks(status: &GetStatusResponse, reviews: &Reviews) -> [Check; 2] {
     };
     let (paid, unanswered): (Vec<_>, Vec<_>) = invoices
         .iter()
-        .filter(|invoice| has_check(invoice) && !invoice.names_step(NextStepKind::AcceptNewRules))
+        .filter(|invoice| has_check(invoice) && invoice.cause() != Some(Cause::SumsChanged))
         .partition(|invoice| {
             !invoice.payments.is_empty() || invoice.step().is_some_and(|step| step.entry.is_some())
         });
@@ -128,7 +140,7 @@ fn waiting(check: &'static str, level: Level, invoices: &[&InvoiceFacts], why: &
 
 #[cfg(test)]
 mod tests {
-    use billing_proto::v1;
+    use billing_proto::v1::{self, NextStepKind};
 
     use super::*;
 

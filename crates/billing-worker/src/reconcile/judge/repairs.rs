@@ -9,6 +9,7 @@ use billing_client::v1::EntryKind;
 use billing_core::{
     CustomerId, InvoiceStatus, LostChange, LostChangeKind, ObjectId, Reference, StopReason, rule,
 };
+use billing_explain::prose;
 use billing_gate::{ChargeState, ReturnKind, listed_ids};
 use billing_source::RowState;
 
@@ -17,8 +18,6 @@ use crate::reconcile::case::{ChargeWithReturns, InvoiceCase, is_result_of};
 use crate::reconcile::ledger::ComparedInvoice;
 use crate::reconcile::report::{Finding, FindingKind};
 
-/// Begins the reason of a hold. Release 3 has stored these words and no [`StopReason`].
-pub const HOLD_REASON: &str = "a payment from before the restore is still running";
 /// The longest wait that the ledger accepts. `--fix` renews a hold when half of this time has
 /// passed.
 pub const HOLD_FOR: Duration = Duration::from_millis(billing_core::limits::RETRY_IN_MS_MAX);
@@ -380,10 +379,10 @@ impl InvoiceJudge {
 /// Returns how long the invoice is still held for a running payment. Zero: it is not.
 fn hold_left(case: &InvoiceCase) -> Duration {
     let invoice = &case.ledger;
-    let is_held = match invoice.stop_reason {
-        None => invoice.reason.starts_with(HOLD_REASON),
-        Some(reason) => reason == StopReason::PaymentRunning,
-    };
+    let stop_reason = invoice
+        .stop_reason
+        .or_else(|| prose::stop_reason(&invoice.reason));
+    let is_held = stop_reason == Some(StopReason::PaymentRunning);
     let left_ms = is_held.then_some(invoice.next_attempt_in_ms);
     Duration::from_millis(left_ms.unwrap_or(0))
 }

@@ -172,7 +172,7 @@ fn read_ledger(text: &str) -> Result<(InvoiceJudge, InvoiceCase)> {
                 invoice.next_attempt_in_ms = u64::from(number) * 86_400_000;
                 match judge.ledger.release {
                     DEBTS => message.stop_reason = v1::StopReason::PaymentRunning.into(),
-                    _ => invoice.reason = HOLD_REASON.to_owned(),
+                    _ => invoice.reason = billing_explain::prose::HOLD_REASON.to_owned(),
                 }
             }
             "two_ids" => case.id = Some("inv,other".parse()?),

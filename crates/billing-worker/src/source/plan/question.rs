@@ -20,8 +20,8 @@ pub fn lowered_row_advice(due: &str) -> String {
 /// advice.
 pub fn paid_void_row_advice(id: &str) -> String {
     format!(
-        "say what becomes of its money: billingctl invoice answer {} with --move-to and the invoice that replaces it, with --refund, or with --archived. If a restore has lost the replacing invoice, submit it with its total first, and refund nothing",
-        quoted(id)
+        "say what becomes of its money: {}. If a restore has lost the replacing invoice, submit it with its total first, and refund nothing",
+        billing_explain::advice::void_row_advice(id)
     )
 }
 

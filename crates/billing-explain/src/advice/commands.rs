@@ -1,0 +1,295 @@
+//! The action of a choice for an operator: a `billingctl` command to copy, or else what to do.
+
+use super::conditions::{find_part, refunded_part};
+use crate::audience::Audience;
+use crate::choices::{Action, Amount, Confirmation, Event, RefundRoute, Statement};
+use crate::text::{decimal, quoted};
+
+const RECONCILE: &str = "billing-worker reconcile --fix";
+
+/// Begins a `billingctl` command about the invoice, such as `billingctl invoice paid inv-7`.
+fn command(verb: &str, invoice: &str) -> String {
+    format!("billingctl {verb} {}", quoted(invoice))
+}
+
+fn name(reference: &str) -> String {
+    Audience::Operator.reference(reference)
+}
+
+fn answer(invoice: &str, flags: &str) -> String {
+    format!("{} {flags}", command("invoice answer", invoice))
+}
+
+fn record_transfer(invoice: &str) -> String {
+    let paid = command("invoice paid", invoice);
+    format!("{paid} --reference TEXT --amount AMOUNT")
+}
+
+fn cancel(invoice: &str) -> String {
+    format!("{} --reason TEXT", command("invoice cancel", invoice))
+}
+
+pub(super) fn action(action: &Action, currency: &str) -> String {
+    let sum = |minor: &u64| decimal(minor.cast_signed(), currency);
+    let resolve = |invoice: &str, key: &str| {
+        format!(
+            "{} --key {}",
+            command("charge resolve", invoice),
+            quoted(key)
+        )
+    };
+    match action {
+        Action::ResolveCharged { invoice, key } => {
+            format!(
+                "{} --charged PAYMENT_ID --evidence TEXT",
+                resolve(invoice, key)
+            )
+        }
+        Action::ResolveNotCharged { invoice, key } => {
+            format!("{} --not-charged --evidence TEXT", resolve(invoice, key))
+        }
+        Action::Requeue { invoice } => {
+            format!("{} --reason TEXT", command("invoice requeue", invoice))
+        }
+        Action::Cancel { invoice } => cancel(invoice),
+        Action::Confirm {
+            invoice,
+            entry,
+            purpose,
+        } => confirm(invoice, entry, *purpose),
+        Action::Strike {
+            invoice,
+            entry,
+            is_harmless,
+        } => strike(invoice, entry, *is_harmless),
+        Action::CorrectEntry { invoice, entry } => format!(
+            "{} --reference {} --amount AMOUNT",
+            command("invoice correct", invoice),
+            quoted(entry)
+        ),
+        Action::ReplaceEntry { invoice, entry } => format!(
+            "{}; then record what was really paid, if anything, under a new reference: {}",
+            strike(invoice, entry, true),
+            record_transfer(invoice)
+        ),
+        Action::RecordTransfers { invoice } => record_transfer(invoice),
+        Action::RecordEntries { invoice } => format!(
+            "{}, or invoice credit with the same flags",
+            record_transfer(invoice)
+        ),
+        Action::Refund {
+            invoice,
+            payment,
+            amount,
+            route,
+        } => refund(invoice, payment, *amount, *route, currency),
+        Action::Split {
+            invoice,
+            payment,
+            to,
+            amount,
+            then_call,
+        } => format!(
+            "{}, then: {} --payment {} --to {} --amount AMOUNT, or --amount 0 if none of it is{}",
+            find_part(*amount, &name(payment), to, currency),
+            command("invoice split", invoice),
+            quoted(payment),
+            quoted(to),
+            repeat_call(*then_call)
+        ),
+        Action::ExplainRefund {
+            invoice,
+            refund,
+            was_gift: true,
+        } => answer(invoice, &format!("--gift {}", quoted(refund))),
+        Action::ExplainRefund {
+            invoice,
+            refund,
+            was_gift: false,
+        } => format!(
+            "say that it has returned an overpayment: {}",
+            answer(invoice, &format!("--overpayment {}", quoted(refund)))
+        ),
+        Action::ConfirmDue {
+            invoice,
+            amount,
+            then_call,
+        } => answer(invoice, &format!("--still-owed {}", sum(amount))) + repeat_call(*then_call),
+        Action::AcceptRise { invoice, amount } => {
+            answer(invoice, &format!("--amount {}", sum(amount)))
+        }
+        Action::AcceptNewSums { invoice } => answer(invoice, "--new-sums"),
+        Action::AcceptRepeats { invoice } => answer(invoice, "--repeats-checked"),
+        Action::CountPayment { invoice, payment } => format!(
+            "{} --reference {}",
+            command("source counted", invoice),
+            quoted(payment)
+        ),
+        Action::MoveMoney { void, copy } => answer(void, &format!("--move-to {}", quoted(copy))),
+        Action::RefundVoidRow { void } => answer(void, "--refund"),
+        Action::ArchiveVoidRow { void } => format!(
+            "say that {void} is only archived, and keeps its money: {}",
+            answer(void, "--archived")
+        ),
+        Action::Submit { .. } => "submit the invoice with its whole amount".to_owned(),
+        Action::SubmitCancelled { invoice } => format!(
+            "{}, and only then submit the invoice with its whole amount",
+            cancel(invoice)
+        ),
+        Action::StateDebt { invoice, by } => state_debt(invoice, by, currency),
+        Action::LetOwnerState { or_worker, .. } => {
+            let or_row = if *or_worker {
+                ", or a worker read its row"
+            } else {
+                ""
+            };
+            format!("let the application repeat its call{or_row}")
+        }
+        Action::BookInTable { .. } => "book that, and a worker reads the new amount".to_owned(),
+        Action::ListInTable { payment, .. } => format!(
+            "wait until a worker has read the row, and let the query `payments` in billing.toml list \
+             {} if there is one",
+            name(payment)
+        ),
+        Action::ReopenRow { .. } => "open the row again".to_owned(),
+        Action::CorrectRow { .. } => "correct the row".to_owned(),
+        Action::RecordLoss { .. } => "record that first".to_owned(),
+        Action::Reconcile => {
+            format!("run {RECONCILE}, which records a payment once it has succeeded")
+        }
+        Action::MendEntries { .. } => {
+            "first record missing entries, and undo wrong ones".to_owned()
+        }
+        Action::ChargeUnderOwnId => {
+            "that debt is unpaid, so first charge it under an invoice id of its own".to_owned()
+        }
+        Action::AnswerOther { invoice } => format!(
+            "the payment may only repeat another one, so answer the question of its own invoice: {}",
+            command("invoice explain", invoice)
+        ),
+        Action::Wait(event) => wait(event),
+        Action::UseNewerVersion { invoice } => format!(
+            "use the billingctl of the cluster's version: {}",
+            command("invoice get", invoice)
+        ),
+    }
+}
+
+fn repeat_call(is_needed: bool) -> &'static str {
+    if is_needed {
+        "; then let the application repeat its charge call for what is due"
+    } else {
+        ""
+    }
+}
+
+fn confirm(invoice: &str, entry: &str, purpose: Confirmation) -> String {
+    let verb = match purpose {
+        Confirmation::Belongs => "confirm it",
+        Confirmation::KeepsOverpayment | Confirmation::KeepsPayment => "keep the money",
+    };
+    format!(
+        "{verb}: {} --charged {} --evidence TEXT",
+        command("charge resolve", invoice),
+        quoted(entry)
+    )
+}
+
+/// Without `is_harmless`, the operator gets no command to copy, and must read the help first.
+pub(super) fn strike(invoice: &str, entry: &str, is_harmless: bool) -> String {
+    if is_harmless {
+        let strike = command("charge strike", invoice);
+        format!("{strike} --reference {} --evidence TEXT", quoted(entry))
+    } else {
+        "remove it from the balance, which moves no money (read billingctl charge strike --help first)"
+            .to_owned()
+    }
+}
+
+fn refund(
+    invoice: &str,
+    payment: &str,
+    amount: Amount,
+    route: RefundRoute,
+    currency: &str,
+) -> String {
+    let part = refunded_part(amount, &name(payment), currency);
+    let typed = match amount {
+        Amount::Exact(minor) => decimal(minor.cast_signed(), currency),
+        Amount::AtMost(_) | Amount::FromBooks => "AMOUNT".to_owned(),
+    };
+    let record = format!(
+        "{} --payment {} --amount {typed} --reference TEXT",
+        command("invoice refunded", invoice),
+        quoted(payment)
+    );
+    match route {
+        RefundRoute::AtStripe => {
+            format!("refund {part} at Stripe; a webhook or {RECONCILE} records that")
+        }
+        RefundRoute::ByHand => format!("refund {part} to the customer, then: {record}"),
+        RefundRoute::OutsideStripe => format!(
+            "refund {part} another way, because Stripe refunds no disputed payment, then: {record} \
+             --outside-stripe"
+        ),
+        RefundRoute::ThenStrike => {
+            format!(
+                "refund {}, then: {}",
+                name(payment),
+                strike(invoice, payment, false)
+            )
+        }
+    }
+}
+
+fn state_debt(invoice: &str, by: &Statement, currency: &str) -> String {
+    match by {
+        Statement::Put { revision } => {
+            format!("let the application PUT the whole debt with the revision {revision}")
+        }
+        Statement::Submit { customer } => format!(
+            "state the whole debt as your books have it, even if it is the same: {}",
+            correct_total(invoice, customer, currency)
+        ),
+        Statement::Row => "correct the row".to_owned(),
+    }
+}
+
+/// Returns the command that submits the invoice again with another total.
+pub fn correct_total(invoice: &str, customer: &str, currency: &str) -> String {
+    let cell = |text: &str| format!("\"{}\"", text.replace('"', "\"\""));
+    let row = format!(
+        "{},{},TOTAL_MINOR,{currency}",
+        cell(invoice),
+        cell(customer)
+    );
+    format!(
+        "printf '%s\\n' invoice_id,customer_id,amount_minor,currency {} | billingctl invoice \
+         submit - --correct-attempted",
+        quoted(&row)
+    )
+}
+
+/// Says that no refund is safe yet, and how the ledger learns of the bank's decision.
+pub fn await_dispute(dispute: Option<&str>, needs_report: bool) -> String {
+    let id = dispute.map(|id| format!(" {id}")).unwrap_or_default();
+    let then = if needs_report {
+        "the program that has reported it must also report the decision".to_owned()
+    } else {
+        format!("a webhook or {RECONCILE} records the decision")
+    };
+    format!("refund nothing until the bank has decided the dispute{id}; {then}")
+}
+
+fn wait(event: &Event) -> String {
+    match event {
+        Event::DisputeDecided { dispute: None, .. } => "wait for the bank's decision".to_owned(),
+        Event::DisputeDecided {
+            dispute,
+            needs_report,
+        } => await_dispute(dispute.as_deref(), *needs_report),
+        Event::AttemptEnded => "wait, and then look again".to_owned(),
+        Event::HolderStopped => "stop it, wait, and then search again".to_owned(),
+        Event::RowRead => "wait until a worker has read the row's new amount".to_owned(),
+    }
+}

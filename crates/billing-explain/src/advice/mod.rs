@@ -1,0 +1,99 @@
+//! Puts an invoice's [choices](crate::choices) into words: with commands for an operator, and
+//! without for a clerk. People follow them to the letter. These files look only at the choices, and
+//! decide nothing.
+
+mod clerk;
+pub(crate) mod commands;
+mod conditions;
+
+use billing_proto::v1;
+
+use crate::audience::Audience;
+use crate::choices::common::may_be_slip;
+use crate::choices::{Choice, choices, void_row};
+use crate::facts::InvoiceFacts;
+use crate::question::background;
+
+/// The answers to an invoice's question. Each text begins in lower case and has no full stop.
+pub struct Advice {
+    /// What the reader must know first.
+    pub background: Option<String>,
+    /// A text for each choice, in order. The first that applies is right.
+    pub choices: Vec<String>,
+}
+
+impl Advice {
+    /// Has no choices if the invoice asks no question.
+    pub fn new(audience: Audience, state: &InvoiceFacts) -> Advice {
+        let choices = choices(state);
+        let in_words = |choice| text(audience, choice, state.currency_code(), choices.len() == 1);
+        Advice {
+            background: background(audience, state),
+            choices: choices.iter().map(in_words).collect(),
+        }
+    }
+}
+
+fn text(audience: Audience, choice: &Choice, currency: &str, is_alone: bool) -> String {
+    let action = match audience {
+        Audience::Clerk => clerk::action(&choice.action, currency),
+        Audience::Operator => commands::action(&choice.action, currency),
+    };
+    // A colon sets off a command, which an operator copies up to the next semicolon.
+    let is_command = action.starts_with("billingctl ");
+    let mut text = match conditions::clause(audience, &choice.when, currency) {
+        Some(clause) if is_command => format!("if {clause}: {action}"),
+        Some(clause) => format!("if {clause}, {action}"),
+        None if is_alone => action,
+        None if is_command => format!("otherwise: {action}"),
+        None => format!("otherwise {action}"),
+    };
+    for warning in &choice.warnings {
+        text += "; ";
+        text += &conditions::warning(audience, warning, currency);
+    }
+    text
+}
+
+/// Returns what an operator does about the invoice's question, with the `billingctl` commands. The
+/// text begins in lower case and has no full stop. Empty: the invoice asks no question.
+pub fn advice_for(state: &InvoiceFacts) -> String {
+    let advice = Advice::new(Audience::Operator, state);
+    let parts: Vec<_> = advice
+        .background
+        .into_iter()
+        .chain(advice.choices)
+        .collect();
+    parts.join("; ")
+}
+
+/// As [`advice_for`], for an invoice of which only this step is known.
+pub fn advice_for_step(invoice_id: &str, currency: &str, step: &v1::NextStep) -> String {
+    let mut message = v1::InvoiceBalance::default();
+    let invoice = message.invoice.get_or_insert_default();
+    let bill = invoice.invoice.get_or_insert_default();
+    bill.invoice_id = invoice_id.to_owned();
+    bill.currency = currency.to_owned();
+    message.next_step = Some(step.clone());
+    advice_for(&message.into())
+}
+
+/// As [`advice_for`], for a void row with money whose copy is not known.
+pub fn void_row_advice(void: &str) -> String {
+    let choices = void_row(void, "NEW_INVOICE");
+    let in_words = |choice| text(Audience::Operator, choice, "", false);
+    let texts: Vec<_> = choices.iter().map(in_words).collect();
+    texts.join("; ")
+}
+
+/// Returns how an operator strikes this entry. Only a possible slip gets a command to copy.
+pub fn strike_advice(state: &InvoiceFacts, entry_id: &str) -> String {
+    commands::strike(state.invoice_id(), entry_id, may_be_slip(state, entry_id))
+}
+
+/// Warns that a bank can still return a debit of this invoice, in lower case and without a full
+/// stop. `refunded` is the payment that is to be refunded. `None`: the invoice has no such debit.
+pub fn debit_warning(state: &InvoiceFacts, refunded: &str) -> Option<String> {
+    let debit = state.debit_at_risk(refunded)?.id.as_str();
+    Some(conditions::debit_can_return(debit, debit == refunded))
+}

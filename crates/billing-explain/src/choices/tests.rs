@@ -1,0 +1,461 @@
+//! A table of invoices with their choices, and what the words of each choice must show.
+
+use billing_proto::v1::{self, EntryKind, NextStepKind};
+
+use super::{Action, Amount, Choice, Condition, choices};
+use crate::advice::Advice;
+use crate::audience::Audience;
+use crate::facts::InvoiceFacts;
+use crate::prose::is_technical;
+
+/// The step with its entry and amount, the facts as [`given`] reads them, and the choices.
+#[rustfmt::skip]
+const TABLE: &[(NextStepKind, &str, &str, &[&str])] = {
+    use NextStepKind::*;
+    &[
+        (ResolveAttempt, "", "attempt", &[
+            "AttemptCharged: ResolveCharged",
+            "AttemptMaySucceed: Wait",
+            "Always: ResolveNotCharged",
+        ]),
+        (ResolveAttempt, "", "attempt, debit running", &[
+            "AttemptCharged: ResolveCharged, DebitCanFail",
+            "AttemptMaySucceed: Wait",
+            "Always: ResolveNotCharged",
+        ]),
+        (ResolveAttempt, "", "attempt, own charges", &[
+            "PaymentUnrecorded: ResolveCharged, PaymentsMayDiffer",
+            "HolderMaySend: Wait",
+            "Always: ResolveNotCharged",
+        ]),
+        (ResolveAttempt, "", "", &["AnythingOwed: Requeue", "Always: Cancel"]),
+        (Refund, "pi_1 20", "ours pi_1 100", &[
+            "PaidTooMuch: Refund 20 of pi_1 AtStripe",
+            "Always: Confirm KeepsOverpayment",
+        ]),
+        (Refund, "t1 80", "transfer t0 80, transfer t1 80", &["Always: Refund 80 of t1 ByHand"]),
+        (Refund, "t1 80", "ours pi_1 80, transfer t1 80", &[
+            "DisputeOpen: Wait",
+            "Always: Refund 80 of t1 ByHand",
+        ]),
+        (Refund, "pi_2 50", "transfer t1 100, ours pi_2 30, debit", &[
+            "Always: Refund 30 of pi_2 AtStripe, DebitCanReturn",
+        ]),
+        (Refund, "pi_1 10", "ours pi_1 100, lost 10", &[
+            "DisputeOpen: Wait",
+            "PaidTooMuch: Refund 10 of pi_1 OutsideStripe",
+            "Always: Confirm KeepsOverpayment",
+        ]),
+        (Refund, "pi_2 50", "application, outside pi_1 50, ours pi_2 80", &[
+            "DebtDiffers: StateDebt Put",
+            "Always: Refund 50 of pi_2 AtStripe",
+        ]),
+        (Refund, "pi_1 5", "closed row, outside pi_1 85, counted", &[
+            "PaidTooMuch: Refund up to 5 of pi_1 AtStripe",
+            "Always: Confirm KeepsOverpayment",
+        ]),
+        (Refund, "pi_2 80", "own charges, ours pi_1 80, ours pi_2 80", &[
+            "NoSeparateMoney: Strike pi_2",
+            "PaidTooMuch: Refund 80 of pi_2 ByHand",
+            "Always: StateDebt Submit",
+        ]),
+        (AwaitDispute, "du_1 80", "ours pi_1 80, transfer t1 80, open dispute", &["Always: Wait"]),
+        (ConfirmOrStrike, "pi_1 90", "ours pi_1 90", &[
+            "EntryNotForInvoice: Strike pi_1 without a command, RecordElsewhere",
+            "PaidTooMuch: Refund up to 10 of pi_1 AtStripe",
+            "Always: Confirm Belongs",
+        ]),
+        (ConfirmOrStrike, "pi_1 90", "ours pi_1 90, open dispute", &[
+            "EntryNotForInvoice: Strike pi_1 without a command, RecordElsewhere",
+            "PaidTooMuch: Wait",
+            "Always: Confirm Belongs",
+        ]),
+        (ConfirmOrStrike, "pi_1 70", "ours pi_1 70", &[
+            "EntryNotForInvoice: Strike pi_1 without a command, RecordElsewhere",
+            "EntriesMissing: RecordEntries",
+            "PaidTooMuch: Refund up to 70 of pi_1 AtStripe",
+            "Always: Confirm Belongs, GivesUpRest",
+        ]),
+        (ConfirmOrStrike, "t1 30", "transfer t1 30", &[
+            "EntryNotForInvoice: Strike t1, RecordElsewhere",
+            "EntryAmountDiffers: CorrectEntry",
+            "EntriesMissing: RecordEntries",
+            "PaidTooMuch: Refund up to 30 of t1 ByHand",
+            "Always: Confirm Belongs",
+        ]),
+        (ConfirmOrStrike, "pi_1 80", "outside pi_1 80, other payer", &[
+            "PaidForCustomer: Confirm Belongs",
+            "Always: Strike pi_1, DebtStaysOwed",
+        ]),
+        (ConfirmOrStrike, "p1 70", "own charges, ours p1 70", &[
+            "PaymentUnrecorded: RecordTransfers",
+            "EntryAmountDiffers: ReplaceEntry",
+            "StillOwed: ReplaceEntry",
+            "Always: Confirm Belongs, GivesUpRest",
+        ]),
+        (ConfirmOrStrike, "p2 30", "own charges, ours p1 80, ours p2 30", &[
+            "NoSeparateMoney: Strike p1",
+            "NoSeparateMoney: Strike p2",
+            "PaidTooMuch: Refund 30 of p2 ByHand",
+            "Always: StateDebt Submit",
+        ]),
+        (ListPayment, "t1 30", "open row, transfer t1 30", &[
+            "EntryNotForInvoice: Strike t1, RecordElsewhere",
+            "RowLacks: BookInTable",
+            "RowCounts: CountPayment",
+            "Always: ListInTable",
+        ]),
+        (ListPayment, "pi_1 30", "open row, ours pi_1 30", &[
+            "EntryNotForInvoice: Strike pi_1 without a command, RecordElsewhere",
+            "RowLacks: BookInTable",
+            "Always: ListInTable",
+        ]),
+        (ListPayment, "t1 30", "closed row, transfer t1 30", &[
+            "EntryNotForInvoice: Strike t1, RecordElsewhere",
+            "PaidTooMuch: Refund up to 30 of t1 ByHand",
+            "Always: Confirm Belongs",
+        ]),
+        (ListPayment, "p1 80", "closed row, outside p1 80, lost 30", &[
+            "EntryNotForInvoice: Strike p1 without a command, RecordElsewhere",
+            "AnythingOwed: ReopenRow",
+            "PaidTooMuch: Refund up to 50 of p1 ByHand",
+            "Always: Confirm Belongs",
+        ]),
+        (CheckDispute, "du_1 30", "open row, outside pi_1 80, lost 30", &[
+            "RowLacks: BookInTable",
+            "RowShows: Requeue",
+            "Always: Wait",
+        ]),
+        (CheckDispute, "du_1 30", "closed row, outside pi_1 80, lost 30", &[
+            "RowLacks: BookInTable",
+            "RowShows: Requeue, ChargesNothing",
+            "Always: Wait",
+        ]),
+        (RecordLostEntries, "pi_1 20", "ours pi_1 60", &[
+            "EntriesMissing: RecordEntries",
+            "DebtDiffers: StateDebt Submit",
+            "StillOwed: ConfirmDue 20",
+            "Always: Reconcile",
+        ]),
+        (RecordLostEntries, "pi_1 20", "open row, ours pi_1 60", &[
+            "EntriesMissing: RecordTransfers",
+            "StillOwed: ConfirmDue 20",
+            "Always: Reconcile",
+        ]),
+        (CheckLostChange, "pi_1 80", "application, unsettled", &[
+            "PaymentMayPay: Reconcile, CustomerMayDiffer",
+            "EntriesMissing: RecordEntries",
+            "DebtDiffers: StateDebt Put",
+            "DebtCancelled: Cancel",
+            "StillOwed: ConfirmDue 80 and a call",
+            "Always: Reconcile",
+        ]),
+        (StateDebt, "", "transfer t1 30", &[
+            "EntryNotForInvoice: Strike t1, RecordElsewhere",
+            "DebtHasOwner: LetOwnerState",
+            "EntriesMissing: RecordEntries",
+            "DebtCancelled: SubmitCancelled",
+            "Always: Submit",
+        ]),
+        (StateDebt, "", "unsettled", &[
+            "DebtHasOwner: LetOwnerState",
+            "EntriesMissing: RecordEntries",
+            "DebtCancelled: Cancel",
+            "Always: Submit",
+        ]),
+        (StateDebt, "t1 30", "application, transfer t1 30", &[
+            "DebtDiffers: StateDebt Put",
+            "Always: Confirm Belongs",
+        ]),
+        (StateDebt, "pi_1 85", "ours pi_1 85", &["Always: StateDebt Submit"]),
+        (StateDebt, "pi_1 85", "application, ours pi_1 85", &[
+            "DebtDiffers: StateDebt Put",
+            "PaidTooMuch: Refund up to 5 of pi_1 AtStripe",
+            "Always: Confirm Belongs",
+        ]),
+        (SplitPayment, "t1 50", "transfer t1 130", &["Always: Split up to 50 from inv-1 to inv-2"]),
+        (SplitPayment, "t1 50", "own charges, transfer t1 130", &[
+            "NoSeparateMoney: Strike t1",
+            "Always: Split up to 50 from inv-1 to inv-2",
+        ]),
+        (TakeShare, "t1 80", "application", &[
+            "Always: Split up to 80 from inv-2 to inv-1 and a call",
+        ]),
+        (TakeShare, "t1 80", "own charges", &["Always: AnswerOther"]),
+        (KeepOrRefund, "t1 30", "transfer t1 30", &[
+            "CancelledOnlyRest: Confirm KeepsPayment",
+            "Always: Refund 30 of t1 ByHand",
+        ]),
+        (KeepOrRefund, "t1", "transfer t1 30, open dispute", &[
+            "CancelledOnlyRest: Confirm KeepsPayment",
+            "Always: Wait",
+        ]),
+        (ExplainRefund, "re_1 30", "", &[
+            "WasGift: ExplainRefund true",
+            "Always: ExplainRefund false",
+        ]),
+        (AcceptNewRules, "", "", &["SumsDiffer: MendEntries", "Always: AcceptNewSums"]),
+        (CheckRepeats, "pi_1", "ours pi_1 80", &[
+            "CallWasForOtherDebt: ChargeUnderOwnId",
+            "Always: AcceptRepeats",
+        ]),
+        (AcceptRise, " 85", "open row", &[
+            "BooksAskFor: AcceptRise 85",
+            "DebtCancelled: Cancel",
+            "Always: CorrectRow",
+        ]),
+        (AcceptRise, " 85", "closed row, outside pi_1 85", &[
+            "LossUnrecorded: RecordLoss",
+            "BooksAskFor: AcceptRise 85",
+            "PaidTooMuch: Refund up to 5 of pi_1 AtStripe",
+            "Always: CorrectRow",
+        ]),
+        (DecideVoidRow, " 80", "", &[
+            "CopyReplaces: MoveMoney from inv-1 to inv-2",
+            "MoneyGoesBack: RefundVoidRow",
+            "Always: ArchiveVoidRow",
+        ]),
+        (AwaitVoidRow, " 80", "", &[
+            "CopyReplaces: MoveMoney from inv-2 to inv-1",
+            "MoneyGoesBack: RefundVoidRow",
+            "Always: ArchiveVoidRow",
+        ]),
+        (Unspecified, "", "", &["Always: UseNewerVersion"]),
+    ]
+};
+
+fn minor(euros: &str) -> i64 {
+    euros.parse::<i64>().unwrap() * 100
+}
+
+fn entry(kind: EntryKind, id: &str, euros: &str) -> v1::Entry {
+    let mut entry = v1::Entry::default();
+    entry.set_kind(kind);
+    entry.entry_id = id.to_owned();
+    entry.amount_minor = minor(euros);
+    entry.currency = "EUR".to_owned();
+    entry.is_typed = kind == EntryKind::Transfer;
+    entry
+}
+
+/// Builds the invoice `inv-1` of 80 euros in REVIEW. A fact about an entry refers to the last one.
+fn given(kind: NextStepKind, step: &str, facts: &str) -> InvoiceFacts {
+    let mut message = v1::InvoiceBalance::default();
+    let mut invoice = v1::GetInvoiceResponse::default();
+    let mut journal = v1::Journal::default();
+    let mut entries: Vec<v1::Entry> = Vec::new();
+    message.set_owner(v1::Owner::Operator);
+    for fact in facts.split_terminator(", ") {
+        let last = entries.len().saturating_sub(1);
+        match fact.split(' ').collect::<Vec<_>>()[..] {
+            ["transfer", id, euros] => entries.push(entry(EntryKind::Transfer, id, euros)),
+            [by @ ("ours" | "outside"), id, euros] => {
+                let mut payment = entry(EntryKind::Payment, id, euros);
+                payment.own = by == "ours";
+                entries.push(payment);
+            }
+            ["lost", euros] => {
+                let mut dispute = entry(EntryKind::Dispute, "du_1", euros);
+                dispute.payment_id.clone_from(&entries[last].entry_id);
+                entries.push(dispute);
+            }
+            ["debit"] => entries[last].is_debit = true,
+            ["counted"] => entries[last].counted_by_source = true,
+            ["other", "payer"] => {
+                entries[last].struck = true;
+                entries[last].provider_customer_id = "cus_ben".to_owned();
+                entries[last].set_void_reason(v1::VoidReason::OtherCustomer);
+            }
+            ["open", "dispute"] => journal.open_disputes.push(v1::OpenDispute::default()),
+            [row @ ("open" | "closed"), "row"] => {
+                message.set_owner(v1::Owner::Source);
+                message.source = "shop".to_owned();
+                message.row_open_minor = minor("80");
+                message.row_closed = row == "closed";
+            }
+            ["application"] => message.set_owner(v1::Owner::Api),
+            ["own", "charges"] => {
+                let collection = message.collection.get_or_insert_default();
+                collection.own_charge.get_or_insert_default();
+            }
+            ["attempt"] => invoice.open_attempt = Some(v1::ChargeAttempt::default()),
+            ["debit", "running"] => message.attempt_was_pending = true,
+            ["unsettled"] => {
+                let change = journal.lost_change.get_or_insert_default();
+                change.set_kind(v1::LostChangeKind::Unsettled);
+                change.reference = "pi_1".to_owned();
+            }
+            _ => panic!("{fact} is no fact"),
+        }
+    }
+    let (asked, euros) = step.split_once(' ').unwrap_or((step, "0"));
+    let mut next_step = v1::NextStep::new(kind, asked, minor(euros));
+    next_step.other_invoice_id = "inv-2".to_owned();
+    let balance = message.balance.get_or_insert_default();
+    for entry in &mut entries {
+        entry.doubtful = entry.entry_id == asked;
+        if entry.kind() == EntryKind::Dispute {
+            balance.disputed_minor += entry.amount_minor;
+            balance.paid_minor -= entry.amount_minor;
+        } else if !entry.struck {
+            balance.paid_minor += entry.amount_minor;
+            invoice.charge_references.push(entry.entry_id.clone());
+        }
+    }
+    balance.owed_minor = minor("80");
+    balance.due_minor = (balance.owed_minor - balance.paid_minor).max(0);
+    balance.to_refund_minor = (balance.paid_minor - balance.owed_minor).max(0);
+    balance.entries = entries;
+    invoice.set_status(v1::InvoiceStatus::Review);
+    invoice.invoice = Some(v1::Invoice {
+        invoice_id: "inv-1".to_owned(),
+        customer_id: "ana".to_owned(),
+        amount_minor: minor("80"),
+        currency: "EUR".to_owned(),
+        ..v1::Invoice::default()
+    });
+    message.revision = 1;
+    message.invoice = Some(invoice);
+    message.journal = Some(journal);
+    message.next_step = Some(next_step);
+    message.into()
+}
+
+/// Returns the name of an enum's variant.
+fn name(value: &impl std::fmt::Debug) -> String {
+    let debug = format!("{value:?}");
+    debug
+        .chars()
+        .take_while(char::is_ascii_alphabetic)
+        .collect()
+}
+
+fn summary(choice: &Choice) -> String {
+    let euros = |amount: &Amount| match amount {
+        Amount::Exact(minor) => format!("{}", minor / 100),
+        Amount::AtMost(minor) => format!("up to {}", minor / 100),
+        Amount::FromBooks => "an unknown part".to_owned(),
+    };
+    let call = |is_needed: &bool| if *is_needed { " and a call" } else { "" };
+    let details = match &choice.action {
+        Action::Refund {
+            payment,
+            amount,
+            route,
+            ..
+        } => format!(" {} of {payment} {route:?}", euros(amount)),
+        Action::Split {
+            invoice,
+            to,
+            amount,
+            then_call,
+            ..
+        } => format!(
+            " {} from {invoice} to {to}{}",
+            euros(amount),
+            call(then_call)
+        ),
+        Action::Strike {
+            entry,
+            is_harmless: true,
+            ..
+        } => format!(" {entry}"),
+        Action::Strike { entry, .. } => format!(" {entry} without a command"),
+        Action::Confirm { purpose, .. } => format!(" {purpose:?}"),
+        Action::StateDebt { by, .. } => format!(" {}", name(by)),
+        Action::ConfirmDue {
+            amount, then_call, ..
+        } => format!(" {}{}", amount / 100, call(then_call)),
+        Action::AcceptRise { amount, .. } => format!(" {}", amount / 100),
+        Action::ExplainRefund { was_gift, .. } => format!(" {was_gift}"),
+        Action::MoveMoney { void, copy } => format!(" from {void} to {copy}"),
+        _ => String::new(),
+    };
+    let mut parts = vec![format!(
+        "{}: {}{details}",
+        name(&choice.when),
+        name(&choice.action)
+    )];
+    parts.extend(choice.warnings.iter().map(name));
+    parts.join(", ")
+}
+
+#[test]
+fn each_question_has_its_choices_in_a_safe_order() {
+    for (kind, step, facts, wanted) in TABLE {
+        let choices = choices(&given(*kind, step, facts));
+        let found: Vec<_> = choices.iter().map(summary).collect();
+        assert_eq!(found, *wanted, "{kind:?} {step}: {facts}");
+        let always = choices
+            .iter()
+            .position(|choice| choice.when == Condition::Always);
+        assert_eq!(always, Some(choices.len() - 1), "{kind:?} {step}: {facts}");
+    }
+}
+
+#[test]
+fn the_table_has_every_kind_of_step() {
+    for kind in (0..).map_while(|number| NextStepKind::try_from(number).ok()) {
+        assert!(TABLE.iter().any(|row| row.0 == kind), "{kind:?}");
+    }
+}
+
+#[test]
+fn an_invoice_without_a_step_has_no_choices() {
+    let mut message = given(NextStepKind::Refund, "", "").into_message();
+    message.next_step = None;
+    let invoice = message.invoice.get_or_insert_default();
+    invoice.set_status(v1::InvoiceStatus::Pending);
+    assert_eq!(choices(&message.into()), []);
+}
+
+/// Returns the whole euros of each amount in the text, such as `80` of `80.00`.
+fn amounts_in(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split([' ', '(', ')', ',', ';', ':']);
+    words.filter_map(|word| word.strip_suffix(".00"))
+}
+
+#[test]
+fn both_readers_get_each_choice_with_no_other_amount_than_it_has() {
+    for (kind, step, facts, _) in TABLE {
+        let state = given(*kind, step, facts);
+        let choices = choices(&state);
+        for audience in [Audience::Operator, Audience::Clerk] {
+            let texts = Advice::new(audience, &state).choices;
+            assert_eq!(texts.len(), choices.len());
+            for (choice, text) in choices.iter().zip(&texts) {
+                let fields = format!("{choice:?}");
+                let numbers: Vec<_> = fields.split(|c: char| !c.is_ascii_digit()).collect();
+                for euros in amounts_in(text) {
+                    let minor = minor(euros).to_string();
+                    assert!(numbers.contains(&minor.as_str()), "{text}: {fields}");
+                }
+                assert_eq!(
+                    text.starts_with("if "),
+                    choice.when != Condition::Always,
+                    "{text}"
+                );
+                assert!(
+                    audience == Audience::Operator || !is_technical(text),
+                    "{text}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_reference_stays_text_in_a_sentence_and_in_a_command() {
+    let mut message = given(NextStepKind::KeepOrRefund, "t1 30", "transfer t1 30").into_message();
+    let reference = "a; then $(reboot)";
+    message.balance.get_or_insert_default().entries[0].entry_id = reference.to_owned();
+    message.next_step.get_or_insert_default().entry_id = reference.to_owned();
+    let advice = crate::advice_for(&message.into());
+    let unquoted = advice
+        .replace(&format!("\"{reference}\""), "")
+        .replace(&format!(" '{reference}' --"), "");
+    assert!(
+        advice.contains("reboot") && !unquoted.contains("reboot"),
+        "{advice}"
+    );
+}

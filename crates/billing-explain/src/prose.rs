@@ -1,0 +1,98 @@
+//! Reads from billingd's own sentences the facts that have no field, because an older node or worker
+//! has written them, or an audit record stores only the words. No other file may take a note or a
+//! reason apart. These texts are released, so they do not change.
+
+use billing_core::ledger::ROW_CLOSED;
+use billing_core::{ReviewReason, StopReason};
+use billing_proto::convert::WireEnum;
+use billing_proto::note;
+
+/// Begins the reason with which a worker cancels a row that may repeat a lost one. Workers before
+/// 0.4 recognize the cancellation by these words.
+pub const REPEAT_REASON: &str = "it may repeat a paid invoice that the database has lost";
+/// Begins the reason with which a worker holds an invoice after a restore.
+pub const HOLD_REASON: &str = "a payment from before the restore is still running";
+
+/// Begins the last part of a note. The code of the newest decline follows.
+const DECLINED: &str = "declined: ";
+
+/// The words for billingd's own machinery, in the singular.
+const TECHNICAL_WORDS: [&str; 6] = [
+    "attempt",
+    "billingctl",
+    "cluster",
+    "lease",
+    "revision",
+    "worker",
+];
+
+/// Returns the code of the newest decline, for a node before 0.6. Empty: there is none.
+pub(crate) fn decline_code(note: &str) -> &str {
+    let last = note.rsplit("; ").next().unwrap_or_default();
+    last.strip_prefix(DECLINED).unwrap_or_default()
+}
+
+/// Returns the reason of a review, for a node before 0.6. `None`: the note begins with a question
+/// about a row, a split or a payer instead.
+pub(crate) fn review_reason(note: &str) -> Option<ReviewReason> {
+    let first = note.split("; ").next()?;
+    (1..)
+        .map_while(ReviewReason::from_number)
+        .find(|reason| first == reason.to_string() || first == note::review_reason(*reason))
+}
+
+/// Whether the note has nothing but the code of a decline. A released CSV column leaves it out.
+pub(crate) fn has_only_decline(note: &str) -> bool {
+    note.starts_with(DECLINED)
+}
+
+/// Whether a reason without an `UnpaidCause` only repeats this decline. A worker names the code, and
+/// the provider's message to the cardholder has the word "your".
+pub(crate) fn repeats_decline(reason: &str, code: &str) -> bool {
+    let mut words = reason.split(' ');
+    words.any(|word| word.eq_ignore_ascii_case("your")) || reason.contains(&format!("({code}"))
+}
+
+/// Returns why a worker has cancelled or held an invoice. Workers before 0.4 store only the words.
+pub fn stop_reason(reason: &str) -> Option<StopReason> {
+    if reason == ROW_CLOSED {
+        Some(StopReason::RowClosed)
+    } else if reason.starts_with(REPEAT_REASON) {
+        Some(StopReason::RowRepeated)
+    } else if reason.starts_with(HOLD_REASON) {
+        Some(StopReason::PaymentRunning)
+    } else {
+        None
+    }
+}
+
+/// Whether a text names a command-line flag or a part of billingd's machinery. It only decides
+/// whether a clerk sees a free text at once, or under "Technical details".
+pub fn is_technical(text: &str) -> bool {
+    let is_technical_word = |word: &str| {
+        let singular = word.strip_suffix('s').unwrap_or(word);
+        TECHNICAL_WORDS.contains(&singular)
+    };
+    // A customer id such as `City%20Lease%20Ltd` is one word.
+    let lower_case = text.to_lowercase();
+    let mut words = lower_case
+        .split_whitespace()
+        .map(|word| word.trim_end_matches("'s"))
+        .map(|word| word.trim_matches(|c: char| !c.is_alphabetic()));
+    text.contains(" --") || text.contains("billing-worker") || words.any(is_technical_word)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_technical_text_has_a_flag_or_a_whole_word_of_the_machinery() {
+        assert!(is_technical("Workers stopped"));
+        assert!(is_technical(
+            "it has failed, and --skip-search charges without it"
+        ));
+        assert!(!is_technical("please release it"));
+        assert!(!is_technical("customer City%20Lease%20Ltd has no card"));
+    }
+}

@@ -1,0 +1,173 @@
+//! Puts the [`Cause`] of an invoice's question into words. [`crate::advice`] has the answers.
+
+use billing_core::ReviewReason;
+use billing_proto::note::review_reason;
+use billing_proto::v1::EntryKind;
+
+use crate::audience::Audience;
+use crate::cause::Cause;
+use crate::facts::{InvoiceFacts, StepFacts};
+use crate::journal::rule_change_clause;
+use crate::text::customer_name;
+
+/// Says why an invoice is in REVIEW, beginning in lower case and with a full stop.
+pub fn question(state: &InvoiceFacts) -> String {
+    let Some((cause, step)) = state.question() else {
+        return format!("{}.", review_clause(state));
+    };
+    let entry = step.entry_id();
+    let other = step.other_invoice_id();
+    let is_counted = "it is not known whether the open amount in your database counts";
+    let sum = state.amount_text(step.amount.cast_signed());
+    let clause = match cause {
+        Cause::ReportedTooMuch => format!("the recorded payments are {sum} too much"),
+        // A node without balances knows no amounts.
+        Cause::Overpaid if sum.is_empty() => review_clause(state),
+        Cause::Overpaid => format!("the customer has paid {sum} too much"),
+        Cause::PaymentMayBeCounted | Cause::PaymentOnClosedRow => {
+            format!("{is_counted} payment {entry}")
+        }
+        Cause::DisputeMayBeCounted => format!("{is_counted} chargeback {entry}"),
+        Cause::MayPayOther => format!("\"{entry}\" may also pay invoice {other}"),
+        Cause::MayBePaidByOther => format!("\"{entry}\" of invoice {other} may pay it too"),
+        Cause::PaidBeforeCancellation => {
+            format!("\"{entry}\" was paid before the cancellation, but reported after it")
+        }
+        Cause::RefundUnexplained => format!(
+            "it is not known whether {sum} of refund \"{entry}\" were a gift or returned an \
+             overpayment"
+        ),
+        Cause::OverpaidInDispute => {
+            format!("the customer has paid {sum} too much, but the dispute {entry} is still open")
+        }
+        Cause::RowRaised => {
+            format!("its amount in your database has risen to {sum}, perhaps by a late fee")
+        }
+        Cause::LostChange | Cause::LostInvoice => match state.lost_change() {
+            Some(change) => format!("a restore may have lost a change: {change}"),
+            None => "a restore may have lost a change".to_owned(),
+        },
+        Cause::VoidRow => format!(
+            "it is void in your database but still has {sum}, and invoice {other} may replace it"
+        ),
+        Cause::MayBeCopy => {
+            format!("it may replace invoice {other}, which is paid and now void in your database")
+        }
+        Cause::SumsChanged => match state.rule_change() {
+            Some(change) => format!(
+                "an upgrade has changed its sums: {}",
+                rule_change_clause(state.currency_code(), change)
+            ),
+            None => "an upgrade has changed its sums".to_owned(),
+        },
+        Cause::Unreported => "its application may have charged the customer".to_owned(),
+        // The review's reason says "charged a second time", which is the very question.
+        Cause::SurplusReport => {
+            format!("\"{entry}\" may be too much, or another name of a recorded payment")
+        }
+        Cause::OtherPayer => format!(
+            "{entry} is a payment by the provider's customer {}, who is not known as customer {}",
+            state.payer_of(entry),
+            customer_name(state.customer_id())
+        ),
+        Cause::RepeatsDiffer => repeats_clause(&step),
+        Cause::Unanswered
+        | Cause::NothingLeft
+        | Cause::UnexpectedEntry
+        | Cause::UnexpectedReport
+        | Cause::Gap
+        | Cause::NoDebt
+        | Cause::MaybeSubtracted
+        | Cause::AboveDebt
+        | Cause::Unknown => review_clause(state),
+    };
+    format!("{clause}.")
+}
+
+/// Returns the review's reason in words, or the whole note if this version does not know it.
+fn review_clause(state: &InvoiceFacts) -> String {
+    let has_transfer = state
+        .receipts()
+        .any(|receipt| receipt.kind == EntryKind::Transfer);
+    match state.review_reason {
+        None => state.note.clone(),
+        Some(reason) if has_transfer || reason == ReviewReason::AttemptNotOpen => {
+            plain_reason(reason)
+        }
+        Some(reason) => reason.to_string(),
+    }
+}
+
+/// Describes the reason of a review without the ledger's own terms, for a charge or a transfer.
+pub(crate) fn plain_reason(reason: ReviewReason) -> String {
+    if reason == ReviewReason::AttemptNotOpen {
+        "a payment arrived that billingd did not expect".to_owned()
+    } else {
+        review_reason(reason)
+    }
+}
+
+/// Says what a person must know before the choices, in lower case and without a full stop. `None`:
+/// their conditions say it all.
+pub(crate) fn background(audience: Audience, state: &InvoiceFacts) -> Option<String> {
+    let (cause, step) = state.question()?;
+    let entry = audience.reference(step.entry_id());
+    Some(match cause {
+        Cause::Unreported => format!(
+            "\"{}\" was permitted to charge under the key {}",
+            state.own_charge()?.holder,
+            state.open_attempt.as_ref()?.idempotency_key
+        ),
+        Cause::PaymentOnClosedRow => "your database has closed the invoice".to_owned(),
+        Cause::Gap => format!(
+            "no entry covers {}, which billingd does not charge",
+            state.amount_text(step.amount.cast_signed())
+        ),
+        Cause::LostInvoice => {
+            "a restore has lost this invoice, which billingd has not collected".to_owned()
+        }
+        Cause::MaybeSubtracted => {
+            format!("a job has lowered the debt, and may have subtracted {entry} already")
+        }
+        Cause::AboveDebt => {
+            format!("{entry} took more than the debt, so a restore may have lost a correction")
+        }
+        Cause::RepeatsDiffer => repeats_clause(&step),
+        Cause::Unanswered
+        | Cause::NothingLeft
+        | Cause::Overpaid
+        | Cause::ReportedTooMuch
+        | Cause::OverpaidInDispute
+        | Cause::UnexpectedEntry
+        | Cause::UnexpectedReport
+        | Cause::SurplusReport
+        | Cause::OtherPayer
+        | Cause::PaymentMayBeCounted
+        | Cause::DisputeMayBeCounted
+        | Cause::LostChange
+        | Cause::NoDebt
+        | Cause::MayPayOther
+        | Cause::MayBePaidByOther
+        | Cause::PaidBeforeCancellation
+        | Cause::RefundUnexplained
+        | Cause::SumsChanged
+        | Cause::RowRaised
+        | Cause::VoidRow
+        | Cause::MayBeCopy
+        | Cause::Unknown => return None,
+    })
+}
+
+fn repeats_clause(step: &StepFacts) -> String {
+    format!(
+        "a job's calls with other values of {} got payment {} as their answer, and collected nothing",
+        key_list(&step.metadata_keys),
+        step.entry_id()
+    )
+}
+
+/// Lists metadata keys in quotes. They are an application's text, and must not read as advice.
+pub(crate) fn key_list(keys: &[impl std::fmt::Display]) -> String {
+    let keys: Vec<_> = keys.iter().map(|key| format!("\"{key}\"")).collect();
+    keys.join(", ")
+}
