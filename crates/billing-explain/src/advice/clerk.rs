@@ -20,14 +20,14 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             Confirmation::KeepsOverpayment => "keep the overpayment".to_owned(),
             Confirmation::KeepsPayment => "keep the payment".to_owned(),
         },
-        Action::Strike { entry, .. } => format!("void {}", name(entry)),
+        Action::Strike { .. } => "void it".to_owned(),
         Action::CorrectEntry { .. } => "correct the entry".to_owned(),
         Action::ReplaceEntry { entry, .. } => format!(
             "void {}, and record what was really paid as a transfer with a new reference",
             name(entry)
         ),
         Action::RecordTransfers { .. } => "record each missing payment as a transfer".to_owned(),
-        Action::RecordEntries { .. } => "record each of them".to_owned(),
+        Action::RecordEntries { .. } => "record each such entry".to_owned(),
         Action::Refund {
             payment,
             amount,

@@ -65,7 +65,7 @@ pub(super) fn clause(audience: Audience, when: &Condition, currency: &str) -> Op
         Condition::EntriesMissing {
             open: Some(open), ..
         } => format!(
-            "a transfer or credit note that billingd lacks covers any of the {}",
+            "a transfer or credit note that billingd lacks covers any of the open {}",
             sum(open)
         ),
         Condition::PaidTooMuch => "your books show that too much was paid".to_owned(),
@@ -103,7 +103,7 @@ pub(super) fn clause(audience: Audience, when: &Condition, currency: &str) -> Op
         }
         Condition::RowLacks { entry } => {
             format!(
-                "{table} has yet to book {} or any chargeback of the invoice",
+                "the amount in {table} does not yet count {} or one of the invoice's chargebacks",
                 name(entry)
             )
         }

@@ -93,8 +93,8 @@ pub enum Condition {
     /// no invoice id of its own yet.
     CallWasForOtherDebt { payment: String },
 
-    /// The table has not booked this payment or dispute. For a payment, it is also true if the table
-    /// has not booked a loss of any of the invoice's payments.
+    /// The row's amount does not count this payment or dispute, under any text. It is also true if
+    /// the table has not booked a loss of any of the invoice's payments.
     RowLacks { entry: String },
     /// The row's open amount is `open` now, as billingd has last read it. 0: the row is closed.
     RowShows { open: u64 },

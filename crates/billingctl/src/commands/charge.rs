@@ -235,7 +235,7 @@ async fn check_payment(
         Ok(state) => state,
         // With the flag, the ledger also records the payment of an invoice that it does not know.
         Err(_) if other_reference => return Ok(()),
-        Err(unread) => return Err(unread.into()),
+        Err(unread) => return Err(unread),
     };
     // `key` may name an earlier attempt, whose object the cluster does not show.
     state
