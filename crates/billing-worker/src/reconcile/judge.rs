@@ -17,7 +17,7 @@ use billing_gate::{ChargeState, ReturnKind};
 pub use self::repairs::{HOLD_FOR, RepairAction};
 use super::case::{ChargeWithReturns, InvoiceCase, Unmatched};
 use super::ledger::ComparedInvoice;
-use super::next_step::{OperatorStep, misplaced_payment_advice};
+use super::next_step::{OperatorStep, SUBMIT_FOR_HOLD_ADVICE, misplaced_payment_advice};
 use super::report::{Finding, FindingKind};
 
 /// Derives the findings and repairs of each [`InvoiceCase`]. Its fields are the facts that all
@@ -258,7 +258,12 @@ impl InvoiceJudge {
         let detail =
             format!("the ledger says {status}, but a payment that it has not recorded is running");
         let finding = case.finding(FindingKind::Running, &[debit.charge.reference()], detail);
-        Some(finding.advise(step))
+        let must_submit = matches!(step, OperatorStep::Ledger { .. });
+        let mut finding = finding.advise(step);
+        if must_submit {
+            finding.advice = Some(SUBMIT_FOR_HOLD_ADVICE.to_owned());
+        }
+        Some(finding)
     }
 
     /// Returns how the operator gets a hold on an invoice with a lost debit. Before the upgrade

@@ -127,6 +127,10 @@ impl OperatorStep {
     }
 }
 
+/// What to do about a running debit whose invoice a cluster before release 4 lacks. Such a cluster
+/// takes no entry, hold or cancellation before the debt, so the invoice's choices do not apply.
+pub(super) const SUBMIT_FOR_HOLD_ADVICE: &str = "nodes before 0.4 can hold only a submitted invoice, so before you allow charges, submit the invoice with its whole amount, and then run `billing-worker reconcile --fix`";
+
 /// Returns the advice for a recorded payment that the provider shows for the invoice `other`. The
 /// money is real, so it names no command that strikes the payment.
 pub(super) fn misplaced_payment_advice(payment: &str, other: &InvoiceId) -> String {

@@ -67,7 +67,7 @@ fn a_restore_invents_no_debt() -> Result<()> {
         PAID owed=10 a=6 gap=4 RECORD_LOST_ENTRIES | a=6 ours         => Gap 4: RecordLostEntries
         PENDING owed=80 restored                  | a=80 ours of_ben  => NotPaid: RepeatCorrection
         restored                                  | a=50 ours running => Running: Fix, hold
-        restored release=3                        | a=50 ours running => Running: StateDebt, hold
+        restored release=3                        | a=50 ours running => Running: SubmitForHold, hold
         FAILED owed=80                            | a=80 ours running => Running: Wait
         PENDING owed=80 held_days=30              | a=80 ours running =>
         PENDING owed=80 held_days=9               | a=80 ours running => Running: Fix, hold
@@ -109,7 +109,9 @@ fn check(table: &str) -> Result<()> {
 }
 
 fn describe(finding: Finding) -> String {
+    let is_for_hold = finding.advice.as_deref() == Some(super::SUBMIT_FOR_HOLD_ADVICE);
     let step = match finding.next_step.expect("each finding has a step") {
+        OperatorStep::Ledger { .. } if is_for_hold => "SubmitForHold".to_owned(),
         OperatorStep::Ledger { step, .. } => format!("{:?}", step.kind()),
         step => format!("{step:?}"),
     };
