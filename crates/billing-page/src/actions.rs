@@ -363,7 +363,7 @@ fn forms_of(action: &choices::Action) -> &'static [Action] {
         Chosen::ResolveCharged { .. } => &[Action::Charged],
         Chosen::ResolveNotCharged { .. } => &[Action::NotCharged],
         Chosen::Requeue { .. } => &[Action::Requeue],
-        Chosen::Cancel { .. } | Chosen::SubmitCancelled { .. } => &[Action::Cancel],
+        Chosen::Cancel { .. } => &[Action::Cancel],
         Chosen::Confirm { purpose, .. } => match purpose {
             Confirmation::Belongs => &[Action::Confirm],
             Confirmation::KeepsOverpayment => &[Action::Keep],
@@ -394,7 +394,8 @@ fn forms_of(action: &choices::Action) -> &'static [Action] {
             Statement::Submit { .. } => &[Action::StateDebt],
             Statement::Put { .. } | Statement::Row => &[],
         },
-        Chosen::LetOwnerState { .. }
+        Chosen::SubmitCancelled { .. }
+        | Chosen::LetOwnerState { .. }
         | Chosen::BookInTable { .. }
         | Chosen::ListInTable { .. }
         | Chosen::ReopenRow { .. }

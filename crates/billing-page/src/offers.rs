@@ -33,6 +33,8 @@ pub struct Offers {
     pub for_operator: Vec<Action>,
     /// The answers to the next step for which this invoice has no form.
     pub without_form: Vec<Action>,
+    /// The answers to the next step that the cluster takes only after its upgrade.
+    pub after_upgrade: Vec<Action>,
 }
 
 impl Offers {
@@ -52,7 +54,11 @@ impl Offers {
         let needs_new_method = needs_new_method(state);
         for action in actions {
             if asks && answers.contains(&action) && !action.fits(state) {
-                offers.without_form.push(action);
+                if action == Action::ConfirmDue && state.journal.is_none() {
+                    offers.after_upgrade.push(action);
+                } else {
+                    offers.without_form.push(action);
+                }
             }
             // Their buttons name an earlier action or entry.
             if matches!(action, Action::Correct | Action::Undo)
@@ -84,21 +90,19 @@ impl Offers {
     }
 }
 
-/// Returns the only answer that has a form, or a refund whose amount the ledger knows and which no
-/// other form precedes. Between other answers only the books can decide, so none is recommended.
+/// Returns the form of the only choice, or of a first choice that refunds an amount which the ledger
+/// knows. Between other choices only the books can decide, even if just one of them has a form.
 fn recommended(choices: &[Choice], answers: &[Action]) -> Option<Action> {
-    let has_exact_refund = choices.iter().any(|choice| {
-        matches!(
-            choice.action,
-            choices::Action::Refund {
-                amount: Amount::Exact(_),
-                ..
-            }
-        )
-    });
+    let is_exact_refund = matches!(
+        choices.first()?.action,
+        choices::Action::Refund {
+            amount: Amount::Exact(_),
+            ..
+        }
+    );
     match answers {
-        [only] => Some(*only),
-        [Action::Refund, ..] if has_exact_refund => Some(Action::Refund),
+        [only] if choices.len() == 1 => Some(*only),
+        [Action::Refund, ..] if is_exact_refund => Some(Action::Refund),
         _ => None,
     }
 }
@@ -170,4 +174,45 @@ async fn is_refused(visit: &Visit<'_>, action: Action, state: &InvoiceFacts) -> 
         preview(visit, &request).await,
         Err(ActionError::NoEffect | ActionError::Call(Failure::Rejected(_)))
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use billing_explain::choices::{Condition, Confirmation, RefundRoute, Statement};
+
+    use super::*;
+
+    fn always(action: choices::Action) -> Choice {
+        Choice {
+            when: Condition::Always,
+            action,
+            warnings: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn no_button_is_recommended_behind_a_check_without_a_form() {
+        let check = Choice {
+            when: Condition::DebtDiffers { stated: 5_000 },
+            ..always(choices::Action::StateDebt {
+                invoice: "inv-1".to_owned(),
+                by: Statement::Row,
+            })
+        };
+        let confirm = always(choices::Action::Confirm {
+            invoice: "inv-1".to_owned(),
+            entry: "t1".to_owned(),
+            purpose: Confirmation::Belongs,
+        });
+        let refund = always(choices::Action::Refund {
+            invoice: "inv-1".to_owned(),
+            payment: "t1".to_owned(),
+            amount: Amount::Exact(3_000),
+            route: RefundRoute::ByHand,
+        });
+        for (choice, form) in [(confirm, Action::Confirm), (refund, Action::Refund)] {
+            assert_eq!(recommended(&[check.clone(), choice.clone()], &[form]), None);
+            assert_eq!(recommended(&[choice], &[form]), Some(form));
+        }
+    }
 }
