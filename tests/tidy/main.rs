@@ -447,7 +447,7 @@ fn nothing_in_the_ledger_avoids_its_determinism_lints() -> anyhow::Result<()> {
 /// A sentence changes its words sooner or later. A fact that decides something needs a field.
 #[test]
 fn only_one_file_takes_a_note_or_a_reason_apart() -> anyhow::Result<()> {
-    let texts = ["note", "reason", "detail"];
+    let texts = ["note", "reason", "detail", "bound"];
     let methods = [
         "contains",
         "starts_with",
@@ -457,6 +457,11 @@ fn only_one_file_takes_a_note_or_a_reason_apart() -> anyhow::Result<()> {
         "rsplit",
         "find",
     ];
+    let exempt = [
+        "billing-explain/src/prose.rs",
+        // Its notes are the comments of a drafted billing.toml, and only decide what is printed.
+        "billingctl/src/commands/source/init.rs",
+    ];
     let mut wrong = Vec::new();
     for name in [
         "billing-explain",
@@ -465,13 +470,14 @@ fn only_one_file_takes_a_note_or_a_reason_apart() -> anyhow::Result<()> {
         "billingctl",
     ] {
         for (path, text) in sources(format!("crates/{name}/src"))? {
-            if is_test_file(&path) || path.ends_with("billing-explain/src/prose.rs") {
+            if is_test_file(&path) || exempt.iter().any(|file| path.ends_with(file)) {
                 continue;
             }
             let code: String = product_code(&text).split_whitespace().collect();
             let calls = texts
                 .iter()
-                .flat_map(|text| methods.map(|method| format!(".{text}.{method}")));
+                .flat_map(|text| [format!("{text}."), format!("{text}().")])
+                .flat_map(|text| methods.map(|method| format!("{text}{method}")));
             for call in calls.filter(|call| code.contains(call)) {
                 let path = path.display();
                 wrong.push(format!("{path} has `{call}`: send that fact as a field"));

@@ -2,8 +2,8 @@
 
 use billing_proto::v1::UnpaidCause;
 
-use crate::prose::is_technical;
-use crate::text::with_customer_names;
+use crate::prose::{is_technical, with_customer_names};
+use crate::text::in_quotes;
 
 const FOR_OPERATOR: &str = "a technical problem, for an operator to check";
 
@@ -20,10 +20,11 @@ impl Audience {
     /// Names an entry in a sentence. Its id may be a customer's text from a bank statement, and must
     /// not read as advice. So it is quoted, unless an operator reads it and it is one word.
     pub(crate) fn reference(self, id: &str) -> String {
-        if self == Audience::Operator && !id.contains(' ') {
+        let is_one_word = !id.contains(|c: char| c.is_whitespace() || c == '"');
+        if self == Audience::Operator && is_one_word {
             id.to_owned()
         } else {
-            format!("\"{id}\"")
+            in_quotes(id)
         }
     }
 

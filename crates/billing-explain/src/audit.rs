@@ -2,10 +2,11 @@
 //! and milliseconds. It never changes, because `audit verify` compares it, so this file formats the
 //! record's fields instead.
 
-use billing_core::{AuditEvent, AuditRecord, CHAIN_START, Currency, Resolution, RetryInMs};
+use billing_core::{AuditEvent, AuditRecord, CHAIN_START, Currency, Resolution};
 use billing_proto::{convert::timestamp, note::review_reason, v1};
 
-use crate::text::{customer_name, date, money, span, time, with_customer_names};
+use crate::prose::{with_customer_names, with_span};
+use crate::text::{customer_name, date, money, time};
 
 /// Returns the record's detail with amounts, names and dates as people write them. `currency` is
 /// the invoice's. Without it, an amount whose record names no currency is shown in minor units.
@@ -186,13 +187,4 @@ fn describe(event: &AuditEvent, invoiced: Option<Currency>) -> String {
         | AuditEvent::LostChangeFound(_)
         | AuditEvent::DebtTakenBack => event.detail(),
     }
-}
-
-/// Replaces the seconds with which the detail of a decline ends by a span such as `1d 1h`.
-fn with_span(detail: &str, retry_in: Option<RetryInMs>) -> String {
-    let replaced = retry_in.and_then(|wait| {
-        let text = detail.strip_suffix(&format!("{} s)", wait.get() / 1_000))?;
-        Some(format!("{text}{})", span(wait.get())))
-    });
-    replaced.unwrap_or_else(|| detail.to_owned())
 }

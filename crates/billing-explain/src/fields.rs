@@ -20,8 +20,9 @@ use crate::{
     journal::{action_name, dispute_amount, grace_sentence, refund_reason},
     json::{self, Json, enum_name, object, status, time},
     prose::has_only_decline,
+    prose::with_customer_names,
     schedule::{next_attempt, next_attempt_in_ms},
-    text::{customer_name, decimal, local, with_customer_names},
+    text::{customer_name, decimal, local},
 };
 
 impl From<v1::Invoice> for Json {

@@ -1,11 +1,13 @@
 //! Reads from billingd's own sentences the facts that have no field, because an older node or worker
-//! has written them, or an audit record stores only the words. No other file may take a note or a
-//! reason apart. These texts are released, so they do not change.
+//! has written them, or an audit record stores only the words. No other file may take a note, a
+//! reason or a refusal apart. These texts are released, so they do not change.
 
 use billing_core::ledger::ROW_CLOSED;
-use billing_core::{ReviewReason, StopReason};
+use billing_core::{RetryInMs, ReviewReason, StopReason};
 use billing_proto::convert::WireEnum;
 use billing_proto::note;
+
+use crate::text::{customer_name, money, span};
 
 /// Begins the reason with which a worker cancels a row that may repeat a lost one. Workers before
 /// 0.4 recognize the cancellation by these words.
@@ -63,6 +65,44 @@ pub fn stop_reason(reason: &str) -> Option<StopReason> {
         Some(StopReason::PaymentRunning)
     } else {
         None
+    }
+}
+
+/// Replaces each percent-encoded customer id by the name. A worker's reason, such as
+/// `customer Acme%20Ltd has no payment method`, is stored with the id.
+pub fn with_customer_names(reason: &str) -> String {
+    let words: Vec<_> = reason.split(' ').map(customer_name).collect();
+    words.join(" ")
+}
+
+/// Replaces the seconds with which the detail of a decline ends by a span such as `1d 1h`.
+pub(crate) fn with_span(detail: &str, retry_in: Option<RetryInMs>) -> String {
+    let replaced = retry_in.and_then(|wait| {
+        let text = detail.strip_suffix(&format!("{} s)", wait.get() / 1_000))?;
+        Some(format!("{text}{})", span(wait.get())))
+    });
+    replaced.unwrap_or_else(|| detail.to_owned())
+}
+
+/// Rewords the bounds of an operator's action, which name fields of the API and minor units. None:
+/// the ledger's own words are good enough.
+pub(crate) fn about_action(field: &str, bound: &str, currency: &str) -> Option<String> {
+    match field {
+        "confirmed" => bound.strip_prefix("true: ").map(str::to_owned),
+        "version" => Some("the invoice has changed since it was read".to_owned()),
+        "number" => {
+            Some("the invoice has no such action, or it can no longer be undone".to_owned())
+        }
+        "amount_minor" if !currency.is_empty() => {
+            let (limit, why) = bound.split_once(", ")?;
+            let (at_most, minor) = match limit.strip_prefix("at most ") {
+                Some(minor) => ("at most ", minor),
+                None => ("", limit),
+            };
+            let limit = money(minor.parse().ok()?, currency);
+            Some(format!("the amount must be {at_most}{limit}, {why}"))
+        }
+        _ => None,
     }
 }
 

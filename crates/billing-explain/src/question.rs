@@ -8,7 +8,7 @@ use crate::audience::Audience;
 use crate::cause::Cause;
 use crate::facts::{InvoiceFacts, StepFacts};
 use crate::journal::rule_change_clause;
-use crate::text::customer_name;
+use crate::text::{customer_name, in_quotes};
 
 /// Says why an invoice is in REVIEW, beginning in lower case and with a full stop.
 pub fn question(state: &InvoiceFacts) -> String {
@@ -16,6 +16,7 @@ pub fn question(state: &InvoiceFacts) -> String {
         return format!("{}.", review_clause(state));
     };
     let entry = step.entry_id();
+    let quoted_entry = in_quotes(entry);
     let other = step.other_invoice_id();
     let is_counted = "it is not known whether the open amount in your database counts";
     let sum = state.amount_text(step.amount.cast_signed());
@@ -28,13 +29,13 @@ pub fn question(state: &InvoiceFacts) -> String {
             format!("{is_counted} payment {entry}")
         }
         Cause::DisputeMayBeCounted => format!("{is_counted} chargeback {entry}"),
-        Cause::MayPayOther => format!("\"{entry}\" may also pay invoice {other}"),
-        Cause::MayBePaidByOther => format!("\"{entry}\" of invoice {other} may pay it too"),
+        Cause::MayPayOther => format!("{quoted_entry} may also pay invoice {other}"),
+        Cause::MayBePaidByOther => format!("{quoted_entry} of invoice {other} may pay it too"),
         Cause::PaidBeforeCancellation => {
-            format!("\"{entry}\" was paid before the cancellation, but reported after it")
+            format!("{quoted_entry} was paid before the cancellation, but reported after it")
         }
         Cause::RefundUnexplained => format!(
-            "it is not known whether {sum} of refund \"{entry}\" were a gift or returned an \
+            "it is not known whether {sum} of refund {quoted_entry} were a gift or returned an \
              overpayment"
         ),
         Cause::OverpaidInDispute => {
@@ -63,7 +64,7 @@ pub fn question(state: &InvoiceFacts) -> String {
         Cause::Unreported => "its application may have charged the customer".to_owned(),
         // The review's reason says "charged a second time", which is the very question.
         Cause::SurplusReport => {
-            format!("\"{entry}\" may be too much, or another name of a recorded payment")
+            format!("{quoted_entry} may be too much, or another name of a recorded payment")
         }
         Cause::OtherPayer => format!(
             "{entry} is a payment by the provider's customer {}, who is not known as customer {}",
@@ -114,8 +115,8 @@ pub(crate) fn background(audience: Audience, state: &InvoiceFacts) -> Option<Str
     let entry = audience.reference(step.entry_id());
     Some(match cause {
         Cause::Unreported => format!(
-            "\"{}\" was permitted to charge under the key {}",
-            state.own_charge()?.holder,
+            "{} was permitted to charge under the key {}",
+            in_quotes(&state.own_charge()?.holder),
             state.open_attempt.as_ref()?.idempotency_key
         ),
         Cause::PaymentOnClosedRow => "your database has closed the invoice".to_owned(),
@@ -168,6 +169,6 @@ fn repeats_clause(step: &StepFacts) -> String {
 
 /// Lists metadata keys in quotes. They are an application's text, and must not read as advice.
 pub(crate) fn key_list(keys: &[impl std::fmt::Display]) -> String {
-    let keys: Vec<_> = keys.iter().map(|key| format!("\"{key}\"")).collect();
+    let keys: Vec<_> = keys.iter().map(|key| in_quotes(&key.to_string())).collect();
     keys.join(", ")
 }

@@ -3,6 +3,7 @@
 use billing_core::{Rejection, WallTime};
 use billing_proto::convert::timestamp;
 
+use crate::prose::about_action;
 use crate::text::{customer_name, moment, money, span, time};
 
 /// The currencies of the two amounts that a refusal compares. The refusal itself names none. Empty:
@@ -83,28 +84,6 @@ pub fn in_words_with(rejection: &Rejection, currencies: Currencies<'_>) -> Strin
             about_action(field, bound, currencies.recorded).unwrap_or_else(|| rejection.to_string())
         }
         other => other.to_string(),
-    }
-}
-
-/// Rewords the bounds of an operator's action, which name fields of the API and minor units. None:
-/// the ledger's own words are good enough.
-fn about_action(field: &str, bound: &str, currency: &str) -> Option<String> {
-    match field {
-        "confirmed" => bound.strip_prefix("true: ").map(str::to_owned),
-        "version" => Some("the invoice has changed since it was read".to_owned()),
-        "number" => {
-            Some("the invoice has no such action, or it can no longer be undone".to_owned())
-        }
-        "amount_minor" if !currency.is_empty() => {
-            let (limit, why) = bound.split_once(", ")?;
-            let (at_most, minor) = match limit.strip_prefix("at most ") {
-                Some(minor) => ("at most ", minor),
-                None => ("", limit),
-            };
-            let limit = money(minor.parse().ok()?, currency);
-            Some(format!("the amount must be {at_most}{limit}, {why}"))
-        }
-        _ => None,
     }
 }
 

@@ -25,13 +25,6 @@ pub fn decimal(minor: i64, currency: &str) -> String {
     }
 }
 
-/// Replaces each percent-encoded customer id by the name. A worker's reason, such as
-/// `customer Acme%20Ltd has no payment method`, is stored with the id.
-pub fn with_customer_names(reason: &str) -> String {
-    let words: Vec<_> = reason.split(' ').map(customer_name).collect();
-    words.join(" ")
-}
-
 /// Milliseconds as `850ms`, `12s`, `1m 30s`, `2h 5m`, `3d 4h`. Rounded down, to two units at most.
 pub fn span(ms: u64) -> String {
     const SECOND: u64 = 1_000;
@@ -104,6 +97,12 @@ pub fn local(unix_ms: u64, zone: &jiff::tz::TimeZone) -> String {
 /// As [`local`], for a time from the cluster.
 pub fn local_stamp(at: &prost_types::Timestamp, zone: &jiff::tz::TimeZone) -> String {
     local(at.seconds.unsigned_abs().saturating_mul(1_000), zone)
+}
+
+/// Quotes another person's text for a sentence. Escapes its own quotes, so that no part of it can
+/// read as billingd's words.
+pub(crate) fn in_quotes(text: &str) -> String {
+    format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\""))
 }
 
 /// Quotes a text for a shell, so that an operator can copy the command that contains it.

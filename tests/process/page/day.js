@@ -131,7 +131,7 @@ test("a reference stays text, and a refund is advised in the invoice's currency"
   billingctl("invoice paid mixed --amount 20.00 --reference less");
   billingctl("invoice paid mixed --amount 30.00 --reference", odd);
   await page.goto("/invoice?id=mixed");
-  await sees(page, 'Pay 30.00 EUR of ""><i>x</i>\\u{202e}" back');
+  await sees(page, 'Pay 30.00 EUR of "\\"><i>x</i>\\u{202e}" back');
   for (const reference of ["first", "second"]) {
     await begin(page, "mixed", "Record a refund", { reference });
     assert.equal(await page.locator("main i").count(), 0);

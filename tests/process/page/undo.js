@@ -227,7 +227,7 @@ test("an open dispute is shown, and no refund is offered or advised", async (t) 
 test("the safest payment is refunded, and a debit gets a warning", async (t) => {
   const page = await open(t, "/invoice?id=debited");
   await sees(page, 'Pay 80.00 EUR of "bank 2" back');
-  await sees(page, /pi_debited is a bank debit/);
+  await sees(page, /"pi_debited" is a bank debit/);
   await begin(page, "debited", "Record a refund");
   assert(await page.getByLabel("bank 2").isChecked());
   await page.getByLabel("pi_debited").check();

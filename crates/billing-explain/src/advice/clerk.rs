@@ -17,7 +17,9 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
         Action::Cancel { .. } => "cancel the invoice".to_owned(),
         Action::Confirm { entry, purpose, .. } => match purpose {
             Confirmation::Belongs => format!("confirm {}", name(entry)),
-            Confirmation::KeepsOverpayment => "keep the overpayment".to_owned(),
+            Confirmation::KeepsOverpayment => {
+                "keep the overpayment, but only if all of it was owed".to_owned()
+            }
             Confirmation::KeepsPayment => "keep the payment".to_owned(),
         },
         Action::Strike { .. } => "void it".to_owned(),
@@ -53,7 +55,9 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
               is gone"
                 .to_owned()
         }
-        Action::ConfirmDue { then_call, .. } => format!("confirm that{}", repeat_call(*then_call)),
+        Action::ConfirmDue { then_call, .. } => {
+            format!("confirm that amount{}", repeat_call(*then_call))
+        }
         Action::AcceptRise { .. } => "accept the higher amount".to_owned(),
         Action::AcceptNewSums { .. } => "accept the new sums".to_owned(),
         Action::AcceptRepeats { .. } => "mark the calls as checked".to_owned(),
@@ -65,7 +69,9 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
         }
         Action::Submit { .. } => "enter the whole invoice amount here".to_owned(),
         Action::SubmitCancelled { .. } => {
-            "have the invoice cancelled, and only then enter its whole amount here".to_owned()
+            "ask an operator to record it as cancelled, because entering its amount here could \
+             charge the rest"
+                .to_owned()
         }
         Action::StateDebt { by, .. } => match by {
             Statement::Put { .. } => "have the application correct the invoice to its whole amount",

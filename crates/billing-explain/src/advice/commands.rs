@@ -133,7 +133,9 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
         ),
         Action::Submit { .. } => "submit the invoice with its whole amount".to_owned(),
         Action::SubmitCancelled { invoice } => format!(
-            "{}, and only then submit the invoice with its whole amount",
+            "{}; only once that has succeeded, submit the invoice with its whole amount (if the \
+             cancellation is refused, run billingctl cluster pause-charges, submit the invoice, \
+             answer its question, cancel any open rest, and only then resume charges)",
             cancel(invoice)
         ),
         Action::StateDebt { invoice, by } => state_debt(invoice, by, currency),
@@ -186,7 +188,8 @@ fn repeat_call(is_needed: bool) -> &'static str {
 fn confirm(invoice: &str, entry: &str, purpose: Confirmation) -> String {
     let verb = match purpose {
         Confirmation::Belongs => "confirm it",
-        Confirmation::KeepsOverpayment | Confirmation::KeepsPayment => "keep the money",
+        Confirmation::KeepsOverpayment => "keep the money, but only if all of it was owed",
+        Confirmation::KeepsPayment => "keep the money",
     };
     format!(
         "{verb}: {} --charged {} --evidence TEXT",
@@ -272,7 +275,9 @@ pub fn correct_total(invoice: &str, customer: &str, currency: &str) -> String {
 
 /// Says that no refund is safe yet, and how the ledger learns of the bank's decision.
 pub fn await_dispute(dispute: Option<&str>, needs_report: bool) -> String {
-    let id = dispute.map(|id| format!(" {id}")).unwrap_or_default();
+    let id = dispute
+        .map(|id| format!(" {}", name(id)))
+        .unwrap_or_default();
     let then = if needs_report {
         "the program that has reported it must also report the decision".to_owned()
     } else {

@@ -1,19 +1,32 @@
 //! The words for the conditions and warnings of choices, which operators and clerks share.
 
 use crate::audience::Audience;
-use crate::choices::{Amount, Condition, Receipt, ReceiptName, Warning};
+use crate::choices::{
+    Action, Amount, Choice, Condition, Confirmation, Receipt, ReceiptName, Warning,
+};
 use crate::journal::rule_change_clause;
-use crate::text::{customer_name, money, span};
+use crate::text::{customer_name, in_quotes, money, span};
 
-/// Returns the words that follow "if". `None`: the condition is always true.
-pub(super) fn clause(audience: Audience, when: &Condition, currency: &str) -> Option<String> {
+/// Returns the words that follow "if". `None`: the condition is always true. `all` are the choices
+/// of the same question.
+pub(super) fn clause(
+    audience: Audience,
+    choice: &Choice,
+    all: &[Choice],
+    currency: &str,
+) -> Option<String> {
     let name = |id: &str| audience.reference(id);
     let sum = |minor: &u64| money((*minor).into(), currency);
     let (table, row) = match audience {
         Audience::Clerk => ("your database", "your database"),
         Audience::Operator => ("the table", "the row"),
     };
-    Some(match when {
+    // The command that records a transfer would turn a credit note into money.
+    let entry_kinds = match choice.action {
+        Action::RecordTransfers { .. } => "transfer",
+        _ => "transfer or credit note",
+    };
+    Some(match &choice.when {
         Condition::Always => return None,
         Condition::AttemptCharged { key } => {
             format!("the provider shows a successful payment under the key {key}")
@@ -36,14 +49,20 @@ pub(super) fn clause(audience: Audience, when: &Condition, currency: &str) -> Op
             for_ms,
         } => holder_may_send(holder, *in_flight_ms, *for_ms),
         Condition::PaymentMayPay { payment } => {
-            format!("the provider shows that {payment} has paid the invoice or still may")
+            format!(
+                "the provider shows that {} has paid the invoice or still may",
+                name(payment)
+            )
         }
         Condition::DisputeOpen => "Stripe shows an open dispute".to_owned(),
         Condition::LossUnrecorded { .. } => {
             "a payment was taken back, and billingd does not show that".to_owned()
         }
         Condition::EntryNotForInvoice { entry } => {
-            format!("{} is not for this invoice", name(entry))
+            format!(
+                "{} is not for this invoice (a payment that is too much is still for it)",
+                name(entry)
+            )
         }
         Condition::PaidForCustomer {
             payment,
@@ -60,15 +79,22 @@ pub(super) fn clause(audience: Audience, when: &Condition, currency: &str) -> Op
         ),
         Condition::NoSeparateMoney { entry, others } => no_separate_money(entry, others),
         Condition::EntriesMissing { open: None, .. } => {
-            "your books have a transfer or credit note that billingd lacks".to_owned()
+            format!("your books have a {entry_kinds} that billingd lacks")
         }
         Condition::EntriesMissing {
             open: Some(open), ..
         } => format!(
-            "a transfer or credit note that billingd lacks covers any of the open {}",
+            "a {entry_kinds} that billingd lacks covers any of the open {}",
             sum(open)
         ),
-        Condition::PaidTooMuch => "your books show that too much was paid".to_owned(),
+        // The ledger knows of this overpayment, so it goes back even if the books lack the payment.
+        Condition::PaidTooMuch if all.iter().any(keeps_overpayment) => {
+            "your books do not show that the customer owed all the money that you still hold"
+                .to_owned()
+        }
+        Condition::PaidTooMuch => {
+            "you still hold more than is owed, after all refunds and chargebacks".to_owned()
+        }
         Condition::StillOwed { amount } => format!("{} is still owed", sum(amount)),
         Condition::AnythingOwed => "your books show that the customer still owes money".to_owned(),
         Condition::DebtDiffers { stated } => format!(
@@ -107,13 +133,26 @@ pub(super) fn clause(audience: Audience, when: &Condition, currency: &str) -> Op
                 name(entry)
             )
         }
-        Condition::RowShows { open: 0 } => format!("{row} is paid all the same"),
-        Condition::RowShows { open } => format!("{row} asks for {} with it", sum(open)),
-        Condition::RowCounts { payment, open } => format!(
-            "{table} lists no payments, and the customer still owes all its {} after {}",
-            sum(open),
-            name(payment)
-        ),
+        Condition::RowShows { open: 0 } => {
+            format!("{row} counts the chargeback, and still asks for nothing")
+        }
+        Condition::RowShows { open } => {
+            format!(
+                "{row} counts the chargeback, and now asks for {}",
+                sum(open)
+            )
+        }
+        Condition::RowCounts { payment, open } => {
+            let has_no_query = match audience {
+                Audience::Clerk => "billingd is not set up to read payments from your database",
+                Audience::Operator => "billing.toml has no query `payments`",
+            };
+            format!(
+                "{has_no_query}, and the customer still owes {} after {}",
+                sum(open),
+                name(payment)
+            )
+        }
         Condition::BooksAskFor { amount } => {
             format!("your books ask for {} under this id", sum(amount))
         }
@@ -124,10 +163,21 @@ pub(super) fn clause(audience: Audience, when: &Condition, currency: &str) -> Op
     })
 }
 
+fn keeps_overpayment(choice: &Choice) -> bool {
+    matches!(
+        choice.action,
+        Action::Confirm {
+            purpose: Confirmation::KeepsOverpayment,
+            ..
+        }
+    )
+}
+
 /// The holder is an application's text, so it is quoted.
 fn holder_may_send(holder: &str, in_flight_ms: u64, for_ms: u64) -> String {
     let is_running = format!(
-        "\"{holder}\" was not stopped at least {} before your search",
+        "{} was not stopped at least {} before your search",
+        in_quotes(holder),
         span(in_flight_ms)
     );
     match for_ms {
@@ -162,12 +212,12 @@ fn receipt_name(receipt: &Receipt) -> String {
     match &receipt.name {
         ReceiptName::Reference => {}
         ReceiptName::Key => remarks.push("a key in place of the provider's id".to_owned()),
-        ReceiptName::KeyOf(id) => remarks.push(format!("the provider's \"{id}\"")),
+        ReceiptName::KeyOf(id) => remarks.push(format!("the provider's {}", in_quotes(id))),
     }
     if remarks.is_empty() {
-        format!("\"{}\"", receipt.id)
+        in_quotes(&receipt.id)
     } else {
-        format!("\"{}\" ({})", receipt.id, remarks.join(", "))
+        format!("{} ({})", in_quotes(&receipt.id), remarks.join(", "))
     }
 }
 
@@ -176,9 +226,28 @@ fn receipt_names(receipts: &[Receipt]) -> String {
     names.join(" and ")
 }
 
-/// Returns the words that follow the action, in lower case and without a full stop.
-pub(super) fn warning(audience: Audience, warning: &Warning, currency: &str) -> String {
-    match warning {
+/// Returns what a person must do before the action, as the words that follow "first".
+pub(super) fn first_step(choice: &Choice) -> Option<&'static str> {
+    if choice.warnings.contains(&Warning::DebitRefused) {
+        Some("get another payment method if the bank allows no further debit")
+    } else if choice.warnings.contains(&Warning::CustomerMayDiffer) {
+        Some("repeat a lost correction of the customer if there was one")
+    } else if choice.when == Condition::Always
+        && matches!(choice.action, Action::RecordTransfers { .. })
+    {
+        // No condition has said that such a payment exists.
+        Some("find the real payment that billingd lacks at your provider or bank")
+    } else {
+        None
+    }
+}
+
+/// Returns the words that follow the action, in lower case and without a full stop. `None`:
+/// [`first_step`] has the words.
+pub(super) fn warning(audience: Audience, warning: &Warning, currency: &str) -> Option<String> {
+    let sum = |minor: &u64| money((*minor).into(), currency);
+    Some(match warning {
+        Warning::DebitRefused | Warning::CustomerMayDiffer => return None,
         Warning::DebitCanFail => "note that a bank debit can fail days after it shows".to_owned(),
         Warning::PaymentsMayDiffer => match audience {
             Audience::Clerk => "record any further payment as a transfer".to_owned(),
@@ -187,28 +256,28 @@ pub(super) fn warning(audience: Audience, warning: &Warning, currency: &str) -> 
                 .to_owned(),
         },
         Warning::DebitCanReturn { debit, is_refunded } => {
-            format!("note that {}", debit_can_return(debit, *is_refunded))
+            format!(
+                "note that {}",
+                debit_can_return(audience, debit, *is_refunded)
+            )
         }
-        Warning::DebitRefused => {
-            "but first get another payment method if the bank allows no further debit".to_owned()
+        Warning::GivesUpRest { amount } => format!("that gives up the open {}", sum(amount)),
+        Warning::MayGiveUpRest { amount } => format!("that may give up the open {}", sum(amount)),
+        Warning::RecordElsewhere => {
+            "then record it where it belongs, or pay it back if that money \
+                                     has arrived, pays no debt and is not disputed"
+                .to_owned()
         }
-        Warning::GivesUpRest { amount } => format!(
-            "that gives up the other {}",
-            money((*amount).into(), currency)
-        ),
-        Warning::RecordElsewhere => "then record it where it belongs".to_owned(),
         Warning::DebtStaysOwed => {
             "leave the money where it is, and the whole debt stays owed".to_owned()
         }
         Warning::ChargesNothing => "that charges nothing".to_owned(),
-        Warning::CustomerMayDiffer => {
-            "but first repeat a lost correction of the customer, if there was one".to_owned()
-        }
-    }
+    })
 }
 
 /// Warns that a bank can still return this debit, in lower case and without a full stop.
-pub(super) fn debit_can_return(debit: &str, is_refunded: bool) -> String {
+pub(super) fn debit_can_return(audience: Audience, debit: &str, is_refunded: bool) -> String {
+    let debit = audience.reference(debit);
     let consequence = if is_refunded {
         "even after its refund, and you would then lose the money twice"
     } else {

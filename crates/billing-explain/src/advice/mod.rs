@@ -25,32 +25,62 @@ pub struct Advice {
 impl Advice {
     /// Has no choices if the invoice asks no question.
     pub fn new(audience: Audience, state: &InvoiceFacts) -> Advice {
-        let choices = choices(state);
-        let in_words = |choice| text(audience, choice, state.currency_code(), choices.len() == 1);
         Advice {
             background: background(audience, state),
-            choices: choices.iter().map(in_words).collect(),
+            choices: texts(audience, &choices(state), state.currency_code()),
         }
     }
 }
 
-fn text(audience: Audience, choice: &Choice, currency: &str, is_alone: bool) -> String {
+fn texts(audience: Audience, choices: &[Choice], currency: &str) -> Vec<String> {
+    let in_words = |(position, choice): (usize, &Choice)| {
+        let clause = conditions::clause(audience, choice, choices, currency);
+        // A clerk gets a list under "Take the first step that applies". An operator gets one line,
+        // whose words must rule out a second step.
+        let lead = match clause {
+            Some(clause) if position > 0 && audience == Audience::Operator => {
+                Lead::Clause(format!("otherwise, if {clause}"))
+            }
+            Some(clause) => Lead::Clause(format!("if {clause}")),
+            None if position > 0 => Lead::Otherwise,
+            None => Lead::Nothing,
+        };
+        text(audience, lead, choice, currency)
+    };
+    choices.iter().enumerate().map(in_words).collect()
+}
+
+/// The words that say when a choice applies.
+enum Lead {
+    Clause(String),
+    Otherwise,
+    Nothing,
+}
+
+fn text(audience: Audience, lead: Lead, choice: &Choice, currency: &str) -> String {
     let action = match audience {
         Audience::Clerk => clerk::action(&choice.action, currency),
         Audience::Operator => commands::action(&choice.action, currency),
     };
     // A colon sets off a command, which an operator copies up to the next semicolon.
-    let is_command = action.starts_with("billingctl ");
-    let mut text = match conditions::clause(audience, &choice.when, currency) {
-        Some(clause) if is_command => format!("if {clause}: {action}"),
-        Some(clause) => format!("if {clause}, {action}"),
-        None if is_alone => action,
-        None if is_command => format!("otherwise: {action}"),
-        None => format!("otherwise {action}"),
+    let is_command = |words: &str| words.starts_with("billingctl ");
+    let action = match conditions::first_step(choice) {
+        Some(first) if is_command(&action) => format!("first {first}, then: {action}"),
+        Some(first) => format!("first {first}, then {action}"),
+        None => action,
+    };
+    let mut text = match lead {
+        Lead::Clause(clause) if is_command(&action) => format!("{clause}: {action}"),
+        Lead::Clause(clause) => format!("{clause}, {action}"),
+        Lead::Otherwise if is_command(&action) => format!("otherwise: {action}"),
+        Lead::Otherwise => format!("otherwise {action}"),
+        Lead::Nothing => action,
     };
     for warning in &choice.warnings {
-        text += "; ";
-        text += &conditions::warning(audience, warning, currency);
+        if let Some(words) = conditions::warning(audience, warning, currency) {
+            text += "; ";
+            text += &words;
+        }
     }
     text
 }
@@ -80,10 +110,7 @@ pub fn advice_for_step(invoice_id: &str, currency: &str, step: &v1::NextStep) ->
 
 /// As [`advice_for`], for a void row with money whose copy is not known.
 pub fn void_row_advice(void: &str) -> String {
-    let choices = void_row(void, "NEW_INVOICE");
-    let in_words = |choice| text(Audience::Operator, choice, "", false);
-    let texts: Vec<_> = choices.iter().map(in_words).collect();
-    texts.join("; ")
+    texts(Audience::Operator, &void_row(void, "NEW_INVOICE"), "").join("; ")
 }
 
 /// Returns how an operator strikes this entry. Only a possible slip gets a command to copy.
@@ -95,5 +122,9 @@ pub fn strike_advice(state: &InvoiceFacts, entry_id: &str) -> String {
 /// stop. `refunded` is the payment that is to be refunded. `None`: the invoice has no such debit.
 pub fn debit_warning(state: &InvoiceFacts, refunded: &str) -> Option<String> {
     let debit = state.debit_at_risk(refunded)?.id.as_str();
-    Some(conditions::debit_can_return(debit, debit == refunded))
+    Some(conditions::debit_can_return(
+        Audience::Clerk,
+        debit,
+        debit == refunded,
+    ))
 }

@@ -1,6 +1,6 @@
 //! The answers about an attempt whose outcome the ledger lacks.
 
-use super::common::{id, receipts};
+use super::common::{id, receipts, record_if_missing, state_debt};
 use super::vocabulary::{Action, Choice, Condition, Event, Warning};
 use crate::facts::InvoiceFacts;
 
@@ -58,12 +58,17 @@ pub(super) fn unreported(state: &InvoiceFacts) -> Vec<Choice> {
     ]
 }
 
+/// A requeue charges all that is open, and a cancellation gives all of it up. If the books show
+/// another sum, the ledger must learn of it first.
 pub(super) fn nothing_left(state: &InvoiceFacts) -> Vec<Choice> {
-    vec![
-        Choice::new(
-            Condition::AnythingOwed,
-            Action::Requeue { invoice: id(state) },
-        ),
-        Choice::otherwise(Action::Cancel { invoice: id(state) }),
-    ]
+    let amount = state.open_minor().unsigned_abs();
+    let mut choices = Vec::new();
+    if amount > 0 {
+        let requeue = Action::Requeue { invoice: id(state) };
+        choices.push(record_if_missing(state, Some(amount)));
+        choices.push(Choice::new(Condition::StillOwed { amount }, requeue));
+    }
+    choices.push(Choice::new(Condition::AnythingOwed, state_debt(state)));
+    choices.push(Choice::otherwise(Action::Cancel { invoice: id(state) }));
+    choices
 }

@@ -7,7 +7,7 @@ use super::common::{
     cancel_if_given_up, confirm, id, record_if_missing, state_debt, state_debt_if_other, statement,
     strike_if_misplaced,
 };
-use super::refunds::refund_by_books;
+use super::refunds::refund_or_confirm;
 use super::vocabulary::{Action, Choice, Condition, Confirmation, Statement, Warning};
 use crate::facts::{InvoiceFacts, StepFacts};
 
@@ -25,8 +25,8 @@ pub(super) fn unstated(state: &InvoiceFacts) -> Vec<Choice> {
         invoice: id(state),
         or_worker: or_open_row,
     };
-    choices.push(Choice::new(Condition::DebtHasOwner { or_open_row }, leave));
     choices.push(record_if_missing(state, None));
+    choices.push(Choice::new(Condition::DebtHasOwner { or_open_row }, leave));
     choices.push(if state.entries.is_empty() {
         cancel_if_given_up(state)
     } else {
@@ -54,19 +54,13 @@ pub(super) fn above_debt(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> 
     if matches!(statement(state), Statement::Submit { .. }) {
         return vec![Choice::otherwise(state_debt(state))];
     }
-    let payment = step.entry_id();
     let mut choices = vec![state_debt_if_other(state)];
-    choices.extend(refund_by_books(state, payment));
-    choices.push(Choice::otherwise(confirm(
-        state,
-        payment,
-        Confirmation::Belongs,
-    )));
+    choices.extend(refund_or_confirm(state, step.entry_id()));
     choices
 }
 
-/// Returns the choices that repeat lost entries and a lost correction. A worker reads a row's
-/// correction by itself.
+/// Returns the choices that repeat lost entries and a lost correction. A row's correction comes
+/// later: see [`if_not_owed`].
 fn repeat_changes(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     let mut choices = vec![record_if_missing(state, Some(step.amount))];
     if statement(state) != Statement::Row {
@@ -85,19 +79,28 @@ fn confirm_if_owed(state: &InvoiceFacts, step: &StepFacts) -> Choice {
     Choice::new(Condition::StillOwed { amount }, confirm)
 }
 
-/// If the books show neither a lost change nor the debt, a payment at the provider is missing.
-fn find_payment(state: &InvoiceFacts) -> Choice {
-    Choice::otherwise(if state.has_own_charges() {
+/// Returns the choices for books that do not show the open amount as owed. A restore of the table
+/// may have lost the row's correction. Otherwise a payment at the provider is missing.
+///
+/// These follow the confirmation, because a correct row can differ from the whole debt. For example,
+/// a row asks for 50 of a debt of 80, because it has a deposit of 30 deducted.
+fn if_not_owed(state: &InvoiceFacts) -> Vec<Choice> {
+    let mut choices = Vec::new();
+    if statement(state) == Statement::Row {
+        choices.push(state_debt_if_other(state));
+    }
+    choices.push(Choice::otherwise(if state.has_own_charges() {
         Action::RecordTransfers { invoice: id(state) }
     } else {
         Action::Reconcile
-    })
+    }));
+    choices
 }
 
 pub(super) fn gap(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     let mut choices = repeat_changes(state, step);
     choices.push(confirm_if_owed(state, step));
-    choices.push(find_payment(state));
+    choices.extend(if_not_owed(state));
     choices
 }
 
@@ -116,7 +119,7 @@ pub(super) fn lost_change(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice>
     choices.extend(repeat_changes(state, step));
     choices.push(cancel_if_given_up(state));
     choices.push(confirm_if_owed(state, step).warn(warning));
-    choices.push(find_payment(state));
+    choices.extend(if_not_owed(state));
     choices
 }
 

@@ -1,13 +1,14 @@
 //! The answers about an entry that may not pay this invoice, or not only this one.
 
-use billing_core::Owner;
+use billing_core::{Owner, ReviewReason};
+use billing_proto::v1::EntryKind;
 
 use super::common::{
     confirm, id, receipt, receipts, record_if_missing, strike_if_misplaced, strike_repeats,
 };
 use super::refunds::refund_by_books;
 use super::vocabulary::{Action, Amount, Choice, Condition, Confirmation, Warning};
-use crate::facts::{InvoiceFacts, StepFacts};
+use crate::facts::{EntryFacts, InvoiceFacts, StepFacts};
 
 /// A confirmation is final: it keeps a slip, keeps an excess, and can give up the rest. So it comes
 /// after a check for each.
@@ -27,19 +28,35 @@ pub(super) fn unexpected(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> 
             correct,
         ));
     }
-    let has_rest = open > 0 && state.open_minor() != state.amount_minor();
-    if has_rest {
+    if open > 0 && state.open_minor() != state.amount_minor() {
         choices.push(record_if_missing(state, Some(open)));
     }
-    // Once a credit note is confirmed, the ledger itself knows what is too much.
+    // Once a credit note is confirmed, the ledger computes the overpayment itself.
     if entry.is_some_and(|entry| entry.is_receipt()) {
         choices.extend(refund_by_books(state, entry_id));
     }
-    // An early transfer of 30 then counts as 30. A charge of another sum closes the invoice.
-    let is_early = entry.is_some_and(|entry| !entry.own && entry.currency == state.currency);
-    let warning = (has_rest && !is_early).then_some(Warning::GivesUpRest { amount: open });
+    let warning = loss_of_rest(state, entry);
     choices.push(Choice::otherwise(confirm(state, entry_id, Confirmation::Belongs)).warn(warning));
     choices
+}
+
+/// Warns that the confirmation of a payment closes the invoice although a rest is open.
+///
+/// The ledger counts a confirmed entry as a part only if it was recorded for another debt, and it
+/// does not tell clients whether that is so. For example, 30 came before a debt of 80. Its
+/// confirmation leaves 50 due if it expected another customer, and gives up 50 if it came
+/// unannounced. A credit note never closes the invoice.
+fn loss_of_rest(state: &InvoiceFacts, entry: Option<&EntryFacts>) -> Option<Warning> {
+    let amount = state.open_minor().unsigned_abs();
+    if amount == 0 || entry.is_some_and(|entry| entry.kind == EntryKind::CreditNote) {
+        return None;
+    }
+    let came_before_debt = state.review_reason == Some(ReviewReason::NotSubmitted);
+    if entry.is_some_and(|entry| entry.own) && !came_before_debt {
+        Some(Warning::GivesUpRest { amount })
+    } else {
+        Some(Warning::MayGiveUpRest { amount })
+    }
 }
 
 /// The ledger does not keep the report that has contradicted the payment, so the provider may show

@@ -80,7 +80,15 @@ pub(super) fn refund_by_books(state: &InvoiceFacts, first: &str) -> Vec<Choice> 
     refund(state, Condition::PaidTooMuch, payment.id.as_str(), amount)
 }
 
-/// Bounds a refund by the money above the debt if there is any, and by what is left of the payment.
+/// Returns the choices that refund an excess by the books, and otherwise confirm the payment.
+pub(super) fn refund_or_confirm(state: &InvoiceFacts, payment: &str) -> Vec<Choice> {
+    let mut choices = refund_by_books(state, payment);
+    let confirm = confirm(state, payment, Confirmation::Belongs);
+    choices.push(Choice::otherwise(confirm));
+    choices
+}
+
+/// Bounds a refund by the money above the debt if there is any, and by the rest of the payment.
 /// For example, we charged 90 and the row asks for 2, so at most 88 go back.
 fn upper_bound(state: &InvoiceFacts, payment: &EntryFacts) -> Amount {
     if payment.currency != state.currency {

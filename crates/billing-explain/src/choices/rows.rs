@@ -6,9 +6,9 @@
 
 use billing_proto::balance::row_counting;
 
-use super::common::{cancel_if_given_up, confirm, id, recorded, strike_if_misplaced};
-use super::refunds::refund_by_books;
-use super::vocabulary::{Action, Choice, Condition, Confirmation, Event, Warning};
+use super::common::{cancel_if_given_up, id, recorded, strike_if_misplaced};
+use super::refunds::{refund_by_books, refund_or_confirm};
+use super::vocabulary::{Action, Choice, Condition, Event, Warning};
 use crate::facts::{InvoiceFacts, StepFacts};
 
 fn book_if_lacking(state: &InvoiceFacts, entry: &str) -> Choice {
@@ -28,12 +28,7 @@ pub(super) fn payment_on_closed_row(state: &InvoiceFacts, step: &StepFacts) -> V
         let reopen = Action::ReopenRow { invoice: id(state) };
         choices.push(Choice::new(Condition::AnythingOwed, reopen));
     }
-    choices.extend(refund_by_books(state, payment));
-    choices.push(Choice::otherwise(confirm(
-        state,
-        payment,
-        Confirmation::Belongs,
-    )));
+    choices.extend(refund_or_confirm(state, payment));
     choices
 }
 

@@ -28,7 +28,12 @@ const TABLE: &[(NextStepKind, &str, &str, &[&str])] = {
             "HolderMaySend: Wait",
             "Always: ResolveNotCharged",
         ]),
-        (ResolveAttempt, "", "", &["AnythingOwed: Requeue", "Always: Cancel"]),
+        (ResolveAttempt, "", "", &[
+            "EntriesMissing: RecordEntries",
+            "StillOwed: Requeue",
+            "AnythingOwed: StateDebt Submit",
+            "Always: Cancel",
+        ]),
         (Refund, "pi_1 20", "ours pi_1 100", &[
             "PaidTooMuch: Refund 20 of pi_1 AtStripe",
             "Always: Confirm KeepsOverpayment",
@@ -81,7 +86,18 @@ const TABLE: &[(NextStepKind, &str, &str, &[&str])] = {
             "EntryAmountDiffers: CorrectEntry",
             "EntriesMissing: RecordEntries",
             "PaidTooMuch: Refund up to 30 of t1 ByHand",
-            "Always: Confirm Belongs",
+            "Always: Confirm Belongs, MayGiveUpRest",
+        ]),
+        (ConfirmOrStrike, "pi_1 30", "ours pi_1 30, before debt", &[
+            "EntryNotForInvoice: Strike pi_1 without a command, RecordElsewhere",
+            "EntriesMissing: RecordEntries",
+            "PaidTooMuch: Refund up to 30 of pi_1 AtStripe",
+            "Always: Confirm Belongs, MayGiveUpRest",
+        ]),
+        (ConfirmOrStrike, "pi_1 80", "ours pi_1 80, dollars", &[
+            "EntryNotForInvoice: Strike pi_1 without a command, RecordElsewhere",
+            "PaidTooMuch: Refund an unknown part of pi_1 AtStripe",
+            "Always: Confirm Belongs, GivesUpRest",
         ]),
         (ConfirmOrStrike, "pi_1 80", "outside pi_1 80, other payer", &[
             "PaidForCustomer: Confirm Belongs",
@@ -140,6 +156,20 @@ const TABLE: &[(NextStepKind, &str, &str, &[&str])] = {
         (RecordLostEntries, "pi_1 20", "open row, ours pi_1 60", &[
             "EntriesMissing: RecordTransfers",
             "StillOwed: ConfirmDue 20",
+            "DebtDiffers: StateDebt Row",
+            "Always: Reconcile",
+        ]),
+        (RecordLostEntries, "p1 20", "own charges, ours p1 60", &[
+            "EntriesMissing: RecordEntries",
+            "DebtDiffers: StateDebt Submit",
+            "StillOwed: ConfirmDue 20",
+            "Always: RecordTransfers",
+        ]),
+        (CheckLostChange, "pi_1 80", "open row, debit refused", &[
+            "EntriesMissing: RecordTransfers",
+            "DebtCancelled: Cancel",
+            "StillOwed: ConfirmDue 80, DebitRefused",
+            "DebtDiffers: StateDebt Row",
             "Always: Reconcile",
         ]),
         (CheckLostChange, "pi_1 80", "application, unsettled", &[
@@ -152,14 +182,14 @@ const TABLE: &[(NextStepKind, &str, &str, &[&str])] = {
         ]),
         (StateDebt, "", "transfer t1 30", &[
             "EntryNotForInvoice: Strike t1, RecordElsewhere",
-            "DebtHasOwner: LetOwnerState",
             "EntriesMissing: RecordEntries",
+            "DebtHasOwner: LetOwnerState",
             "DebtCancelled: SubmitCancelled",
             "Always: Submit",
         ]),
         (StateDebt, "", "unsettled", &[
-            "DebtHasOwner: LetOwnerState",
             "EntriesMissing: RecordEntries",
+            "DebtHasOwner: LetOwnerState",
             "DebtCancelled: Cancel",
             "Always: Submit",
         ]),
@@ -260,6 +290,13 @@ fn given(kind: NextStepKind, step: &str, facts: &str) -> InvoiceFacts {
                 entries.push(dispute);
             }
             ["debit"] => entries[last].is_debit = true,
+            ["dollars"] => entries[last].currency = "USD".to_owned(),
+            ["before", "debt"] => message.set_review_reason(v1::ReviewReason::NotSubmitted),
+            ["debit", "refused"] => {
+                let change = journal.lost_change.get_or_insert_default();
+                change.set_kind(v1::LostChangeKind::DebitRefused);
+                change.reference = "pi_1".to_owned();
+            }
             ["counted"] => entries[last].counted_by_source = true,
             ["other", "payer"] => {
                 entries[last].struck = true;
@@ -298,7 +335,9 @@ fn given(kind: NextStepKind, step: &str, facts: &str) -> InvoiceFacts {
             balance.disputed_minor += entry.amount_minor;
             balance.paid_minor -= entry.amount_minor;
         } else if !entry.struck {
-            balance.paid_minor += entry.amount_minor;
+            if entry.currency == "EUR" {
+                balance.paid_minor += entry.amount_minor;
+            }
             invoice.charge_references.push(entry.entry_id.clone());
         }
     }
@@ -315,6 +354,8 @@ fn given(kind: NextStepKind, step: &str, facts: &str) -> InvoiceFacts {
         ..v1::Invoice::default()
     });
     message.revision = 1;
+    // Only beside this field does a node send `review_reason`.
+    message.decline_code = Some(String::new());
     message.invoice = Some(invoice);
     message.journal = Some(journal);
     message.next_step = Some(next_step);
@@ -423,15 +464,20 @@ fn both_readers_get_each_choice_with_no_other_amount_than_it_has() {
         for audience in [Audience::Operator, Audience::Clerk] {
             let texts = Advice::new(audience, &state).choices;
             assert_eq!(texts.len(), choices.len());
-            for (choice, text) in choices.iter().zip(&texts) {
+            for (position, (choice, text)) in choices.iter().zip(&texts).enumerate() {
                 let fields = format!("{choice:?}");
                 let numbers: Vec<_> = fields.split(|c: char| !c.is_ascii_digit()).collect();
                 for euros in amounts_in(text) {
                     let minor = minor(euros).to_string();
                     assert!(numbers.contains(&minor.as_str()), "{text}: {fields}");
                 }
+                let lead = if position > 0 && audience == Audience::Operator {
+                    "otherwise, if "
+                } else {
+                    "if "
+                };
                 assert_eq!(
-                    text.starts_with("if "),
+                    text.starts_with(lead),
                     choice.when != Condition::Always,
                     "{text}"
                 );
@@ -441,6 +487,33 @@ fn both_readers_get_each_choice_with_no_other_amount_than_it_has() {
                 );
             }
         }
+    }
+}
+
+#[test]
+fn the_words_name_each_check_before_its_command() {
+    use NextStepKind::{CheckLostChange, ConfirmOrStrike, RecordLostEntries, Refund, StateDebt};
+    #[rustfmt::skip]
+    let rows = [
+        (Refund, "pi_1 20", "ours pi_1 100", "if your books do not show that the customer owed all"),
+        (ConfirmOrStrike, "pi_1 90", "ours pi_1 90", "more than is owed, after all refunds"),
+        (ConfirmOrStrike, "pi_1 90", "ours pi_1 90", "pays no debt and is not disputed"),
+        (RecordLostEntries, "pi_1 20", "open row, ours pi_1 60", "if a transfer that billingd"),
+        (RecordLostEntries, "p1 20", "own charges, ours p1 60", "provider or bank, then: billingctl"),
+        (CheckLostChange, "pi_1 80", "debit refused", "no further debit, then: billingctl"),
+        (CheckLostChange, "pi_1 80", "unsettled", "customer if there was one, then run"),
+        (StateDebt, "", "transfer t1 30", "refused, run billingctl cluster pause-charges"),
+    ];
+    for (kind, step, facts, words) in rows {
+        let advice = crate::advice_for(&given(kind, step, facts));
+        assert!(advice.contains(words), "{advice}");
+    }
+}
+
+#[test]
+fn a_reference_cannot_end_its_quotes() {
+    for audience in [Audience::Operator, Audience::Clerk] {
+        assert_eq!(audience.reference(r#"a\"; pay "b"#), r#""a\\\"; pay \"b""#);
     }
 }
 

@@ -63,7 +63,8 @@ pub enum Condition {
     },
     /// The books have a transfer or a credit note for the invoice that is none of `recorded`. With
     /// `open`, they also show less than that amount as unpaid. So a transfer that a row's open
-    /// amount has deducted already is not missing.
+    /// amount has deducted already is not missing. Before [`Action::RecordTransfers`], only
+    /// transfers count.
     EntriesMissing {
         recorded: Vec<String>,
         open: Option<u64>,
@@ -82,7 +83,7 @@ pub enum Condition {
     /// An application still asks for the debt. With `or_open_row`, an open row in the table is
     /// enough.
     DebtHasOwner { or_open_row: bool },
-    /// The cancellation gave up only what was unpaid: the books count the payment, or a part of it,
+    /// The cancellation gave up only the unpaid rest: the books count the payment, or a part of it,
     /// as owed.
     CancelledOnlyRest { payment: String },
     /// This much of the refund was a gift, and has not returned an overpayment.
@@ -185,7 +186,7 @@ pub enum Action {
         invoice: String,
         entry: String,
     },
-    /// Strikes the entry, and records what was really paid, if anything, under a new reference.
+    /// Strikes the entry, and records the customer's real payment, if any, under a new reference.
     ReplaceEntry {
         invoice: String,
         entry: String,
@@ -266,7 +267,8 @@ pub enum Action {
         invoice: String,
     },
     /// Cancels the id, and then submits it with its whole amount from the books. Its entries then
-    /// count, and nothing is charged.
+    /// count, and nothing is charged. The ledger refuses that cancellation for a payment in REVIEW.
+    /// The operator then pauses charges, submits first, and cancels the rest before resuming.
     SubmitCancelled {
         invoice: String,
     },
@@ -392,7 +394,10 @@ pub enum Warning {
     DebitRefused,
     /// The confirmation closes the invoice, although this amount is unpaid.
     GivesUpRest { amount: u64 },
-    /// The struck entry must be recorded on the invoice that it is for, if there is one.
+    /// As `GivesUpRest`, unless the ledger counts the entry as a part, which a client cannot tell.
+    MayGiveUpRest { amount: u64 },
+    /// The struck entry must be recorded on the invoice that it is for. Money that pays no debt goes
+    /// back, unless it is disputed.
     RecordElsewhere,
     /// The money stays with its payer's own debt, and this whole debt stays owed.
     DebtStaysOwed,

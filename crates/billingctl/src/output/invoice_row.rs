@@ -1,5 +1,6 @@
 //! The table of `invoice list`. Its CSV and JSON are in [`billing_explain::fields`].
 
+use billing_explain::prose::with_customer_names;
 use billing_explain::{
     collection::case_name, decline::last_decline, fields::InvoiceRow, invoice::due,
     schedule::next_attempt_in_ms,
@@ -9,7 +10,7 @@ use super::{
     Json, Row,
     json::{status, time},
 };
-use crate::text::{customer_name, date, short, with_customer_names};
+use crate::text::{customer_name, date, short};
 
 /// Characters of a reason in a table. CSV and `invoice get` show all of it.
 const REASON_CHARS_LISTED: usize = 60;
