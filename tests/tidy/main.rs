@@ -459,7 +459,7 @@ fn only_one_file_takes_a_note_or_a_reason_apart() -> anyhow::Result<()> {
     ];
     let exempt = [
         "billing-explain/src/prose.rs",
-        // Its notes are the comments of a drafted billing.toml, and only decide what is printed.
+        // Its notes are the comments of a drafted billing.toml, and not the ledger's texts.
         "billingctl/src/commands/source/init.rs",
     ];
     let mut wrong = Vec::new();

@@ -90,8 +90,8 @@ impl Offers {
     }
 }
 
-/// Returns the form of the only choice, or of a first choice that refunds an amount which the ledger
-/// knows. Between other choices only the books can decide, even if just one of them has a form.
+/// Returns the form of the only choice, or of a first choice that refunds an amount which the
+/// ledger knows. Between other choices only the books can decide, even if just one has a form.
 fn recommended(choices: &[Choice], answers: &[Action]) -> Option<Action> {
     let is_exact_refund = matches!(
         choices.first()?.action,

@@ -396,8 +396,8 @@ pub enum Warning {
     GivesUpRest { amount: u64 },
     /// As `GivesUpRest`, unless the ledger counts the entry as a part, which a client cannot tell.
     MayGiveUpRest { amount: u64 },
-    /// The struck entry must be recorded on the invoice that it is for. Money that pays no debt goes
-    /// back, unless it is disputed.
+    /// The struck entry must be recorded on the invoice that it is for. Money that pays no debt
+    /// goes back, unless it is disputed.
     RecordElsewhere,
     /// The money stays with its payer's own debt, and this whole debt stays owed.
     DebtStaysOwed,

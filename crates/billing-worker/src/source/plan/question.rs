@@ -5,8 +5,8 @@ use billing_explain::text::{moment, quoted};
 use billing_source::Debt;
 use jiff::Timestamp;
 
-/// What to do about a void row whose invoice was paid. `reconcile` gives the same advice. The ledger
-/// has not heard that this row is void and asks no question about it, so it has no choices.
+/// What to do about a void row whose invoice was paid. `reconcile` gives the same advice. The
+/// ledger has not heard that this row is void and asks no question about it, so it has no choices.
 pub const VOID_ROW_ADVICE: &str = "if your books have the payment as owed, book it in the application. Only if the row was void before the payment, refund it, unless it is disputed";
 
 /// Returns what to do about a closed row whose booked transfer was lowered. `reconcile` gives the
