@@ -17,7 +17,7 @@ RUN_TESTS = $(CARGO) $(TEST_RUNNER) --locked --workspace --no-fail-fast
 # which tests a user's program.
 UPGRADE_TESTS := a_cluster_is_upgraded_node_by_node a_worker_of_0_4_cancels the_money_of_version_0_4_gets_journals
 STRIPE_TYPES_TESTS := every_request_fits_stripes_types
-EVENT_TESTS := every_kind_of_event_occurs_in_
+EVENT_TESTS := every_kind_of_event_occurs_in_ every_expected_failure_of_the_shop
 SKIP_SEPARATE_TESTS := $(addprefix --skip ,$(UPGRADE_TESTS) $(STRIPE_TYPES_TESTS) $(EVENT_TESTS) your_program_charges_nothing_twice)
 # The Python files that `make check` checks.
 PYTHON_FILES := tests/stalls.py tests/releases/python_api.py proto/python crates/billing-bench/src/failover/callers.py \
@@ -30,7 +30,6 @@ INVOICES ?= 10000
 BENCH ?= all
 SCENARIO ?= swarm
 SEED ?= 1
-SEEDS ?= 40
 STALL ?= 1
 FIRST_SEED ?= 1
 # deb, dist, image and test-install take the binaries from PROGRAMS. They build only the default.
@@ -111,8 +110,8 @@ check: ## format and clippy; with their tools also licences, Python and shell sc
 
 test-all: test-packages test test-rest ## also the full sizes, all databases, the browser, Python and Node; first names a missing program
 
-sim: sim-binary ## simulate clusters with faults (SEEDS=40 FIRST_SEED=1 SCENARIO=swarm; RESUME=FILE continues a sweep)
-	@target/sim/billing-sim sweep --scenario '$(SCENARIO)' --seeds '$(SEEDS)' --first-seed '$(FIRST_SEED)' $(if $(RESUME),--resume '$(RESUME)')
+sim: sim-binary ## simulate clusters with faults (SEEDS=40 FIRST_SEED=1 SCENARIO=swarm; RESUME=FILE continues a sweep; SCENARIO=fast_shop searches for wrong money)
+	@target/sim/billing-sim sweep --scenario '$(SCENARIO)' $(if $(SEEDS),--seeds '$(SEEDS)') --first-seed '$(FIRST_SEED)' $(if $(RESUME),--resume '$(RESUME)')
 
 ##@ While you change the code
 
@@ -213,9 +212,9 @@ else
 endif
 
 sim-twice: sim-binary ## run each seed in two processes and compare the traces
-	@target/sim/billing-sim twice --scenario '$(SCENARIO)' --seeds '$(if $(filter command line,$(origin SEEDS)),$(SEEDS),4)' --first-seed '$(FIRST_SEED)'
+	@target/sim/billing-sim twice --scenario '$(SCENARIO)' --seeds '$(or $(SEEDS),4)' --first-seed '$(FIRST_SEED)'
 
-sim-events: ## checks that every kind of event occurs in a few seeds of the simulated shop and of own charges
+sim-events: ## checks that every kind of event occurs in the simulated shop and in own charges, and that the shop's expected failures fail
 	$(RUN_OPTIMIZED_TESTS) --test smoke -- --ignored $(EVENT_TESTS)
 
 sim-canary: sim-binary ## switches off each safety rule in turn and checks that the recorded seed fails (SEARCH=20 looks for a seed where none is recorded)

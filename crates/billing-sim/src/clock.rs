@@ -3,13 +3,16 @@
 //! it is suspended, its monotonic clock stands still and its boot clock does not.
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use billing_core::WallTime;
 use billing_env::{BootTime, BoxFuture, Clock, MonoTime};
+use futures::future::select;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 
 /// 1 January 2026: the begin of every simulation.
 pub const EPOCH_S: u64 = 1_767_225_600;
@@ -39,7 +42,7 @@ const MILLION: i128 = 1_000_000;
 /// A sleep is divided into naps, because the clock's rate can change meanwhile. No nap is shorter
 /// than a tick.
 const NAP_MIN: Duration = Duration::from_millis(1);
-/// A sleep notices this late that time was skipped.
+/// A sleep notices this late that the rate has changed.
 const NAP_MAX: Duration = Duration::from_secs(1);
 
 /// The clock of one machine. It outlives the processes on the machine. Clones share it.
@@ -59,6 +62,8 @@ struct ClockState {
     stopped: Option<(u64, bool)>,
     /// Tasks that wait until the machine continues.
     waiting: Vec<Waker>,
+    /// Ends the naps when time is skipped.
+    skips: Arc<Notify>,
     /// The newest true time. `World` needs it: outside of a simulated host turmoil has no time.
     seen_ns: u64,
 }
@@ -118,9 +123,12 @@ impl SimClock {
         state.rate_ppm = rate_ppm;
     }
 
-    /// Moves the monotonic, boot and wall clocks forward at once.
+    /// Moves the monotonic, boot and wall clocks forward at once, and ends the sleeps that are
+    /// over then.
     pub fn skip(&self, time: Duration) {
-        self.state().base_local_ns += nanos(time);
+        let mut state = self.state();
+        state.base_local_ns += nanos(time);
+        state.skips.notify_waiters();
     }
 
     /// How far the wall clock is set ahead, in ms. Negative: it is set back.
@@ -204,6 +212,7 @@ impl Clock for SimClock {
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
         let clock = self.clone();
         let until = self.monotonic() + duration;
+        let skips = self.state().skips.clone();
         Box::pin(async move {
             loop {
                 clock.wait_while_stopped().await;
@@ -214,7 +223,8 @@ impl Clock for SimClock {
                 let rate = clock.state().rate_ppm;
                 let nap = i128::from(nanos(left)) * MILLION / (MILLION + i128::from(rate));
                 let nap = Duration::from_nanos(u64::try_from(nap).unwrap_or(u64::MAX));
-                tokio::time::sleep(nap.clamp(NAP_MIN, NAP_MAX)).await;
+                let nap = tokio::time::sleep(nap.clamp(NAP_MIN, NAP_MAX));
+                select(pin!(nap), pin!(skips.notified())).await;
             }
         })
     }

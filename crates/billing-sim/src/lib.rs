@@ -23,3 +23,6 @@ mod record;
 mod replay;
 mod scenarios;
 mod world;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -120,7 +120,7 @@ pub const IN_FLIGHT_MAX: Duration = Duration::from_secs(6);
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 pub const KEY_RETENTION: Duration = Duration::from_secs(30);
 /// A charge appears in search results after this time.
-const SEARCH_LAG: Duration = Duration::from_secs(1);
+pub const SEARCH_LAG: Duration = Duration::from_secs(1);
 /// The duration of a bank debit.
 const PROCESSING: Duration = Duration::from_secs(4);
 

@@ -148,7 +148,7 @@ impl Forgotten {
 
 #[derive(Default)]
 struct Inner {
-    exemptions: BTreeMap<String, u64>,
+    totals: BTreeMap<String, u64>,
     trace: Vec<(Duration, String)>,
     /// Also print each event to standard error when it happens.
     loud: bool,
@@ -290,14 +290,14 @@ impl RunRecord {
         self.inner().one_request.get(session).copied()
     }
 
-    /// Adds `times` to the count of an exemption: a named reason why a check was relaxed.
-    pub fn count_exemption(&self, name: String, times: u64) {
-        *self.inner().exemptions.entry(name).or_default() += times;
+    /// Adds `times` to a count that the run's last line shows, and that a sweep adds up.
+    pub fn add_to_total(&self, name: &str, times: u64) {
+        *self.inner().totals.entry(name.to_owned()).or_default() += times;
     }
 
-    /// How often each exemption was used, by name.
-    pub fn exemptions(&self) -> BTreeMap<String, u64> {
-        self.inner().exemptions.clone()
+    /// The counts of [`Self::add_to_total`], by name.
+    pub fn totals(&self) -> BTreeMap<String, u64> {
+        self.inner().totals.clone()
     }
 
     /// The number of events in the trace.

@@ -95,22 +95,39 @@ fn clients_can_believe_what_they_are_told_about_leases() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn a_story_of_the_fast_shop_is_paid() -> Result<()> {
+    run("shop_stories", &[1]).map(drop)
+}
+
+/// Fails if one of them passes, so a fix must move its story to the fixed ones.
+#[test]
+#[ignore = "takes minutes without the optimizer: make sim-events"]
+fn every_expected_failure_of_the_shop_fails() -> Result<()> {
+    let output = Command::new(env!("CARGO_BIN_EXE_billing-sim"))
+        .args(["sweep", "--scenario", "shop_failures"])
+        .output()?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{stderr}");
+    Ok(())
+}
+
 /// A scenario in which nothing happens would keep every property. So this test also counts events.
 #[test]
 #[ignore = "takes minutes without the optimizer: make sim-events"]
 fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
-    /// These had all kinds together. When a change gives them other events, more seeds follow.
-    const SEEDS: [u64; 8] = [117, 10, 110, 104, 7, 1, 3019, 3];
-    /// Few seeds leave an invoice undisturbed, or have the rarer undos, questions and reasons.
-    const STORIES: [u64; 9] = [45, 60, 61, 62, 63, 68, 80, 83, 84];
-    let mut runs: Vec<_> = SEEDS
-        .into_iter()
-        .chain(101..=125)
-        .map(|seed| ("shop", seed))
-        .collect();
-    // After the first seed, which names all kinds.
-    runs.splice(1..1, STORIES.map(|story| ("shop_stories", story)));
-    check_events(runs, "ends Paid")
+    let count = |file: &str| {
+        file.lines()
+            .filter(|line| line.starts_with("    ("))
+            .count() as u64
+    };
+    let fixed = count(include_str!("../stories/fixed.ron"));
+    let failures = count(include_str!("../stories/expected_failures.ron"));
+    // `.ci/run` sweeps these seeds.
+    let runs = ((1..=failures).map(|seed| ("shop_failures", seed)))
+        .chain((1..=fixed).map(|seed| ("shop_stories", seed)))
+        .chain((1..=20).map(|seed| ("fast_shop_checked", seed)));
+    check_events(runs.collect(), "ends Paid")
 }
 
 #[test]

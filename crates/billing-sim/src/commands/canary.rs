@@ -1,5 +1,6 @@
 //! Switches off each safety rule in turn and checks that the recorded property fails in the
-//! recorded scenario. Searches for a seed where none is recorded.
+//! recorded scenario. Searches for a seed where none is recorded. A choice that the shop's operator
+//! needs counts as a rule.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -7,8 +8,9 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail};
 use billing_core::rules::Rule;
 
+use super::CHOICE_PREFIX;
 use super::sweep::{Job, RunResult, cores, run_all};
-use crate::scenarios;
+use crate::scenarios::{self, CHOICES};
 
 /// A change of the code can give a seed another meaning. If the recorded seed no longer breaks its
 /// property, this many seeds after it are tried.
@@ -24,8 +26,8 @@ pub struct Canary {
     #[arg(long, default_value_t = 0)]
     search: u64,
     /// Only this rule.
-    #[arg(long, value_name = "RULE")]
-    rule: Option<Rule>,
+    #[arg(long, value_name = "RULE", value_parser = rule_named)]
+    rule: Option<String>,
     /// Search in this scenario only.
     #[arg(long, value_name = "SCENARIO")]
     scenario: Option<String>,
@@ -42,11 +44,11 @@ impl Canary {
     /// breaks it, the next seeds are tried. For a rule without a recorded seed, this searches for
     /// one.
     pub fn run(&self) -> Result<bool> {
-        let is_chosen = |rule: &Rule| self.rule.is_none_or(|only| only == *rule);
+        let is_chosen = |rule: &String| self.rule.as_ref().is_none_or(|only| only == rule);
         let mut lines = self.read()?;
         lines.retain(|line| is_chosen(&line.rule));
         let mut missed = count_missed(&lines)?;
-        for rule in Rule::ALL.iter().copied().filter(is_chosen) {
+        for rule in all_rules().filter(is_chosen) {
             if lines.iter().all(|line| line.rule != rule) {
                 missed += usize::from(!self.search(rule)?);
             }
@@ -69,15 +71,16 @@ impl Canary {
     }
 
     /// Tries seeds from 1 on in every scenario until a property reports the broken rule.
-    fn search(&self, rule: Rule) -> Result<bool> {
+    fn search(&self, rule: String) -> Result<bool> {
         let scenarios: Vec<&str> = scenarios::ALL
             .iter()
             .map(|scenario| scenario.name)
             .filter(|name| self.scenario.as_deref().is_none_or(|only| only == *name))
             .collect();
         let jobs = (1..=self.search).flat_map(|seed| {
+            let rule = &rule;
             scenarios.iter().map(move |scenario| Job {
-                without: Some(rule.name()),
+                without: Some(rule.clone()),
                 only: self.only.clone(),
                 ..Job::new(scenario, seed)
             })
@@ -100,10 +103,23 @@ impl Canary {
     }
 }
 
+fn all_rules() -> impl Iterator<Item = String> {
+    let rules = Rule::ALL.iter().map(|rule| rule.name().to_owned());
+    rules.chain(
+        CHOICES
+            .iter()
+            .map(|choice| format!("{CHOICE_PREFIX}{choice}")),
+    )
+}
+
+fn rule_named(name: &str) -> Result<String> {
+    (all_rules().find(|rule| rule == name)).with_context(|| format!("there is no rule {name}"))
+}
+
 /// One line of the file: without the rule, this run breaks the property.
 #[derive(Clone)]
 struct Line {
-    rule: Rule,
+    rule: String,
     scenario: String,
     seed: u64,
     property: String,
@@ -120,7 +136,7 @@ impl Line {
             [] => Ok(None),
             [rule, scenario, seed, property] | [rule, scenario, seed, property, "alone"] => {
                 Ok(Some(Line {
-                    rule: rule.parse()?,
+                    rule: rule_named(rule)?,
                     scenario: scenario.to_owned(),
                     seed: seed.parse()?,
                     property: property.to_owned(),
@@ -131,9 +147,9 @@ impl Line {
         }
     }
 
-    fn job(&self, seed: u64, without: Option<Rule>) -> Job {
+    fn job(&self, seed: u64, without: Option<&String>) -> Job {
         Job {
-            without: without.map(Rule::name),
+            without: without.cloned(),
             only: self.alone.then(|| self.property.clone()),
             ..Job::new(&self.scenario, seed)
         }
@@ -141,7 +157,7 @@ impl Line {
 
     /// The recorded seed with the rule in force, and without it.
     fn jobs(&self) -> [Job; 2] {
-        [None, Some(self.rule)].map(|without| self.job(self.seed, without))
+        [None, Some(&self.rule)].map(|without| self.job(self.seed, without))
     }
 
     fn is_caught_by(&self, end: &RunResult) -> bool {
@@ -160,7 +176,7 @@ impl Line {
         }
         let jobs = (1..=FURTHER_SEEDS)
             .map(|n| self.seed.wrapping_add(n))
-            .map(|seed| self.job(seed, Some(self.rule)));
+            .map(|seed| self.job(seed, Some(&self.rule)));
         let Some(caught) = first_of(jobs, |end| self.is_caught_by(end))? else {
             let broken = without.broken().unwrap_or("nothing");
             println!(

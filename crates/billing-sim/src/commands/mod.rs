@@ -17,14 +17,19 @@ use clap::{Parser, Subcommand};
 use crate::ledger_log::LogRecorder;
 use crate::properties::BrokenProperty;
 use crate::random::SeededRandom;
-use crate::scenarios::{self, Scenario};
+use crate::scenarios::{self, CHOICES, FailedStories, Scenario};
 use crate::world::World;
+
+/// How the name of a hidden choice begins, where that of a safety rule can stand.
+const CHOICE_PREFIX: &str = "choice.";
 
 const AFTER: &str = "\
 Examples:
   billing-sim run swarm --seed 3053            one run; the last line names the hash of its trace
   billing-sim run swarm --seed 3053 -v         the same, every event as it happens
   billing-sim sweep --seeds 200 --first-seed 1 many runs, two at a time, with progress
+  billing-sim sweep --scenario fast_shop --seeds 200
+                                               10,000 stories of the shop; failures are shrunk
   billing-sim twice --seeds 8                  each seed in two processes: the same trace, byte by byte?
   billing-sim-sabotaged canary                 each safety rule switched off: does a property fail?
 
@@ -76,9 +81,13 @@ struct Run {
     /// Ask no property but this one.
     #[arg(long, value_name = "PROPERTY")]
     only: Option<String>,
-    /// Switch this safety rule off. Needs a build with --features sabotage.
+    /// Switch this safety rule off, which needs a build with --features sabotage. Or hide a choice
+    /// from the shop's operator, as in choice.Refund.
     #[arg(long, value_name = "RULE")]
     without: Option<String>,
+    /// Print the shop's failed stories for a sweep, and leave it to shrink them.
+    #[arg(long, hide = true)]
+    in_sweep: bool,
 }
 
 /// Reads the arguments, runs the command, and returns the exit code that `--help` explains.
@@ -121,14 +130,20 @@ fn switch_off(_rule: &str) -> anyhow::Result<()> {
 
 /// Returns the scenario and its world before the first step.
 fn prepare(run: &Run) -> anyhow::Result<(Scenario, World)> {
-    if let Some(rule) = &run.without {
-        switch_off(rule)?;
-    }
     let scenario = scenarios::ALL
         .into_iter()
         .find(|scenario| scenario.name == run.scenario)
         .context("no such scenario")?;
-    let settings = (scenario.settings)(&SeededRandom::new(run.seed, "setting"));
+    let mut settings = (scenario.settings)(&SeededRandom::new(run.seed, "setting"));
+    if let Some(rule) = &run.without {
+        match rule.strip_prefix(CHOICE_PREFIX) {
+            Some(choice) if CHOICES.contains(&choice) => {
+                settings.hidden_choice = Some(choice.to_owned());
+            }
+            Some(_) => anyhow::bail!("the choices are {}", CHOICES.join(", ")),
+            None => switch_off(rule)?,
+        }
+    }
     let mut world = World::new(run.seed, settings)?;
     if let Some(property) = &run.only {
         world.check_only(property)?;
@@ -181,10 +196,22 @@ fn run_seed(run: &Run) -> anyhow::Result<bool> {
         let name = scenario.name;
         let at = world.elapsed();
         eprintln!("scenario {name} failed at {at:?}: {error:#}");
-        if let Some(invoice) = broken.and_then(|broken| broken.invoice.as_deref()) {
+        let stories = error.downcast_ref::<FailedStories>();
+        // A search has many failures, and each has hundreds of events.
+        let is_in_search = run.in_sweep && stories.is_some() && world.settings.fast;
+        if let Some(invoice) = broken.and_then(|broken| broken.invoice.as_deref())
+            && !is_in_search
+        {
             eprint!("{}", timeline::describe(&world, invoice));
         }
         eprintln!("broken: {property}\n{repeat}");
+        match stories {
+            Some(FailedStories(stories)) if run.in_sweep => {
+                (stories.iter()).for_each(|story| println!("{story}"));
+            }
+            Some(FailedStories(stories)) => scenarios::print_shrunk(stories.clone())?,
+            None => {}
+        }
     }
     let undos = world
         .records()
@@ -197,7 +224,7 @@ fn run_seed(run: &Run) -> anyhow::Result<bool> {
         run.seed,
         world.elapsed().as_millis(),
         world.record.events(),
-        sweep::exemption_pairs(&world.record.exemptions()),
+        sweep::total_pairs(&world.record.totals()),
         world.record.hash()
     );
     Ok(ended.is_ok())

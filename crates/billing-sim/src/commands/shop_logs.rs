@@ -7,15 +7,15 @@ use anyhow::{Context, Result};
 
 use super::sweep::{Job, cores, run_all};
 use crate::ledger_log::LedgerLog;
-use crate::scenarios::STORY_COUNT;
+use crate::scenarios::story_count;
 
 #[derive(clap::Args)]
 pub struct ShopLogs {
     /// Where to write the logs, not compressed.
     file: PathBuf,
     /// How many seeds of `shop_stories`, from 1. By default, one for each story.
-    #[arg(long, default_value_t = STORY_COUNT)]
-    stories: u64,
+    #[arg(long)]
+    stories: Option<u64>,
     /// How many seeds of `shop`, from 1.
     #[arg(long, default_value_t = 16)]
     seeds: u64,
@@ -26,7 +26,8 @@ impl ShopLogs {
     /// writes nothing, and returns false.
     pub fn run(&self) -> Result<bool> {
         let folder = tempfile::tempdir().context("a folder for logs")?;
-        let stories = (1..=self.stories).map(|seed| ("shop_stories", seed));
+        let count = self.stories.or(story_count("shop_stories")?);
+        let stories = (1..=count.unwrap_or(0)).map(|seed| ("shop_stories", seed));
         let shops = (1..=self.seeds).map(|seed| ("shop", seed));
         let jobs: Vec<_> = stories
             .chain(shops)

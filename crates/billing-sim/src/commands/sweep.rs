@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::scenarios;
+use crate::scenarios::{self, FailedStory};
 
+const SEEDS_USUAL: u64 = 40;
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
 /// The result of one run.
@@ -20,6 +21,8 @@ pub struct RunResult {
     pub held: bool,
     /// The last line of the output: `key=value`, separated by spaces.
     pub line: String,
+    /// The shop's stories that have failed: the lines before it.
+    pub failed_stories: Vec<FailedStory>,
     /// The run's standard error.
     pub stderr: String,
 }
@@ -28,8 +31,7 @@ pub struct RunResult {
 #[derive(Default)]
 struct Totals {
     simulated: Duration,
-    undos: u64,
-    exemptions: BTreeMap<String, u64>,
+    counts: BTreeMap<String, u64>,
 }
 
 impl Totals {
@@ -39,23 +41,20 @@ impl Totals {
             .filter_map(|word| word.split_once('='))
         {
             let number = number.parse().unwrap_or(0);
-            if let Some(name) = key.strip_prefix("exempt.") {
-                *self.exemptions.entry(name.to_owned()).or_default() += number;
-            } else if key == "undos" {
-                self.undos += number;
-            } else if key == "simulated_ms" {
-                self.simulated += Duration::from_millis(number);
+            match key {
+                "simulated_ms" => self.simulated += Duration::from_millis(number),
+                "scenario" | "seed" | "events" | "trace" => {}
+                _ => *self.counts.entry(key.to_owned()).or_default() += number,
             }
         }
     }
 }
 
-/// Formats the counts as ` exempt.NAME=COUNT` pairs, each with a leading space. An exemption is a
-/// named reason why a check was relaxed.
-pub fn exemption_pairs(counts: &BTreeMap<String, u64>) -> String {
+/// Formats the counts as ` NAME=COUNT` pairs, each with a leading space.
+pub fn total_pairs(counts: &BTreeMap<String, u64>) -> String {
     counts
         .iter()
-        .map(|(name, count)| format!(" exempt.{name}={count}"))
+        .map(|(name, count)| format!(" {name}={count}"))
         .collect()
 }
 
@@ -81,8 +80,8 @@ pub fn value<'a>(line: &'a str, key: &str) -> Option<&'a str> {
 pub struct Job {
     pub scenario: String,
     pub seed: u64,
-    /// The safety rule that is switched off in this run.
-    pub without: Option<&'static str>,
+    /// The safety rule that is switched off in this run, or the choice that is hidden.
+    pub without: Option<String>,
     /// Check no property but this one.
     pub only: Option<String>,
     pub trace: Option<PathBuf>,
@@ -106,11 +105,11 @@ fn start(job: &Job) -> Result<Child> {
     command
         .arg("run")
         .arg(&job.scenario)
-        .args(["--seed", &job.seed.to_string()])
+        .args(["--in-sweep", "--seed", &job.seed.to_string()])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
-    if let Some(rule) = job.without {
+    if let Some(rule) = &job.without {
         command.args(["--without", rule]);
     }
     if let Some(property) = &job.only {
@@ -164,10 +163,13 @@ pub fn run_all(
         if output.status.code() == Some(2) {
             bail!("{} {}: {stderr}", job.scenario, job.seed);
         }
+        let mut lines = text.lines();
+        let line = lines.next_back().unwrap_or_default().to_owned();
         let end = RunResult {
             job,
             held: output.status.success(),
-            line: text.lines().last().unwrap_or_default().to_owned(),
+            line,
+            failed_stories: lines.map(ron::from_str).collect::<Result<_, _>>()?,
             stderr,
         };
         if !each(end)? {
@@ -185,9 +187,9 @@ pub fn cores() -> usize {
 pub struct Sweep {
     #[arg(long, default_value = "swarm", value_parser = scenarios::ALL.map(|scenario| scenario.name))]
     scenario: String,
-    /// How many seeds.
-    #[arg(long, default_value_t = 40)]
-    seeds: u64,
+    /// How many seeds. By default 40, or one for each stored story.
+    #[arg(long)]
+    seeds: Option<u64>,
     #[arg(long, default_value_t = 1)]
     first_seed: u64,
     /// Processes at once.
@@ -199,16 +201,18 @@ pub struct Sweep {
 }
 
 impl Sweep {
-    /// Runs the scenario under each seed, and prints the progress, each failure and a summary. With
-    /// `--resume`, skips the seeds in that file and adds the seeds that pass. Returns true when
-    /// every seed passed.
+    /// Runs the scenario under each seed, and prints the progress, each failure, the shop's failed
+    /// stories in their shrunk form, and a summary. With `--resume`, skips the seeds in that file
+    /// and adds the seeds that pass. Returns true when every seed passed.
     pub fn run(&self) -> Result<bool> {
         ensure!(self.at_once > 0, "--at-once must be 1 or more");
         let mut done = match &self.resume {
             Some(path) => read_done(path, &self.scenario)?,
             None => BTreeMap::new(),
         };
-        let range = self.first_seed..self.first_seed.saturating_add(self.seeds);
+        let stored = scenarios::story_count(&self.scenario)?;
+        let count = self.seeds.or(stored).unwrap_or(SEEDS_USUAL);
+        let range = self.first_seed..self.first_seed.saturating_add(count);
         done.retain(|seed, _| range.contains(seed));
         let seeds: Vec<u64> = range.collect();
         let jobs = seeds
@@ -221,6 +225,7 @@ impl Sweep {
         let mut ran = 0_u64;
         let mut totals = Totals::default();
         let mut failed = Vec::new();
+        let mut failed_stories = Vec::new();
         run_all(jobs, self.at_once, |end| {
             ran += 1;
             totals.add(&end.line);
@@ -231,6 +236,7 @@ impl Sweep {
             } else {
                 eprintln!("{}", end.stderr.trim_end());
                 failed.push(end.job.seed);
+                failed_stories.extend(end.failed_stories);
             }
             if shown.elapsed() >= PROGRESS_EVERY
                 || (std::io::stderr().is_terminal() && ran.is_multiple_of(4))
@@ -243,16 +249,18 @@ impl Sweep {
         let simulated = totals.simulated;
         done.values().for_each(|line| totals.add(line));
         let wall = began.elapsed().as_secs_f64().max(0.001);
+        // The processes end in any order.
+        failed_stories.sort_by_cached_key(FailedStory::to_string);
+        scenarios::print_shrunk(failed_stories)?;
         println!(
-            "scenario={} seeds={} resumed={} simulated_h={:.2} simulated_s_per_wall_s={:.1} wall_s={:.0} undos={}{} failures={}{}",
+            "scenario={} seeds={} resumed={} simulated_h={:.2} simulated_s_per_wall_s={:.1} wall_s={:.0}{} failures={}{}",
             self.scenario,
             ran + done.len() as u64,
             done.len(),
             totals.simulated.as_secs_f64() / 3_600.0,
             simulated.as_secs_f64() / wall,
             wall,
-            totals.undos,
-            exemption_pairs(&totals.exemptions),
+            total_pairs(&totals.counts),
             failed.len(),
             if failed.is_empty() {
                 String::new()

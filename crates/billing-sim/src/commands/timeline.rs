@@ -9,10 +9,12 @@ use crate::world::World;
 /// Every event that names the invoice, and its charges in the provider's books.
 pub fn describe(world: &World, invoice: &str) -> String {
     let mut text = format!("what happened to {invoice} (simulated ms, event):\n");
+    let continues_id = |c: char| c.is_ascii_alphanumeric() || c == '-';
     let names = |event: &str| {
-        event
-            .split(|c: char| !(c.is_ascii_alphanumeric() || c == '-'))
-            .any(|word| word == invoice)
+        event.match_indices(invoice).any(|(at, _)| {
+            !event[..at].ends_with(continues_id)
+                && !event[at + invoice.len()..].starts_with(continues_id)
+        })
     };
     for (at, event) in world.record.lines() {
         if names(&event) {

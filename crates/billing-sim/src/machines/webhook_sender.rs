@@ -22,6 +22,7 @@ use crate::world::World;
 /// A card that needs 3-D Secure.
 pub const NEEDS_AUTHENTICATION: &str = "pm_card_authenticationRequired";
 const POLL_EVERY: Duration = Duration::from_millis(50);
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// No jump of a wall clock in `faults.rs` makes a signature of this age valid.
 const STALE_S: u64 = 1_200;
@@ -112,6 +113,18 @@ impl WebhookSender {
         if self.random.below(2) == 0 {
             sleep(self.delay()).await;
             self.send("replayed", &accepted, &event).await;
+        }
+    }
+
+    /// Delivers the event to a worker once. It repeats a refused request after [`RETRY_AFTER`] on
+    /// the machine's clock, so skipped time counts.
+    pub async fn deliver_once(self: Arc<Self>, event: Value) {
+        loop {
+            let signature = self.sign(WEBHOOK_SECRET, &event, 0);
+            if self.send("genuine", &signature, &event).await {
+                return;
+            }
+            self.env.clock.sleep(RETRY_AFTER).await;
         }
     }
 

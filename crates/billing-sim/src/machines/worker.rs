@@ -20,13 +20,14 @@ pub const WEBHOOK_PORT: u16 = 7401;
 pub const WEBHOOK_SECRET: &str = "whsec_simulated";
 /// Pause before the next process, when one ended by itself.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
-const SCAN_EVERY: Duration = Duration::from_millis(1_500);
 
 #[derive(Clone)]
 pub struct WorkerSettings {
     pub nodes: u64,
     pub session_ttl: Duration,
     pub webhooks: bool,
+    pub concurrency: usize,
+    pub scan_every: Duration,
 }
 
 /// What `--source` names.
@@ -135,7 +136,7 @@ impl Worker {
         let options = RunOptions {
             holder: self.machine.name.clone(),
             session_ttl: self.settings.session_ttl,
-            concurrency: 4,
+            concurrency: self.settings.concurrency,
             until_empty: false,
             patience: Duration::from_secs(600),
             grace: Duration::from_secs(5),
@@ -150,7 +151,7 @@ impl Worker {
         if let Some(files) = self.source.lock().clone() {
             let confirm = Box::new(|_: &str| Ok(()));
             let mut source = SourceOptions::new(files.config(&env)?, files.state_file, confirm);
-            source.poll = SCAN_EVERY;
+            source.poll = self.settings.scan_every;
             source.trust_row_ids = self.trust_row_ids.load(Ordering::Relaxed);
             config.source = Some(source);
         }

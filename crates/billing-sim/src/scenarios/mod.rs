@@ -52,7 +52,7 @@ use anyhow::Result;
 use crate::random::SeededRandom;
 use crate::world::{World, WorldSettings};
 
-pub use shop::stories::STORY_COUNT;
+pub use shop::{CHOICES, FailedStories, FailedStory, print_shrunk, story_count};
 
 /// A scenario and its world.
 pub struct Scenario {
@@ -85,16 +85,23 @@ fn callers(count: u64) -> WorldSettings {
     }
 }
 
-pub const ALL: [Scenario; 43] = [
+const fn in_fast_shop(name: &'static str, run: fn(&mut World) -> Result<()>) -> Scenario {
+    Scenario {
+        name,
+        settings: |_| shop::fast_settings(),
+        run,
+    }
+}
+
+pub const ALL: [Scenario; 46] = [
     scenario!(swarm),
     scenario!(swarm_changes),
     scenario!(swarm_restores),
     scenario!(shop),
-    Scenario {
-        name: "shop_stories",
-        settings: shop::settings,
-        run: shop::stories::run,
-    },
+    in_fast_shop("fast_shop", shop::run_fast),
+    in_fast_shop("fast_shop_checked", shop::run_fast_checked),
+    in_fast_shop("shop_stories", shop::run_fixed),
+    in_fast_shop("shop_failures", shop::run_expected_failure),
     scenario!(smoke, |_| callers(0)),
     scenario!(broken_disk, |_| callers(0)),
     scenario!(unreadable_disk, snapshot_install::settings),

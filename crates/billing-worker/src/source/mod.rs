@@ -370,10 +370,14 @@ impl Source {
         write_back: &WriteBack<'_>,
         kind: ScanKind,
     ) -> Result<Duration, SourceError> {
-        let pause = self.retry(SourceJob::Scan, self.patience(), || {
+        let pauses = &self.client.env().pauses;
+        pauses.reach("before_scan").await;
+        let scan = self.retry(SourceJob::Scan, self.patience(), || {
             self.scan(write_back, kind)
         });
-        Ok(pause.await?.max(self.poll))
+        let pause = scan.await?;
+        pauses.reach("after_scan").await;
+        Ok(pause.max(self.poll))
     }
 
     /// Repeats `step` until it succeeds, and records each try in [`Health`].

@@ -26,10 +26,13 @@ use crate::world::World;
 const REPEAT_AFTER: Duration = Duration::from_millis(700);
 /// A customer reloads the page this often. A job repeats its charge until it has an answer.
 const FORM_TRIES_MAX: usize = 3;
+/// In the fast mode a job gives up after this many tries, and calls again some days later. A call
+/// can be refused for days, while another payment of its invoice runs.
+const FAST_TRIES_MAX: usize = 4;
 
 /// The amount of a charge call.
 #[derive(Debug)]
-struct RequestedAmount {
+pub struct RequestedAmount {
     amount: u64,
     /// The caller takes a success for one payment of this amount.
     is_exact: bool,
@@ -37,7 +40,7 @@ struct RequestedAmount {
 
 /// The final result of a call to the HTTP API.
 #[derive(Debug)]
-enum CallResult {
+pub enum CallResult {
     Charge(RequestedAmount, Result<InvoiceStatus, ApiError>),
     Stated(Result<(), ApiError>),
     /// With the number of its attempt, or of a later one.
@@ -78,7 +81,8 @@ pub struct Application {
     partly_paid: BTreeSet<usize>,
     pub forms: Vec<Form>,
     running: Vec<RunningCall>,
-    calls: u64,
+    /// The number of calls about each debt.
+    calls: BTreeMap<usize, u64>,
     /// When it last had an answer about each debt, in unix seconds.
     pub called_s: BTreeMap<usize, u64>,
     /// The first correction of each debt, with the revision that it replaces.
@@ -89,6 +93,11 @@ impl Application {
     /// Whether no call is in flight.
     pub fn is_idle(&self) -> bool {
         self.running.is_empty()
+    }
+
+    /// Whether a call about this debt is in flight.
+    pub fn is_calling_about(&self, debt: usize) -> bool {
+        self.running.iter().any(|call| call.debt == debt)
     }
 
     /// Whether a call of [`Application::state`] is in flight.
@@ -133,7 +142,7 @@ impl Application {
 
     /// Starts a charge call for debt number `nth`, which is repeated until a worker gives a final
     /// answer. The call adds `too_much` to the amount by mistake. `after_attempt` asks for a retry
-    /// right after that declined attempt. [`Application::listen`] takes the answer.
+    /// right after that declined attempt. [`Application::hear`] takes the answer.
     pub fn charge(
         &mut self,
         world: &World,
@@ -155,7 +164,7 @@ impl Application {
         let is_exact = self.caller_retries && too_much == 0 && !self.partly_paid.contains(&nth);
         call.exact_amount = is_exact;
         // As with a timestamp, no two calls have the same details.
-        call.set_metadata("call", &self.calls.to_string())?;
+        call.set_metadata("call", &self.calls.entry(nth).or_default().to_string())?;
         let charge = move |api: Api| {
             let call = call.clone();
             async move {
@@ -190,14 +199,28 @@ impl Application {
         call: impl Fn(Api) -> F + Send + Sync + 'static,
         answer: impl FnOnce(Result<T, ApiError>) -> CallResult + Send + 'static,
     ) -> Result<()> {
-        self.calls += 1;
-        let random = SeededRandom::new(world.seed, &format!("call {}", self.calls));
-        let workers: Vec<Arc<Worker>> = world.workers.values().cloned().collect();
+        let calls = self.calls.entry(debt).or_default();
+        *calls += 1;
+        let random = SeededRandom::new(world.seed, &format!("debt {debt} call {calls}"));
+        let workers: Vec<Arc<Worker>> = (1..=world.settings.workers)
+            .map(|number| world.workers[&number].clone())
+            .collect();
+        // A call that ends early is a fault.
+        let patiences_ms: &[u64] = if world.settings.fast {
+            &[30_000]
+        } else {
+            &[5, 40, 30_000, 30_000, 30_000, 30_000]
+        };
+        let tries = if world.settings.fast {
+            tries.min(FAST_TRIES_MAX)
+        } else {
+            tries
+        };
+        let clock = world.operator.machine.env().clock;
         let repeat = async move {
             let mut last = ApiError::new(Reason::Unavailable, "no worker has answered");
             for _ in 0..tries {
-                let patience = random.one_of(&[5, 40, 30_000, 30_000, 30_000, 30_000]);
-                let patience = Duration::from_millis(patience);
+                let patience = Duration::from_millis(random.one_of(patiences_ms));
                 let api = random.pick(&workers).and_then(|worker| worker.api());
                 if let Some(api) = api
                     && let Ok(answered) = tokio::time::timeout(patience, call(api)).await
@@ -207,7 +230,7 @@ impl Application {
                         answered => return answer(answered),
                     }
                 }
-                tokio::time::sleep(REPEAT_AFTER).await;
+                clock.sleep(REPEAT_AFTER).await;
             }
             answer(Err(last))
         };
@@ -235,7 +258,8 @@ impl Application {
         let forms = self.forms.iter().filter(|form| form.debt == debt);
         for form in forms.filter(|form| form.attempt <= key.number.get()) {
             let object = &form.secret.object;
-            let payments = Payments::read(&world.provider)?;
+            let mut payments = Payments::default();
+            payments.read(&world.provider, object.as_str())?;
             if payments
                 .find(object.as_str())
                 .is_some_and(|payment| payment.is_payable())
@@ -247,16 +271,8 @@ impl Application {
         Ok(())
     }
 
-    /// Takes the answers that have come, and checks them against the provider's books
-    /// (`answers_are_true`). Takes the next step that each answer names, which may start another
-    /// call or change the debt. Keeps the payment forms. Returns the kind of each answer, for the
-    /// counts.
-    pub fn listen(
-        &mut self,
-        world: &World,
-        debts: &mut [Debt],
-        methods: &Methods,
-    ) -> Result<Vec<&'static str>> {
+    /// Returns the answers that have come since the last call, each with its debt.
+    pub fn take_answers(&mut self) -> Vec<(usize, CallResult)> {
         let mut answers = Vec::new();
         self.running
             .retain_mut(|call| match call.answer.try_recv() {
@@ -266,34 +282,41 @@ impl Application {
                 }
                 Err(_) => true,
             });
-        let mut names = Vec::new();
-        for (nth, answer) in answers {
-            let debt = &mut debts[nth];
-            self.called_s.insert(nth, world.true_wall_ms() / 1_000);
-            let payments = Payments::read(&world.provider)?;
-            let (name, is_true) = judge(&answer, debt, &payments);
-            let answer_text = answer.error().map_or_else(
-                || format!("{answer:?}"),
-                |error| format!("{error}: {:?}", error.next_step),
-            );
-            world.note(format_args!("{name} about {}: {answer_text}", debt.id));
-            if !is_true {
-                let what = format!("the provider's books contradict this {name}: {answer_text}");
-                return Err(broken("answers_are_true", Some(&debt.id), what));
-            }
-            let has_removed_method = debt.methods.iter().any(|id| methods.is_removed(id));
-            self.take_next_step(world, nth, debt, &answer, has_removed_method)?;
-            if let CallResult::Form(Ok((secret, attempt))) = answer {
-                let debt = nth;
-                self.forms.push(Form {
-                    debt,
-                    attempt,
-                    secret,
-                });
-            }
-            names.push(name);
+        answers
+    }
+
+    /// Checks an answer about debt number `nth` against the provider's books (`answers_are_true`).
+    /// Takes the next step that it names, which may start another call or change the debt. Keeps a
+    /// payment form. Returns the kind of the answer, for the counts.
+    pub fn hear(
+        &mut self,
+        world: &World,
+        (nth, answer): (usize, CallResult),
+        debt: &mut Debt,
+        payments: &Payments,
+        methods: &Methods,
+    ) -> Result<&'static str> {
+        self.called_s.insert(nth, world.true_wall_ms() / 1_000);
+        let (name, is_true) = judge(&answer, debt, payments);
+        let answer_text = answer.error().map_or_else(
+            || format!("{answer:?}"),
+            |error| format!("{error}: {:?}", error.next_step),
+        );
+        world.note(format_args!("{name} about {}: {answer_text}", debt.id));
+        if !is_true {
+            let what = format!("the provider's books contradict this {name}: {answer_text}");
+            return Err(broken("answers_are_true", Some(&debt.id), what));
         }
-        Ok(names)
+        let has_removed_method = debt.methods.iter().any(|id| methods.is_removed(id));
+        self.take_next_step(world, nth, debt, &answer, has_removed_method)?;
+        if let CallResult::Form(Ok((secret, attempt))) = answer {
+            self.forms.push(Form {
+                debt: nth,
+                attempt,
+                secret,
+            });
+        }
+        Ok(name)
     }
 
     /// After a step that makes no call here, `needs_call` leads to one some days later.
@@ -306,6 +329,7 @@ impl Application {
         has_removed_method: bool,
     ) -> Result<()> {
         match (answer, answer.error().map(|error| error.next_step)) {
+            _ if answer.error().is_some_and(is_retryable) => {}
             (CallResult::Form(_), _)
             | (_, Some(CallerAdvice::CallLater | CallerAdvice::LeaveToTable)) => {}
             // The running payment may be for an older amount. Then a job is told to call later.
@@ -394,10 +418,11 @@ fn judge(answer: &CallResult, debt: &Debt, payments: &Payments) -> (&'static str
             "answer with a form",
             ours().any(|payment| payment.id == form.object.as_str()),
         ),
-        // Any other refusal must not hide an attempt for this call.
+        // Any other final refusal must not hide an attempt for this call.
         CallResult::Charge(_, Err(error)) => {
             let is_exempt = matches!(error.reason, Reason::InvoiceDiffers | Reason::InReview);
-            ("answer refused", is_exempt || !is_unresolved(error))
+            let is_true = is_exempt || is_retryable(error) || !is_unresolved(error);
+            ("answer refused", is_true)
         }
         CallResult::Stated(Ok(())) => ("answer stated", true),
         CallResult::Form(Err(_)) | CallResult::Stated(Err(_)) => ("answer refused", true),

@@ -8,16 +8,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use billing_client::v1::{self, CollectionCase, InvoiceStatus, PersonReason};
 use billing_client::{Client, Failure};
 use billing_worker::reconcile::Finding;
 
 use super::debt::{Debt, Way};
 use super::judge::Ending;
-use super::methods::VISA;
+use super::methods::Method;
 use super::operator::Request;
-use super::state::{Shop, VISIT};
+use super::state::Shop;
 use crate::profile::DAY;
 use crate::properties::broken;
 use crate::scenarios::steps::until_done;
@@ -49,8 +49,7 @@ impl Overview {
             let ids: Vec<_> = ids.iter().map(String::as_str).collect();
             loop {
                 let before = client.get_balances(&ids, false).await?;
-                let list = v1::ListCollectionRequest::default();
-                let listed = client.list_collection(list).await?.invoices;
+                let listed = list_all(&client).await?;
                 let report = client.collection_report(false).await?;
                 let invoices = client.get_balances(&ids, false).await?;
                 if before.iter().map(summary).eq(invoices.iter().map(summary)) {
@@ -99,7 +98,8 @@ impl Overview {
     /// listed reason.
     fn check_announcements(&self, shop: &Shop) -> Result<()> {
         for (id, reason) in self.listed.iter().filter_map(need) {
-            let announced = (shop.world.records().iter().rev())
+            let debt = shop.debt_of(id).context("an unknown invoice")?;
+            let announced = (shop.records_of(debt).iter().rev())
                 .filter_map(|seen| seen.record.person_needed())
                 .find(|need| need.invoice.as_str() == id)
                 .map(|need| v1::PersonReason::from(need.reason));
@@ -109,6 +109,19 @@ impl Overview {
             }
         }
         Ok(())
+    }
+}
+
+async fn list_all(client: &Client) -> Result<Vec<v1::InvoiceBalance>, Failure> {
+    let mut listed = Vec::new();
+    let mut request = v1::ListCollectionRequest::default();
+    loop {
+        let page = client.list_collection(request.clone()).await?;
+        listed.extend(page.invoices);
+        if page.next_page_token.is_empty() {
+            return Ok(listed);
+        }
+        request.page_token = page.next_page_token;
     }
 }
 
@@ -135,10 +148,10 @@ fn need(invoice: &v1::InvoiceBalance) -> Option<(&str, PersonReason)> {
 pub fn check_stopped_workers(shop: &mut Shop) -> Result<()> {
     const LOOKS_MAX: u32 = 6;
     const LOOK_EVERY: Duration = Duration::from_secs(600);
-    shop.skip(4 * DAY, false)?;
+    shop.skip(4 * DAY)?;
     let mut looks = 0;
     loop {
-        shop.run_for(VISIT / 2)?;
+        shop.work()?;
         let overview = Overview::read(shop)?;
         overview.check_agreement()?;
         let checked = check_lack_of_workers(shop, &overview)
@@ -148,7 +161,7 @@ pub fn check_stopped_workers(shop: &mut Shop) -> Result<()> {
             count_listed(shop, &overview);
             return checked;
         }
-        shop.skip(LOOK_EVERY, false)?;
+        shop.skip(LOOK_EVERY)?;
     }
 }
 
@@ -161,7 +174,7 @@ fn check_lack_of_workers(shop: &Shop, overview: &Overview) -> Result<()> {
         let is_right = if shop.lacks_worker(nth) {
             match case {
                 CollectionCase::NeedsPerson => true,
-                CollectionCase::NotDue => debt.due_s > now_s(shop),
+                CollectionCase::NotDue => debt.due_s > shop.now_s(),
                 CollectionCase::AwaitsApplication => debt.way == Way::Api,
                 CollectionCase::Running => has_running_payment(shop, debt),
                 _ => false,
@@ -184,10 +197,6 @@ fn count_listed(shop: &mut Shop, overview: &Overview) {
     }
 }
 
-fn now_s(shop: &Shop) -> u64 {
-    shop.world.true_wall_ms() / 1_000
-}
-
 fn has_running_payment(shop: &Shop, debt: &Debt) -> bool {
     (shop.payments.of(&debt.id)).any(|payment| payment.is_running())
 }
@@ -197,16 +206,17 @@ pub struct Collector {
     /// When the faults had healed, in unix seconds.
     healed_s: u64,
     /// The steps so far. One step for a reason must be enough, for each version of the debt: the
-    /// application's call may only find out that its correction has come too late.
-    taken: BTreeSet<(usize, usize, CollectionCase, PersonReason)>,
+    /// application's call may only find out that its correction has come too late. After a loss,
+    /// an application's debt may take two: the operator's retry, and then a call.
+    taken: Vec<(usize, usize, CollectionCase, PersonReason)>,
 }
 
 impl Collector {
     /// Call it when the faults have healed.
     pub fn new(shop: &Shop) -> Collector {
         Collector {
-            healed_s: now_s(shop),
-            taken: BTreeSet::new(),
+            healed_s: shop.now_s(),
+            taken: Vec::new(),
         }
     }
 
@@ -216,15 +226,19 @@ impl Collector {
         overview.check_agreement()?;
         count_listed(shop, &overview);
         let mut paid_by_new_method = 0;
-        let endings = shop.endings_of(overview.invoices.clone(), findings)?;
-        for (nth, ending) in endings.iter().enumerate() {
-            ending.require("cases_are_true", untrue_case(shop, nth, ending))?;
+        let mut verdicts = Vec::new();
+        for ending in shop.endings_of(&overview.invoices, findings)? {
+            let mut verdict = ending.require("cases_are_true", untrue_case(shop, &ending));
             if self.taken.is_empty() && self.new_method_must_pay(shop, ending.debt) {
                 let is_paid = ending.status() == InvoiceStatus::Paid;
                 let wrong = (!is_paid).then(|| "the new card has not paid".to_owned());
-                ending.require("new_method_pays", wrong)?;
+                verdict = verdict.and(ending.require("new_method_pays", wrong));
                 paid_by_new_method += 1;
             }
+            verdicts.push((ending.debt.customer, verdict));
+        }
+        for (customer, verdict) in verdicts {
+            shop.blame(customer, verdict)?;
         }
         shop.count("paid by a new method", paid_by_new_method);
         overview.check_announcements(shop)
@@ -256,19 +270,28 @@ impl Collector {
     /// none, every debt must be paid. Call it when the operator has answered all questions.
     pub fn follow(&mut self, shop: &mut Shop, findings: &[Finding]) -> Result<bool> {
         let mut steps = Vec::new();
-        for (nth, ending) in shop.endings(findings)?.iter().enumerate() {
-            ending.check_end()?;
-            let version = ending.debt.wanted;
+        let mut verdicts = Vec::new();
+        for ending in shop.endings(findings)? {
+            let key = |(case, reason)| (ending.nth, ending.debt.wanted, case, reason);
+            let is_retried_first = ending.debt.way == Way::Api && ending.has_loss();
+            let steps_max = if is_retried_first { 2 } else { 1 };
+            let times_taken = |key| self.taken.iter().filter(|taken| **taken == key).count();
             let wrong = match summary(&ending.in_ledger) {
-                Some(((case, reason), _)) if self.taken.insert((nth, version, case, reason)) => {
-                    steps.push((nth, reason));
+                Some((case, _)) if times_taken(key(case)) < steps_max => {
+                    self.taken.push(key(case));
+                    steps.push((ending.nth, case.1));
                     None
                 }
                 Some(_) => Some("its step has not led to payment"),
                 None => (ending.truth.unpaid() > 0).then_some("it is not paid"),
             };
-            ending.require("every_debt_is_paid", wrong.map(str::to_owned))?;
+            let is_paid = ending.require("every_debt_is_paid", wrong.map(str::to_owned));
+            verdicts.push((ending.debt.customer, ending.check_answered().and(is_paid)));
         }
+        for (customer, verdict) in verdicts {
+            shop.blame(customer, verdict)?;
+        }
+        steps.retain(|(debt, _)| shop.customer_of(*debt).failure.is_none());
         if steps.is_empty() {
             return Ok(false);
         }
@@ -276,16 +299,17 @@ impl Collector {
             take_step(shop, debt, reason)?;
         }
         shop.wait_for_operator()?;
-        shop.run_for(VISIT)?;
+        shop.work()?;
         Ok(true)
     }
 }
 
 /// Reports a case that the provider's books or the shop's own data contradict.
-fn untrue_case(shop: &Shop, nth: usize, ending: &Ending) -> Option<String> {
+fn untrue_case(shop: &Shop, ending: &Ending) -> Option<String> {
+    let nth = ending.nth;
     let debt = ending.debt;
     let collection = ending.collection().cloned().unwrap_or_default();
-    let now_s = now_s(shop);
+    let now_s = shop.now_s();
     let is_due = debt.due_s <= now_s;
     let wrong = match collection.case() {
         CollectionCase::NotDue => is_due.then_some("it is due"),
@@ -309,7 +333,7 @@ fn untrue_case(shop: &Shop, nth: usize, ending: &Ending) -> Option<String> {
 fn is_application_active(shop: &Shop, nth: usize) -> bool {
     let debt = &shop.debts[nth];
     let called_s = shop.application.called_s.get(&nth);
-    let has_called = called_s.is_some_and(|at| now_s(shop) < at + APPLICATION_AWAITED_S);
+    let has_called = called_s.is_some_and(|at| shop.now_s() < at + APPLICATION_AWAITED_S);
     debt.way == Way::Api && (has_called || debt.needs_call)
 }
 
@@ -318,14 +342,14 @@ fn is_application_active(shop: &Shop, nth: usize) -> bool {
 fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> bool {
     let debt = ending.debt;
     let payments = || shop.payments.of(&debt.id);
-    let has_loss = payments().any(|payment| payment.lost > 0) || ending.truth.excess_refunded > 0;
+    let has_loss = ending.has_loss() || ending.truth.excess_refunded > 0;
     // A copy fails if its void row loses its money, also by a mistaken strike.
-    let has_void_row_lost = ending.sibling.is_some_and(|void| {
+    let has_void_row_lost = debt.sibling.is_some_and(|void| {
+        let void = &shop.debts[void];
         let mut of_void = shop.payments.of(&void.id);
         void.closed_with.is_some() && (void.had_mistake || of_void.any(|payment| payment.lost > 0))
     });
     match reason {
-        // `Ending::check_advice` checks the cause of each question.
         PersonReason::Question => ending.step().is_some(),
         PersonReason::OpenDispute => payments().any(|payment| !payment.open_disputes.is_empty()),
         PersonReason::MoneyReturned => has_loss,
@@ -334,9 +358,12 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
         }
         PersonReason::NoMethod => debt.methods.iter().any(|id| shop.methods.is_removed(id)),
         PersonReason::UnknownCustomer => debt.was_customer_deleted,
-        PersonReason::MethodBlocked => (shop.payments.charges())
+        PersonReason::MethodBlocked => (shop.customer_of(nth).debts.iter())
+            .flat_map(|debt| shop.payments.of(&shop.debts[*debt].id))
+            .flat_map(|payment| &payment.charges)
             .any(|charge| charge.blocks_method && debt.methods.contains(&charge.method)),
         PersonReason::NoWorker => shop.lacks_worker(nth),
+        PersonReason::Held => debt.has_bad_row,
         PersonReason::ApplicationSilent => debt.way == Way::Api,
         // The other reasons end with the faults.
         _ => false,
@@ -357,21 +384,29 @@ fn take_step(shop: &mut Shop, nth: usize, reason: PersonReason) -> Result<()> {
     if waits.contains(&reason) {
         return Ok(());
     }
+    if debt.has_bad_row {
+        shop.debts[nth].has_bad_row = false;
+        shop.publish(nth)?;
+    }
+    let debt = &shop.debts[nth];
     if debt.way == Way::Api {
-        if reason == PersonReason::MoneyReturned {
+        // No call charges an invoice after a loss.
+        let has_loss = shop.payments.of(&debt.id).any(|payment| payment.lost > 0);
+        if reason == PersonReason::MoneyReturned || has_loss {
             shop.ask(nth, Request::Retry);
+        }
+        if reason == PersonReason::MoneyReturned {
             return Ok(());
         }
-        shop.save_method(nth, VISA)?;
+        shop.save_method(nth, Method::Visa)?;
         return shop.state(nth);
     }
-    // An operator may send a blocked method that works, or ask the customer for another one.
-    let keeps_method = shop.methods.works(&debt.payer.payment_method)
-        && (reason != PersonReason::MethodBlocked || shop.random.below(2) == 0);
+    let keeps_method =
+        shop.methods.works(&debt.payer.payment_method) && reason != PersonReason::MethodBlocked;
     if debt.is_customer_deleted {
         shop.replace_customer(nth)?;
     } else if !keeps_method {
-        shop.replace_method(nth, VISA)?;
+        shop.replace_method(nth, Method::Visa)?;
     }
     shop.ask(nth, Request::Retry);
     Ok(())

@@ -48,6 +48,8 @@ pub struct Share {
 /// An invoice of the shop.
 pub struct Debt {
     pub id: String,
+    /// The index in `Shop::customers`.
+    pub customer: usize,
     pub way: Way,
     pub seller: u64,
     /// The customer's other invoice.
@@ -66,8 +68,8 @@ pub struct Debt {
     pub share: Option<Share>,
     /// What the operator has given to the other invoice, by payment.
     pub moved: BTreeMap<String, u64>,
-    /// The refunds that did not pass the provider.
-    pub refunded_by_hand: u64,
+    /// The payment and the amount of each refund that did not pass the provider, by its reference.
+    pub refunds_by_hand: BTreeMap<String, (String, u64)>,
     /// The transfers that the shop has reported to billingd, even if billingd refused them.
     pub reported: BTreeSet<String>,
     /// The price, which the shop may lower or raise in its table.
@@ -84,6 +86,11 @@ pub struct Debt {
     pub credit_notes: BTreeMap<String, u64>,
     /// The payments and transfers that the shop itself has booked in its table.
     pub booked: BTreeSet<String>,
+    /// The transfers that the table has under another text than billingd: the id of each, by that
+    /// text.
+    pub other_texts: BTreeMap<String, String>,
+    /// The row names no customer, so no worker can use it.
+    pub has_bad_row: bool,
     /// The row is void or deleted. The shop keeps these payments, and gives up the rest.
     pub closed_with: Option<BTreeSet<String>>,
     /// The customer's payment method works, and no actor has interfered with the invoice. Then
@@ -99,11 +106,9 @@ pub struct Debt {
     pub was_customer_deleted: bool,
     /// The most that the customer has ever had paid too much.
     pub overpaid_most: u64,
-    /// The sum of goodwill refunds: those for which there was no overpayment. billingd may or may
-    /// not set a later overpayment off against them.
-    pub gifts: u64,
-    /// The refunds of which at least a part was such a gift.
-    pub gift_ids: BTreeSet<String>,
+    /// The part of each refund for which there was no overpayment, if it has one. billingd may or
+    /// may not set a later overpayment off against such a *gift*.
+    pub gift_parts: BTreeMap<String, u64>,
     /// The operator has made a mistake on the invoice, or on the customer's other one.
     pub had_mistake: bool,
     /// Each change of [`DebtSums::chargeable`], with its time.
@@ -123,6 +128,8 @@ pub struct DebtSums {
     /// Bank debits that have not ended, and a share that waits for the operator.
     pub running: u64,
     pub refunded: u64,
+    /// The part of `refunded` that the shop has given away.
+    pub gifts: u64,
     /// The refunds that may have given back an overpayment. These, and no others, are owed again
     /// if the bank takes back the rest or the invoice is reopened.
     pub excess_refunded: u64,
@@ -134,6 +141,13 @@ impl DebtSums {
     /// The price less the amount paid.
     pub fn unpaid(&self) -> u64 {
         self.price.saturating_sub(self.paid)
+    }
+
+    /// What the shop lacks of the price: also an overpayment that it has refunded before a bank took
+    /// the rest back.
+    pub fn missing(&self) -> u64 {
+        let lacking = (self.price_least + self.refunded).saturating_sub(self.paid + self.gifts);
+        lacking.max(self.unpaid())
     }
 
     /// The most that may be unpaid: refunds of an overpayment count as owed again.
@@ -188,6 +202,45 @@ impl Share {
 }
 
 impl Debt {
+    /// A debt of the first seller with which nothing has happened yet. The caller sets its due date.
+    pub fn new(id: String, customer: usize, way: Way, first: Statement, payer: Payer) -> Debt {
+        Debt {
+            id,
+            customer,
+            way,
+            seller: 1,
+            sibling: None,
+            total: first.amount,
+            statements: vec![first],
+            accepted: 0,
+            wanted: 0,
+            needs_call: way == Way::Api,
+            share: None,
+            moved: BTreeMap::new(),
+            refunds_by_hand: BTreeMap::new(),
+            reported: BTreeSet::new(),
+            due_s: 0,
+            fees: 0,
+            was_reissued: false,
+            methods: vec![payer.payment_method.clone()],
+            payer,
+            transfers: BTreeMap::new(),
+            credit_notes: BTreeMap::new(),
+            booked: BTreeSet::new(),
+            other_texts: BTreeMap::new(),
+            has_bad_row: false,
+            closed_with: None,
+            undisturbed: false,
+            only_method_changed: false,
+            is_customer_deleted: false,
+            was_customer_deleted: false,
+            overpaid_most: 0,
+            gift_parts: BTreeMap::new(),
+            had_mistake: false,
+            history: Vec::new(),
+        }
+    }
+
     /// The customer and amount that the shop currently sends to billingd.
     pub fn statement(&self) -> &Statement {
         &self.statements[self.wanted]
@@ -218,6 +271,17 @@ impl Debt {
         nth.is_none_or(|nth| nth == self.accepted)
     }
 
+    /// The text under which the table has this payment or transfer.
+    pub fn text_in_table<'a>(&'a self, id: &'a str) -> &'a str {
+        let other = self.other_texts.iter().find(|(_, known)| *known == id);
+        other.map_or(id, |(text, _)| text)
+    }
+
+    /// The payment or transfer that the table has under this text.
+    pub fn id_of<'a>(&'a self, text: &'a str) -> &'a str {
+        self.other_texts.get(text).map_or(text, String::as_str)
+    }
+
     /// The amount of this payment or bank transfer, less lost disputes and less the share that went
     /// to another invoice. Refunds do not lower it. Zero if it is unknown or has not succeeded.
     pub fn net_amount_of(&self, id: &str, payments: &Payments) -> u64 {
@@ -227,6 +291,19 @@ impl Debt {
             .copied()
             .or(payments.find(id).map(Payment::paid));
         paid.unwrap_or(0) - self.moved.get(id).unwrap_or(&0)
+    }
+
+    /// The overpayments that were refunded from this payment or transfer.
+    pub fn excess_refunded_from(&self, id: &str, payments: &Payments) -> u64 {
+        let at_provider = payments.of(&self.id).find(|payment| payment.id == id);
+        let gifts: u64 = (at_provider.iter())
+            .flat_map(|payment| payment.returns.keys())
+            .filter_map(|refund| self.gift_parts.get(refund))
+            .sum();
+        let by_hand: u64 = (self.refunds_by_hand.values())
+            .filter_map(|(payment, amount)| (payment == id).then_some(amount))
+            .sum();
+        at_provider.map_or(0, |payment| payment.refunded) + by_hand - gifts
     }
 
     /// Computes the debt's true sums from the shop's data, the provider's payments and the audit
@@ -268,7 +345,12 @@ impl Debt {
         };
         let running = payments.of(&self.id).filter(|payment| payment.is_running());
         let refunded: u64 = payments.of(&self.id).map(|payment| payment.refunded).sum();
-        let refunded = refunded + self.refunded_by_hand;
+        let by_hand: u64 = self
+            .refunds_by_hand
+            .values()
+            .map(|(_, amount)| amount)
+            .sum();
+        let refunded = refunded + by_hand;
         let share = self
             .share
             .iter()
@@ -282,6 +364,7 @@ impl Debt {
                 .chain(share.map(|share| share.amount))
                 .sum(),
             refunded,
+            gifts: self.gift_parts.values().sum(),
             excess_refunded: refunded.min(self.overpaid_most),
             cancelled: cancelled_with.is_some(),
         }

@@ -3,13 +3,14 @@
 //! A method is *blocked* from a lost dispute or a decline that condemns it, until a later charge of
 //! it succeeds. Only the provider's books decide that.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
 use billing_core::AuditEvent;
+use serde::Deserialize;
 
-use super::books::Payments;
+use super::books::Charge;
 use super::debt::is_by_operator;
 use crate::machines::provider::ProviderMachine;
 use crate::machines::webhook_sender::NEEDS_AUTHENTICATION;
@@ -18,28 +19,52 @@ use crate::replay::SeenRecord;
 
 /// How a customer's later ids at the provider begin.
 pub const NEW_CUSTOMER: &str = "cus_new_";
-pub const VISA: &str = "pm_card_visa";
-pub const POOR: &str = "pm_card_visa_chargeDeclinedInsufficientFunds";
-pub const EXPIRED: &str = "pm_card_chargeDeclinedExpiredCard";
-pub const STOLEN: &str = "pm_card_chargeDeclinedStolenCard";
-pub const REMOVED: &str = "pm_sandbox_detached";
-pub const DEBIT: &str = "pm_usBankAccount";
-/// The test methods whose payments succeed.
-pub const WORKING: [&str; 3] = [VISA, "pm_card_amex", DEBIT];
-/// The first payment method of a customer behaves like one of these.
-pub const FIRST: [&str; 11] = [
-    VISA,
-    VISA,
-    POOR,
-    POOR,
-    NEEDS_AUTHENTICATION,
-    NEEDS_AUTHENTICATION,
-    DEBIT,
-    "pm_usBankAccount_insufficientFunds",
-    "pm_usBankAccount_accountClosed",
-    "pm_card_visa_chargeDeclinedLostCard",
-    EXPIRED,
-];
+
+/// How a payment method behaves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+pub enum Method {
+    Visa,
+    Amex,
+    /// A card with insufficient funds.
+    Poor,
+    /// A card that asks for 3-D Secure.
+    Asks,
+    Expired,
+    Lost,
+    Stolen,
+    /// The customer has removed it at the provider.
+    Removed,
+    /// A bank account. Each of its debits takes four days, like those of the next three.
+    Debit,
+    PoorDebit,
+    ClosedAccount,
+    UnauthorizedDebit,
+}
+
+impl Method {
+    /// The sandbox's test method.
+    pub fn test_id(self) -> &'static str {
+        match self {
+            Method::Visa => "pm_card_visa",
+            Method::Amex => "pm_card_amex",
+            Method::Poor => "pm_card_visa_chargeDeclinedInsufficientFunds",
+            Method::Asks => NEEDS_AUTHENTICATION,
+            Method::Expired => "pm_card_chargeDeclinedExpiredCard",
+            Method::Lost => "pm_card_visa_chargeDeclinedLostCard",
+            Method::Stolen => "pm_card_chargeDeclinedStolenCard",
+            Method::Removed => "pm_sandbox_detached",
+            Method::Debit => "pm_usBankAccount",
+            Method::PoorDebit => "pm_usBankAccount_insufficientFunds",
+            Method::ClosedAccount => "pm_usBankAccount_accountClosed",
+            Method::UnauthorizedDebit => "pm_usBankAccount_debitNotAuthorized",
+        }
+    }
+
+    /// Whether its payments succeed.
+    pub fn works(self) -> bool {
+        matches!(self, Method::Visa | Method::Amex | Method::Debit)
+    }
+}
 
 /// A blocked method.
 #[derive(Clone)]
@@ -85,76 +110,65 @@ impl Block {
 /// All saved methods, by their ids.
 #[derive(Default)]
 pub struct Methods {
-    /// The test method like which each one behaves now.
-    behaviours: BTreeMap<String, &'static str>,
+    /// How each one behaves now.
+    behaviours: BTreeMap<String, Method>,
     blocks: BTreeMap<String, Block>,
 }
 
 impl Methods {
-    /// Saves a method that behaves like this test method, and returns its id.
-    pub fn save(&mut self, provider: &ProviderMachine, like: &'static str) -> Result<String> {
+    /// Saves a method that behaves `like` this, and returns its id.
+    pub fn save(&mut self, provider: &ProviderMachine, like: Method) -> Result<String> {
         let id = format!("pm_{}", self.behaviours.len() + 1);
-        provider.add_method(&id, like)?;
+        provider.add_method(&id, like.test_id())?;
         self.behaviours.insert(id.clone(), like);
         Ok(id)
     }
 
-    /// Lets the method behave like this test method from now on.
-    pub fn change(
-        &mut self,
-        provider: &ProviderMachine,
-        id: &str,
-        like: &'static str,
-    ) -> Result<()> {
+    /// Lets the method behave `like` this from now on.
+    pub fn change(&mut self, provider: &ProviderMachine, id: &str, like: Method) -> Result<()> {
         self.behaviours.insert(id.to_owned(), like);
-        provider.change_method(id, like)
-    }
-
-    fn behaviour(&self, id: &str) -> &'static str {
-        self.behaviours.get(id).copied().unwrap_or_default()
+        provider.change_method(id, like.test_id())
     }
 
     /// Returns the id with the behaviour, for the trace.
     pub fn describe(&self, id: &str) -> String {
-        format!("{id} like {}", self.behaviour(id))
+        format!("{id} like {:?}", self.behaviours[id])
     }
 
     /// Whether it is a card that the customer has not removed.
     pub fn is_card(&self, id: &str) -> bool {
-        self.behaviour(id).starts_with("pm_card_")
+        self.behaviours[id].test_id().starts_with("pm_card_")
     }
 
     pub fn is_removed(&self, id: &str) -> bool {
-        self.behaviour(id) == REMOVED
+        self.behaviours[id] == Method::Removed
     }
 
     /// Whether a charge of it would succeed.
     pub fn works(&self, id: &str) -> bool {
-        WORKING.contains(&self.behaviour(id))
+        self.behaviours[id].works()
     }
 
-    /// Updates the blocks from the provider's books.
-    pub fn note_blocks(&mut self, payments: &Payments, now: Duration) {
-        let mut blocked = BTreeMap::new();
-        for charge in payments.charges().filter(|charge| charge.blocks_method) {
-            let newest = blocked.entry(&charge.method).or_default();
-            *newest = charge.created_s.max(*newest);
-        }
-        let freed: BTreeSet<_> = payments
-            .charges()
+    /// Updates the block of a method from its charges in the provider's books.
+    pub fn note_block(&mut self, method: &str, charges: &[&Charge], now: Duration) {
+        let charges = || charges.iter().filter(|charge| charge.method == method);
+        let blocked_s = charges()
+            .filter(|charge| charge.blocks_method)
+            .map(|charge| charge.created_s)
+            .max();
+        let freed_s = charges()
             .filter(|charge| charge.has_succeeded && !charge.blocks_method)
-            .filter(|charge| blocked.get(&charge.method) <= Some(&charge.created_s))
-            .map(|charge| &charge.method)
-            .collect();
-        blocked.retain(|method, _| !freed.contains(method));
-        self.blocks.retain(|method, _| blocked.contains_key(method));
-        for (method, charged_s) in blocked {
-            self.blocks.entry(method.clone()).or_insert(Block {
-                method: method.clone(),
-                seen_at: now,
-                charged_s,
-            });
-        }
+            .map(|charge| charge.created_s)
+            .max();
+        let Some(charged_s) = blocked_s.filter(|_| freed_s < blocked_s) else {
+            self.blocks.remove(method);
+            return;
+        };
+        self.blocks.entry(method.to_owned()).or_insert(Block {
+            method: method.to_owned(),
+            seen_at: now,
+            charged_s,
+        });
     }
 
     /// The method's block, if it has one now.

@@ -104,7 +104,7 @@ pub struct OpenMistake {
     /// The debt's index in `Shop::debts`.
     pub debt: usize,
     /// The number of audit records before the mistake.
-    pub records_before: usize,
+    pub records_before: u64,
     notice: Option<oneshot::Sender<()>>,
     mended: oneshot::Receiver<Vec<Request>>,
     requests: Option<Vec<Request>>,
@@ -130,7 +130,7 @@ impl OpenMistake {
         })?;
         Ok(OpenMistake {
             debt,
-            records_before: world.records().len(),
+            records_before: world.records().len() as u64,
             notice: Some(notice),
             mended,
             requests: None,

@@ -1,25 +1,36 @@
 //! Weeks in the life of a shop, with the real worker, source, webhooks and reconciliation. Each
-//! seed draws the faults, and what customers, the shop, banks and operators do. The provider's
-//! books and the shop's true debts judge the result. See docs/internals/testing.md.
+//! customer has a story, which is drawn beforehand or stored. The provider's books and the shop's
+//! true debts judge the result. See docs/internals/shop.md.
 //!
-//! A *visit* is a few seconds in which everything is simulated. The hours or days between two
-//! visits are skipped. An *act* is something that a customer, the shop, a bank or an operator does.
+//! An *act* is something that a customer, the shop, a bank or an operator does. A *debt* is passed
+//! as its index in `Shop::debts`, and a *customer* as its index in `Shop::customers`.
 
 mod acts;
 mod advice;
 mod application;
 mod books;
+mod charges;
+mod closing;
 mod collection;
+mod customer;
 mod debt;
+mod findings;
+mod generate;
 mod judge;
 mod methods;
 mod mistakes;
 mod new_methods;
+mod observe;
 mod operator;
+mod play;
 mod recovery;
+mod shrink;
 mod state;
-pub mod stories;
+mod stored;
+mod story;
 mod table;
+mod time;
+mod webhooks;
 mod worker_setup;
 mod workers;
 
@@ -27,63 +38,26 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use self::acts::{Act, DOLLAR, OutsideActors};
-use self::debt::Way;
-use self::state::{InvoiceStorage, Shop, VISIT, Webhooks};
+pub use self::advice::CHOICES;
+use self::generate::Upsets;
+pub use self::play::FailedStories;
+use self::play::{Impossible, play, property_of};
+pub use self::shrink::print_shrunk;
+pub use self::story::FailedStory;
+use self::story::Story;
+use self::time::LONG_BEAT;
 use crate::faults::Kind;
-use crate::profile::DAY;
+use crate::machines::node::NodeSettings;
+use crate::properties::broken;
 use crate::random::SeededRandom;
 use crate::world::{World, WorldSettings};
 
-/// The number of visits before the final checks.
-const VISITS: u64 = 14;
-const DEBTS_MAX: usize = 8;
-/// The trace ends with a count of each act and of these, also if it is zero.
-const COUNTED: &[&str] = &[
-    "answer paid",
-    "answer processing",
-    "answer declined",
-    "answer refused",
-    "answer with a form",
-    "form accepted",
-    "fault",
-    "payment started",
-    "webhook accepted",
-    "webhook late",
-    "webhook lost",
-    "undisturbed",
-    "ends Paid",
-    "ends Cancelled",
-    "listed Question",
-    "listed MoneyReturned",
-    "listed Failed",
-    "listed NoMethod",
-    "listed UnknownCustomer",
-    "listed MethodBlocked",
-    "listed NoWorker",
-    "listed ApplicationSilent",
-    "paid by a new method",
-    "answer stated",
-    "step Refund",
-    "step ListPayment",
-    "step ExplainRefund",
-    "step AwaitDispute",
-    "step AcceptRise",
-    "void row Move",
-    "void row Refund",
-    "void row Archived",
-    "fee accepted by the file",
-    "undo Transfer",
-    "undo MarkPaid",
-    "undo CreditNote",
-    "undo Split",
-    "undo Strike",
-    "undo Keep",
-    "undo Cancellation",
-    "correction",
-];
+/// The customers of one world with faults.
+const CUSTOMERS: usize = 8;
+/// The customers of one fast world without a restore.
+const FAST_CUSTOMERS: usize = 99;
 
-/// The settings of the simulated world for this scenario.
+/// The full mode: three nodes, and faults.
 pub fn settings(_: &SeededRandom) -> WorldSettings {
     WorldSettings {
         workers: 2,
@@ -93,110 +67,104 @@ pub fn settings(_: &SeededRandom) -> WorldSettings {
     }
 }
 
-/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
+/// The fast mode: one node, no faults, and no idle waiting.
+pub fn fast_settings() -> WorldSettings {
+    WorldSettings {
+        nodes: 1,
+        workers: 2,
+        webhooks: true,
+        live: true,
+        fast: true,
+        worker_ttl: 4 * LONG_BEAT,
+        // So a stall holds every due invoice, as it holds that of a story alone.
+        concurrency: 3 * FAST_CUSTOMERS,
+        scan_every: LONG_BEAT - Duration::from_secs(1),
+        node: NodeSettings {
+            snapshot_every: 2_000,
+            log_kept: 50,
+        },
+        ..WorldSettings::default()
+    }
+}
+
+/// `shop`: a few stories under faults, without the acts of the expected failures.
 pub fn run(world: &mut World) -> Result<()> {
-    let random = SeededRandom::new(world.seed, "swarm of the shop");
-    let keeping = [
-        InvoiceStorage::Files,
-        InvoiceStorage::Table,
-        InvoiceStorage::TableWithPayments,
-        InvoiceStorage::Api,
-        InvoiceStorage::ApiWithOwnRetries,
-        InvoiceStorage::Columns,
-        InvoiceStorage::TableAndApi,
-        InvoiceStorage::TwoSellers,
-    ];
-    let webhooks = [Webhooks::Prompt, Webhooks::Unreliable, Webhooks::Absent];
-    let mut shop = Shop::open(world, random.one_of(&keeping), random.one_of(&webhooks))?;
-    if random.below(2) == 0 {
-        shop.retry_new_methods()?;
-    }
-    if random.below(2) == 0 {
-        shop.accept_small_fees()?;
-    }
-    let mut acts = some_of(&random, acts::ALL, &[2, 3, 6]);
-    acts.extend(some_of(&random, acts::OF_APPLICATION, &[0, 6, 6]));
-    // Among so many acts hardly an invoice stays undisturbed, so some runs have only faults.
-    if shop.world.seed.is_multiple_of(25) {
-        acts.clear();
-    }
-    shop.fault_kinds = some_of(&random, &Kind::ALL, &[0, 1, 3]);
-    let faults = &shop.fault_kinds;
-    (shop.world).note(format_args!("acts: {acts:?}, faults: {faults:?}"));
-    for act in acts::ALL {
-        shop.count(&format!("{act:?}"), 0);
-    }
-    for event in COUNTED {
-        shop.count(event, 0);
-    }
-    let mut people = OutsideActors::new(&acts);
-    for _ in 0..VISITS {
-        for _ in 0..random.below(3) {
-            bill_someone(&mut shop, &mut people)?;
-        }
-        if random.below(4) == 0 {
-            people.back_up(&mut shop)?;
-        }
-        visit(&mut shop, &mut people, &acts)?;
-        shop.skip(
-            random.one_of(&[DAY / 48, DAY, DAY, 2 * DAY, 4 * DAY]),
-            false,
-        )?;
-    }
-    people.close(shop)
+    let random = SeededRandom::new(world.seed, "faults of the shop");
+    let sixths = random.one_of(&[0, 1, 3]);
+    let mut faults = Kind::ALL.to_vec();
+    faults.retain(|_| random.below(6) < sixths);
+    let upsets = random.one_of(&[Upsets::None, Upsets::Restore]);
+    let mut stories = generate::stories(world.seed, CUSTOMERS, upsets);
+    leave_out_failing_acts(&mut stories)?;
+    play(world, &stories, Impossible::Skipped, &faults)
 }
 
-/// Draws a share in sixths, and then about that share of `all`.
-fn some_of<T: Copy>(random: &SeededRandom, all: &[T], sixths: &[u64]) -> Vec<T> {
-    let share = random.one_of(sixths);
-    all.iter()
-        .copied()
-        .filter(|_| random.below(6) < share)
-        .collect()
+/// `fast_shop`: the search, with all acts.
+pub fn run_fast(world: &mut World) -> Result<()> {
+    let stories = fast_stories(world.seed);
+    play(world, &stories, Impossible::Skipped, &[])
 }
 
-fn bill_someone(shop: &mut Shop, people: &mut OutsideActors) -> Result<()> {
-    if shop.debts.len() >= DEBTS_MAX {
-        return Ok(());
-    }
-    let method = shop.random.one_of(&methods::FIRST);
-    let due_in = shop.random.one_of(&[Duration::ZERO, Duration::ZERO, DAY]);
-    let mut sibling = None;
-    for _ in 0..shop.random.one_of(&[1, 1, 1, 2]) {
-        let total = (20 + shop.random.below(80)) * DOLLAR;
-        let debt = shop.bill(method, total, due_in, sibling)?;
-        match shop.debts[debt].way {
-            Way::Api if shop.random.below(3) == 0 => people.call_later(debt),
-            _ => shop.state(debt)?,
+/// `fast_shop_checked`: the same stories without the acts of the expected failures.
+pub fn run_fast_checked(world: &mut World) -> Result<()> {
+    let mut stories = fast_stories(world.seed);
+    leave_out_failing_acts(&mut stories)?;
+    play(world, &stories, Impossible::Skipped, &[])
+}
+
+/// `shop_stories`: the fixed story whose number is the seed.
+pub fn run_fixed(world: &mut World) -> Result<()> {
+    let story = stored::by_seed(stored::fixed()?, world.seed)?;
+    play(world, &[story], Impossible::Fails, &[])
+}
+
+/// `shop_failures`: the expected failure whose number is the seed. Fails unless its story breaks
+/// the named property.
+pub fn run_expected_failure(world: &mut World) -> Result<()> {
+    let FailedStory { breaks, story, .. } =
+        stored::by_seed(stored::expected_failures()?, world.seed)?;
+    let what = match play(world, &[story], Impossible::Fails, &[]) {
+        Err(error) if property_of(&error) == breaks => {
+            world.note(format_args!("as expected: {error:#}"));
+            return Ok(());
         }
-        sibling = Some(debt);
-    }
-    Ok(())
+        Err(error) => format!("the story breaks another property than {breaks}: {error:#}"),
+        Ok(()) => "the story passes: move it to fixed.ron".to_owned(),
+    };
+    Err(broken("failure_is_expected", None, what))
 }
 
-/// People act at random moments, and often just when a worker has leased their invoice.
-fn visit(shop: &mut Shop, people: &mut OutsideActors, acts: &[Act]) -> Result<()> {
-    let until = shop.world.elapsed() + VISIT;
-    while shop.world.elapsed() < until {
-        shop.step()?;
-        people.finish_mending(shop);
-        let leased = shop.random.pick(&shop.just_leased);
-        let debts = match leased {
-            Some(debt) if shop.random.below(3) == 0 => debt..debt + 1,
-            _ if shop.random.below(50) == 0 => 0..shop.debts.len(),
-            _ => 0..0,
-        };
-        if let Some(first) = shop.random.pick(&debts.clone().collect::<Vec<_>>())
-            && let Some(act) = shop.random.pick(acts)
-        {
-            for debt in (first..debts.end).chain(debts.start..first) {
-                if people.act(shop, act, debt)? {
-                    break;
-                }
+/// The number of stored stories, if the scenario plays the one whose number is the seed.
+pub fn story_count(scenario: &str) -> Result<Option<u64>> {
+    Ok(match scenario {
+        "shop_stories" => Some(stored::fixed()?.len() as u64),
+        "shop_failures" => Some(stored::expected_failures()?.len() as u64),
+        _ => None,
+    })
+}
+
+/// Two seeds have a hundred stories. The even one has a single story with a restore.
+fn fast_stories(seed: u64) -> Vec<Story> {
+    if seed.is_multiple_of(2) {
+        generate::stories(seed, 1, Upsets::Restore)
+    } else {
+        generate::stories(seed, FAST_CUSTOMERS, Upsets::None)
+    }
+}
+
+/// An expected failure with a table concerns the stories with a table, and one without the others.
+fn leave_out_failing_acts(stories: &mut [Story]) -> Result<()> {
+    for failure in stored::expected_failures()? {
+        let has_table = failure.story.storage.has_table();
+        for story in &mut *stories {
+            let has_company =
+                failure.beside.is_empty() || story.acts().any(|act| failure.beside.contains(&act));
+            if story.storage.has_table() == has_table && has_company {
+                (story.steps).retain(|step| {
+                    step.act()
+                        .is_none_or(|act| !failure.leave_out.contains(&act))
+                });
             }
-        }
-        if shop.random.below(100) == 0 {
-            people.do_chores(shop, false)?;
         }
     }
     Ok(())

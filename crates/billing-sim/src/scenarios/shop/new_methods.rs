@@ -2,12 +2,12 @@
 
 use anyhow::Result;
 
-use super::methods::{NEW_CUSTOMER, VISA};
+use super::methods::{Method, NEW_CUSTOMER};
 use super::state::Shop;
 
 impl Shop<'_> {
-    /// Gives the debt's customer a new method that behaves like this test method. Tells no worker.
-    pub fn save_method(&mut self, debt: usize, like: &'static str) -> Result<()> {
+    /// Gives the debt's customer a new method that behaves `like` this. Tells no worker.
+    pub fn save_method(&mut self, debt: usize, like: Method) -> Result<()> {
         let id = self.methods.save(&self.world.provider, like)?;
         let method = self.methods.describe(&id);
         let invoice = &self.debts[debt].id;
@@ -21,7 +21,7 @@ impl Shop<'_> {
 
     /// Saves a new method, and writes it to the customer's rows or to the payers file. A closed row
     /// stays as it is.
-    pub fn replace_method(&mut self, debt: usize, like: &'static str) -> Result<()> {
+    pub fn replace_method(&mut self, debt: usize, like: Method) -> Result<()> {
         self.save_method(debt, like)?;
         for debt in [debt].into_iter().chain(self.debts[debt].sibling) {
             if self.debts[debt].closed_with.is_none() {
@@ -39,7 +39,7 @@ impl Shop<'_> {
         let owner = format!("customer={customer}");
         debt.payer.provider_customer = Some(customer);
         debt.is_customer_deleted = false;
-        self.replace_method(nth, VISA)?;
+        self.replace_method(nth, Method::Visa)?;
         // The provider then refuses the card for a PaymentIntent of the former customer.
         let card = &self.debts[nth].payer.payment_method;
         let path = format!("/v1/payment_methods/{card}/attach");

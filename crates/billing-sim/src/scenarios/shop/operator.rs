@@ -1,6 +1,6 @@
 //! The shop's operator: sets the workers up, and makes the requests that the manual describes.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -259,12 +259,23 @@ impl Manner {
     }
 }
 
-/// Makes one request after the other, each until the ledger has applied or refused it.
+/// A request that the operator has sent.
+struct SentRequest {
+    /// Its position in `Operator::made`.
+    number: usize,
+    answer: oneshot::Receiver<()>,
+}
+
+/// For each customer, makes one request after the other, each until the ledger has applied or
+/// refused it.
 pub struct Operator {
     authority: PathBuf,
-    queue: VecDeque<(String, Request)>,
-    current: Option<oneshot::Receiver<()>>,
-    /// The requests so far. The last one may lack its answer.
+    profile: Profile,
+    /// Each request with its customer and its invoice.
+    queue: Vec<(usize, String, Request)>,
+    /// The request in flight for each customer.
+    sent: BTreeMap<usize, SentRequest>,
+    /// The requests so far, each with its invoice.
     pub made: Vec<(String, Request)>,
 }
 
@@ -275,48 +286,70 @@ impl Operator {
         let authority = folder.join("provider.pem");
         let certificate = world.provider.certificate();
         std::fs::write(&authority, certificate.context("the provider is not live")?)?;
+        let mut profile = Profile::named("stripe", SHIPPED)?;
+        if world.settings.fast {
+            profile.rate_live = None;
+            profile.rate_each_operation = None;
+        }
         Ok(Operator {
             authority,
-            queue: VecDeque::new(),
-            current: None,
+            profile,
+            queue: Vec::new(),
+            sent: BTreeMap::new(),
             made: Vec::new(),
         })
     }
 
-    /// Queues a request about the invoice. [`Operator::work`] sends it.
-    pub fn ask(&mut self, invoice: &str, request: Request) {
-        self.queue.push_back((invoice.to_owned(), request));
+    /// Queues a request about the debt's invoice. [`Operator::send_requests`] sends it.
+    pub fn ask(&mut self, debt: &Debt, request: Request) {
+        self.queue.push((debt.customer, debt.id.clone(), request));
     }
 
     /// Whether no request is queued or in flight.
     pub fn is_idle(&self) -> bool {
-        self.queue.is_empty() && self.current.is_none()
+        self.queue.is_empty() && self.sent.is_empty()
     }
 
-    /// Starts the next queued request once the last one has its answer, and does not wait. Adds an
-    /// answered bank transfer or credit note to its debt's `reported`, even if the ledger refused
-    /// it.
-    pub fn work(&mut self, world: &World, debts: &mut [Debt]) -> Result<()> {
-        if self
-            .current
-            .take_if(|answer| answer.try_recv().is_ok())
-            .is_some()
-            && let Some((invoice, Request::Record { id, .. })) = self.made.last()
-            && let Some(debt) = debts.iter_mut().find(|debt| debt.id == *invoice)
-        {
-            debt.reported.insert(id.clone());
+    /// As [`Operator::is_idle`], for one customer.
+    pub fn is_done_with(&self, customer: usize) -> bool {
+        !self.sent.contains_key(&customer) && self.queue.iter().all(|(of, ..)| *of != customer)
+    }
+
+    /// How many of the first requests in `made` all have their answers.
+    pub fn answered(&self) -> usize {
+        let unanswered = self.sent.values().map(|sent| sent.number);
+        unanswered.min().unwrap_or(self.made.len())
+    }
+
+    /// Starts the next queued request of each customer that has none in flight, and does not wait.
+    pub fn send_requests(&mut self, world: &World) -> Result<()> {
+        for (customer, invoice, request) in std::mem::take(&mut self.queue) {
+            if self.sent.contains_key(&customer) {
+                self.queue.push((customer, invoice, request));
+                continue;
+            }
+            let number = self.made.len();
+            self.made.push((invoice.clone(), request.clone()));
+            let record = world.record.clone();
+            let answer = world.start_as_operator(|client| {
+                request.send_until_answered(client, record, invoice, Manner::COMMAND)
+            })?;
+            self.sent.insert(customer, SentRequest { number, answer });
         }
-        if self.current.is_some() {
-            return Ok(());
-        }
-        let Some((invoice, request)) = self.queue.pop_front() else {
-            return Ok(());
-        };
-        self.made.push((invoice.clone(), request.clone()));
-        let record = world.record.clone();
-        let send = |client| request.send_until_answered(client, record, invoice, Manner::COMMAND);
-        self.current = Some(world.start_as_operator(send)?);
         Ok(())
+    }
+
+    /// Returns the requests that were answered since the last call, each with its invoice.
+    pub fn take_answered(&mut self) -> Vec<(String, Request)> {
+        let mut answered = Vec::new();
+        self.sent.retain(|_, sent| {
+            let has_answer = sent.answer.try_recv().is_ok();
+            if has_answer {
+                answered.push(self.made[sent.number].clone());
+            }
+            !has_answer
+        });
+        answered
     }
 
     /// The configuration of a gate for Stripe, with the shipped provider settings and the payers of
@@ -341,7 +374,7 @@ impl Operator {
         };
         Ok(GateConfig {
             provider: "stripe".to_owned(),
-            profile: Profile::named("stripe", SHIPPED)?,
+            profile: self.profile.clone(),
             endpoint: url.parse::<Endpoint>()?,
             authority: live.then(|| self.authority.clone()),
             account: "default".to_owned(),

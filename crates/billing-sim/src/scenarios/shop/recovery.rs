@@ -1,18 +1,19 @@
 //! The shop's cluster loses all disks, and the operator follows docs/operate/backup.md.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use billing_client::Client;
 use billing_client::v1::{EntryKind, InvoiceBalance, NextStepKind};
 use billing_core::AuditEvent;
+use billing_explain::choices::choices;
+use billing_explain::facts::InvoiceFacts;
 use billing_worker::reconcile::{Finding, OperatorStep};
 
-use super::advice::check_booking;
+use super::advice::InvoiceReview;
 use super::debt::{Debt, Way};
 use super::operator::{self, Request};
-use super::state::{Shop, VISIT};
+use super::state::Shop;
 use crate::profile::DAY;
 use crate::properties::broken;
 use crate::scenarios::restore::{backup_length, lose_all, restore};
@@ -20,8 +21,8 @@ use crate::scenarios::steps::until_done;
 
 /// Destroys the cluster and restores it from the backup. The workers start again at once, as under
 /// systemd, and must change no invoice yet. The operator runs `recover`, repeats the lost
-/// corrections and requests, and allows charges. Then the shop sends every debt again. The other
-/// faults pause meanwhile.
+/// corrections and requests, and allows charges. Then the shop sends every debt again. Call it
+/// without faults.
 ///
 /// `requests_kept`: how many of the operator's requests the backup is sure to contain. `in_haste`:
 /// the operator repeats the transfers of invoices that billingd has collected, and their refunds,
@@ -33,8 +34,6 @@ pub fn restore_cluster(
     requests_kept: usize,
     in_haste: bool,
 ) -> Result<()> {
-    let fault_kinds = std::mem::take(&mut shop.fault_kinds);
-    shop.end_faults()?;
     let kept = backup_length(backup)?;
     let kept_len = usize::try_from(kept)?;
     let is_known = |shop: &Shop| shop.world.records().len() >= kept_len;
@@ -44,22 +43,25 @@ pub fn restore_cluster(
         .for_each(|reconciliation| reconciliation.abort());
     shop.application.hang_up();
     lose_all(shop.world)?;
-    let signed = debts_with_signs(shop, kept_len)?;
+    shop.observe()?;
+    let signed = debts_with_signs(shop, kept_len);
     let lost = shop.world.records()[kept_len..]
         .iter()
         .flat_map(|seen| &seen.record.invoice);
     shop.lost.extend(lost.map(ToString::to_string));
+    shop.note_restore();
     shop.mend_workers()?;
-    shop.run_for(Duration::from_millis(200))?;
-    shop.skip(DAY, false)?;
+    shop.run_briefly()?;
+    shop.skip(DAY)?;
 
     restore(shop.world, backup, kept, 0)?;
+    shop.forget_lost_records();
     shop.wait_until("the ledger is restored", |shop| {
         shop.world.records().len() > kept_len && shop.world.current_leader().is_some()
     })?;
-    shop.run_for(Duration::from_millis(500))?;
-    shop.skip(DAY / 24, false)?;
-    shop.run_for(VISIT)?;
+    shop.run_briefly()?;
+    shop.skip(DAY / 24)?;
+    shop.work()?;
     workers_have_waited(shop, kept_len)?;
     let mut requests = shop.operator.made.split_off(requests_kept);
     let has_splits = (requests.iter()).any(|(_, request)| {
@@ -112,37 +114,34 @@ pub fn restore_cluster(
         shop.state(debt)?;
     }
     if in_haste {
-        shop.run_for(2 * VISIT)?;
+        shop.work()?;
+        shop.work()?;
     }
     repeat(shop, late)?;
     nothing_is_charged(shop, &forgotten, started_before)?;
     repeat(shop, forgotten)?;
-    confirm_lost_changes(shop)?;
-    shop.fault_kinds = fault_kinds;
-    Ok(())
+    answer_lost_changes(shop)
 }
 
 /// Returns the debts for which the provider shows that the lost log has changed something:
 /// billingd's newest PaymentIntent is cancelled, and the backup does not know that. Leaves out the
 /// debts whose requests depend on each other, as a split or an undo does.
-fn debts_with_signs(shop: &mut Shop, kept: usize) -> Result<BTreeSet<String>> {
-    shop.read_books()?;
+fn debts_with_signs(shop: &Shop, kept: usize) -> BTreeSet<String> {
     let is_lost = |intent: &str| {
         shop.world.records()[kept..].iter().any(|seen| {
             matches!(&seen.record.what, AuditEvent::ObjectCancelled { object } if object.as_str() == intent)
         })
     };
     let has_sign = |debt: &&Debt| {
-        let ours = shop.payments.of(&debt.id).filter(|payment| payment.ours);
-        ours.last().is_some_and(|newest| is_lost(&newest.id))
+        let newest = shop.payments.of(&debt.id).rfind(|payment| payment.ours);
+        newest.is_some_and(|newest| is_lost(&newest.id))
     };
-    Ok(shop
-        .debts
+    shop.debts
         .iter()
         .filter(|debt| debt.sibling.is_none() && !debt.had_mistake)
         .filter(has_sign)
         .map(|debt| debt.id.clone())
-        .collect())
+        .collect()
 }
 
 /// The property `lost_changes_wait`: for days, billingd starts no payment for an invoice whose
@@ -156,10 +155,9 @@ fn nothing_is_charged(
         return Ok(());
     }
     for _ in 0..2 {
-        shop.skip(2 * DAY, false)?;
-        shop.run_for(VISIT)?;
+        shop.skip(2 * DAY)?;
+        shop.work()?;
     }
-    shop.read_books()?;
     for ((id, request), before) in forgotten.iter().zip(before) {
         if started(shop, id) > before {
             let what = format!("it was charged, although a restore has lost {request:?}");
@@ -178,9 +176,9 @@ fn started(shop: &Shop, invoice: &str) -> usize {
         .count()
 }
 
-/// Confirms the amount due of each invoice that asks about a lost change, unless the shop's books
-/// show less. The operator has repeated every request, and the workers have read the rows.
-fn confirm_lost_changes(shop: &mut Shop) -> Result<()> {
+/// Answers each invoice that asks about a lost change. The operator has repeated every request, and
+/// the workers have read the rows.
+fn answer_lost_changes(shop: &mut Shop) -> Result<()> {
     shop.wait_for_operator()?;
     let has_sign = |invoice: &InvoiceBalance| {
         let journal = invoice.journal.as_ref();
@@ -189,14 +187,14 @@ fn confirm_lost_changes(shop: &mut Shop) -> Result<()> {
     if !shop.read_invoices()?.iter().flatten().any(has_sign) {
         return Ok(());
     }
-    shop.run_for(VISIT)?;
-    shop.read_books()?;
+    shop.work()?;
     for (debt, in_ledger) in shop.read_invoices()?.into_iter().enumerate() {
-        let step = in_ledger.and_then(|invoice| invoice.next_step);
-        if let Some(step) = step.filter(|step| step.kind() == NextStepKind::CheckLostChange)
-            && step.amount_minor.unsigned_abs() <= shop.standing(debt).unpaid_most()
+        let state = InvoiceFacts::from(in_ledger.unwrap_or_default());
+        let mut review = InvoiceReview { shop, debt };
+        if state.names_step(NextStepKind::CheckLostChange)
+            && let Some(choice) = review.choose(choices(&state))?
         {
-            shop.ask(debt, Request::ConfirmDue(step.amount_minor.unsigned_abs()));
+            review.take_choice(choice)?;
             shop.wait_for_operator()?;
             shop.debts[debt].needs_call = shop.debts[debt].way == Way::Api;
             shop.state(debt)?;
@@ -237,7 +235,8 @@ fn repeat(shop: &mut Shop, requests: Vec<(String, Request)>) -> Result<()> {
             request,
             Retry | ForceRelease | Submit(_) | ReportFromOtherTable(_)
         ) {
-            shop.operator.ask(&invoice, request);
+            let debt = shop.debt_of(&invoice).context("an unknown invoice")?;
+            shop.ask(debt, request);
         }
     }
     shop.wait_for_operator()
@@ -253,7 +252,7 @@ fn check_bookings(shop: &mut Shop, findings: &[Finding]) -> Result<()> {
             && let Some(debt) = debt
             && !has_entry(shop.read_invoices()?[debt].as_ref(), reference)
         {
-            check_booking(shop, debt, reference)?;
+            InvoiceReview { shop, debt }.check_booking(reference)?;
             shop.wait_for_operator()?;
         }
     }

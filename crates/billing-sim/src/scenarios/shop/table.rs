@@ -1,6 +1,6 @@
 //! The shop's SQLite database and its `billing.toml`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -135,8 +135,8 @@ impl Table {
         }
     }
 
-    /// Inserts the debt's row, or updates its total, status and payer. Leaves billingd's columns
-    /// alone.
+    /// Inserts the debt's row, or updates its customer, total, status and payer. Leaves billingd's
+    /// columns alone.
     pub fn publish(&mut self, debt: &Debt) -> Result<()> {
         let Debt {
             id,
@@ -150,12 +150,16 @@ impl Table {
             .closed_with
             .as_ref()
             .map_or("iif(status = 'paid', 'paid', 'sent')", |_| "'void'");
+        let customer = if debt.has_bad_row {
+            "NULL".to_owned()
+        } else {
+            format!("'{}'", debt.statement().customer)
+        };
         self.change(format!(
-            "INSERT OR IGNORE INTO invoices (id, customer, due, seller, rest)
-            VALUES ('{id}', '{}', {due_s}, {seller}, {total});
-            UPDATE invoices SET total = {total}, status = {status}, stripe_customer = '{}',
-            method = '{}' WHERE id = '{id}'",
-            debt.statement().customer,
+            "INSERT OR IGNORE INTO invoices (id, due, seller, rest)
+            VALUES ('{id}', {due_s}, {seller}, {total});
+            UPDATE invoices SET customer = {customer}, total = {total}, status = {status},
+            stripe_customer = '{}', method = '{}' WHERE id = '{id}'",
             payer.provider_customer.as_deref().unwrap_or_default(),
             payer.payment_method
         ))?;
@@ -183,8 +187,9 @@ impl Table {
         self.change(format!(
             "UPDATE invoices AS i SET rest = iif({OPEN} > 0, {OPEN}, rest),
             status = iif({OPEN} > 0, 'sent', 'paid') WHERE id = '{invoice}' AND status <> 'void'
-            AND (status = 'sent' OR paid_with IS NULL OR paid_with IN (SELECT reference FROM payments))"
-))
+            AND (status = 'sent' OR paid_with IS NULL OR paid_with IN
+            (SELECT reference FROM payments WHERE invoice_id = i.id))"
+        ))
     }
 
     /// Executes the shop's SQL, and keeps it so that [`Table::restore`] can repeat it. It must give
@@ -201,7 +206,8 @@ impl Table {
     /// paid.
     pub fn open(&self, invoice: &str) -> Result<u64> {
         let query = format!("SELECT {OPEN} FROM invoices i WHERE id = ?1 AND status = 'sent'");
-        let open = (self.connection).query_row(&query, [invoice], |row| row.get::<_, i64>(0));
+        let mut query = self.connection.prepare_cached(&query)?;
+        let open = query.query_row([invoice], |row| row.get::<_, i64>(0));
         Ok(u64::try_from(open.optional()?.unwrap_or(0)).unwrap_or(0))
     }
 
@@ -211,12 +217,21 @@ impl Table {
         Ok(texts.collect::<Result<_, _>>()?)
     }
 
-    /// The references of the payments that the shop or billingd has booked.
+    /// The payments that the shop or billingd has booked, each with its amount. The payment in a
+    /// row's own column has paid what the others have left.
+    pub fn bookings(&self, invoice: &str) -> Result<BTreeMap<String, u64>> {
+        let query = "SELECT paid_with, rest FROM invoices WHERE id = ?1 AND paid_with IS NOT NULL
+            UNION ALL SELECT reference, amount FROM payments WHERE invoice_id = ?1";
+        let mut query = self.connection.prepare_cached(query)?;
+        let bookings = query.query_map([invoice], |row| {
+            Ok((row.get(0)?, row.get::<_, i64>(1)?.unsigned_abs()))
+        })?;
+        Ok(bookings.collect::<Result<_, _>>()?)
+    }
+
+    /// The references of [`Table::bookings`].
     pub fn booked(&self, invoice: &str) -> Result<BTreeSet<String>> {
-        self.texts(&format!(
-            "SELECT reference FROM payments WHERE invoice_id = '{invoice}' UNION
-            SELECT paid_with FROM invoices WHERE id = '{invoice}' AND paid_with IS NOT NULL"
-        ))
+        Ok(self.bookings(invoice)?.into_keys().collect())
     }
 
     /// Deletes the invoice's result and this payment's event, if billingd has tables here.
@@ -268,6 +283,7 @@ impl Table {
 fn connect(file: &Path) -> Result<Connection> {
     let connection = Connection::open(file)?;
     connection.pragma_update(None, "synchronous", "OFF")?;
+    connection.pragma_update(None, "journal_mode", "MEMORY")?;
     Ok(connection)
 }
 

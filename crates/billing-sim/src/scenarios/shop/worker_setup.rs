@@ -1,6 +1,8 @@
-//! How the operator has set up the shop's two workers.
+//! How the operator has set up the shop's workers.
 
 use std::collections::BTreeSet;
+
+use super::story::PausePoint;
 
 /// How the operator has started the second worker. The first one is always set up rightly.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -21,6 +23,10 @@ pub struct WorkerSetup {
     pub retry_new_method: bool,
     /// They run with `--trust-row-ids`.
     pub trust_row_ids: bool,
+    /// The list of payers has changed, and they must restart to read it.
+    pub has_old_payers: bool,
+    /// Each charge is held at this point.
+    pub stalled_at: Option<PausePoint>,
 }
 
 impl WorkerSetup {

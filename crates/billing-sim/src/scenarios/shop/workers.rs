@@ -1,9 +1,10 @@
-//! How the operator starts and stops the shop's two workers.
+//! How the operator starts and stops the shop's workers. The fast mode has a second one only if a
+//! story needs it.
 
 use anyhow::Result;
 
 use super::debt::Way;
-use super::state::{Shop, VISIT};
+use super::state::Shop;
 use super::table::Table;
 use super::worker_setup::SecondWorker;
 
@@ -14,7 +15,7 @@ impl Shop<'_> {
         if debt.way == Way::Row && *self.sellers().end() > 1 {
             vec![debt.seller]
         } else {
-            self.world.workers.keys().copied().collect()
+            (1..=self.world.settings.workers).collect()
         }
     }
 
@@ -29,6 +30,14 @@ impl Shop<'_> {
         self.workers_of(debt).iter().all(|number| {
             self.workers.stopped.contains(number) || (*number == 2 && is_second_useless)
         })
+    }
+
+    /// Whether each worker is set up rightly, and is neither stopped nor standing still.
+    pub fn do_all_workers_run(&self) -> bool {
+        let mut clocks = (self.world.workers.values()).map(|worker| &worker.machine.clock);
+        self.workers.second == SecondWorker::LikeTheFirst
+            && !self.workers.is_any_stopped()
+            && !clocks.any(|clock| clock.is_stopped())
     }
 
     /// Stops the workers that can charge the debt. Only [`Shop::start_stopped_workers`] ends that.
@@ -51,7 +60,7 @@ impl Shop<'_> {
         self.world.note(format_args!("the workers trust row ids"));
         self.workers.trust_row_ids = true;
         self.mend_workers()?;
-        self.run_for(VISIT)?;
+        self.work()?;
         self.workers.trust_row_ids = false;
         self.restart_workers()
     }
@@ -80,6 +89,7 @@ impl Shop<'_> {
 
     /// Restarts both workers, so that they read their files again.
     pub fn restart_workers(&mut self) -> Result<()> {
+        self.workers.has_old_payers = false;
         self.start_worker(1, SecondWorker::LikeTheFirst)?;
         self.start_second_worker(self.workers.second)
     }
@@ -98,7 +108,8 @@ impl Shop<'_> {
         worker.serve_api();
         worker.set_retry_new_method(self.workers.retry_new_method);
         worker.set_trust_row_ids(self.workers.trust_row_ids);
-        worker.set_disabled(self.workers.stopped.contains(&number));
+        let is_unused = number > self.world.settings.workers;
+        worker.set_disabled(is_unused || self.workers.stopped.contains(&number));
         worker.set_source(match how {
             SecondWorker::LikeTheFirst => self.source(name, number.min(*self.sellers().end())),
             SecondWorker::WithoutSource => None,

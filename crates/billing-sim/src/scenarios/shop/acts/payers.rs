@@ -1,23 +1,19 @@
 //! What happens to a customer, and to the customer's payment method, at the provider.
 
-use std::time::Duration;
-
 use anyhow::Result;
 
-use super::{Act, DOLLAR, correct};
-use crate::scenarios::shop::debt::{Way, is_stated};
-use crate::scenarios::shop::methods::{EXPIRED, NEW_CUSTOMER, REMOVED, STOLEN, VISA, WORKING};
+use super::{Act, OutsideActors, correct};
+use crate::scenarios::shop::customer::NextBill;
+use crate::scenarios::shop::debt::Way;
+use crate::scenarios::shop::methods::{Method, NEW_CUSTOMER};
 use crate::scenarios::shop::state::Shop;
-
-/// No act adds a debt beyond this number.
-const DEBTS_MAX: usize = 10;
 
 /// The customer of an unpaid debt saves a method that works. An application calls with it at once.
 pub fn change_card(shop: &mut Shop, debt: usize) -> Option<Result<()>> {
-    if shop.standing(debt).unpaid() == 0 {
+    let method = shop.customer_of(debt).method;
+    if shop.standing(debt).unpaid() == 0 || !method.works() {
         return None;
     }
-    let method = shop.random.one_of(&WORKING);
     Some(shop.replace_method(debt, method).and_then(|()| {
         if shop.debts[debt].way != Way::Api {
             return Ok(());
@@ -33,9 +29,9 @@ pub fn change_card(shop: &mut Shop, debt: usize) -> Option<Result<()>> {
 pub fn spoil_card(shop: &mut Shop, debt: usize, act: Act) -> Option<Result<()>> {
     let card = &shop.debts[debt].payer.payment_method;
     let like = match act {
-        Act::ExpireCard => EXPIRED,
-        Act::LoseCard => STOLEN,
-        _ => REMOVED,
+        Act::ExpireCard => Method::Expired,
+        Act::LoseCard => Method::Stolen,
+        _ => Method::Removed,
     };
     (shop.methods.is_card(card)).then(|| shop.methods.change(&shop.world.provider, card, like))
 }
@@ -63,30 +59,32 @@ pub fn new_customer(shop: &mut Shop, nth: usize) -> Option<Result<()>> {
         return Some(shop.replace_customer(nth));
     }
     // Before its first call billingd has no list of the former id, and the search lags.
-    if !is_stated(shop.world.records(), &debt.id) {
+    if !shop.is_stated(nth) {
         return None;
     }
     let mut next = debt.statement().clone();
     next.customer = format!("{NEW_CUSTOMER}{nth}_{}", debt.methods.len());
     let added = (shop.world.provider.add_customer(&next.customer))
-        .and_then(|()| shop.save_method(nth, VISA));
+        .and_then(|()| shop.save_method(nth, Method::Visa));
     Some(added.and(correct(shop, nth, next)?))
 }
 
-/// Whether the customer may get a second invoice. A customer with two gets no correction.
-pub fn may_bill_again(shop: &Shop, debt: usize) -> bool {
-    let debt = &shop.debts[debt];
-    debt.sibling.is_none()
-        && debt.statements.len() == 1
-        && !debt.was_customer_deleted
-        && shop.debts.len() < DEBTS_MAX
-}
+impl OutsideActors {
+    /// Whether the payer may get a second invoice. A payer with two gets no correction.
+    pub fn may_bill_again(&self, shop: &Shop, debt: usize) -> bool {
+        let debt = &shop.debts[debt];
+        debt.sibling.is_none()
+            && debt.statements.len() == 1
+            && !debt.was_customer_deleted
+            && !self.mistakes.contains_key(&debt.customer)
+    }
 
-/// Bills 50 to the customer of a debt that billingd has tried to charge.
-pub fn bill_again(shop: &mut Shop, debt: usize) -> Option<Result<()>> {
-    let is_tried = (shop.payments.of(&shop.debts[debt].id)).any(|payment| payment.ours);
-    (is_tried && may_bill_again(shop, debt)).then(|| {
-        let second = shop.bill(VISA, 50 * DOLLAR, Duration::ZERO, Some(debt))?;
-        shop.state(second)
-    })
+    /// Bills the payer of a debt that billingd has tried to charge.
+    pub(super) fn bill_again(&self, shop: &mut Shop, debt: usize) -> Option<Result<()>> {
+        let is_tried = (shop.payments.of(&shop.debts[debt].id)).any(|payment| payment.ours);
+        (is_tried && self.may_bill_again(shop, debt)).then(|| {
+            let second = shop.bill_again(debt, NextBill::SECOND_TOTAL)?;
+            shop.state(second)
+        })
+    }
 }

@@ -1,14 +1,11 @@
 //! What the shop does to the rows of its table.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
-use super::payers::may_bill_again;
 use super::{OutsideActors, part_of};
 use crate::scenarios::shop::debt::Share;
-use crate::scenarios::shop::methods::VISA;
 use crate::scenarios::shop::state::Shop;
 
 /// The shop raises a row that asks for `open`. `None`: the customer has paid it.
@@ -16,7 +13,7 @@ pub fn add_late_fee(shop: &mut Shop, debt: usize, open: u64) -> Option<Result<()
     if shop.standing(debt).unpaid() == 0 {
         return None;
     }
-    let fee = part_of(shop, open)?;
+    let fee = part_of(shop, debt, open)?;
     shop.debts[debt].total += fee;
     shop.debts[debt].fees += fee;
     Some(shop.publish(debt))
@@ -34,7 +31,7 @@ impl OutsideActors {
             is_kept && payment.paid() == debt.total && booked.contains(&payment.id)
         })?;
         let is_plain = truth.paid == debt.total && truth.running == 0 && !truth.cancelled;
-        if !is_plain || debt.closed_with.is_some() || !may_bill_again(shop, nth) {
+        if !is_plain || debt.closed_with.is_some() || !self.may_bill_again(shop, nth) {
             return None;
         }
         let share = Share {
@@ -58,7 +55,7 @@ fn issue_copy(shop: &mut Shop, nth: usize, share: Share) -> Result<()> {
         table.change(format!("DELETE FROM payments WHERE invoice_id = '{id}'"))?;
     }
     shop.publish(nth)?;
-    let copy = shop.bill(VISA, share.amount, Duration::ZERO, Some(nth))?;
+    let copy = shop.bill_again(nth, share.amount)?;
     shop.debts[copy].share = Some(share);
     // The copy was never chargeable.
     shop.debts[copy].history.clear();
@@ -67,29 +64,13 @@ fn issue_copy(shop: &mut Shop, nth: usize, share: Share) -> Result<()> {
 
 /// Voids or deletes the row. The shop keeps the payments that it has booked.
 pub fn close_row(shop: &mut Shop, debt: usize, deletes: bool) -> Result<()> {
-    let Some(table) = &mut shop.table else {
-        return Ok(());
-    };
-    let id = shop.debts[debt].id.clone();
-    shop.debts[debt].closed_with = Some(table.booked(&id)?);
+    let kept = shop.bookings(debt)?.into_iter().map(|(id, _)| id);
+    shop.debts[debt].closed_with = Some(kept.collect());
+    let id = &shop.debts[debt].id;
+    let table = shop.table.as_mut().context("no table")?;
     if deletes {
         table.change(format!("DELETE FROM invoices WHERE id = '{id}'"))
     } else {
         shop.publish(debt)
     }
-}
-
-/// The shop books money on its row, or corrects its own booking. Returns false if the row does not
-/// owe that much, or there is no table.
-pub fn book(shop: &mut Shop, nth: usize, reference: &str, amount: u64) -> Result<bool> {
-    let Some(table) = shop.table_of(nth) else {
-        return Ok(false);
-    };
-    let debt = &shop.debts[nth];
-    let is_new = !table.booked(&debt.id)?.contains(reference);
-    let fits = is_new && (1..=table.open(&debt.id)?).contains(&amount);
-    if !(fits || debt.booked.contains(reference)) {
-        return Ok(false);
-    }
-    shop.book(nth, reference).map(|_| true)
 }

@@ -4,8 +4,8 @@
 use anyhow::Result;
 use billing_core::AuditEvent;
 
-use super::{Act, FollowUp, OutsideActors, part_of};
-use crate::scenarios::shop::debt::{Way, is_stated};
+use super::{Act, OutsideActors, part_of};
+use crate::scenarios::shop::debt::Way;
 use crate::scenarios::shop::mistakes::{Mistake, OpenMistake};
 use crate::scenarios::shop::state::Shop;
 
@@ -18,18 +18,21 @@ impl OutsideActors {
         debt: usize,
     ) -> Option<Result<()>> {
         let id = shop.debts[debt].id.clone();
-        let is_quiet = shop.operator.is_idle() && shop.application.is_idle();
-        if self.mistake.is_some() || !is_quiet || !is_stated(shop.world.records(), &id) {
+        let customer = shop.debts[debt].customer;
+        let mut debts = shop.customers[customer].debts.iter();
+        let is_quiet = shop.operator.is_done_with(customer)
+            && !debts.any(|debt| shop.application.is_calling_about(*debt));
+        if self.mistakes.contains_key(&customer) || !is_quiet || !shop.is_stated(debt) {
             return None;
         }
         let mistake = self.draw_mistake(shop, act, debt)?;
         for affected in [debt].into_iter().chain(shop.debts[debt].sibling) {
             shop.debts[affected].had_mistake = true;
         }
-        self.chores.push(FollowUp::NoticeMistake);
+        shop.customers[customer].has_open_mistake = true;
         let started =
             mistake.and_then(|mistake| OpenMistake::start(shop.world, debt, &id, mistake));
-        Some(started.map(|mistake| self.mistake = Some(mistake)))
+        Some(started.map(|mistake| drop(self.mistakes.insert(customer, mistake))))
     }
 
     fn draw_mistake(&mut self, shop: &mut Shop, act: Act, debt: usize) -> Option<Result<Mistake>> {
@@ -39,18 +42,18 @@ impl OutsideActors {
         let id = format!("wrong-{}", self.papers);
         let mistake = match act {
             Act::WrongTransfer => {
-                let amount = part_of(shop, shop.debts[debt].total)?;
+                let amount = part_of(shop, debt, shop.debts[debt].total)?;
                 Mistake::Transfer { id, amount }
             }
             Act::WrongMarkPaid if unpaid > 0 => Mistake::Transfer { id, amount: 0 },
             Act::WrongAmount => {
-                let real = part_of(shop, unpaid)?;
+                let real = part_of(shop, debt, unpaid)?;
                 let id = self.transfer(shop, debt, real);
                 let typed = 2 * real;
                 Mistake::Amount { id, typed, real }
             }
             Act::WrongCreditNote if shop.debts[debt].way != Way::Row => {
-                let amount = part_of(shop, unpaid)?;
+                let amount = part_of(shop, debt, unpaid)?;
                 Mistake::CreditNote { id, amount }
             }
             Act::WrongSplit if truth.paid > 0 && unpaid == 0 => {
@@ -73,53 +76,38 @@ impl OutsideActors {
         Some(Ok(mistake))
     }
 
-    /// Whether a mistake stands on this debt, or on the customer's other one.
-    pub(super) fn has_mistake(&self, shop: &Shop, debt: usize) -> bool {
-        let wrong = self.mistake.as_ref().map(|mistake| mistake.debt);
-        wrong.is_some_and(|wrong| wrong == debt || shop.debts[wrong].sibling == Some(debt))
-    }
-
-    /// Mends the mistake that stands, if any, and waits for that. No new fault begins meanwhile.
+    /// Mends the mistakes that stand, and waits for that. Call it without faults.
     pub(super) fn mend_now(&mut self, shop: &mut Shop) -> Result<()> {
-        let Some(mistake) = &mut self.mistake else {
-            return Ok(());
-        };
-        mistake.notice();
-        let fault_kinds = std::mem::take(&mut shop.fault_kinds);
-        shop.end_faults()?;
-        shop.wait_until("the mistake is mended", |_| mistake.is_mended())?;
-        shop.fault_kinds = fault_kinds;
+        self.mistakes.values_mut().for_each(OpenMistake::notice);
+        shop.wait_until("the mistakes are mended", |_| {
+            self.mistakes.values_mut().all(OpenMistake::is_mended)
+        })?;
         self.finish_mending(shop);
-        Ok(())
+        shop.wait_for_operator()
     }
 
-    /// Forgets a mistake once it is mended, and lets the operator repeat the requests that have
+    /// Forgets each mistake that is mended, and lets the operator repeat the requests that have
     /// mended it. That must change nothing, and the operator repeats them after a restore too.
     ///
-    /// If billingd has charged while the mistake stood, the operator also discards the backups.
+    /// If billingd has charged while the mistake stood, the operator also discards the backup.
     /// After a restore, only the lost mistake would explain why that charge was too small.
     pub fn finish_mending(&mut self, shop: &mut Shop) {
-        let Some(mistake) = self.mistake.take_if(|mistake| mistake.is_mended()) else {
-            return;
-        };
-        let debt = &shop.debts[mistake.debt];
-        let sibling = debt.sibling.map(|sibling| &shop.debts[sibling]);
-        let has_charged = shop.world.records()[mistake.records_before..]
-            .iter()
-            .filter(|seen| seen.record.what == AuditEvent::Begun)
-            .any(|seen| {
-                [debt]
-                    .into_iter()
-                    .chain(sibling)
-                    .any(|debt| seen.is_of(&debt.id))
+        for (customer, mut mistake) in std::mem::take(&mut self.mistakes) {
+            if !mistake.is_mended() {
+                self.mistakes.insert(customer, mistake);
+                continue;
+            }
+            shop.customers[customer].has_open_mistake = false;
+            let has_charged = shop.customers[customer].records.iter().any(|seen| {
+                seen.record.index > mistake.records_before && seen.record.what == AuditEvent::Begun
             });
-        if has_charged {
-            self.backup = None;
-            self.next_backup = None;
-        }
-        let id = debt.id.clone();
-        for request in mistake.into_requests() {
-            shop.operator.ask(&id, request);
+            if has_charged {
+                self.backups.discard();
+            }
+            let debt = mistake.debt;
+            for request in mistake.into_requests() {
+                shop.ask(debt, request);
+            }
         }
     }
 }

@@ -1,6 +1,8 @@
 //! The driver of a simulation: creates the machines, advances the simulated time step by step,
 //! checks the properties every few steps, and writes events to the trace.
 
+mod settings;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::Arc;
@@ -9,7 +11,6 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::{Context, Result, anyhow, bail};
 use billing_client::Client;
 use billing_core::{AuditEvent, AuditRecord};
-use billing_gate::GateConfig;
 use billing_server::node::{Consistency, Node, NodeStatus, Role};
 use billing_server::raft::seed_this_thread;
 use billing_store::sim::Crash;
@@ -17,9 +18,10 @@ use futures::FutureExt;
 use tokio::sync::oneshot;
 use turmoil::{Builder, Sim};
 
+pub use self::settings::WorldSettings;
 use crate::clock::{EPOCH_S, true_wall_ms};
 use crate::machines::caller::{Caller, CallerSettings};
-use crate::machines::node::{LEDGER, NodeMachine, NodeSettings};
+use crate::machines::node::{LEDGER, NodeMachine};
 use crate::machines::operator::OperatorMachine;
 use crate::machines::provider::ProviderMachine;
 use crate::machines::worker::{Worker, WorkerSettings};
@@ -56,55 +58,6 @@ const NOTICED_WITHIN: Duration = Duration::from_secs(1);
 const TASK_IDS_ALIGNED: u64 = 64;
 /// Well within the 1 % of drift that clients allow for.
 const DRIFT_PPM_MAX: u64 = 2_000;
-
-#[derive(Debug, Clone)]
-pub struct WorldSettings {
-    pub nodes: u64,
-    pub workers: u64,
-    pub callers: u64,
-    pub provider: Provider,
-    pub node: NodeSettings,
-    /// How many plain locks, and how many invoices to charge without a gate, the callers share.
-    pub locks: u64,
-    pub by_hand: u64,
-    pub worker_ttl: Duration,
-    /// After a 500 the provider may still execute the charge, and the gates know that.
-    pub late_completion: bool,
-    /// Workers receive webhooks.
-    pub webhooks: bool,
-    /// The provider is Stripe in live mode, with its real durations.
-    pub live: bool,
-}
-
-impl WorldSettings {
-    /// The configuration of every gate in this world.
-    pub fn gate(&self) -> Result<GateConfig> {
-        let mut gate = profile::gate_config(self.provider)?;
-        gate.profile.late_completion = Some(self.late_completion);
-        Ok(gate)
-    }
-}
-
-impl Default for WorldSettings {
-    fn default() -> WorldSettings {
-        WorldSettings {
-            nodes: 3,
-            workers: 0,
-            callers: 0,
-            provider: Provider::Objects,
-            node: NodeSettings {
-                snapshot_every: 200,
-                log_kept: 50,
-            },
-            locks: 3,
-            by_hand: 0,
-            worker_ttl: Duration::from_secs(3),
-            late_completion: false,
-            webhooks: false,
-            live: false,
-        }
-    }
-}
 
 /// A cluster, its clients and a payment provider in a simulated network.
 pub struct World {
@@ -155,22 +108,30 @@ impl World {
         seed_this_thread(seed);
         let random = SeededRandom::new(seed, "world");
         let record = RunRecord::default();
+        let latency_max = if settings.fast {
+            LATENCY_MIN
+        } else {
+            LATENCY_MAX
+        };
         let mut sim = Builder::new()
             .rng_seed(seed)
             .epoch(UNIX_EPOCH + Duration::from_secs(EPOCH_S))
             .tick_duration(TICK)
             .simulation_duration(DURATION_MAX)
             .min_message_latency(LATENCY_MIN)
-            .max_message_latency(LATENCY_MAX)
+            .max_message_latency(latency_max)
             .tcp_capacity(TCP_CAPACITY)
             .enable_random_order()
             .build();
         let machine = |name: String| Machine::new(name, seed, drift(&random), record.clone());
-        let sandbox = if settings.live {
+        let mut sandbox = if settings.live {
             profile::live_sandbox(seed)
         } else {
             profile::sandbox(settings.provider, seed)
         };
+        if settings.fast {
+            sandbox.faults = billing_sandbox::Faults::default();
+        }
         let provider = Arc::new(ProviderMachine::new(machine(PROVIDER.to_owned()), sandbox)?);
         let operator = Arc::new(OperatorMachine::new(
             machine(OPERATOR.to_owned()),
@@ -259,6 +220,8 @@ impl World {
             nodes: self.settings.nodes,
             session_ttl: self.settings.worker_ttl,
             webhooks: self.settings.webhooks,
+            concurrency: self.settings.concurrency,
+            scan_every: self.settings.scan_every,
         };
         let gate = self.settings.gate()?;
         let create = |machine| Ok(Worker::new(machine, settings, gate));
@@ -327,7 +290,6 @@ impl World {
         self.machines
             .values()
             .for_each(|machine| machine.clock.skip(time));
-        self.note(format_args!("{} minutes pass", time.as_secs() / 60));
         Ok(())
     }
 
@@ -409,10 +371,8 @@ impl World {
         }
         let acts = self.record.take_acts();
         let sends = self.record.take_sends();
-        let books = self
-            .checks
-            .is_multiple_of(BOOKS_EVERY)
-            .then(|| self.provider.books());
+        let reads_books = self.guarantees.one_charge && self.checks.is_multiple_of(BOOKS_EVERY);
+        let books = reads_books.then(|| self.provider.books());
         let observation = Observation {
             nodes: &nodes,
             applied: &applied,
@@ -706,6 +666,13 @@ impl World {
                 && first.is_some_and(|(applied, last)| applied == last)
                 && indexes.all(|index| Some(index) == first)
         })
+    }
+
+    /// Whether a message is on its way between two machines.
+    pub fn has_message_in_flight(&self) -> bool {
+        let mut has_message = false;
+        (self.sim).links(|links| has_message = links.flatten().next().is_some());
+        has_message
     }
 
     /// The simulated network, for faults.

@@ -1,0 +1,90 @@
+//! The operator takes the step of a finding of `reconcile` or `recover`, with the facts of the
+//! shop's own records.
+
+use anyhow::{Context, Result};
+use billing_client::v1;
+use billing_explain::choices::{RefundRoute, void_row};
+use billing_worker::reconcile::OperatorStep;
+
+use super::advice::InvoiceReview;
+use super::operator::Request;
+
+impl InvoiceReview<'_, '_> {
+    pub fn repair(&mut self, step: &OperatorStep, in_ledger: &v1::InvoiceBalance) -> Result<()> {
+        let debt = self.debt;
+        let is_given_up = self.shop.debts[debt].closed_with.is_some();
+        let truth = self.shop.standing(debt);
+        let excess = truth.excess_over(truth.price);
+        let entries = in_ledger.balance.iter().flat_map(|sums| &sums.entries);
+        let standing = entries.filter(|entry| !entry.struck);
+        let mut own_payments =
+            (standing.clone().filter(|entry| entry.own)).map(|entry| &entry.entry_id);
+        match step {
+            OperatorStep::Strike { entry_id } => self.ask(Request::Strike(entry_id.clone())),
+            OperatorStep::RepeatCorrection => self.shop.restate(debt, in_ledger.revision)?,
+            OperatorStep::DecideVoidRow if is_given_up => {
+                let void = &self.shop.debts[debt];
+                let copy = &self.shop.debts[void.sibling.unwrap_or(debt)];
+                if let Some(choice) = self.choose(void_row(&void.id, &copy.id))? {
+                    self.take_choice(choice)?;
+                }
+            }
+            OperatorStep::CheckBooking { reference } => self.check_booking(reference)?,
+            OperatorStep::RestoreRow => self.shop.publish(debt)?,
+            OperatorStep::CheckVoidRow if excess > 0 => {
+                let payment = own_payments.next().context("no payment")?;
+                self.refund(payment, excess, RefundRoute::AtStripe)?;
+            }
+            // The shop takes no discount back. It compares the payments with its books instead.
+            OperatorStep::BookPayment | OperatorStep::CheckVoidRow | OperatorStep::CorrectRow => {
+                for payment in own_payments {
+                    self.shop.book(debt, payment)?;
+                }
+            }
+            OperatorStep::CancelInvoice
+            | OperatorStep::ReopenRow
+            | OperatorStep::AskForRest { .. }
+            | OperatorStep::IdentifyRow
+                if is_given_up =>
+            {
+                self.ask(Request::CancelAsAdvised)
+            }
+            OperatorStep::ReopenRow
+            | OperatorStep::AskForRest { .. }
+            | OperatorStep::IdentifyRow => {
+                if !self.correct_bookings()? {
+                    self.record_entries();
+                }
+            }
+            // The worker's log asks whether the row is the invoice that it has charged. The shop
+            // never gives one id to two debts.
+            OperatorStep::RunWorker if in_ledger.awaits_debt => self.shop.trust_row_ids_once()?,
+            // The workers have run, and their log leaves the row of a paid debt to the shop.
+            OperatorStep::RunWorker
+                if truth.missing() == 0 && self.shop.row_open(debt)? > Some(0) =>
+            {
+                for entry in standing.filter(|entry| entry.payment_id.is_empty()) {
+                    self.shop.book(debt, &entry.entry_id)?;
+                }
+            }
+            // Workers and `--fix` run after each step. A row that is not due is not collected yet.
+            OperatorStep::Fix | OperatorStep::RunWorker | OperatorStep::IdentifyPayment { .. } => {}
+            _ => return Err(self.cannot_follow(format!("nothing calls for {step:?}"))),
+        }
+        Ok(())
+    }
+
+    /// Takes the step [`OperatorStep::CheckBooking`]: records a real transfer again, and takes a
+    /// wrong one out of the row.
+    pub fn check_booking(&mut self, reference: &str) -> Result<()> {
+        let debt = &self.shop.debts[self.debt];
+        if let Some(amount) = debt.transfers.get(reference).copied() {
+            self.ask(Request::transfer(reference.to_owned(), amount));
+        } else if debt.had_mistake {
+            self.shop.book(self.debt, reference)?;
+            let table = self.shop.table_of(self.debt).context("it has no row")?;
+            table.delete_booking(&self.shop.debts[self.debt].id, reference)?;
+        }
+        Ok(())
+    }
+}

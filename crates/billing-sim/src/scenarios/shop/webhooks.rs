@@ -1,0 +1,109 @@
+//! Sends the provider's events to the workers, as each customer's story says.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
+
+use super::books::text;
+use super::customer::Customer;
+use crate::machines::webhook_sender::WebhookSender;
+use crate::world::World;
+
+/// The events that the manual tells the operator to subscribe to.
+const EVENTS: [&str; 6] = [
+    "payment_intent.succeeded",
+    "payment_intent.payment_failed",
+    "payment_intent.canceled",
+    "charge.refunded",
+    "charge.dispute.created",
+    "charge.dispute.closed",
+];
+
+/// When a webhook comes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+pub enum Webhooks {
+    Prompt,
+    /// After the next time that days or minutes pass, the newest first.
+    Late,
+    Absent,
+}
+
+/// The webhooks that are on their way.
+pub struct Deliveries {
+    sender: Arc<WebhookSender>,
+    late: Vec<Value>,
+    running: Vec<oneshot::Receiver<()>>,
+}
+
+impl Deliveries {
+    pub fn new(world: &World) -> Deliveries {
+        Deliveries {
+            sender: Arc::new(WebhookSender::new(world)),
+            late: Vec::new(),
+            running: Vec::new(),
+        }
+    }
+
+    /// Sends, delays or loses an event about the customer. Returns which, for the counts.
+    pub fn send(
+        &mut self,
+        world: &World,
+        customer: &mut Customer,
+        mut event: Value,
+    ) -> Result<Option<&'static str>> {
+        let kind = text(&event["type"]);
+        if !EVENTS.contains(&kind) {
+            return Ok(None);
+        }
+        let moves_money = kind == "payment_intent.succeeded" || kind.starts_with("charge.");
+        if moves_money && customer.webhooks != Webhooks::Prompt {
+            let object = text(&event["data"]["object"]["id"]);
+            customer.unshown.insert(object.to_owned());
+        }
+        event["livemode"] = json!(true);
+        event["data"]["object"]["livemode"] = json!(true);
+        Ok(Some(match customer.webhooks {
+            Webhooks::Prompt => {
+                self.deliver(world, event)?;
+                "webhook prompt"
+            }
+            Webhooks::Late => {
+                self.late.push(event);
+                "webhook late"
+            }
+            Webhooks::Absent => "webhook lost",
+        }))
+    }
+
+    /// Starts to deliver the late webhooks.
+    pub fn send_late(&mut self, world: &World) -> Result<()> {
+        while let Some(event) = self.late.pop() {
+            self.deliver(world, event)?;
+        }
+        Ok(())
+    }
+
+    fn deliver(&mut self, world: &World, event: Value) -> Result<()> {
+        let sender = self.sender.clone();
+        self.running.push(if world.settings.fast {
+            world.start_as_operator(move |_| sender.deliver_once(event))?
+        } else {
+            world.start_as_operator(move |_| sender.deliver(event, Duration::ZERO))?
+        });
+        Ok(())
+    }
+
+    /// Forgets the webhooks that a worker has accepted.
+    pub fn listen(&mut self) {
+        self.running.retain_mut(|job| job.try_recv().is_err());
+    }
+
+    /// Whether the workers have accepted every webhook that was sent.
+    pub fn is_idle(&self) -> bool {
+        self.running.is_empty()
+    }
+}
