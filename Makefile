@@ -17,7 +17,7 @@ RUN_TESTS = $(CARGO) $(TEST_RUNNER) --locked --workspace --no-fail-fast
 # which tests a user's program.
 UPGRADE_TESTS := a_cluster_is_upgraded_node_by_node a_worker_of_0_4_cancels the_money_of_version_0_4_gets_journals
 STRIPE_TYPES_TESTS := every_request_fits_stripes_types
-EVENT_TESTS := every_kind_of_event_occurs_in_ every_expected_failure_of_the_shop
+EVENT_TESTS := every_kind_of_event_occurs_in_ every_expected_failure_of_the_shop a_failed_story_of_the_shop
 SKIP_SEPARATE_TESTS := $(addprefix --skip ,$(UPGRADE_TESTS) $(STRIPE_TYPES_TESTS) $(EVENT_TESTS) your_program_charges_nothing_twice)
 # The Python files that `make check` checks.
 PYTHON_FILES := tests/stalls.py tests/releases/python_api.py proto/python crates/billing-bench/src/failover/callers.py \

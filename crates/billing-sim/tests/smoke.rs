@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use billing_testkit::by_size;
+use serde::de::IgnoredAny;
 
 /// Runs the seeds, and returns their output.
 fn run(scenario: &str, seeds: &[u64]) -> Result<Vec<String>> {
@@ -100,6 +101,20 @@ fn a_story_of_the_fast_shop_is_paid() -> Result<()> {
     run("shop_stories", &[1]).map(drop)
 }
 
+/// In story 6 a debit succeeds after the cancellation, and must go back.
+#[test]
+#[ignore = "takes a minute without the optimizer: make sim-events"]
+fn a_failed_story_of_the_shop_is_shrunk() -> Result<()> {
+    let output = Command::new(env!("CARGO_BIN_EXE_billing-sim"))
+        .args(["run", "shop_stories", "--seed", "6"])
+        .args(["--without", "choice.Refund"])
+        .output()?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.code() == Some(1), "{stderr}");
+    ensure!(stderr.contains("Shrunk from"), "{stderr}");
+    Ok(())
+}
+
 /// Fails if one of them passes, so a fix must move its story to the fixed ones.
 #[test]
 #[ignore = "takes minutes without the optimizer: make sim-events"]
@@ -116,13 +131,9 @@ fn every_expected_failure_of_the_shop_fails() -> Result<()> {
 #[test]
 #[ignore = "takes minutes without the optimizer: make sim-events"]
 fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
-    let count = |file: &str| {
-        file.lines()
-            .filter(|line| line.starts_with("    ("))
-            .count() as u64
-    };
-    let fixed = count(include_str!("../stories/fixed.ron"));
-    let failures = count(include_str!("../stories/expected_failures.ron"));
+    let count = |file| ron::from_str::<Vec<IgnoredAny>>(file).map(|all| all.len() as u64);
+    let fixed = count(include_str!("../stories/fixed.ron"))?;
+    let failures = count(include_str!("../stories/expected_failures.ron"))?;
     // `.ci/run` sweeps these seeds.
     let runs = ((1..=failures).map(|seed| ("shop_failures", seed)))
         .chain((1..=fixed).map(|seed| ("shop_stories", seed)))

@@ -198,7 +198,7 @@ fn run_seed(run: &Run) -> anyhow::Result<bool> {
         eprintln!("scenario {name} failed at {at:?}: {error:#}");
         let stories = error.downcast_ref::<FailedStories>();
         // A search has many failures, and each has hundreds of events.
-        let is_in_search = run.in_sweep && stories.is_some() && world.settings.fast;
+        let is_in_search = run.in_sweep && name.starts_with("fast_shop");
         if let Some(invoice) = broken.and_then(|broken| broken.invoice.as_deref())
             && !is_in_search
         {
@@ -209,7 +209,10 @@ fn run_seed(run: &Run) -> anyhow::Result<bool> {
             Some(FailedStories(stories)) if run.in_sweep => {
                 (stories.iter()).for_each(|story| println!("{story}"));
             }
-            Some(FailedStories(stories)) => scenarios::print_shrunk(stories.clone())?,
+            Some(FailedStories(stories)) => {
+                let hidden_choice = world.settings.hidden_choice.as_deref();
+                scenarios::print_shrunk(stories.clone(), hidden_choice)?;
+            }
             None => {}
         }
     }

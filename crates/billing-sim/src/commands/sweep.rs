@@ -201,8 +201,10 @@ pub struct Sweep {
 }
 
 impl Sweep {
-    /// Runs the scenario under each seed, and prints the progress, each failure, the shop's failed
-    /// stories in their shrunk form, and a summary. With `--resume`, skips the seeds in that file
+    /// Runs the scenario under each seed, and prints the progress, each failure, a summary,
+    /// and the shop's failed stories in their shrunk form.
+    ///
+    /// With `--resume`, skips the seeds in that file
     /// and adds the seeds that pass. Returns true when every seed passed.
     pub fn run(&self) -> Result<bool> {
         ensure!(self.at_once > 0, "--at-once must be 1 or more");
@@ -249,9 +251,6 @@ impl Sweep {
         let simulated = totals.simulated;
         done.values().for_each(|line| totals.add(line));
         let wall = began.elapsed().as_secs_f64().max(0.001);
-        // The processes end in any order.
-        failed_stories.sort_by_cached_key(FailedStory::to_string);
-        scenarios::print_shrunk(failed_stories)?;
         println!(
             "scenario={} seeds={} resumed={} simulated_h={:.2} simulated_s_per_wall_s={:.1} wall_s={:.0}{} failures={}{}",
             self.scenario,
@@ -268,6 +267,7 @@ impl Sweep {
                 format!(" failed={failed:?}")
             }
         );
+        scenarios::print_shrunk(failed_stories, None)?;
         Ok(failed.is_empty())
     }
 }

@@ -116,12 +116,12 @@ impl WebhookSender {
         }
     }
 
-    /// Delivers the event to a worker once. It repeats a refused request after [`RETRY_AFTER`] on
-    /// the machine's clock, so skipped time counts.
-    pub async fn deliver_once(self: Arc<Self>, event: Value) {
-        loop {
+    /// Delivers the event to the last worker, and draws nothing. After a refusal it tries the next
+    /// worker, once [`RETRY_AFTER`] has passed on the machine's clock.
+    pub async fn deliver_by_turns(self: Arc<Self>, event: Value) {
+        for worker in (1..=self.workers).rev().cycle() {
             let signature = self.sign(WEBHOOK_SECRET, &event, 0);
-            if self.send("genuine", &signature, &event).await {
+            if self.send_to(worker, "genuine", &signature, &event).await {
                 return;
             }
             self.env.clock.sleep(RETRY_AFTER).await;
@@ -181,7 +181,12 @@ impl WebhookSender {
 
     /// Sends the event to one of the workers. True: it answered 200.
     async fn send(&self, how: &str, signature: &str, event: &Value) -> bool {
-        let worker = worker_name(1 + self.random.below(self.workers));
+        let worker = 1 + self.random.below(self.workers);
+        self.send_to(worker, how, signature, event).await
+    }
+
+    async fn send_to(&self, worker: u64, how: &str, signature: &str, event: &Value) -> bool {
+        let worker = worker_name(worker);
         let address = format!("{worker}:{WEBHOOK_PORT}");
         let response = self
             .post(&address, "/", signature, &event.to_string())

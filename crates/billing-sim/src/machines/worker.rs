@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use billing_client::Client;
 use billing_env::Env;
-use billing_gate::{GateConfig, WebhookSecrets};
+use billing_gate::{Gate, GateConfig, Payers, WebhookSecrets};
 use billing_worker::api::Api;
 use billing_worker::source::SourceOptions;
 use billing_worker::{Config, RunOptions, Stopper, WebhookOptions};
@@ -55,6 +55,8 @@ pub struct Worker {
     source: Mutex<Option<SourceFiles>>,
     /// Whether the next process answers calls, and the API of the newest one.
     api: Mutex<(bool, Option<Api>)>,
+    /// The gate of the newest process.
+    running_gate: Mutex<Option<Arc<Gate>>>,
     /// The next process runs with `--retry-new-method`.
     retry_new_method: AtomicBool,
     /// The next process runs with `--trust-row-ids`.
@@ -70,6 +72,7 @@ impl Worker {
             gate: Mutex::new(gate),
             source: Mutex::default(),
             api: Mutex::default(),
+            running_gate: Mutex::default(),
             retry_new_method: AtomicBool::new(false),
             trust_row_ids: AtomicBool::new(false),
             is_disabled: AtomicBool::new(false),
@@ -80,6 +83,14 @@ impl Worker {
     /// Sets the gate's configuration for the next process.
     pub fn reconfigure(&self, gate: GateConfig) {
         *self.gate.lock() = gate;
+    }
+
+    /// Gives the running process and the next one these payers, as a changed payers file does.
+    pub fn set_payers(&self, payers: Payers) {
+        if let Some(gate) = &*self.running_gate.lock() {
+            gate.set_payers(payers.clone());
+        }
+        self.gate.lock().payers = payers;
     }
 
     /// Sets the source of the next process.
@@ -159,6 +170,7 @@ impl Worker {
         config.api = self.api.lock().0;
         let worker = billing_worker::Worker::new(config, env)?;
         self.api.lock().1 = worker.handle().api;
+        *self.running_gate.lock() = Some(worker.handle().gate);
         let (_stopper, stop) = Stopper::new();
         let ending = async { worker.open().await?.run(stop).await };
         Ok(match ending.await {

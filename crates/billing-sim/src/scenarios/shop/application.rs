@@ -1,4 +1,4 @@
-//! The shop's own application. It calls the API of any worker, takes the next step that each
+//! The shop's own application. It calls the API of the workers by turns, takes the next step that each
 //! refusal names, and sometimes hangs up.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -202,6 +202,7 @@ impl Application {
         let calls = self.calls.entry(debt).or_default();
         *calls += 1;
         let random = SeededRandom::new(world.seed, &format!("debt {debt} call {calls}"));
+        let first_worker = *calls as usize;
         let workers: Vec<Arc<Worker>> = (1..=world.settings.workers)
             .map(|number| world.workers[&number].clone())
             .collect();
@@ -219,10 +220,9 @@ impl Application {
         let clock = world.operator.machine.env().clock;
         let repeat = async move {
             let mut last = ApiError::new(Reason::Unavailable, "no worker has answered");
-            for _ in 0..tries {
+            for worker in workers.iter().cycle().skip(first_worker).take(tries) {
                 let patience = Duration::from_millis(random.one_of(patiences_ms));
-                let api = random.pick(&workers).and_then(|worker| worker.api());
-                if let Some(api) = api
+                if let Some(api) = worker.api()
                     && let Ok(answered) = tokio::time::timeout(patience, call(api)).await
                 {
                     match answered {

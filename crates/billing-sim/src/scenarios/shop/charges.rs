@@ -72,8 +72,10 @@ impl ChargesWhatIsOwed {
 
     /// Returns the next queued confirmation, once the audit records before it are read.
     pub fn next_ready(&mut self, now: Duration) -> Option<Confirmation> {
-        let is_ready = self.waiting.front()?.at + RECORDS_READ_AFTER <= now;
-        is_ready.then(|| self.waiting.pop_front())?
+        if self.waiting.front()?.at + RECORDS_READ_AFTER > now {
+            return None;
+        }
+        self.waiting.pop_front()
     }
 
     /// Whether every confirmation so far was handed out.

@@ -3,14 +3,14 @@
 //! At the end the faults stop, the shop does all its chores, and the workers finish. Then the
 //! operator answers each question, and has each unpaid debt collected.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use billing_client::v1::{self, InvoiceStatus};
 use billing_worker::reconcile::Finding;
 use futures::future::{AbortHandle, Abortable};
 use tokio::sync::oneshot;
 
 use super::acts::{self, OutsideActors};
-use super::advice::{self, OperatorSession};
+use super::advice::{self, OperatorSession, ROUNDS_MAX};
 use super::collection::Collector;
 use super::judge::{Ending, Exemption};
 use super::operator;
@@ -70,7 +70,10 @@ pub fn close(shop: &mut Shop, people: &mut OutsideActors) -> Result<()> {
     shop.end_faults()?;
     let mut session = OperatorSession::default();
     let mut collector = Collector::new(shop);
+    let mut rounds = 0;
     let findings = loop {
+        rounds += 1;
+        ensure!(rounds <= ROUNDS_MAX, "the operator never finishes");
         let findings = shop.settle()?;
         shop.judge_each(&findings, |ending| ending.check_settled())?;
         collector.check(shop, &findings)?;
@@ -99,13 +102,18 @@ pub fn close(shop: &mut Shop, people: &mut OutsideActors) -> Result<()> {
 }
 
 impl Shop<'_> {
-    /// Checks the first and the third rule for each customer whose truth billingd has been shown.
+    /// Checks the third rule, and the first for each customer whose truth billingd has been shown.
     pub fn judge_quiet_moment(&mut self) -> Result<()> {
+        let live = (self.customers.iter()).filter(|customer| customer.failure.is_none());
+        let (shown, unshown): (Vec<_>, Vec<_>) = live.partition(|customer| customer.is_shown());
+        let record = &self.world.record;
+        record.add_to_total("moments.judged", shown.len() as u64);
+        record.add_to_total("moments.unshown", unshown.len() as u64);
         self.judge_each(&[], |ending| {
             if ending.is_shown {
                 ending.check_quiet()
             } else {
-                Ok(())
+                ending.check_ordinary()
             }
         })
     }

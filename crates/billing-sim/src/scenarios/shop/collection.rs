@@ -1,6 +1,6 @@
 //! The judge of the rule that every debt is collected, or a person is told. It checks what billingd
 //! says about each unpaid debt, lets the operator take each listed step, and then requires that
-//! every debt is paid. It adds no exemption of its own.
+//! every debt is paid.
 //!
 //! A *case* is billingd's word on how an invoice gets paid. An invoice is *listed* if its case is
 //! that it needs a person.
@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use billing_client::v1::{self, CollectionCase, InvoiceStatus, PersonReason};
 use billing_client::{Client, Failure};
 use billing_worker::reconcile::Finding;
@@ -97,8 +97,10 @@ impl Overview {
     /// The property `needs_are_announced`: the newest `PersonNeeded` of each listed invoice has the
     /// listed reason.
     fn check_announcements(&self, shop: &Shop) -> Result<()> {
-        for (id, reason) in self.listed.iter().filter_map(need) {
-            let debt = shop.debt_of(id).context("an unknown invoice")?;
+        for debt in shop.live_debts() {
+            let Some((id, reason)) = self.invoices[debt].as_ref().and_then(need) else {
+                continue;
+            };
             let announced = (shop.records_of(debt).iter().rev())
                 .filter_map(|seen| seen.record.person_needed())
                 .find(|need| need.invoice.as_str() == id)
@@ -342,7 +344,8 @@ fn is_application_active(shop: &Shop, nth: usize) -> bool {
 fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> bool {
     let debt = ending.debt;
     let payments = || shop.payments.of(&debt.id);
-    let has_loss = ending.has_loss() || ending.truth.excess_refunded > 0;
+    // A dispute that was won late has been a loss too.
+    let has_loss = payments().any(|payment| payment.disputed) || ending.truth.excess_refunded > 0;
     // A copy fails if its void row loses its money, also by a mistaken strike.
     let has_void_row_lost = debt.sibling.is_some_and(|void| {
         let void = &shop.debts[void];
@@ -384,7 +387,7 @@ fn take_step(shop: &mut Shop, nth: usize, reason: PersonReason) -> Result<()> {
     if waits.contains(&reason) {
         return Ok(());
     }
-    if debt.has_bad_row {
+    if reason == PersonReason::Held {
         shop.debts[nth].has_bad_row = false;
         shop.publish(nth)?;
     }

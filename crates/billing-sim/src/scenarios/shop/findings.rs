@@ -15,6 +15,9 @@ impl InvoiceReview<'_, '_> {
         let is_given_up = self.shop.debts[debt].closed_with.is_some();
         let truth = self.shop.standing(debt);
         let excess = truth.excess_over(truth.price);
+        let mut payments = self.shop.payments.of(&self.shop.debts[debt].id);
+        let has_loss = payments.any(|payment| payment.lost > 0);
+        let is_row_open = self.shop.row_open(debt)? > Some(0);
         let entries = in_ledger.balance.iter().flat_map(|sums| &sums.entries);
         let standing = entries.filter(|entry| !entry.struck);
         let mut own_payments =
@@ -58,11 +61,11 @@ impl InvoiceReview<'_, '_> {
             }
             // The worker's log asks whether the row is the invoice that it has charged. The shop
             // never gives one id to two debts.
-            OperatorStep::RunWorker if in_ledger.awaits_debt => self.shop.trust_row_ids_once()?,
-            // The workers have run, and their log leaves the row of a paid debt to the shop.
-            OperatorStep::RunWorker
-                if truth.missing() == 0 && self.shop.row_open(debt)? > Some(0) =>
-            {
+            OperatorStep::RunWorker if in_ledger.awaits_debt => {
+                self.shop.workers.must_trust_row_ids = true
+            }
+            // After a loss, the worker's log leaves the open row of a paid debt to the shop.
+            OperatorStep::RunWorker if has_loss && truth.missing() == 0 && is_row_open => {
                 for entry in standing.filter(|entry| entry.payment_id.is_empty()) {
                     self.shop.book(debt, &entry.entry_id)?;
                 }

@@ -9,10 +9,10 @@ use super::acts::Act::{self, *};
 use super::methods::Method::{self, *};
 use super::state::InvoiceStorage;
 use super::story::Step::{
-    self, AcceptSmallFees, Backup, Bill, Chores, Days, Do, DoToEarlier, DoToOldest, DueIn,
-    FollowAdvice, Hooks, KillWorkers, MendWorkers, Minutes, NewCard, NoCall, OddId, Part, Price,
-    Reconcile, Rehearse, RestoreBackup, RestoreDatabase, RestoreInHaste, RetryNewMethods, Second,
-    Stall, StartWithoutSource, StopWorker, With, Work,
+    self, AcceptSmallFees, Backup, Bill, BillAgain, Chores, Days, Do, DoToEarlier, DoToOldest,
+    DueIn, FollowAdvice, Hooks, KillWorkers, MendWorkers, Minutes, NewCard, NoCall, OddId, Part,
+    Price, Reconcile, Rehearse, RestoreBackup, RestoreDatabase, RestoreInHaste, RetryNewMethods,
+    Second, Stall, StartWithoutSource, StopWorker, With, Work,
 };
 use super::story::{PausePoint, Story};
 use super::webhooks::Webhooks;
@@ -82,7 +82,16 @@ const MONEY_GOES: &[Act] = &[
     RefundPart,
 ];
 const DEBT_CHANGES: &[Act] = &[
-    Lower, LateFee, AddFee, Discount, Void, Delete, Cancel, Reissue, BillAgain, SpoilRow,
+    Lower,
+    LateFee,
+    AddFee,
+    Discount,
+    Void,
+    Delete,
+    Cancel,
+    Reissue,
+    BillNextMonth,
+    SpoilRow,
 ];
 const PAYER_CHANGES: &[Act] = &[
     ChangeCard,
@@ -139,7 +148,8 @@ pub enum Upsets {
 
 /// Draws the stories of this many customers. They have the same storage and calendar.
 pub fn stories(seed: u64, customers: usize, upsets: Upsets) -> Vec<Story> {
-    let storage = SeededRandom::new(seed, "storage").one_of(&InvoiceStorage::ALL);
+    // By turns, so that a few seeds have them all. An odd and an even seed share one.
+    let storage = InvoiceStorage::ALL[(seed / 2) as usize % InvoiceStorage::ALL.len()];
     let calendar = calendar(seed, upsets);
     (0..customers)
         .map(|customer| Draws { seed, customer }.story(storage, &calendar))
@@ -278,7 +288,7 @@ impl Draws {
         }
         steps.push(Bill(random.one_of(&FIRST_METHODS)));
         if !is_ordinary && random.below(6) == 0 {
-            steps.push(Step::BillAgain);
+            steps.push(BillAgain);
         }
         steps
     }
@@ -309,7 +319,7 @@ fn episode(random: &SeededRandom, act: Act) -> Vec<Vec<Step>> {
             parts[0].insert(0, step);
             parts
         }
-        PayBoth | PayBothListed => vec![vec![Step::BillAgain], vec![step]],
+        PayBoth | PayBothListed => vec![vec![BillAgain], vec![step]],
         // The bank decides in the first chores, and the shop books the loss in the second.
         LoseDispute | LosePartDispute | ReturnDebit => {
             let mut parts = vec![vec![part, step, Chores], vec![Chores]];

@@ -90,7 +90,7 @@ pub fn fast_settings() -> WorldSettings {
 /// `shop`: a few stories under faults, without the acts of the expected failures.
 pub fn run(world: &mut World) -> Result<()> {
     let random = SeededRandom::new(world.seed, "faults of the shop");
-    let sixths = random.one_of(&[0, 1, 3]);
+    let sixths = random.one_of(&[1, 1, 3]);
     let mut faults = Kind::ALL.to_vec();
     faults.retain(|_| random.below(6) < sixths);
     let upsets = random.one_of(&[Upsets::None, Upsets::Restore]);
@@ -152,19 +152,10 @@ fn fast_stories(seed: u64) -> Vec<Story> {
     }
 }
 
-/// An expected failure with a table concerns the stories with a table, and one without the others.
 fn leave_out_failing_acts(stories: &mut [Story]) -> Result<()> {
     for failure in stored::expected_failures()? {
-        let has_table = failure.story.storage.has_table();
         for story in &mut *stories {
-            let has_company =
-                failure.beside.is_empty() || story.acts().any(|act| failure.beside.contains(&act));
-            if story.storage.has_table() == has_table && has_company {
-                (story.steps).retain(|step| {
-                    step.act()
-                        .is_none_or(|act| !failure.leave_out.contains(&act))
-                });
-            }
+            failure.leave_out.apply_to(story);
         }
     }
     Ok(())

@@ -3,6 +3,7 @@
 //! depends only on its customer, because a world has many.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use billing_core::AuditEvent;
@@ -173,7 +174,8 @@ impl Shop<'_> {
             let Some(debt) = payment.and_then(|payment| self.debt_of(&payment.invoice)) else {
                 continue;
             };
-            let customer = &mut self.customers[self.debts[debt].customer];
+            let number = self.debts[debt].customer;
+            let customer = (number, &mut self.customers[number]);
             if let Some(fate) = self.deliveries.send(self.world, customer, event)? {
                 self.count(fate, 1);
             }
@@ -256,12 +258,17 @@ impl Shop<'_> {
         }
     }
 
-    /// Call it after the customers' own steps. Only the provider's search shows a guest's payment,
-    /// so this lets the search catch up.
+    /// Call it after the customers' own steps.
     pub fn before_shared_step(&mut self) -> Result<()> {
+        // Only the provider's search shows a guest's payment.
         if std::mem::take(&mut self.observer.has_new_guest_payment) {
             self.world.skip(SEARCH_LAG)?;
         }
+        // A lease is dated by the last look at the ledger before it. That must be after the acts,
+        // or the judge would allow a charge of the amount from before them.
+        self.update_payers()?;
+        self.world.run_for(Duration::from_millis(2))?;
+        self.world.check_properties()?;
         self.note_unbooked_money()
     }
 

@@ -355,12 +355,6 @@ impl Operator {
     /// The configuration of a gate for Stripe, with the shipped provider settings and the payers of
     /// `debts`. `live` chooses the live key and endpoint, or else those of test mode.
     pub fn gate(&self, debts: &[Debt], live: bool) -> Result<GateConfig> {
-        let payer = |debt: &Debt| {
-            anyhow::Ok((
-                CustomerId::new(&debt.statement().customer)?,
-                debt.payer.clone(),
-            ))
-        };
         let (url, key) = if live {
             (
                 format!("https://{PROVIDER}:{PROVIDER_PORT}"),
@@ -382,9 +376,20 @@ impl Operator {
             live,
             rate: None,
             look_for_earlier_payments: true,
-            payers: Payers::Listed(debts.iter().map(payer).collect::<Result<_>>()?),
+            payers: payers(debts)?,
         })
     }
+}
+
+/// The shop's list of payers.
+pub fn payers(debts: &[Debt]) -> Result<Payers> {
+    let payer = |debt: &Debt| {
+        let customer = CustomerId::new(&debt.statement().customer)?;
+        anyhow::Ok((customer, debt.payer.clone()))
+    };
+    Ok(Payers::Listed(
+        debts.iter().map(payer).collect::<Result<_>>()?,
+    ))
 }
 
 /// Does what `billing-worker reconcile --fix` does, for the whole time of the run.

@@ -12,7 +12,7 @@ use super::closing;
 use super::customer::{Customer, NextBill};
 use super::methods::Method;
 use super::state::Shop;
-use super::story::{FailedStory, Step, Story};
+use super::story::{FailedStory, LeaveOut, Step, Story};
 use super::worker_setup::SecondWorker;
 use crate::faults::Kind;
 use crate::machines::worker_name;
@@ -29,13 +29,13 @@ pub enum Impossible {
     Fails,
 }
 
-/// The context of the first error, if drawn stories have failed.
+/// The context of the first error, with the stories that have failed.
 #[derive(Debug)]
 pub struct FailedStories(pub Vec<FailedStory>);
 
 impl fmt::Display for FailedStories {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "failed stories: {}. The first", self.0.len())
+        write!(f, "failed stories: {}. The first error", self.0.len())
     }
 }
 
@@ -70,34 +70,34 @@ pub fn play(
         .take_steps(stories)
         .and_then(|()| closing::close(&mut player.shop, &mut player.people));
     let mut shop = player.shop;
-    shop.record_totals();
+    // An error that ends the whole world comes first, unless it is about one story.
+    let mut errors = Vec::new();
     if let Err(error) = ended
         && shop.has_customers()
     {
-        // The whole world has failed.
-        let Some(customer) = shop.customer_named_by(&error) else {
-            return Err(error);
-        };
-        shop.customers[customer].failure = Some(error);
+        match shop.customer_named_by(&error) {
+            Some(customer) if shop.customers[customer].failure.is_none() => {
+                shop.customers[customer].failure = Some(error);
+            }
+            _ => errors.push(error),
+        }
     }
+    shop.record_totals();
 
     let mut failed = Vec::new();
-    let mut errors = Vec::new();
     for (customer, story) in shop.customers.into_iter().zip(stories) {
         if let Some(error) = customer.failure {
             failed.push(FailedStory {
                 breaks: property_of(&error).to_owned(),
                 story: story.clone(),
-                leave_out: Vec::new(),
-                beside: Vec::new(),
+                leave_out: LeaveOut::default(),
             });
             errors.push(error);
         }
     }
-    match (errors.into_iter().next(), impossible) {
-        (None, _) => Ok(()),
-        (Some(error), Impossible::Fails) => Err(error),
-        (Some(error), Impossible::Skipped) => Err(error.context(FailedStories(failed))),
+    match errors.into_iter().next() {
+        Some(error) => Err(error.context(FailedStories(failed))),
+        None => Ok(()),
     }
 }
 
@@ -195,7 +195,7 @@ impl Player<'_> {
             }
             Step::Days(days) => shop.skip(days * DAY)?,
             Step::Minutes(minutes) => shop.skip(minutes * Duration::from_secs(60))?,
-            Step::Stall(point) => shop.stall_at(point)?,
+            Step::Stall(point) => return shop.stall_at(point),
             Step::KillWorkers => shop.kill_workers()?,
             Step::Stop(worker) => shop.world.stop_machine(&worker_name(worker), false),
             Step::Resume(worker) => shop.world.resume_machine(&worker_name(worker)),

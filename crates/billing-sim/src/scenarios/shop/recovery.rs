@@ -56,6 +56,7 @@ pub fn restore_cluster(
 
     restore(shop.world, backup, kept, 0)?;
     shop.forget_lost_records();
+    shop.workers.are_barred = true;
     shop.wait_until("the ledger is restored", |shop| {
         shop.world.records().len() > kept_len && shop.world.current_leader().is_some()
     })?;
@@ -109,6 +110,7 @@ pub fn restore_cluster(
     let allow = async |client: Client| client.allow_charges("recovered").await;
     let job = (shop.world).start_as_operator(move |client| until_done(client, allow))?;
     shop.done("charges are allowed", job)?;
+    shop.workers.are_barred = false;
     for debt in 0..shop.debts.len() {
         shop.debts[debt].needs_call = shop.debts[debt].way == Way::Api;
         shop.state(debt)?;

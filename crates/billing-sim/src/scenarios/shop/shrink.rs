@@ -11,54 +11,69 @@ const SHRUNK_MAX: usize = 30;
 /// A story alone does not depend on the seed, except for the order of simultaneous messages.
 const SEED: u64 = 1;
 
-/// Shrinks the failures and prints them, the shortest first. Skips a failure that has all acts of
-/// a shrunk one with the same property, because it probably has the same cause.
-pub fn print_shrunk(mut failures: Vec<FailedStory>) -> Result<()> {
-    failures.sort_by_key(|failure| failure.story.acts().count());
-    let mut shrunk_count = 0;
-    while !failures.is_empty() && shrunk_count < SHRUNK_MAX {
+/// Shrinks the failures and prints them, those with few acts first. Skips a failure that probably
+/// has the cause of a shrunk one. `hidden_choice` is that of the failed run.
+pub fn print_shrunk(mut failures: Vec<FailedStory>, hidden_choice: Option<&str>) -> Result<()> {
+    // Such a story is shortest without the steps that its check is about.
+    failures.retain(|failure| failure.breaks != "story_holds");
+    failures.sort_by_cached_key(|failure| (failure.story.acts().count(), failure.to_string()));
+    for _ in 0..SHRUNK_MAX {
+        if failures.is_empty() {
+            return Ok(());
+        }
         let failure = failures.remove(0);
-        let breaks = |story: &Story| Ok(broken_by(story)?.as_ref() == Some(&failure.breaks));
+        let breaks =
+            |story: &Story| Ok(broken_by(story, hidden_choice)?.as_ref() == Some(&failure.breaks));
         if !breaks(&failure.story)? {
             eprintln!("This story fails only with the faults or customers of its seed:\n{failure}");
             continue;
         }
-        let story = shrink(failure.story.clone(), breaks)?;
-        let before = failures.len();
-        failures
-            .retain(|other| other.breaks != failure.breaks || !has_acts_of(&other.story, &story));
+        let steps_before = failure.story.steps.len();
+        let shrunk = FailedStory {
+            story: shrink(failure.story.clone(), breaks)?,
+            ..failure
+        };
+        let failures_before = failures.len();
+        failures.retain(|other| !may_explain(&shrunk, other));
         eprintln!(
-            "Shrunk from {} steps to {}. {} more failures have these acts:\n    {},",
-            failure.story.steps.len(),
-            story.steps.len(),
-            before - failures.len(),
-            FailedStory { story, ..failure }
+            "Shrunk from {steps_before} steps to {}. Further failures with its acts: {}.\n    {shrunk},",
+            shrunk.story.steps.len(),
+            failures_before - failures.len(),
         );
-        shrunk_count += 1;
     }
-    if !failures.is_empty() {
-        eprintln!("{} more failures are not shrunk.", failures.len());
-    }
+    eprintln!("Failures that are not shrunk: {}.", failures.len());
     Ok(())
 }
 
-fn has_acts_of(story: &Story, shrunk: &Story) -> bool {
-    (shrunk.acts()).all(|act| story.acts().any(|other| other == act))
+/// Whether `other` breaks the same property in the same kind of shop, and has every act and every
+/// upset of the shrunk story.
+fn may_explain(shrunk: &FailedStory, other: &FailedStory) -> bool {
+    use Step::{KillWorkers, RestoreBackup, RestoreDatabase, RestoreInHaste, StopWorker};
+    let matters = |step: &&Step| {
+        step.act().is_some()
+            || [
+                KillWorkers,
+                RestoreBackup,
+                RestoreDatabase,
+                RestoreInHaste,
+                StopWorker,
+            ]
+            .contains(step)
+    };
+    shrunk.breaks == other.breaks
+        && shrunk.story.storage.has_table() == other.story.storage.has_table()
+        && (shrunk.story.steps.iter().filter(matters)).all(|step| other.story.has(*step))
 }
 
 /// Plays the story alone in the fast mode, and returns the property that it breaks.
-fn broken_by(story: &Story) -> Result<Option<String>> {
-    let mut world = World::new(SEED, super::fast_settings())?;
+fn broken_by(story: &Story, hidden_choice: Option<&str>) -> Result<Option<String>> {
+    let mut settings = super::fast_settings();
+    settings.hidden_choice = hidden_choice.map(str::to_owned);
+    let mut world = World::new(SEED, settings)?;
     world.wait_until_bootstrapped()?;
-    let played = play::play(
-        &mut world,
-        std::slice::from_ref(story),
-        Impossible::Skipped,
-        &[],
-    );
-    Ok(played
-        .err()
-        .map(|error| play::property_of(&error).to_owned()))
+    let stories = std::slice::from_ref(story);
+    let played = play::play(&mut world, stories, Impossible::Skipped, &[]);
+    Ok((played.err()).map(|error| play::property_of(&error).to_owned()))
 }
 
 /// Drops ever shorter runs of steps while the story still `fails`. In the result, no single step

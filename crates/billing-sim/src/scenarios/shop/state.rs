@@ -108,6 +108,7 @@ pub struct Shop<'w> {
     pub methods: Methods,
     /// The invoices of which a restore has lost records.
     pub lost: BTreeSet<String>,
+    was_table_restored: bool,
     pub reconciliations: Vec<AbortHandle>,
     _folder: TempDir,
 }
@@ -146,6 +147,7 @@ impl<'w> Shop<'w> {
             workers: WorkerSetup::default(),
             methods: Methods::default(),
             lost: BTreeSet::new(),
+            was_table_restored: false,
             reconciliations: Vec::new(),
             _folder: folder,
             world,
@@ -462,8 +464,8 @@ impl<'w> Shop<'w> {
         bill
     }
 
-    /// Writes the debt's row. If the debt is not from the table, the workers restart instead before
-    /// time goes on, so that they get the new list of payers.
+    /// Writes the debt's row. If the debt is not from the table, the workers get a new list of
+    /// payers instead, before time goes on.
     pub fn publish(&mut self, debt: usize) -> Result<()> {
         match (&mut self.table, &self.debts[debt]) {
             (Some(table), debt) if debt.way == Way::Row => table.publish(debt),
@@ -487,18 +489,21 @@ impl<'w> Shop<'w> {
             return Ok(false);
         }
         self.count("RestoreDatabase", 1);
+        self.was_table_restored = true;
         self.note_restore();
         Ok(true)
     }
 
-    /// After a restore no story is ordinary, and a row may need an operator. Only its due date ties
-    /// it to a payment that the database has lost. A restore of the ledger loses that date. So does
-    /// a charge in the due second, where it looks like `now()`.
+    /// Notes that no story is ordinary any more, and which rows may need an operator.
+    ///
+    /// If the database has lost a payment, billingd recognizes its row only by the due date. It
+    /// lacks that date if the ledger was restored too, and distrusts one that is the very second of
+    /// the charge, because `now()` in a query looks the same.
     pub fn note_restore(&mut self) {
         for customer in &mut self.customers {
             customer.is_ordinary = false;
         }
-        if self.counts.get("RestoreDatabase") > Some(&0) {
+        if self.was_table_restored {
             for debt in &mut self.debts {
                 let is_charged_at_once = (self.payments.of(&debt.id))
                     .any(|payment| payment.ours && payment.created_s == debt.due_s);

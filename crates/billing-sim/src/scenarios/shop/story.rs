@@ -1,6 +1,6 @@
-//! A *story* is a list of steps: all that happens to one customer of the shop. It leaves nothing to
-//! chance, so it reads and plays the same alone as among other stories. Stories are stored and
-//! printed as RON, which looks like Rust.
+//! A *story* is a list of steps: all that happens to one customer of the shop. It draws nothing while
+//! it plays, so it can be shrunk and stored. Among other stories only its end differs, which takes
+//! as many days as that of the slowest one. Stories are written in RON, which looks like Rust.
 
 use std::fmt;
 
@@ -161,6 +161,14 @@ impl Story {
         self.steps.iter().filter_map(|step| step.act())
     }
 
+    /// Whether it has this step, or another one with the same act.
+    pub fn has(&self, step: Step) -> bool {
+        match step.act() {
+            Some(act) => self.acts().any(|other| other == act),
+            None => self.steps.contains(&step),
+        }
+    }
+
     pub fn needs_second_worker(&self) -> bool {
         use Step::{Rehearse, Resume, StartWithoutSource, Stop, TestKey};
         let is_about_it = |step: &Step| {
@@ -196,15 +204,37 @@ impl fmt::Display for Story {
 pub struct FailedStory {
     pub breaks: String,
     pub story: Story,
-    /// For an expected failure: the acts that the checked seeds leave out because of it.
+    /// Only an expected failure has it.
     #[serde(default)]
-    pub leave_out: Vec<Act>,
-    /// If not empty: they do so only in a story that has one of these acts.
-    #[serde(default)]
-    pub beside: Vec<Act>,
+    pub leave_out: LeaveOut,
 }
 
-/// One line of RON, without `leave_out` and `beside`.
+/// The acts that the checked seeds leave out because of an expected failure.
+#[derive(Debug, Clone, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct LeaveOut {
+    acts: Vec<Act>,
+    /// They are left out only of the stories with one of these. Empty: with any table.
+    storages: Vec<InvoiceStorage>,
+    /// They are left out only of the stories with one of these steps. Empty: with any steps.
+    beside: Vec<Step>,
+}
+
+impl LeaveOut {
+    pub fn apply_to(&self, story: &mut Story) {
+        let has_storage = if self.storages.is_empty() {
+            story.storage.has_table()
+        } else {
+            self.storages.contains(&story.storage)
+        };
+        let has_step = self.beside.is_empty() || self.beside.iter().any(|step| story.has(*step));
+        if has_storage && has_step {
+            (story.steps).retain(|step| step.act().is_none_or(|act| !self.acts.contains(&act)));
+        }
+    }
+}
+
+/// One line of RON, without `leave_out`.
 impl fmt::Display for FailedStory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "(breaks: {:?}, story: {})", self.breaks, self.story)

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use tokio::sync::oneshot;
 
 use super::state::Shop;
@@ -46,9 +46,7 @@ impl Shop<'_> {
             self.count("fault", 1);
             self.next_fault = self.world.elapsed() + self.fault_random.between_ms(500, 12_000);
         }
-        if self.workers.has_old_payers {
-            self.restart_workers()?;
-        }
+        self.update_payers()?;
         self.operator.send_requests(self.world)?;
         let is_idle = if self.world.settings.fast {
             self.run_while_messages_travel()?
@@ -96,7 +94,8 @@ impl Shop<'_> {
     }
 
     /// Lets the workers run: for a visit, or in the fast mode until nothing changes any more.
-    /// Returns true if that is a *quiet moment*: every worker runs, and has finished its work.
+    /// Returns true if that is a *quiet moment*: every worker runs, and has finished its work. The
+    /// full mode has none before its end.
     pub fn work(&mut self) -> Result<bool> {
         if !self.world.settings.fast {
             self.run_for(VISIT)?;
@@ -115,7 +114,7 @@ impl Shop<'_> {
                 return Ok(can_finish);
             }
         }
-        Ok(false)
+        bail!("the workers never finish")
     }
 
     /// Moves the clocks ahead, and runs until the machines are idle again. Returns true if an
@@ -196,13 +195,25 @@ impl Shop<'_> {
         self.observe()?;
         self.world.skip(time)?;
         (self.world).note(format_args!("{} minutes pass", time.as_secs() / 60));
-        self.deliveries.send_late(self.world)
+        self.deliveries.send_late(self.world, &mut self.customers)
     }
 
-    /// Lets the workers run, and holds each charge at this point until [`Shop::end_stall`].
-    pub fn stall_at(&mut self, point: PausePoint) -> Result<()> {
+    /// Lets the workers run, and holds each charge at this point until [`Shop::end_stall`]. Returns
+    /// false, and ends the stall, if no charge has reached the point.
+    pub fn stall_at(&mut self, point: PausePoint) -> Result<bool> {
+        let times_reached = |shop: &Shop| -> u64 {
+            (shop.world.workers.values())
+                .map(|worker| worker.machine.pauses.times_reached(point.name()))
+                .sum()
+        };
+        let before = times_reached(self);
         self.hold_charges_at(Some(point));
-        self.work().map(drop)
+        self.work()?;
+        let is_any_held = times_reached(self) > before;
+        if !is_any_held {
+            self.hold_charges_at(None);
+        }
+        Ok(is_any_held)
     }
 
     /// Lets the requests arrive that were made during a stall, and then the charges go on.

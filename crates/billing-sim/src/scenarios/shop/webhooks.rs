@@ -35,7 +35,8 @@ pub enum Webhooks {
 /// The webhooks that are on their way.
 pub struct Deliveries {
     sender: Arc<WebhookSender>,
-    late: Vec<Value>,
+    /// Each with its customer.
+    late: Vec<(usize, Value)>,
     running: Vec<oneshot::Receiver<()>>,
 }
 
@@ -52,7 +53,7 @@ impl Deliveries {
     pub fn send(
         &mut self,
         world: &World,
-        customer: &mut Customer,
+        (number, customer): (usize, &mut Customer),
         mut event: Value,
     ) -> Result<Option<&'static str>> {
         let kind = text(&event["type"]);
@@ -61,8 +62,7 @@ impl Deliveries {
         }
         let moves_money = kind == "payment_intent.succeeded" || kind.starts_with("charge.");
         if moves_money && customer.webhooks != Webhooks::Prompt {
-            let object = text(&event["data"]["object"]["id"]);
-            customer.unshown.insert(object.to_owned());
+            customer.unshown.insert(object_of(&event).to_owned());
         }
         event["livemode"] = json!(true);
         event["data"]["object"]["livemode"] = json!(true);
@@ -72,7 +72,7 @@ impl Deliveries {
                 "webhook prompt"
             }
             Webhooks::Late => {
-                self.late.push(event);
+                self.late.push((number, event));
                 "webhook late"
             }
             Webhooks::Absent => "webhook lost",
@@ -80,8 +80,9 @@ impl Deliveries {
     }
 
     /// Starts to deliver the late webhooks.
-    pub fn send_late(&mut self, world: &World) -> Result<()> {
-        while let Some(event) = self.late.pop() {
+    pub fn send_late(&mut self, world: &World, customers: &mut [Customer]) -> Result<()> {
+        while let Some((customer, event)) = self.late.pop() {
+            customers[customer].unshown.remove(object_of(&event));
             self.deliver(world, event)?;
         }
         Ok(())
@@ -90,7 +91,7 @@ impl Deliveries {
     fn deliver(&mut self, world: &World, event: Value) -> Result<()> {
         let sender = self.sender.clone();
         self.running.push(if world.settings.fast {
-            world.start_as_operator(move |_| sender.deliver_once(event))?
+            world.start_as_operator(move |_| sender.deliver_by_turns(event))?
         } else {
             world.start_as_operator(move |_| sender.deliver(event, Duration::ZERO))?
         });
@@ -106,4 +107,8 @@ impl Deliveries {
     pub fn is_idle(&self) -> bool {
         self.running.is_empty()
     }
+}
+
+fn object_of(event: &Value) -> &str {
+    text(&event["data"]["object"]["id"])
 }

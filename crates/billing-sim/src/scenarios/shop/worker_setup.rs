@@ -23,8 +23,12 @@ pub struct WorkerSetup {
     pub retry_new_method: bool,
     /// They run with `--trust-row-ids`.
     pub trust_row_ids: bool,
-    /// The list of payers has changed, and they must restart to read it.
+    /// The operator is advised to run them once with that flag.
+    pub must_trust_row_ids: bool,
+    /// The list of payers has changed since they have read it.
     pub has_old_payers: bool,
+    /// They change nothing, because the operator has not allowed charges since a restore.
+    pub are_barred: bool,
     /// Each charge is held at this point.
     pub stalled_at: Option<PausePoint>,
 }

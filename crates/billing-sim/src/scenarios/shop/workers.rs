@@ -4,6 +4,7 @@
 use anyhow::Result;
 
 use super::debt::Way;
+use super::operator;
 use super::state::Shop;
 use super::table::Table;
 use super::worker_setup::SecondWorker;
@@ -32,11 +33,12 @@ impl Shop<'_> {
         })
     }
 
-    /// Whether each worker is set up rightly, and is neither stopped nor standing still.
+    /// Whether each worker is set up rightly, may work, and is neither stopped nor standing still.
     pub fn do_all_workers_run(&self) -> bool {
         let mut clocks = (self.world.workers.values()).map(|worker| &worker.machine.clock);
         self.workers.second == SecondWorker::LikeTheFirst
             && !self.workers.is_any_stopped()
+            && !self.workers.are_barred
             && !clocks.any(|clock| clock.is_stopped())
     }
 
@@ -87,9 +89,19 @@ impl Shop<'_> {
         self.restart_workers()
     }
 
+    /// Gives the workers the list of payers, if it has changed.
+    pub fn update_payers(&mut self) -> Result<()> {
+        if std::mem::take(&mut self.workers.has_old_payers) {
+            let payers = operator::payers(&self.debts)?;
+            for worker in self.world.workers.values() {
+                worker.set_payers(payers.clone());
+            }
+        }
+        Ok(())
+    }
+
     /// Restarts both workers, so that they read their files again.
     pub fn restart_workers(&mut self) -> Result<()> {
-        self.workers.has_old_payers = false;
         self.start_worker(1, SecondWorker::LikeTheFirst)?;
         self.start_second_worker(self.workers.second)
     }

@@ -40,8 +40,8 @@ acts! {
     RemoveCard,
     /// The shop deletes the customer at the provider.
     DeleteCustomer,
-    /// The shop bills the customer a second time, as in the next month.
-    BillAgain,
+    /// The shop bills the customer a second time, after billingd has tried the first invoice.
+    BillNextMonth,
     /// The shop raises an unpaid row.
     LateFee,
     /// The shop voids a paid row, and issues it again under a new number.
@@ -162,7 +162,7 @@ impl Act {
             self,
             Act::ChangeCard
                 | Act::NewCustomer
-                | Act::BillAgain
+                | Act::BillNextMonth
                 | Act::Reissue
                 | Act::Reopen
                 | Act::MarkPaid

@@ -29,7 +29,7 @@ use super::operator::Request;
 use super::state::Shop;
 use crate::machines::webhook_sender::NEEDS_AUTHENTICATION;
 
-/// Amounts are multiples of this.
+/// In cents.
 pub const DOLLAR: u64 = 100;
 
 /// Which payment or form an act concerns, if several suit it.
@@ -185,7 +185,7 @@ impl OutsideActors {
             }
             Act::DeleteCustomer => payers::delete_customer(shop, debt)?,
             Act::NewCustomer => payers::new_customer(shop, debt)?,
-            Act::BillAgain => self.bill_again(shop, debt)?,
+            Act::BillNextMonth => self.bill_again(shop, debt)?,
             Act::LateFee => rows::add_late_fee(shop, debt, row_open?)?,
             Act::Reissue => self.reissue(shop, debt)?,
             Act::SpoilRow => {
@@ -402,14 +402,14 @@ impl OutsideActors {
         (shop.world).note(format_args!(
             "the dispute about {id} of {invoice} is {status}"
         ));
-        // billingd's statements book the whole loss of its own payment, and no late win.
-        let is_late_win = status == "won"
-            && shop
-                .payments
-                .find(&id)
-                .is_some_and(|payment| payment.lost > 0);
+        // `billing.toml` books the whole loss of a payment that billingd has booked. The shop books
+        // everything else. `shop.payments` does not show the decision yet.
+        let is_whole_loss = shop.payments.find(&id).is_some_and(|payment| {
+            let mut disputes = payment.open_disputes.iter();
+            status == "lost" && disputes.all(|dispute| payment.returns[dispute] == payment.amount)
+        });
         let is_in_table = shop.bookings(debt)?.iter().any(|(booked, _)| *booked == id);
-        if shop.debts[debt].booked.contains(&id) || (is_late_win && is_in_table) {
+        if shop.debts[debt].booked.contains(&id) || (is_in_table && !is_whole_loss) {
             self.chores.push((debt, Chore::BookAgain { id }));
         }
         Ok(())

@@ -49,6 +49,7 @@ impl OutsideActors {
         shop.without_faults(|shop| {
             self.mend_workers(shop)?;
             shop.reconcile()?;
+            // One visit of the full mode may be too short.
             if !shop.work()? {
                 shop.work()?;
             }

@@ -143,15 +143,13 @@ impl InvoiceReview<'_, '_> {
         debt.needs_call = debt.way == Way::Api;
     }
 
-    /// Gives money of this payment back. If the provider refuses, the operator leaves it at that.
+    /// Gives money of this payment back.
     pub fn refund(&mut self, payment: &str, amount: u64, route: RefundRoute) -> Result<()> {
         match route {
             RefundRoute::AtStripe => {
                 let form = format!("payment_intent={payment}&amount={amount}");
-                let world = &self.shop.world;
-                if let Err(refusal) = world.provider.execute("POST", "/v1/refunds", &form) {
-                    world.note(format_args!("{}: {refusal}", self.shop.debts[self.debt].id));
-                }
+                let refunded = (self.shop.world.provider).execute("POST", "/v1/refunds", &form);
+                refunded.map_err(|refusal| self.cannot_follow(refusal.to_string()))?;
             }
             RefundRoute::ByHand | RefundRoute::OutsideStripe => {
                 let by_hand = &mut self.shop.debts[self.debt].refunds_by_hand;

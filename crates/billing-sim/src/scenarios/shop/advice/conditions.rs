@@ -98,7 +98,9 @@ impl InvoiceReview<'_, '_> {
     fn real_amount(&self, entry: &str) -> Option<u64> {
         let debt = &self.shop.debts[self.debt];
         let typed = debt.transfers.get(entry).or(debt.credit_notes.get(entry));
-        let payment = self.shop.payments.find(entry);
+        let payment = (self.shop.customer_of(self.debt).debts.iter())
+            .flat_map(|debt| self.shop.payments.of(&self.shop.debts[*debt].id))
+            .find(|payment| payment.id == entry);
         typed.copied().or(payment.map(|payment| payment.amount))
     }
 

@@ -7,9 +7,9 @@ mod conditions;
 
 use std::collections::BTreeSet;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use billing_client::v1;
-use billing_explain::choices::{Choice, choices};
+use billing_explain::choices::{Action, Choice, choices};
 use billing_worker::reconcile::{Finding, OperatorStep};
 
 use super::state::Shop;
@@ -22,14 +22,22 @@ pub const CHOICES: &[&str] = &[
     "BookInTable",
     "Confirm",
     "ConfirmDue",
+    "CorrectRow",
     "CountPayment",
     "ExplainRefund",
+    "LetOwnerState",
     "MoveMoney",
     "Refund",
     "RefundVoidRow",
+    "ReopenRow",
+    "Requeue",
     "Split",
+    "Submit",
     "Wait",
 ];
+
+/// How often the operator goes through all invoices, before the run fails.
+pub const ROUNDS_MAX: u32 = 40;
 
 /// One session of the operator, who takes no step twice in it.
 #[derive(Default)]
@@ -53,8 +61,14 @@ impl OperatorSession {
             shop.mend_workers()?;
         }
         let mut has_steps = had_steps;
+        let mut rounds = 0;
         while has_steps {
+            rounds += 1;
+            ensure!(rounds <= ROUNDS_MAX, "the advice never ends");
             shop.wait_for_operator()?;
+            if std::mem::take(&mut shop.workers.must_trust_row_ids) {
+                shop.trust_row_ids_once()?;
+            }
             shop.work()?;
             let findings = shop.reconcile()?;
             has_steps = self.take_one_each(shop, &findings)?;
@@ -101,7 +115,7 @@ impl OperatorSession {
         };
         let must_wait = steps.contains(&&OperatorStep::Wait);
         let choice = review.choose(choices(&in_ledger.clone().into()))?;
-        let choice = choice.filter(|choice| !must_wait || name(choice) == "Wait");
+        let choice = choice.filter(|choice| !must_wait || matches!(choice.action, Action::Wait(_)));
         if let Some(choice) = choice.filter(|choice| is_new(review.shop, format!("{choice:?}"))) {
             review.take_choice(choice)?;
         } else if !must_wait
@@ -143,7 +157,7 @@ impl InvoiceReview<'_, '_> {
     }
 }
 
-/// The name of the choice's action.
+/// The name of the choice's action, for the counts and the canaries.
 fn name(choice: &Choice) -> String {
     let text = format!("{:?}", choice.action);
     text.chars().take_while(char::is_ascii_alphabetic).collect()

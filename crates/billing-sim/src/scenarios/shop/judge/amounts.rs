@@ -32,9 +32,15 @@ impl Ending<'_> {
     pub(super) fn amount_above_truth(&self) -> Option<String> {
         let due = self.balance().due_minor.unsigned_abs();
         // While billingd asks whether an entry counts, the amount due may leave that entry out.
-        let in_question = self
+        let doubts_entry = [
+            NextStepKind::ListPayment,
+            NextStepKind::CheckDispute,
+            NextStepKind::ConfirmOrStrike,
+        ];
+        let in_question = (self
             .step()
-            .map_or(0, |step| self.entry_amount(&step.entry_id));
+            .filter(|step| doubts_entry.contains(&step.kind())))
+        .map_or(0, |step| self.entry_amount(&step.entry_id));
         let mut shown = vec![(
             "the amount due",
             due,

@@ -12,6 +12,8 @@
 
 mod amounts;
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use billing_client::v1::{self, InvoiceStatus};
 use billing_core::ObjectId;
@@ -27,8 +29,8 @@ use crate::properties::broken;
 /// A fact that was out of billingd's reach. None of them excuses a charge or a refund.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exemption {
-    /// Without a `payments` query, a transfer of 80 has closed a row, and the customer has also
-    /// paid 80 that the shop has not booked. The row looks as if that payment had closed it.
+    /// Without a `payments` query, a paid row does not show which money it counts. For example, it
+    /// has a transfer of 80, and the customer has also paid 80 at the provider.
     HiddenTransfer,
     /// A restore of the database has lost billingd's result, so the row may be another debt under
     /// the same id. `reconcile` must name the invoice.
@@ -98,6 +100,11 @@ impl Ending<'_> {
     pub fn check_advice(&self) -> Result<()> {
         self.require("refund_within_truth", self.refund_above_truth())?;
         self.require("amounts_within_truth", self.amount_above_truth())?;
+        self.check_ordinary()
+    }
+
+    /// Checks the third rule.
+    pub fn check_ordinary(&self) -> Result<()> {
         let asks = self.is_ordinary && self.step().is_some();
         self.require(
             "ordinary_asks_nothing",
@@ -138,11 +145,11 @@ impl Ending<'_> {
     /// Checks the second rule, once each unpaid debt is collected too. Returns the exemptions that
     /// it needs to pass.
     pub fn check_money(&self) -> Result<Vec<Exemption>> {
+        self.require("every_debt_is_paid", self.money_missing())?;
         let bookings = self.shop.bookings(self.nth)?;
         self.with_exemptions(|hidden| {
             self.require("excess_is_refunded", self.excess_kept(hidden))?;
             self.require("every_debt_ends", self.every_debt_ends())?;
-            self.require("every_debt_is_paid", self.money_missing())?;
             self.require("table_is_right", self.table_differs(&bookings))
         })
     }
@@ -164,7 +171,7 @@ impl Ending<'_> {
         match check_sums(0) {
             Ok(()) => {}
             Err(_) if check_sums(self.hidden()).is_ok() => needed.push(Exemption::HiddenTransfer),
-            Err(_) if lacks_result && self.has_finding() => needed.push(Exemption::LostResult),
+            Err(_) if lacks_result && self.is_row_named() => needed.push(Exemption::LostResult),
             Err(error) => return Err(error),
         }
         Ok(needed)
@@ -219,7 +226,7 @@ impl Ending<'_> {
     }
 
     /// Whether `reconcile` names its row.
-    fn has_finding(&self) -> bool {
+    fn is_row_named(&self) -> bool {
         let about_rows = [RowLost, ReusedId, NotBooked, BookedOnly];
         (self.findings.iter()).any(|finding| about_rows.contains(&finding.kind))
     }
@@ -269,11 +276,11 @@ impl Ending<'_> {
     /// ledger cancels an invoice whose row other money has paid, so that counts as paid too.
     fn missing_money_untold(&self) -> Option<String> {
         let is_short = match self.status() {
-            InvoiceStatus::Paid => self.truth.paid == 0 || self.truth.unpaid() > 0,
-            InvoiceStatus::Cancelled => self.row_open == Some(0) && self.truth.unpaid() > 0,
+            InvoiceStatus::Paid => self.truth.paid == 0 || self.truth.missing() > 0,
+            InvoiceStatus::Cancelled => self.row_open == Some(0) && self.truth.missing() > 0,
             _ => false,
         };
-        let is_told = self.person_reason().is_some() || !self.findings.is_empty();
+        let is_told = self.person_reason().is_some() || self.is_row_named();
         (is_short && !is_told).then(|| "it is not paid".to_owned())
     }
 
@@ -292,8 +299,13 @@ impl Ending<'_> {
         if let Some(open) = self.row_open.filter(|open| *open > 0) {
             return Some(format!("its row asks for {open}"));
         }
-        let booked: u64 = bookings.iter().map(|(_, amount)| amount).sum();
-        (booked > self.truth.paid).then(|| format!("its row counts {bookings:?}"))
+        let mut booked = BTreeMap::<&str, u64>::new();
+        for (id, amount) in bookings {
+            *booked.entry(id).or_default() += amount;
+        }
+        let (id, amount) = (booked.into_iter())
+            .find(|(id, amount)| *amount > self.debt.net_amount_of(id, &self.shop.payments))?;
+        Some(format!("its row counts {amount} for {id}"))
     }
 
     /// Reports a PaymentIntent of billingd that can still be paid and asks for more than is owed. A
@@ -340,7 +352,7 @@ impl Ending<'_> {
         let payments = || self.payments();
         let wrong = match status {
             _ if self.step().is_some() => "its step does not help",
-            InvoiceStatus::Paid if self.row_open > Some(0) && !self.has_finding() => {
+            InvoiceStatus::Paid if self.row_open > Some(0) && !self.is_row_named() => {
                 "its row is open, and reconcile does not say so"
             }
             InvoiceStatus::Paid => return None,
