@@ -99,7 +99,7 @@ impl Confirmation {
         let stated = (before.iter().rev()).find_map(|record| statement_in(record, invoice));
         let is_payer = stated.is_none_or(|statement| statement.customer == self.customer);
         let owed = if debt.way != Way::Api || is_payer {
-            // The ledger also knows what was recorded between the grant and the begin.
+            // The ledger also knows the entries from between the grant and the begin.
             debt.chargeable_since(granted).min(debt.rest_after(before))
         } else {
             0

@@ -223,7 +223,7 @@ impl Player<'_> {
         Ok(true)
     }
 
-    /// Does the act to the customer's newest debt, or to the one that is `back` places before it.
+    /// Does the act to the customer's newest debt, or to the debt `back` places before it.
     fn act(&mut self, customer: usize, act: Act, back: usize, which: Which) -> Result<bool> {
         match self.shop.customers[customer].debts.iter().nth_back(back) {
             Some(&debt) => self.people.act(&mut self.shop, act, debt, which),

@@ -11,17 +11,22 @@ const SHRUNK_MAX: usize = 30;
 /// A story alone does not depend on the seed, except for the order of simultaneous messages.
 const SEED: u64 = 1;
 
-/// Shrinks the failures and prints them, those with few acts first. Skips a failure that probably
-/// has the cause of a shrunk one. `hidden_choice` is that of the failed run.
+/// Shrinks the failures and prints them. Takes the properties by turns, and of each the story with
+/// the fewest acts. Skips a failure that probably has the cause of a shrunk one. `hidden_choice` is
+/// that of the failed run.
 pub fn print_shrunk(mut failures: Vec<FailedStory>, hidden_choice: Option<&str>) -> Result<()> {
     // Such a story is shortest without the steps that its check is about.
     failures.retain(|failure| failure.breaks != "story_holds");
     failures.sort_by_cached_key(|failure| (failure.story.acts().count(), failure.to_string()));
+    let mut tried: Vec<String> = Vec::new();
     for _ in 0..SHRUNK_MAX {
-        if failures.is_empty() {
+        let times_tried = |property| tried.iter().filter(|known| *known == property).count();
+        let next = (0..failures.len()).min_by_key(|next| times_tried(&failures[*next].breaks));
+        let Some(next) = next else {
             return Ok(());
-        }
-        let failure = failures.remove(0);
+        };
+        let failure = failures.remove(next);
+        tried.push(failure.breaks.clone());
         let breaks =
             |story: &Story| Ok(broken_by(story, hidden_choice)?.as_ref() == Some(&failure.breaks));
         if !breaks(&failure.story)? {

@@ -276,15 +276,16 @@ impl<'w> Shop<'w> {
         table.book(id, debt.text_in_table(reference), amount)
     }
 
-    /// Books a payment or transfer under the id that billingd has for it, and under no other text.
+    /// If the table has a payment or transfer under another text, gives it billingd's id instead.
     pub fn list_under_id(&mut self, nth: usize, id: &str) -> Result<()> {
         let debt = &mut self.debts[nth];
         let text = debt.text_in_table(id).to_owned();
         if debt.other_texts.remove(&text).is_some() {
             let table = self.table.as_mut().context("no table")?;
             table.book(&debt.id, &text, 0)?;
+            self.book(nth, id)?;
         }
-        self.book(nth, id).map(drop)
+        Ok(())
     }
 
     /// The payments and transfers that the debt's row has booked, by their ids, each with its

@@ -190,7 +190,7 @@ impl Shop<'_> {
     }
 
     /// Moves all clocks ahead by `time`, and starts to deliver the late webhooks. The full mode
-    /// interrupts whatever runs.
+    /// may interrupt a charge.
     pub fn skip(&mut self, time: Duration) -> Result<()> {
         self.observe()?;
         self.world.skip(time)?;

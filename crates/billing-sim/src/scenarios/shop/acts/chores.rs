@@ -83,7 +83,7 @@ impl OutsideActors {
         Ok(())
     }
 
-    /// Does all chores, also those that they lead to. Lets days pass for the debits that still run.
+    /// Does chores until none is left. Lets days pass for the debits that still run.
     pub fn finish_chores(&mut self, shop: &mut Shop) -> Result<()> {
         loop {
             self.chores

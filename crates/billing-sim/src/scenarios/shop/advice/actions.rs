@@ -193,7 +193,7 @@ impl InvoiceReview<'_, '_> {
             .collect()
     }
 
-    /// Records each transfer and credit note of the books. The ledger ignores those that it has.
+    /// Records each transfer and credit note of the books. The ledger ignores a repeated one.
     pub fn record_entries(&mut self) {
         for (id, kind, amount) in self.typed_entries() {
             self.ask(Request::Record { id, kind, amount });
@@ -209,7 +209,7 @@ impl InvoiceReview<'_, '_> {
         Ok(!wrong.is_empty())
     }
 
-    /// Whatever the answer, the copy no longer waits for the money of its void row.
+    /// After each answer, the copy no longer waits for the money of its void row.
     fn decide_void_row(&mut self, void: &str, answer: VoidRowAnswer, to: String) -> Result<()> {
         let void = self.debt_named(void)?;
         let debt = &self.shop.debts[void];

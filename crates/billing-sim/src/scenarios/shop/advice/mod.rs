@@ -15,7 +15,7 @@ use billing_worker::reconcile::{Finding, OperatorStep};
 use super::state::Shop;
 use crate::properties::broken;
 
-/// The actions of the choices that the fixed stories need. A canary hides each from the operator.
+/// The actions without which a fixed story fails. A canary hides each from the operator.
 pub const CHOICES: &[&str] = &[
     "AcceptRise",
     "ArchiveVoidRow",
@@ -25,7 +25,6 @@ pub const CHOICES: &[&str] = &[
     "CorrectRow",
     "CountPayment",
     "ExplainRefund",
-    "LetOwnerState",
     "MoveMoney",
     "Refund",
     "RefundVoidRow",
