@@ -2,7 +2,7 @@
 
 use crate::audience::Audience;
 use crate::choices::{
-    Action, Amount, Choice, Condition, Confirmation, Receipt, ReceiptName, Warning,
+    Action, Amount, Choice, Condition, Confirmation, Receipt, ReceiptName, Statement, Warning,
 };
 use crate::journal::rule_change_clause;
 use crate::text::{customer_name, in_quotes, money, span};
@@ -22,10 +22,19 @@ pub(super) fn clause(
         Audience::Operator => ("the table", "the row"),
     };
     // The command that records a transfer would turn a credit note into money.
-    let entry_kinds = match choice.action {
-        Action::RecordTransfers { .. } => "transfer",
-        _ => "transfer or credit note",
+    let records_only_transfers = matches!(choice.action, Action::RecordTransfers { .. });
+    let entry_kinds = if records_only_transfers {
+        "transfer"
+    } else {
+        "transfer or credit note"
     };
+    let corrects_row = matches!(
+        choice.action,
+        Action::StateDebt {
+            by: Statement::Row,
+            ..
+        }
+    );
     Some(match &choice.when {
         Condition::Always => return None,
         Condition::AttemptCharged { key } => {
@@ -78,6 +87,11 @@ pub(super) fn clause(
             receipt_name(entry)
         ),
         Condition::NoSeparateMoney { entry, others } => no_separate_money(entry, others),
+        // An open row has its credit notes deducted, so billingd would subtract them twice.
+        Condition::EntriesMissing { open: None, .. } if !records_only_transfers => format!(
+            "your books have a transfer that billingd lacks, or such a credit note for an invoice \
+             that is not open in {table}"
+        ),
         Condition::EntriesMissing { open: None, .. } => {
             format!("your books have a {entry_kinds} that billingd lacks")
         }
@@ -97,6 +111,9 @@ pub(super) fn clause(
         }
         Condition::StillOwed { amount } => format!("{} is still owed", sum(amount)),
         Condition::AnythingOwed => "your books show that the customer still owes money".to_owned(),
+        Condition::DebtDiffers { .. } if corrects_row => {
+            format!("{row} asks for another amount than your books show as unpaid")
+        }
         Condition::DebtDiffers { stated } => format!(
             "the whole debt, before any payment or credit note, is not {}",
             sum(stated)

@@ -81,9 +81,6 @@ fn confirm_if_owed(state: &InvoiceFacts, step: &StepFacts) -> Choice {
 
 /// Returns the choices for books that do not show the open amount as owed. A restore of the table
 /// may have lost the row's correction. Otherwise a payment at the provider is missing.
-///
-/// These follow the confirmation, because a correct row can differ from the whole debt. For
-/// example, a row asks for 50 of a debt of 80, because it has a deposit of 30 deducted.
 fn if_not_owed(state: &InvoiceFacts) -> Vec<Choice> {
     let mut choices = Vec::new();
     if statement(state) == Statement::Row {

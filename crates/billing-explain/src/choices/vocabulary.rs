@@ -63,8 +63,8 @@ pub enum Condition {
     },
     /// The books have a transfer or a credit note for the invoice that is none of `recorded`. With
     /// `open`, they also show less than that amount as unpaid. So a transfer that a row's open
-    /// amount has deducted already is not missing. Before [`Action::RecordTransfers`], only
-    /// transfers count.
+    /// amount has deducted already is not missing, nor is the credit note of an open row. Before
+    /// [`Action::RecordTransfers`], only transfers count.
     EntriesMissing {
         recorded: Vec<String>,
         open: Option<u64>,
@@ -76,7 +76,8 @@ pub enum Condition {
     StillOwed { amount: u64 },
     /// The books show some amount as unpaid.
     AnythingOwed,
-    /// By the books, the whole debt before any payment or credit note is not `stated`.
+    /// By the books, the whole debt before any payment or credit note is not `stated`. For a row,
+    /// which has its payments deducted: it asks for another amount than the books show as unpaid.
     DebtDiffers { stated: u64 },
     /// The merchant has cancelled the invoice, or given up its unpaid rest.
     DebtCancelled,

@@ -70,6 +70,8 @@ impl InvoiceReview<'_, '_> {
                     self.shop.book(debt, &entry.entry_id)?;
                 }
             }
+            // The operator compares the records, and finds that they agree.
+            OperatorStep::Explain => {}
             // Workers and `--fix` run after each step. A row that is not due is not collected yet.
             OperatorStep::Fix | OperatorStep::RunWorker | OperatorStep::IdentifyPayment { .. } => {}
             _ => return Err(self.cannot_follow(format!("nothing calls for {step:?}"))),

@@ -76,7 +76,7 @@ pub fn fast_settings() -> WorldSettings {
         live: true,
         fast: true,
         worker_ttl: 4 * LONG_BEAT,
-        // So a stall holds every due invoice, as it holds that of a story alone.
+        // High enough that a stall holds the charge of every due invoice.
         concurrency: 3 * FAST_CUSTOMERS,
         scan_every: LONG_BEAT - Duration::from_secs(1),
         node: NodeSettings {

@@ -81,6 +81,11 @@ pub fn play(
             }
             _ => errors.push(error),
         }
+        let live = shop
+            .customers
+            .iter()
+            .filter(|customer| customer.failure.is_none());
+        (shop.world.record).add_to_total("stories.unfinished", live.count() as u64);
     }
     shop.record_totals();
 
@@ -233,8 +238,10 @@ impl Player<'_> {
 
     /// Fails unless the step describes the customer's newest debt.
     fn check(&mut self, customer: usize, wanted: Step) -> Result<()> {
+        let Some(debt) = self.shop.customers[customer].newest_debt() else {
+            return Err(self.differs(customer, "it has no debt".to_owned()));
+        };
         let shop = &mut self.shop;
-        let debt = shop.customers[customer].newest_debt().context("no debt")?;
         let invoice = shop.read_invoices()?.swap_remove(debt).unwrap_or_default();
         let (holds, found) = match wanted {
             Step::Charged(times) => {

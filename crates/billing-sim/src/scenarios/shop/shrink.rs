@@ -15,7 +15,7 @@ const SEED: u64 = 1;
 /// the fewest acts. Skips a failure that probably has the cause of a shrunk one. `hidden_choice` is
 /// that of the failed run.
 pub fn print_shrunk(mut failures: Vec<FailedStory>, hidden_choice: Option<&str>) -> Result<()> {
-    // Such a story is shortest without the steps that its check is about.
+    // Dropping any earlier step also breaks an `Expect`, so shrinking would hide the cause.
     failures.retain(|failure| failure.breaks != "story_holds");
     failures.sort_by_cached_key(|failure| (failure.story.acts().count(), failure.to_string()));
     let mut tried: Vec<String> = Vec::new();
@@ -99,10 +99,21 @@ fn shrink(mut story: Story, fails: impl Fn(&Story) -> Result<bool>) -> Result<St
             end = start;
         }
         if length == 1 && story.steps.len() == before {
-            return Ok(story);
+            break;
         }
         length = length.div_ceil(2);
     }
+    // A stall that holds no charge only lets the workers run, and a stored story refuses it.
+    for position in 0..story.steps.len() {
+        if matches!(story.steps[position], Step::Stall(_)) {
+            let mut simpler = story.clone();
+            simpler.steps[position] = Step::Work;
+            if fails(&simpler)? {
+                story = simpler;
+            }
+        }
+    }
+    Ok(story)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! A *story* is a list of steps: all that happens to one customer of the shop. It draws nothing while
-//! it plays, so it can be shrunk and stored. Among other stories only its end differs, which takes
-//! as many days as that of the slowest one. Stories are written in RON, which looks like Rust.
+//! it plays, so it can be shrunk and stored. In a world with other stories it plays the same,
+//! except that it ends only when the slowest one does. Stories are written in RON, which looks like Rust.
 
 use std::fmt;
 

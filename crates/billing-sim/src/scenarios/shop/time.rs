@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 const FAST_PATIENCE: Duration = Duration::from_secs(10);
 /// Longer than the pause of each loop of a worker, except that of its scans.
 const BEAT: Duration = Duration::from_secs(2);
-/// Longer than that too. A scan costs more than all other loops together.
+/// Longer than the pause between two scans. A scan costs more than all other loops together.
 pub const LONG_BEAT: Duration = Duration::from_secs(10);
 /// The machines are idle after this many ticks without a message. A sync takes less.
 const IDLE_TICKS: u32 = 6;

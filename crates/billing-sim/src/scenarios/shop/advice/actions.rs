@@ -162,7 +162,9 @@ impl InvoiceReview<'_, '_> {
                 });
             }
             RefundRoute::ThenStrike => {
-                return Err(self.cannot_follow("the node knows refunds".to_owned()));
+                return Err(
+                    self.cannot_follow("that route is only for nodes without balances".to_owned())
+                );
             }
         }
         Ok(())

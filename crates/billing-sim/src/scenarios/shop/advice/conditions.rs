@@ -48,7 +48,7 @@ impl InvoiceReview<'_, '_> {
             Condition::StillOwed { amount } => *amount <= truth.chargeable(),
             Condition::AnythingOwed => truth.missing() > 0,
             Condition::DebtDiffers { stated } => match debt.way {
-                Way::Row => debt.total != *stated,
+                Way::Row => row_open != Some(truth.missing()),
                 Way::File | Way::Api => debt.statement().amount != *stated,
             },
             Condition::DebtCancelled => truth.cancelled || debt.closed_with.is_some(),

@@ -37,10 +37,17 @@ pub enum Exemption {
     LostResult,
     /// A restore of the ledger has lost that a customer got the secret of the invoice's object.
     LostSecret,
+    /// A row was paid too much and closed before it was due, so billingd has never had it.
+    UnknownRow,
 }
 
 impl Exemption {
-    pub const ALL: [Self; 3] = [Self::HiddenTransfer, Self::LostResult, Self::LostSecret];
+    pub const ALL: [Self; 4] = [
+        Self::HiddenTransfer,
+        Self::LostResult,
+        Self::LostSecret,
+        Self::UnknownRow,
+    ];
 }
 
 /// One debt as billingd shows it, beside the truth.
@@ -165,6 +172,9 @@ impl Ending<'_> {
             self.require("secret_ends", self.secret_ends(lost_object))?;
             needed.push(Exemption::LostSecret);
         }
+        if self.in_ledger.is_none() && self.truth.excess_over(self.truth.price) > 0 {
+            needed.push(Exemption::UnknownRow);
+        }
         let lacks_result = self
             .table()
             .is_some_and(|table| table.lost_results.contains(id));
@@ -264,8 +274,7 @@ impl Ending<'_> {
         }
     }
 
-    /// Reports an overpayment that was not refunded. Skips an invoice that the ledger does not
-    /// have, such as a row that was closed before it was due.
+    /// Reports an overpayment that was not refunded. Skips those of [`Exemption::UnknownRow`].
     fn excess_kept(&self, hidden: u64) -> Option<String> {
         let excess = self.truth.excess_over(self.truth.price + hidden);
         (self.in_ledger.is_some() && excess > 0)
