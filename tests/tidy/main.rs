@@ -169,6 +169,7 @@ const DEPENDENCIES: [(&str, &[&str]); 24] = [
             "billing-client",
             "billing-core",
             "billing-env",
+            "billing-explain",
             "billing-gate",
             "billing-proto",
             "billing-sandbox",

@@ -82,7 +82,7 @@ pub fn close(shop: &mut Shop, people: &mut OutsideActors) -> Result<()> {
         }
     };
     shop.wait_until("each charge is checked", |shop| {
-        shop.observer.has_checked_charges()
+        shop.observer.charges.is_done()
     })?;
     shop.judge_each(&findings, |ending| ending.check_money().map(drop))?;
     let mut counted = Vec::new();

@@ -6,10 +6,9 @@ use std::time::Duration;
 use billing_client::v1::NextStepKind;
 use billing_core::AuditEvent;
 
-use super::acts::DOLLAR;
+use super::debt::DOLLAR;
 use super::methods::Method;
-use super::story::Story;
-use super::webhooks::Webhooks;
+use super::story::{Story, Webhooks};
 use crate::replay::SeenRecord;
 
 /// The terms of the story's next bill.

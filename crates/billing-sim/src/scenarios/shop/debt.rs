@@ -10,6 +10,8 @@ use billing_gate::Payer;
 use super::books::{Payment, Payments};
 use crate::replay::SeenRecord;
 
+/// In cents.
+pub const DOLLAR: u64 = 100;
 /// The reason that the operator gives. It tells an operator's cancellation from a worker's.
 pub const BY_OPERATOR: &str = "the operator has decided so";
 /// Unlike [`BY_OPERATOR`], this reason changes no true debt.

@@ -7,15 +7,14 @@
 
 use super::acts::Act::{self, *};
 use super::methods::Method::{self, *};
-use super::state::InvoiceStorage;
+use super::storage::InvoiceStorage;
 use super::story::Step::{
     self, AcceptSmallFees, Backup, Bill, BillAgain, Chores, Days, Do, DoToEarlier, DoToOldest,
     DueIn, FollowAdvice, Hooks, KillWorkers, MendWorkers, Minutes, NewCard, NoCall, OddId, Part,
     Price, Reconcile, Rehearse, RestoreBackup, RestoreDatabase, RestoreInHaste, RetryNewMethods,
     Second, Stall, StartWithoutSource, StopWorker, With, Work,
 };
-use super::story::{PausePoint, Story};
-use super::webhooks::Webhooks;
+use super::story::{PausePoint, Story, Webhooks};
 use crate::random::SeededRandom;
 
 /// The number of times that the workers run in a calendar.

@@ -26,6 +26,7 @@ mod play;
 mod recovery;
 mod shrink;
 mod state;
+mod storage;
 mod stored;
 mod story;
 mod table;

@@ -9,33 +9,12 @@ use anyhow::{Context, Result};
 use billing_core::AuditEvent;
 
 use super::books::text;
-use super::charges::ChargesWhatIsOwed;
 use super::debt::Share;
 use super::operator::Request;
 use super::state::Shop;
 use crate::profile::SEARCH_LAG;
 use crate::properties::broken;
 use crate::replay::SeenRecord;
-
-/// How far the shop has read.
-#[derive(Default)]
-pub struct Observer {
-    charges: ChargesWhatIsOwed,
-    records_read: usize,
-    /// The length of the trace when the provider was last read.
-    events_seen: usize,
-    /// A guest may have paid since the last shared step.
-    pub has_new_guest_payment: bool,
-    /// The objects that a ledger has known, also one that was lost.
-    pub attached: BTreeSet<String>,
-}
-
-impl Observer {
-    /// Whether every payment that billingd has started is checked.
-    pub fn has_checked_charges(&self) -> bool {
-        self.charges.is_done()
-    }
-}
 
 impl Shop<'_> {
     /// Reads what has happened since the last call, sends its webhooks, and checks it. Returns true

@@ -7,9 +7,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use billing_core::AuditEvent;
 
-use super::acts::{Act, DOLLAR, OutsideActors, Which};
+use super::acts::{Act, OutsideActors, Which};
 use super::closing;
 use super::customer::{Customer, NextBill};
+use super::debt::DOLLAR;
 use super::methods::Method;
 use super::state::Shop;
 use super::story::{FailedStory, LeaveOut, Step, Story};

@@ -9,17 +9,17 @@ use billing_client::v1;
 use billing_core::{AttemptNumber, IdempotencyKey, InvoiceId, LedgerId};
 use billing_gate::Payer;
 use futures::future::AbortHandle;
-use serde::Deserialize;
 use tempfile::TempDir;
 
 use super::application::Application;
 use super::books::Payments;
+use super::charges::ChargesWhatIsOwed;
 use super::customer::{Customer, NextBill};
 use super::debt::{Debt, DebtSums, Statement, Way, is_stated};
 use super::methods::{Method, Methods};
-use super::observe::Observer;
 use super::operator::{self, Operator, Request};
-use super::table::{Mapping, Table};
+use super::storage::InvoiceStorage;
+use super::table::Table;
 use super::webhooks::Deliveries;
 use super::worker_setup::WorkerSetup;
 use crate::faults::{Faults, Kind};
@@ -33,53 +33,17 @@ use crate::replay::SeenRecord;
 use crate::scenarios::steps::bill;
 use crate::world::World;
 
-/// Where the shop keeps its invoices.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-pub enum InvoiceStorage {
-    /// The operator submits them.
-    Files,
-    Table,
-    /// `billing.toml` also lists the payments that the table counts.
-    TableWithPayments,
-    /// The shop's application charges through the API, and the workers retry.
-    Api,
-    /// The same, and only the application retries.
-    ApiWithOwnRetries,
-    /// A table with a `billing.toml` of version 1.
-    Columns,
-    /// Some customers are charged through the API, and the others from a table.
-    TableAndApi,
-    /// One table has the customers of two sellers. Each seller has a worker.
-    TwoSellers,
-}
-
-impl InvoiceStorage {
-    pub const ALL: [InvoiceStorage; 8] = [
-        InvoiceStorage::Files,
-        InvoiceStorage::Table,
-        InvoiceStorage::TableWithPayments,
-        InvoiceStorage::Api,
-        InvoiceStorage::ApiWithOwnRetries,
-        InvoiceStorage::Columns,
-        InvoiceStorage::TableAndApi,
-        InvoiceStorage::TwoSellers,
-    ];
-
-    /// The kind of its `billing.toml`. `None`: it has no table.
-    fn mapping(self) -> Option<Mapping> {
-        match self {
-            InvoiceStorage::Files | InvoiceStorage::Api | InvoiceStorage::ApiWithOwnRetries => None,
-            InvoiceStorage::Columns => Some(Mapping::Columns),
-            InvoiceStorage::Table => Some(Mapping::Queries),
-            InvoiceStorage::TableWithPayments
-            | InvoiceStorage::TableAndApi
-            | InvoiceStorage::TwoSellers => Some(Mapping::QueriesWithPayments),
-        }
-    }
-
-    pub fn has_table(self) -> bool {
-        self.mapping().is_some()
-    }
+/// How far [`Shop::observe`] has read.
+#[derive(Default)]
+pub struct Observer {
+    pub charges: ChargesWhatIsOwed,
+    pub records_read: usize,
+    /// The length of the trace when the provider was last read.
+    pub events_seen: usize,
+    /// A guest may have paid since the last shared step.
+    pub has_new_guest_payment: bool,
+    /// The objects that a ledger has known, also one that was lost.
+    pub attached: BTreeSet<String>,
 }
 
 pub struct Shop<'w> {

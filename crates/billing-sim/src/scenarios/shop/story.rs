@@ -9,8 +9,7 @@ use serde::Deserialize;
 
 use super::acts::Act;
 use super::methods::Method;
-use super::state::InvoiceStorage;
-use super::webhooks::Webhooks;
+use super::storage::InvoiceStorage;
 
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(from = "(InvoiceStorage, Webhooks, Vec<Step>)")]
@@ -103,6 +102,15 @@ pub enum Step {
     RestoreBackup,
     /// The same, but the operator repeats some requests late, or only when billingd asks.
     RestoreInHaste,
+}
+
+/// When a webhook comes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+pub enum Webhooks {
+    Prompt,
+    /// After the next time that days or minutes pass, the newest first.
+    Late,
+    Absent,
 }
 
 /// A point between two steps of a charge.

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
 use super::books::text;
 use super::customer::Customer;
+use super::story::Webhooks;
 use crate::machines::webhook_sender::WebhookSender;
 use crate::world::World;
 
@@ -22,15 +22,6 @@ const EVENTS: [&str; 6] = [
     "charge.dispute.created",
     "charge.dispute.closed",
 ];
-
-/// When a webhook comes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-pub enum Webhooks {
-    Prompt,
-    /// After the next time that days or minutes pass, the newest first.
-    Late,
-    Absent,
-}
 
 /// The webhooks that are on their way.
 pub struct Deliveries {

@@ -29,9 +29,6 @@ use super::operator::Request;
 use super::state::Shop;
 use crate::machines::webhook_sender::NEEDS_AUTHENTICATION;
 
-/// In cents.
-pub const DOLLAR: u64 = 100;
-
 /// Which payment or form an act concerns, if several suit it.
 #[derive(Clone, Copy)]
 pub enum Which {
