@@ -28,6 +28,9 @@ pub(super) fn clause(
     } else {
         "transfer or credit note"
     };
+    let may_be_read = all
+        .iter()
+        .any(|other| other.when == Condition::DebtHasOwner { or_open_row: true });
     let corrects_row = matches!(
         choice.action,
         Action::StateDebt {
@@ -87,11 +90,13 @@ pub(super) fn clause(
             receipt_name(entry)
         ),
         Condition::NoSeparateMoney { entry, others } => no_separate_money(entry, others),
-        // An open row has its credit notes deducted, so billingd would subtract them twice.
-        Condition::EntriesMissing { open: None, .. } if !records_only_transfers => format!(
-            "your books have a transfer that billingd lacks, or such a credit note for an invoice \
-             that is not open in {table}"
-        ),
+        // A row has its credit notes deducted, so billingd would subtract them twice.
+        Condition::EntriesMissing { open: None, .. } if may_be_read && !records_only_transfers => {
+            format!(
+                "your books have a transfer that billingd lacks, or such a credit note unless \
+                 billingd will read this invoice's open amount from {table}"
+            )
+        }
         Condition::EntriesMissing { open: None, .. } => {
             format!("your books have a {entry_kinds} that billingd lacks")
         }

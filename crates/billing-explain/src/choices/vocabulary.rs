@@ -63,8 +63,8 @@ pub enum Condition {
     },
     /// The books have a transfer or a credit note for the invoice that is none of `recorded`. With
     /// `open`, they also show less than that amount as unpaid. So a transfer that a row's open
-    /// amount has deducted already is not missing, nor is the credit note of an open row. Before
-    /// [`Action::RecordTransfers`], only transfers count.
+    /// amount has deducted already is not missing, nor is the credit note of an open row that a
+    /// worker will read. Before [`Action::RecordTransfers`], only transfers count.
     EntriesMissing {
         recorded: Vec<String>,
         open: Option<u64>,
