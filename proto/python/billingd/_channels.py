@@ -6,18 +6,23 @@ import logging
 import os
 import re
 import ssl
+import threading
 import time
 import weakref
 from collections.abc import Sequence
+from concurrent import futures
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 import grpc
 
 from ._runtime import now
 
 _READ_FILES_EVERY_S = 1
+# How long a fork waits for calls to end by themselves, and then for the cancelled ones.
 _FORK_WAITS_S_MAX = 0.5
+_FORK_CANCELS_S_MAX = 5
+_FORK_CHECKS_EVERY_S = 0.005
 _OPTIONS = [
     # The pings end a call on a dead connection, so that the node can be asked again.
     ("grpc.keepalive_time_ms", 5_000),
@@ -38,39 +43,93 @@ class _Opened(NamedTuple):
     channels: list[grpc.Channel]
 
 
+class _Call:
+    """A call, from before it enters gRPC until gRPC has reported its end."""
+
+    has_begun = False
+    future: "grpc.Future[bytes] | None" = None
+
+
 class _Process:
-    """What this process has open in gRPC, and whether that keeps a forked child from using it."""
+    """What this process has open in gRPC, and whether that keeps a forked child from using it.
+
+    No call may be under way at a fork. The thread that polls for a call leaves gRPC a pointer into
+    its stack. In the child, gRPC starts new threads, which reuse that stack, and then fails the
+    call and follows the pointer. So the child can crash even if it never uses gRPC.
+
+    There is no lock here, because a lock from before gevent's patch would block all greenlets.
+    """
 
     def __init__(self) -> None:
         self.clients: weakref.WeakSet[Channels] = weakref.WeakSet()
-        self.calls: set[object] = set()
+        self.calls: set[_Call] = set()
         self.is_grpc_broken = False
+        self._forking_threads: set[int] = set()
         # gRPC closes a channel that is garbage collected. A child must leave its parent's open.
         self._inherited: list[object] = []
 
+    def begin_call(self) -> _Call | None:
+        """Registers a call. `None`: a thread is forking, so the call must not enter gRPC."""
+        call = _Call()
+        # We register first and check second, as `before_fork` does, so one of us sees the other.
+        self.calls.add(call)
+        if self._forking_threads:
+            self.calls.discard(call)
+            return None
+        call.has_begun = True
+        return call
+
     def before_fork(self) -> None:
-        """Lets renewals end, and the cancelled copies of a request that was just granted."""
+        """Lets short calls end, and cancels the others. Their callers send them again."""
         until = now() + _FORK_WAITS_S_MAX
         while self.calls and now() < until:
-            time.sleep(0.005)
+            time.sleep(_FORK_CHECKS_EVERY_S)
+        self._forking_threads.add(threading.get_ident())
+        if _grpc_fork_support() is not None:
+            # If it is on, gRPC pauses the polling threads. If off, it starts none in the child.
+            return
+        until = now() + _FORK_CANCELS_S_MAX
+        while self.calls and now() < until:
+            for call in list(self.calls):
+                if call.future is not None:
+                    call.future.cancel()
+            time.sleep(_FORK_CHECKS_EVERY_S)
 
-    def after_fork(self) -> None:
-        # By default, gRPC prepares for a fork only while no call is under way.
-        setting = os.environ.get("GRPC_ENABLE_FORK_SUPPORT", "").lower()
-        if setting in ("0", "false", "no"):
+    def after_fork_in_parent(self) -> None:
+        self._forking_threads.discard(threading.get_ident())
+
+    def after_fork_in_child(self) -> None:
+        support = _grpc_fork_support()
+        if support is None:
+            # By default, gRPC prepares for a fork only while no call is under way.
+            self.is_grpc_broken |= any(call.has_begun for call in self.calls)
+        elif not support:
             self.is_grpc_broken |= bool(self.clients)
-        elif setting not in ("1", "true", "yes"):
-            self.is_grpc_broken |= bool(self.calls)
         for channels in list(self.clients):
             self._inherited.append(channels._opened)
             channels._opened = None
         self.clients.clear()
         self.calls.clear()
+        self._forking_threads.clear()
+
+
+def _grpc_fork_support() -> bool | None:
+    """Whether the environment switches gRPC's support for forks on or off. `None`: neither."""
+    setting = os.environ.get("GRPC_ENABLE_FORK_SUPPORT", "").lower()
+    if setting in ("1", "true", "yes"):
+        return True
+    if setting in ("0", "false", "no"):
+        return False
+    return None
 
 
 _process = _Process()
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(before=_process.before_fork, after_in_child=_process.after_fork)
+    os.register_at_fork(
+        before=_process.before_fork,
+        after_in_parent=_process.after_fork_in_parent,
+        after_in_child=_process.after_fork_in_child,
+    )
 
 
 class Channels:
@@ -120,26 +179,37 @@ class Channels:
         return channels
 
     def send(self, node: int, path: str, request: bytes, timeout: float) -> "grpc.Future[bytes]":
-        """Begins a call to the endpoint with this index. `ValueError`: the client is closed."""
+        """Begins a call to the endpoint with this index. `ValueError`: the client is closed.
+
+        A fork may cancel the call, before or after it has reached the node.
+        """
         if self.closed:
             raise ValueError("the client is closed")
         if now() - self._read_at >= _READ_FILES_EVERY_S:
             self._reload()
-        opened = self._opened
-        if opened is None or opened.pems != self._pems:
-            # Calls on the previous channels go on, and gRPC closes those channels afterwards.
-            opened = self._opened = self._open(self._pems)
-        stub: grpc.UnaryUnaryMultiCallable[bytes, bytes] = opened.channels[node].unary_unary(path)
-        metadata = (("authorization", f"Bearer {self._token}"),) if self._token else ()
-        call = object()
-        _process.calls.add(call)
+        call = _process.begin_call()
+        if call is None:
+            unsent: futures.Future[bytes] = futures.Future()
+            unsent.cancel()
+            return cast("grpc.Future[bytes]", unsent)
         try:
+            stub: grpc.UnaryUnaryMultiCallable[bytes, bytes] = self._channel(node).unary_unary(path)
+            metadata = (("authorization", f"Bearer {self._token}"),) if self._token else ()
             future = stub.future(request, timeout, metadata)
         except BaseException:
             _process.calls.discard(call)
             raise
         future.add_done_callback(lambda _: _process.calls.discard(call))
+        # Only now may a fork cancel it: a callback that is added after that would run too early.
+        call.future = future
         return future
+
+    def _channel(self, node: int) -> grpc.Channel:
+        opened = self._opened
+        if opened is None or opened.pems != self._pems:
+            # Calls on the previous channels go on, and gRPC closes those channels afterwards.
+            opened = self._opened = self._open(self._pems)
+        return opened.channels[node]
 
     def _open(self, pems: list[bytes | None]) -> _Opened:
         if _process.is_grpc_broken:

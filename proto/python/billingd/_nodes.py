@@ -8,6 +8,7 @@ data folder, and only the cluster that has this folder serves the call.
 """
 
 import enum
+import os
 import queue
 import threading
 from collections.abc import Callable, Generator
@@ -179,8 +180,11 @@ class Nodes:
         paused_until = [0.0] * count
         prefixes = [f"/cluster-of/{folder}" if folder else ""] * count
         turn, send_at = self._answered_last, now()
+        pid = os.getpid()
 
         def send(node: int) -> None:
+            if os.getpid() != pid:  # Under gevent, a fork copies the caller.
+                raise RuntimeError("this call belongs to the parent of this forked process")
             sent_at[node] = now()
             copies[node] = self._channels.send(
                 node, prefixes[node] + path, request(), until - now()
@@ -240,6 +244,8 @@ def _raise_denial(method: str, replies: dict[int, _Reply]) -> None:
 
 def _reply(copy: Any, has_folder: bool) -> _Reply:
     """Sorts the result of a finished call."""
+    if copy.cancelled():
+        return _Reply(_Kind.BUSY, message="a fork of this process interrupted the call")
     code = copy.code().name
     if code == "OK":
         folder = dict(copy.initial_metadata()).get("billing-folder-id", "")

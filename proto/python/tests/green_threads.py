@@ -95,6 +95,27 @@ with unittest.mock.patch.object(client._nodes, "call", unanswered):
 """
         run(PATCH + CLIENT + program)
 
+    def test_a_wait_that_a_fork_interrupts_goes_on_only_in_the_parent(self) -> None:
+        program = """
+import os
+from billingd import _channels
+def wait():
+    try:
+        return client.acquire("interrupted", wait=60)
+    except RuntimeError as error:
+        return error
+lease = client.acquire("interrupted")
+waiter = gevent.spawn(wait)
+while not _channels._process.calls:
+    time.sleep(0.01)
+if not (child := os.fork()):
+    os._exit("parent" not in str(waiter.get()))
+assert os.waitpid(child, 0)[1] == 0
+lease.release()
+waiter.get().release()
+"""
+        run(PATCH + CLIENT + program)
+
     def test_without_the_patch_a_wait_for_another_greenlet_is_refused(self) -> None:
         program = """
 import gevent

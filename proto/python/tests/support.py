@@ -35,6 +35,8 @@ def frozen_node() -> Iterator[None]:
     node = int(os.environ["NODE_PROCESS"])
     os.kill(node, signal.SIGSTOP)
     try:
+        # The node may still answer a call until it has handled the signal.
+        wait_until(lambda: "State:\tT" in Path(f"/proc/{node}/status").read_text())
         yield
     finally:
         os.kill(node, signal.SIGCONT)

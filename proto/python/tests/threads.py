@@ -193,22 +193,22 @@ except billingd.LeaseLost as lost:
     client.close()
 """)
 
-    def test_a_child_of_a_waiting_parent_needs_grpcs_support_for_forks(self) -> None:
+    def test_a_child_of_a_waiting_parent_works_unless_grpcs_support_for_forks_is_off(self) -> None:
         program = """
-import threading, unittest, support
+import concurrent.futures, unittest, support
 lease = client.acquire('forked')
-waiter = threading.Thread(target=lambda: client.acquire('forked', wait=60).release())
-waiter.start()
+waiter = concurrent.futures.ThreadPoolExecutor().submit(client.acquire, 'forked', wait=60)
 support.wait_until(support.waiters)
 if not (child := os.fork()):
-    if os.environ.get('GRPC_ENABLE_FORK_SUPPORT') == '1':
-        client.acquire('other').release()
-    else:
+    if os.environ.get('GRPC_ENABLE_FORK_SUPPORT') == '0':
         unittest.TestCase().assertRaisesRegex(RuntimeError, 'forked', client.acquire, 'other')
+    else:
+        client.acquire('other').release()
     os._exit(0)
-assert os.waitpid(child, 0)[1] == 0
+exit_code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
 lease.release()
-waiter.join()
+waiter.result().release()
+assert exit_code == 0, exit_code
 """
         self.run_program(program)
         self.run_program(program, GRPC_ENABLE_FORK_SUPPORT="0")
@@ -223,9 +223,32 @@ with unittest.mock.patch.object(_channels, '_FORK_WAITS_S_MAX', 60):
     with support.frozen_node():
         threading.Thread(target=client.holder, args=['short']).start()
         support.wait_until(lambda: _channels._process.calls)
+        (call,) = _channels._process.calls
         os.register_at_fork(before=lambda: os.kill(int(os.environ['NODE_PROCESS']), signal.SIGCONT))
         if not (child := os.fork()):
             os._exit(_channels._process.is_grpc_broken)
+assert os.waitpid(child, 0)[1] == 0
+assert not call.future.cancelled()
+""")
+
+    def test_a_call_is_not_sent_during_a_fork(self) -> None:
+        self.run_program("""
+from billingd import _channels
+_channels._process.before_fork()
+assert client._nodes._channels.send(0, '/unsent', b'', 60).cancelled()
+_channels._process.after_fork_in_parent()
+assert client.holder('unsent') is None
+""")
+
+    def test_a_child_refuses_calls_if_the_fork_could_not_end_one(self) -> None:
+        self.run_program("""
+import unittest
+from billingd import _channels
+_channels._FORK_WAITS_S_MAX = _channels._FORK_CANCELS_S_MAX = 0
+_channels._process.begin_call()
+if not (child := os.fork()):
+    unittest.TestCase().assertRaisesRegex(RuntimeError, 'forked', client.holder, 'other')
+    os._exit(0)
 assert os.waitpid(child, 0)[1] == 0
 """)
 
