@@ -6,7 +6,7 @@ use billing_core::{
     AccountId, AmountMinor, BeginPayment, ClaimWork, Command, Currency, EntryKind, EntryView,
     FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView, Ledger, LostDispute,
     ObjectToClose, OutOfBounds, ProviderAccount, ProviderId, RecordEntry, Reference, Rejection,
-    ReportRise, ReportRow, ReportVoidRow, SourceId,
+    ReportReading, ReportRise, ReportRow, ReportVoidRow, SourceId,
 };
 
 use crate::convert::{
@@ -151,6 +151,16 @@ fn row_command(id: &str, row: v1::Row, source: SourceId) -> Result<Command, OutO
         let report = ReportVoidRow { void, copy, source };
         return Ok(Command::ReportVoidRow(Box::new(report)));
     }
+    if let Some(reading) = &row.reading {
+        let reading = reading.try_into()?;
+        let invoice = row.invoice.ok_or(OutOfBounds::new("invoice", "set"))?;
+        return Ok(Command::ReportReading(Box::new(ReportReading {
+            submit: invoice.try_into()?,
+            source,
+            version: row.version,
+            reading,
+        })));
+    }
     if !row.raised {
         return Ok(Command::ReportRow(Box::new(report_row(row, source)?)));
     }
@@ -241,6 +251,16 @@ impl From<&ProviderAccount> for v1::ProviderAccount {
             account.live,
         )
     }
+}
+
+/// Translates a ClaimWork to its command.
+pub fn claim_command(request: &v1::ClaimWorkRequest) -> Result<Command, OutOfBounds> {
+    let work = Box::new(ClaimWork::try_from(request)?);
+    Ok(if request.compares_books {
+        Command::ClaimRows(work)
+    } else {
+        Command::ClaimWork(work)
+    })
 }
 
 impl TryFrom<&v1::ClaimWorkRequest> for ClaimWork {

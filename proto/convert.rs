@@ -119,7 +119,7 @@ wire_enums! {
         AcceptRise DecideVoidRow AwaitVoidRow
         ResolveAttempt Refund ConfirmOrStrike ListPayment CheckDispute RecordLostEntries StateDebt
         SplitPayment TakeShare KeepOrRefund ExplainRefund AwaitDispute AcceptNewRules
-        CheckRepeats CheckLostChange
+        CheckRepeats CheckLostChange StateTotal
     }
     ReviewReason = v1::ReviewReason {
         Unanswered SecondCharge OtherSum AttemptNotOpen WasCancelled NotSubmitted RowRaised VoidRow

@@ -9,6 +9,7 @@ use billing_core::{
 };
 use prost_types::Timestamp;
 
+use crate::books::sum_from_wire;
 use crate::convert::{
     WireEnum, amount_from_wire, amount_or_none, in_field, text_or_empty, timestamp, value_or_none,
     wall_time,
@@ -257,6 +258,11 @@ impl TryFrom<act_request::Action> for Action {
                 invoice: InvoiceId::new(&confirm.invoice_id)?,
                 amount: amount_from_wire(confirm.amount_minor)?,
             },
+            Wire::StateTotal(stated) => Action::StateTotal {
+                invoice: InvoiceId::new(&stated.invoice_id)?,
+                total: sum_from_wire(stated.total_minor, "total_minor")?,
+                other: sum_from_wire(stated.other_minor, "other_minor")?,
+            },
             Wire::AcceptRepeats(accept) => Action::AcceptRepeats {
                 invoice: InvoiceId::new(&accept.invoice_id)?,
             },
@@ -454,6 +460,7 @@ impl From<&JournalView> for v1::Journal {
             rise: journal.rise.as_ref().map(Into::into),
             void_row_decided: journal.is_void_row_decided,
             lost_change: journal.lost_change.as_ref().map(Into::into),
+            books: journal.books.as_ref().map(Into::into),
         }
     }
 }

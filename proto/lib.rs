@@ -3,6 +3,7 @@
 
 pub mod backup;
 pub mod balance;
+mod books;
 mod codec;
 mod collection;
 pub mod convert;

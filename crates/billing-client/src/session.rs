@@ -292,6 +292,23 @@ impl Session {
         self.claim_for(max, Some(work)).await
     }
 
+    /// Like [`Session::claim_work`], and also leases the rows with a total. Before each charge, the
+    /// caller must check that the row asks for exactly the amount due.
+    ///
+    /// Fails until the `release` of [`Client::ledger`] is at least 6.
+    pub async fn claim_rows(
+        &self,
+        max: u32,
+        account: &v1::ProviderAccount,
+        source: &str,
+    ) -> Result<Claimed, Failure> {
+        let mut work = v1::ClaimWorkRequest::default();
+        work.account = Some(account.clone());
+        work.source = source.to_owned();
+        work.compares_books = true;
+        self.claim_for(max, Some(work)).await
+    }
+
     /// Says that the session holds no lease. Until its next acquire or claim, it sends a keep-alive
     /// only after half of its TTL instead of a third, if that leaves 5 s for retries. The nodes
     /// then write less.

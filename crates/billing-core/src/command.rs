@@ -37,7 +37,7 @@ pub use orders::{
 pub use own_charge::{
     BeginOwnCharge, FinishOwnCharge, OwnLease, OwnOutcome, OwnPayment, OwnRetry, OwnTimes,
 };
-pub use rows::{ReportRise, ReportVoidRow};
+pub use rows::{ReportReading, ReportRise, ReportVoidRow};
 
 /// One change to the ledger. docs/internals/ledger.md has the rules. The log stores a variant by
 /// its position, so a new one goes to the end.
@@ -126,6 +126,9 @@ pub enum Command {
     ReportLostChange(Box<ReportLostChange>),
     BeginOwnCharge(Box<BeginOwnCharge>),
     FinishOwnCharge(Box<FinishOwnCharge>),
+    ReportReading(Box<ReportReading>),
+    /// Like [`Command::ClaimWork`], by a worker that compares both books before a charge.
+    ClaimRows(Box<ClaimWork>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

@@ -153,4 +153,7 @@ pub enum NextStepKind {
     /// The provider's object or payment shows that a restore has lost a change. Repeat that change,
     /// and confirm the amount that is then due.
     CheckLostChange,
+    /// Compare the row with the ledger. Correct the one that is wrong, or state what the customer
+    /// must pay in all, and how much other money has come.
+    StateTotal,
 }

@@ -96,7 +96,7 @@ pub struct Balance {
     /// What the customer must pay in all, after credit notes and a cancellation.
     pub owed: u64,
     pub credited: u64,
-    /// Payments and transfers, less what the bank took back.
+    /// Payments, transfers and a row's other money, less what the bank took back.
     pub paid: u64,
     pub refunded: u64,
     /// What the bank took back.

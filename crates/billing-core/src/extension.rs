@@ -13,6 +13,7 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::books::Books;
 use crate::collection::{PersonReason, TriedMethods, Unpaid, UnpaidCause, WorkerGroup};
 use crate::command::finding::OpenFinding;
 use crate::debt::{Awaited, FormerPayer, RegisteredSource, Sharing, Stated, StopReason};
@@ -159,6 +160,8 @@ extension! {
         has_finding: () = 31, since 5;
         /// The invoice's application charges it with Begin and Finish, and no worker may.
         own_charges: () = 32, since 6;
+        /// Set once a worker has reported a reading of the row, or a person has stated its total.
+        books: Box<Books> = 33, since 6;
         #[cfg(test)]
         test_text: String = 1_000_001, since 2;
         #[cfg(test)]
@@ -202,6 +205,8 @@ extension! {
         workers: Vec<WorkerGroup> = 4, since 5;
         /// The differences that reconciliations have found, unless a later one has ended them.
         findings: Vec<OpenFinding> = 5, since 5;
+        /// When the cluster got rows with a total. An invoice that was settled before needs none.
+        totals_since: WallTime = 6, since 6;
     }
 }
 

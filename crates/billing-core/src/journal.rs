@@ -6,6 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::books::RowTotal;
 use crate::currency::Currency;
 use crate::day::Day;
 use crate::entry::{EntryKind, PayingCustomer, Row};
@@ -39,6 +40,7 @@ impl Fact {
                 1 + row.counted.len() + row.closed_by.iter().flatten().count()
             }
             FactKind::RiseAccepted(rise) => 1 + rise.counted.len(),
+            FactKind::Total(total) => 1 + total.listed.len(),
             FactKind::LostChangeFound(_) => 2,
             _ => 1,
         }
@@ -147,6 +149,9 @@ pub(crate) enum FactKind {
     LostChangeEnded { due: u64 },
     /// An operator has said that this amount, which our earlier payments have not covered, is owed.
     ShortfallOwed { amount: AmountMinor },
+    /// The row or a person has stated the total and the other money. From here on the reports of the
+    /// row's remainder no longer count.
+    Total(Box<RowTotal>),
 }
 
 /// An entry as it was first recorded.

@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::books::BooksView;
 use crate::currency::Currency;
 use crate::day::Day;
 use crate::entry::{Balance, EntryKind};
@@ -30,6 +31,8 @@ pub struct JournalView {
     pub is_void_row_decided: bool,
     /// Set while a lost change is in question, or will be once the debt is stated.
     pub lost_change: Option<LostChange>,
+    /// Set for an invoice from a table, once the cluster has release 6.
+    pub books: Option<BooksView>,
 }
 
 /// An operator's action that [`crate::Action::Undo`] can take back.

@@ -9,6 +9,7 @@ mod recent;
 mod refusal;
 mod table;
 
+pub mod books;
 pub mod collection;
 pub mod command;
 pub mod currency;
@@ -36,6 +37,7 @@ pub mod rules;
 mod status;
 mod unpaid_cause;
 
+pub use books::{BooksView, RowReading, RowSums, RowTotal};
 pub use collection::{
     Collection, CollectionFilter, CollectionView, PersonReason, TriedMethods, Unfinished, Unpaid,
     UnpaidCause,

@@ -243,3 +243,7 @@ pub const FINDINGS_WITHOUT_INVOICE_MAX: usize = 50;
 pub const UNLISTED_FINDINGS_MAX: usize = 32;
 /// The payments that one finding names.
 pub const FINDING_PAYMENTS_MAX: usize = 20;
+
+/// A difference between a row and the amount due becomes a question after this time. Most end sooner,
+/// because one side only has yet to hear of a payment.
+pub const DIFFERENCE_AWAITED_MS: u64 = 60 * 60 * 1_000;

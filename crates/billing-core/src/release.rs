@@ -43,7 +43,7 @@ const RELEASES: &[Formats] = &[
         log_entry: 8,
         ledger: 9,
     },
-    // 6: version 0.6. Own charges.
+    // 6: version 0.6. Own charges, and rows with a total.
     Formats {
         log_entry: 9,
         ledger: 10,
@@ -61,6 +61,9 @@ pub const JOURNAL: u32 = 5;
 
 /// The first release whose nodes compress the audit records in their archive.
 pub const COMPRESSED_ARCHIVE: u32 = 5;
+
+/// The first release in which a row can state its total.
+pub const TOTALS: u32 = 6;
 
 /// The newest release that this program understands.
 pub const RELEASE: u32 = RELEASES.len() as u32;

@@ -257,6 +257,16 @@ mod switch {
         StaleRowKeepsDebt,
         /// No sum to refund includes a payment that may be what closed the row.
         NoRefundByGuess,
+        /// Of an excess on a row with a total, only the provider's payments are named for a refund.
+        OnlySureExcessRefunded,
+        /// A higher total, or less other money, waits for an operator.
+        HigherTotalAsked,
+        /// A worker charges a row with a total only if it asks for exactly the amount due.
+        BooksMustAgree,
+        /// A row without a total is charged only while its history is plain.
+        OnlyPlainHistoryRuns,
+        /// An excess on a row without a total has no sum to refund.
+        NoRefundWithoutTotal,
         /// After a restore, the rows whose attempts were used up since the backup are submitted
         /// again.
         RestoreSubmitsLostFailures,

@@ -226,6 +226,7 @@ impl InvoiceFacts {
     /// the invoice's only payment, and billingd did not start that payment.
     pub(crate) fn may_be_unseen_fee(&self) -> bool {
         self.row_closed
+            && self.row_total().is_none()
             && self.payments.len() == 1
             && (self.receipts()).all(|receipt| !receipt.own && receipt.counted_by_source)
     }

@@ -1,7 +1,7 @@
 //! Decides why an invoice waits for a person's answer. Pure, and without words: [`crate::question`]
 //! has those, and [`crate::choices`] has the answers.
 
-use billing_core::NextStepKind;
+use billing_core::{InvoiceStatus, NextStepKind};
 use billing_proto::convert::WireEnum;
 
 use crate::facts::{InvoiceFacts, StepFacts};
@@ -66,6 +66,14 @@ pub enum Cause {
     VoidRow,
     /// The invoice may be the copy of the other one, whose void row still has money.
     MayBeCopy,
+    /// The row has no total, and its remainder does not say what is owed.
+    TotalNeeded,
+    /// The row has asked for another amount than is due, for an hour.
+    BooksDiffer,
+    /// The row's other money and the entries are too much, or may be the same money.
+    MayCountTwice,
+    /// The money may be too much, and a worker has yet to read the row's total again.
+    TotalUnread,
     /// A newer node asks a question that this version does not know.
     Unknown,
 }
@@ -111,6 +119,21 @@ fn cause(state: &InvoiceFacts, step: &StepFacts) -> Cause {
         NextStepKind::AcceptRise => Cause::RowRaised,
         NextStepKind::DecideVoidRow => Cause::VoidRow,
         NextStepKind::AwaitVoidRow => Cause::MayBeCopy,
+        NextStepKind::StateTotal => cause_of_total(state),
+    }
+}
+
+fn cause_of_total(state: &InvoiceFacts) -> Cause {
+    let Some(books) = state.books().filter(|books| books.total.is_some()) else {
+        return Cause::TotalNeeded;
+    };
+    let has_sums = books.reading.iter().any(|reading| reading.sums.is_some());
+    if state.status != Some(InvoiceStatus::Review) {
+        Cause::BooksDiffer
+    } else if books.awaits_reading && has_sums {
+        Cause::TotalUnread
+    } else {
+        Cause::MayCountTwice
     }
 }
 

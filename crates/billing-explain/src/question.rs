@@ -41,6 +41,9 @@ pub fn question(state: &InvoiceFacts) -> String {
         Cause::OverpaidInDispute => {
             format!("the customer has paid {sum} too much, but the dispute {entry} is still open")
         }
+        Cause::RowRaised if state.row_total().is_some() => format!(
+            "your database now asks for {sum}, because its total has risen or it counts less as paid"
+        ),
         Cause::RowRaised => {
             format!("its amount in your database has risen to {sum}, perhaps by a late fee")
         }
@@ -48,6 +51,15 @@ pub fn question(state: &InvoiceFacts) -> String {
             Some(change) => format!("a restore may have lost a change: {change}"),
             None => "a restore may have lost a change".to_owned(),
         },
+        Cause::TotalNeeded => {
+            "your database gives only the open amount, which does not say what is owed here"
+                .to_owned()
+        }
+        Cause::BooksDiffer => "your database asks for another amount than is due here".to_owned(),
+        Cause::MayCountTwice => "it is not known whether its money really came twice".to_owned(),
+        Cause::TotalUnread => {
+            "it may be overpaid, and billingd has yet to read its total again".to_owned()
+        }
         Cause::VoidRow => format!(
             "it is void in your database but still has {sum}, and invoice {other} may replace it"
         ),
@@ -134,7 +146,9 @@ pub(crate) fn background(audience: Audience, state: &InvoiceFacts) -> Option<Str
             format!("{entry} took more than the debt, so a restore may have lost a correction")
         }
         Cause::RepeatsDiffer => repeats_clause(&step),
+        Cause::TotalNeeded | Cause::BooksDiffer | Cause::MayCountTwice => both_books(state),
         Cause::Unanswered
+        | Cause::TotalUnread
         | Cause::NothingLeft
         | Cause::Overpaid
         | Cause::ReportedTooMuch
@@ -157,6 +171,38 @@ pub(crate) fn background(audience: Audience, state: &InvoiceFacts) -> Option<Str
         | Cause::MayBeCopy
         | Cause::Unknown => return None,
     })
+}
+
+/// Says what the row shows, and beside it what the ledger has.
+fn both_books(state: &InvoiceFacts) -> String {
+    let sum = |minor: u64| state.amount_text(minor.cast_signed());
+    let reading = state.books().and_then(|books| books.reading.as_ref());
+    let open = match reading {
+        Some(reading) => reading.open,
+        None if state.row_closed => 0,
+        None => state.row_open,
+    };
+    let row = match reading.and_then(|reading| reading.sums) {
+        Some(sums) => format!(
+            "{} in all, {} paid and {} open",
+            sum(sums.total),
+            sum(sums.paid),
+            sum(open)
+        ),
+        None => format!("{} open", sum(open)),
+    };
+    let sums = state.sums();
+    let recorded = sum(sums.paid.saturating_sub(state.other_money()));
+    let ledger = match state.row_total() {
+        Some(total) => format!(
+            "{} in all, {recorded} of recorded payments, {} of other money and {} due",
+            sum(total.total),
+            sum(total.other),
+            sum(sums.due)
+        ),
+        None => format!("{recorded} of recorded payments"),
+    };
+    format!("your database has {row}; billingd has {ledger}")
 }
 
 fn repeats_clause(step: &StepFacts) -> String {

@@ -228,6 +228,9 @@ fn sentence(
             "The provider gave no clear answer",
             detail.map(|detail| audience.reason(detail.as_str())),
         ),
+        AuditEvent::Postponed { reason } if record.total_stated().is_some() => {
+            citing("A person stated the total", Some(reason))
+        }
         AuditEvent::Postponed { reason } => citing(
             "The charge was put off",
             Some(audience.reason(reason.as_str())),

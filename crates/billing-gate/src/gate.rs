@@ -29,6 +29,7 @@
 
 mod account_list;
 mod blocked_methods;
+mod charge_objects;
 mod closing;
 mod customer;
 mod earlier;
@@ -129,6 +130,7 @@ pub struct Gate {
     /// One cache for each `PaymentKind`.
     payments: [payments_cache::PaymentsCache; 2],
     account_lists: account_list::AccountLists,
+    charge_objects: charge_objects::ChargeObjects,
     searches: shared_search::SharedSearches,
     terms: Terms,
     refusals: refusals::RecentRefusals,
@@ -309,6 +311,7 @@ impl Gate {
             payments: Default::default(),
             searches: shared_search::SharedSearches::default(),
             account_lists: account_list::AccountLists::default(),
+            charge_objects: charge_objects::ChargeObjects::default(),
             refusals: refusals::RecentRefusals::default(),
             new_methods: None,
             search_settings: looks,

@@ -383,6 +383,7 @@ fn forms_of(action: &choices::Action) -> &'static [Action] {
         Chosen::ExplainRefund { .. } => &[Action::ExplainRefund],
         Chosen::ConfirmDue { .. } => &[Action::ConfirmDue],
         Chosen::AcceptRise { .. } => &[Action::AcceptRise],
+        Chosen::StateTotal { .. } | Chosen::RefundOtherMoney { .. } => &[],
         Chosen::AcceptNewSums { .. } => &[Action::AcceptNewRules],
         Chosen::AcceptRepeats { .. } => &[Action::AcceptRepeats],
         Chosen::CountPayment { .. } => &[Action::Counted],

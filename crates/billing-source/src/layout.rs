@@ -172,6 +172,13 @@ pub(crate) trait Layout: Send + Sync {
 
     async fn add_counted(&self, row: &mut Row) -> Result<(), Error>;
 
+    async fn read_books(&self, rows: &mut [&mut Row]) -> Result<(), Error> {
+        for row in rows {
+            self.add_counted(row).await?;
+        }
+        Ok(())
+    }
+
     async fn announce_charge(&self, row: &Row) -> Result<(), Error>;
 
     async fn write(

@@ -21,6 +21,7 @@ mod signs;
 mod source;
 mod spool;
 mod summary;
+mod sums;
 mod trial;
 
 pub use config::{ColumnConfig, Config, Location, Unit};
@@ -39,4 +40,5 @@ pub use sample::{Sample, SampleRow};
 pub use source::{Batches, Source};
 pub use spool::BATCH_ROWS;
 pub use summary::{Charge, Named, Summary, Survey};
+pub use sums::RowSums;
 pub use trial::{Difference, DifferenceKind, RowRole, Trial, TrialTable};

@@ -8,6 +8,7 @@ use billing_sheets::{customer_id, customer_name};
 use serde::{Deserialize, Serialize};
 
 use crate::database::{Dialect, IdType};
+use crate::sums::RawSums;
 
 /// Characters of a bad value that a message shows.
 const SHOWN_CHARS_MAX: usize = 40;
@@ -55,10 +56,12 @@ pub struct Row {
     /// still has a payment, another row may have replaced it. [`Row::is_void`] is wider.
     pub is_voided: bool,
     /// The payments that the table lists, and those that a worker has booked in it. Only
-    /// `Source::add_counted` fills this and the next four fields.
+    /// `Source::add_counted` fills this and the next five fields.
     pub counted: Vec<String>,
     /// The payments that a worker has booked, and whose return no worker has handled.
     pub booked: Vec<String>,
+    /// The payments for which `on_paid` will not run, or not again.
+    pub handled: Vec<String>,
     /// The payments and disputed parts that have gone back, by their ids. True: a worker has taken
     /// that money out of the table, and the row has asked for it. False: the table may still have it.
     pub returns: BTreeMap<String, bool>,
@@ -78,6 +81,8 @@ pub(crate) struct RawCells {
     pub version: String,
     /// The result of the query `payments`, if it was prefetched.
     pub payments: Option<Vec<String>>,
+    /// The result of the query `total`, if it was read.
+    pub sums: Option<RawSums>,
 }
 
 /// The meaning of a row's status.
@@ -228,6 +233,7 @@ impl Row {
             is_voided: false,
             counted: Vec::new(),
             booked: Vec::new(),
+            handled: Vec::new(),
             returns: BTreeMap::new(),
             is_remainder: false,
             is_booking_gone: false,
@@ -288,7 +294,7 @@ impl Row {
     }
 }
 
-fn wrong(rule: impl fmt::Display, value: &str) -> String {
+pub(crate) fn wrong(rule: impl fmt::Display, value: &str) -> String {
     let shown: String = value.chars().take(SHOWN_CHARS_MAX).collect();
     format!("{rule}, not {shown:?}")
 }

@@ -269,6 +269,15 @@ impl Source {
         self.layout.add_counted(row).await
     }
 
+    /// Reads these rows again with all that [`Source::add_counted`] adds, and with [`Row::sums`]. All
+    /// of that comes from one snapshot. A row keeps its [`Row::hold`].
+    pub async fn read_books(&self, mut rows: Vec<&mut Row>) -> Result<(), Error> {
+        if rows.is_empty() {
+            return Ok(());
+        }
+        self.layout.read_books(&mut rows).await
+    }
+
     /// Marks a row before its first charge, by storing the fencing token 0 if it has no result.
     /// That later proves that it is the row that was charged.
     pub async fn announce_charge(&self, row: &Row) -> Result<(), Error> {

@@ -503,8 +503,18 @@ impl Run {
             });
         }
         let account = self.charger.gate.provider_account();
-        let source = self.charger.source_name();
-        let claimed = session.claim_work(max, &account, source).await?;
+        let claimed = match &self.charger.check {
+            Some(check) if check.compares_books() => {
+                session
+                    .claim_rows(max, &account, check.source_name())
+                    .await?
+            }
+            Some(_) | None => {
+                session
+                    .claim_work(max, &account, self.charger.source_name())
+                    .await?
+            }
+        };
         let ids: Vec<_> = claimed
             .invoices
             .iter()

@@ -9,6 +9,7 @@ use crate::entry::PayingCustomer;
 use crate::ids::*;
 use crate::journal::EntryDate;
 use crate::lost_change::LostChange;
+use crate::release::{JOURNAL, TOTALS};
 use crate::row_question::VoidRowAnswer;
 
 /// An operator's action on an invoice's money. A repeat changes nothing, or is refused for its
@@ -79,9 +80,27 @@ pub enum Action {
         /// The amount as the operator has seen it. The ledger refuses another one.
         amount: AmountMinor,
     },
+    /// Answers [`crate::NextStepKind::StateTotal`]. A person may also state both sums unasked.
+    StateTotal {
+        invoice: InvoiceId,
+        /// What the customer must pay in all, in minor units.
+        total: u64,
+        /// The money that has come for it without an entry in the ledger, in minor units.
+        other: u64,
+    },
 }
 
 impl Action {
+    /// Returns the first release that has this action.
+    #[must_use]
+    pub fn min_release(&self) -> u32 {
+        if matches!(self, Self::StateTotal { .. }) {
+            TOTALS
+        } else {
+            JOURNAL
+        }
+    }
+
     /// Returns the invoice whose journal gets the action.
     #[must_use]
     pub fn invoice(&self) -> &InvoiceId {
@@ -96,6 +115,7 @@ impl Action {
             Self::Undo(undo) => &undo.invoice,
             Self::ExplainRefund { invoice, .. } | Self::AcceptNewRules { invoice } => invoice,
             Self::AcceptRepeats { invoice } | Self::ConfirmDue { invoice, .. } => invoice,
+            Self::StateTotal { invoice, .. } => invoice,
         }
     }
 }

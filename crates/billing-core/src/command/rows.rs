@@ -3,7 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::ReportRow;
+use super::{ReportRow, SubmitInvoice};
+use crate::books::RowReading;
 use crate::ids::{InvoiceId, SourceId};
 
 /// A row asks for more than its invoice's entries explain. Safe to repeat.
@@ -22,4 +23,17 @@ pub struct ReportVoidRow {
     pub copy: InvoiceId,
     /// The table of `copy`.
     pub source: SourceId,
+}
+
+/// Submits the invoice of a row with its total, or says what the row shows now. Without sums, and for
+/// an invoice without a total, it asks a person for that total. Safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportReading {
+    /// With the row's total. Once the invoice has an attempt or an entry, its amount is not read.
+    pub submit: SubmitInvoice,
+    pub source: SourceId,
+    /// The [`crate::JournalView::version`] that the worker has read before the row, or 0 for a new
+    /// invoice. The other money rests on the entries of that version, so the ledger ignores another.
+    pub version: u32,
+    pub reading: RowReading,
 }

@@ -229,7 +229,7 @@ command_table! {
     }
     // A worker records the transfers and credit notes of its HTTP API.
     Act(act) {
-        release: 5, work: Ongoing,
+        release: act.action.min_release(), work: Ongoing,
         calls: ["Act" => Gate, "Act other than a new entry" => Operator],
         token: NONE, reads: act.action, sessions: (),
     }
@@ -295,5 +295,15 @@ command_table! {
     FinishOwnCharge(finish) {
         release: 6, work: Ongoing, calls: ["Finish" => WorkerAndGate],
         token: NONE, reads: finish.key.invoice, sessions: (),
+    }
+    // The method `ReportRows` sends it.
+    ReportReading(report) {
+        release: 6, work: if report.reading.open == 0 { Ongoing } else { New }, calls: [],
+        token: NONE, reads: report.submit.invoice, sessions: (),
+    }
+    // The method `ClaimWork` sends it.
+    ClaimRows(work) {
+        release: 6, work: New, calls: [],
+        token: NONE, reads: (), sessions: work.claim.session,
     }
 }

@@ -384,13 +384,15 @@ impl Ledger {
             Command::WithdrawWaiter(withdraw) => Ok(self.withdraw_waiter(withdraw)),
             Command::RenewLease(renew) => self.renew(renew),
             Command::ReleaseLease(release) => self.release_lease(release),
-            Command::ClaimInvoices(claim) => self.claim(claim, None),
-            Command::ClaimWork(work) => self.claim(&work.claim, Some(work)),
+            Command::ClaimInvoices(claim) => self.claim(claim, None, false),
+            Command::ClaimWork(work) => self.claim(&work.claim, Some(work), false),
+            Command::ClaimRows(work) => self.claim(&work.claim, Some(work), true),
             Command::RecordEntry(record) => self.record_entry(record),
             Command::ReportRow(report) => self.report_row(report),
             Command::ReportRise(rise) => {
                 self.on_invoice(&rise.report.submit.invoice, &**rise, Self::report_rise)
             }
+            Command::ReportReading(report) => self.report_reading(report),
             Command::ReportVoidRow(report) => self.report_void_row(report),
             Command::RecordMoney(money) => self.record_money(money),
             Command::RecordCustomerPayment(report) => self.record_customer_payment(report),

@@ -14,6 +14,7 @@ use crate::command::{
 use crate::ids::{ClusterTime, FencingToken, SessionId, TtlMs};
 use crate::limits::{OLD_KEYS_MS, PROVIDERS_PAUSED_MAX, TOKEN_JUMP, TOKEN_MS_SHIFT};
 use crate::rejection::{Bound, Rejection, invalid};
+use crate::release::TOTALS;
 use crate::reply::Reply;
 use crate::rule;
 
@@ -215,6 +216,10 @@ impl Ledger {
     pub(super) fn finish_upgrade(&mut self, finish: &FinishUpgrade) -> Reply {
         if finish.release > self.release {
             self.release = finish.release;
+            if self.release >= TOTALS {
+                let now = self.scalars.wall;
+                self.extension.totals_since.get_or_insert(now);
+            }
             self.archive.totals.kept = finish.settled_kept;
             let audit_kept = finish.audit_kept as usize;
             self.config.audit_records_max = self.config.audit_records_max.min(audit_kept);

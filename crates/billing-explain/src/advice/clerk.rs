@@ -59,6 +59,15 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             format!("confirm that amount{}", repeat_call(*then_call))
         }
         Action::AcceptRise { .. } => "accept the higher amount".to_owned(),
+        Action::StateTotal { .. } => {
+            "enter what the customer must pay in all, and the money that has come but is not listed here"
+                .to_owned()
+        }
+        Action::RefundOtherMoney { amount, .. } => format!(
+            "pay {} back to the customer, and book that in your database. If it takes no refunds, \
+             enter the total with the other money that is left",
+            crate::text::money((*amount).into(), currency)
+        ),
         Action::AcceptNewSums { .. } => "accept the new sums".to_owned(),
         Action::AcceptRepeats { .. } => "mark the calls as checked".to_owned(),
         Action::CountPayment { .. } => "say that the payment is already deducted".to_owned(),

@@ -118,6 +118,18 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
         Action::AcceptRise { invoice, amount } => {
             answer(invoice, &format!("--amount {}", sum(amount)))
         }
+        Action::StateTotal { invoice, .. } => format!(
+            "state what the customer must pay in all, and the money that has come without an entry in billingd: {}",
+            answer(invoice, "--total AMOUNT --other-money AMOUNT")
+        ),
+        Action::RefundOtherMoney {
+            invoice, amount, ..
+        } => format!(
+            "refund {} to the customer, and book that in the application. If its table takes no \
+             refunds, state the other money that is left: {}",
+            sum(amount),
+            answer(invoice, "--total AMOUNT --other-money AMOUNT")
+        ),
         Action::AcceptNewSums { invoice } => answer(invoice, "--new-sums"),
         Action::AcceptRepeats { invoice } => answer(invoice, "--repeats-checked"),
         Action::CountPayment { invoice, payment } => format!(

@@ -175,6 +175,9 @@ pub(super) fn clause(
                 name(payment)
             )
         }
+        Condition::RowIsWrong => {
+            format!("{row} lacks a payment or a chargeback, or has the wrong total")
+        }
         Condition::BooksAskFor { amount } => {
             format!("your books ask for {} under this id", sum(amount))
         }

@@ -58,6 +58,8 @@ pub fn choices(state: &InvoiceFacts) -> Vec<Choice> {
         Cause::PaymentOnClosedRow => rows::payment_on_closed_row(state, &step),
         Cause::DisputeMayBeCounted => rows::dispute_may_be_counted(state, &step),
         Cause::RowRaised => rows::raised(state, &step),
+        Cause::TotalNeeded | Cause::BooksDiffer | Cause::MayCountTwice => rows::total(state),
+        Cause::TotalUnread => vec![Choice::otherwise(Action::Wait(Event::RowRead))],
         Cause::VoidRow => rows::void_row(invoice, other),
         Cause::MayBeCopy => rows::void_row(other, invoice),
         Cause::Unknown => {

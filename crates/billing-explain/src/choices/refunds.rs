@@ -3,7 +3,7 @@
 
 use billing_proto::v1::EntryKind;
 
-use super::common::{confirm, id, state_debt, state_debt_if_other, strike_repeats};
+use super::common::{confirm, id, recorded, state_debt, state_debt_if_other, strike_repeats};
 use super::vocabulary::{
     Action, Amount, Choice, Condition, Confirmation, Event, RefundRoute, Warning,
 };
@@ -120,6 +120,17 @@ fn refund_of_step(state: &InvoiceFacts, step: &StepFacts, when: Condition) -> Ve
 }
 
 pub(super) fn overpaid(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
+    if step.entry.is_none() && state.other_money() > 0 {
+        return vec![Choice::otherwise(Action::RefundOtherMoney {
+            invoice: id(state),
+            recorded: recorded(state),
+            amount: step.amount,
+        })];
+    }
+    // A row's total says what is owed. Only a higher total keeps the money.
+    if state.row_total().is_some() {
+        return refund_of_step(state, step, Condition::Always);
+    }
     // The ledger accepts too much money only from a single payment.
     let if_owed = match state.payments.as_slice() {
         [only] => confirm(state, only.as_str(), Confirmation::KeepsOverpayment),

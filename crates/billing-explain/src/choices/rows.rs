@@ -4,6 +4,7 @@
 //! has changed the row, it must wait for a worker. For example, the person books 30 on a row of 80.
 //! "The row has the 30 deducted" would then make billingd charge 80.
 
+use billing_core::InvoiceStatus;
 use billing_proto::balance::row_counting;
 
 use super::common::{cancel_if_given_up, id, recorded, strike_if_misplaced};
@@ -87,12 +88,35 @@ pub(super) fn raised(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
         amount,
     };
     choices.push(Choice::new(Condition::BooksAskFor { amount }, accept));
-    if state.row_closed {
+    if state.row_closed && state.row_total().is_none() {
         choices.extend(refund_by_books(state, ""));
     } else if state.open_minor() > 0 {
         choices.push(cancel_if_given_up(state));
     }
     choices.push(Choice::otherwise(Action::CorrectRow { invoice: id(state) }));
+    choices
+}
+
+/// Each book is corrected first where it is wrong. That ends most of these questions, and a person's
+/// total would only override the difference.
+pub(super) fn total(state: &InvoiceFacts) -> Vec<Choice> {
+    let mut choices = Vec::new();
+    if !state.payments.is_empty() {
+        let recorded = recorded(state);
+        let record = Action::RecordLoss { invoice: id(state) };
+        choices.push(Choice::new(Condition::LossUnrecorded { recorded }, record));
+    }
+    let typed = state.receipts().filter(|entry| entry.is_typed);
+    choices.extend(typed.map(|entry| strike_if_misplaced(state, entry.id.as_str())));
+    // During a review no worker books our payment, so the row may rightly lack it.
+    if state.status != Some(InvoiceStatus::Review) {
+        let correct = Action::CorrectRow { invoice: id(state) };
+        choices.push(Choice::new(Condition::RowIsWrong, correct));
+    }
+    choices.push(Choice::otherwise(Action::StateTotal {
+        invoice: id(state),
+        recorded: recorded(state),
+    }));
     choices
 }
 

@@ -103,6 +103,8 @@ pub enum Condition {
     /// The table has no query `payments`. The row's open amount is `open` now and has the payment
     /// deducted, so the customer still owes all of `open`.
     RowCounts { payment: String, open: u64 },
+    /// The row lacks a payment or a loss, or has another total than the books.
+    RowIsWrong,
     /// The row's higher amount is right by the books, as after a late fee. It is the row's open
     /// amount, so it may include a payment that the table has not booked yet.
     BooksAskFor { amount: u64 },
@@ -234,6 +236,18 @@ pub enum Action {
     /// Accepts exactly this amount of the row.
     AcceptRise {
         invoice: String,
+        amount: u64,
+    },
+    /// States what the customer must pay in all, and the money that is none of `recorded`, from the
+    /// books.
+    StateTotal {
+        invoice: String,
+        recorded: Vec<String>,
+    },
+    /// Gives this much of a row's other money back, and books that in the application.
+    RefundOtherMoney {
+        invoice: String,
+        recorded: Vec<String>,
         amount: u64,
     },
     /// Accepts the sums of an upgrade.

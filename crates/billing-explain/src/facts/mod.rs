@@ -12,9 +12,9 @@ mod tests;
 use std::sync::LazyLock;
 
 use billing_core::{
-    AttemptNumber, Awaited, Balance, Bill, Currency, CustomerId, Day, DeclineCode, InvoiceId,
-    InvoiceStatus, LostChange, MethodId, ObjectId, Owner, ProviderAccount, Reference, ReviewReason,
-    SourceId, StopReason, SubmitInvoice, WallTime,
+    AttemptNumber, Awaited, Balance, Bill, BooksView, Currency, CustomerId, Day, DeclineCode,
+    InvoiceId, InvoiceStatus, LostChange, MethodId, ObjectId, Owner, ProviderAccount, Reference,
+    ReviewReason, RowTotal, SourceId, StopReason, SubmitInvoice, WallTime,
 };
 use billing_proto::v1::{self, EntryKind};
 
@@ -175,6 +175,8 @@ pub struct JournalFacts {
     pub is_void_row_decided: bool,
     /// Set while a lost change is in question, or will be once the debt is stated.
     pub lost_change: Option<LostChange>,
+    /// `None`: the invoice comes from no table, or the cluster is older than 0.6.
+    pub books: Option<BooksView>,
 }
 
 /// A higher amount of a row than its invoice's entries explain, in minor units.
@@ -425,6 +427,21 @@ impl InvoiceFacts {
     /// Returns the higher amount of the invoice's row that is not accepted yet, if there is one.
     pub fn rise(&self) -> Option<RiseFacts> {
         self.journal.as_ref()?.rise
+    }
+
+    /// Returns both books of an invoice from a table.
+    pub fn books(&self) -> Option<&BooksView> {
+        self.journal.as_ref()?.books.as_ref()
+    }
+
+    /// Returns the total that the invoice's row or a person has stated.
+    pub fn row_total(&self) -> Option<&RowTotal> {
+        self.books()?.total.as_ref()
+    }
+
+    /// Returns the money that the invoice's row has got without an entry.
+    pub fn other_money(&self) -> u64 {
+        self.row_total().map_or(0, |total| total.other)
     }
 
     /// Returns the provider's sign that a restore has lost a change, while that is in question.

@@ -237,6 +237,7 @@ fn journal(journal: &v1::Journal) -> JournalFacts {
             .lost_change
             .as_ref()
             .and_then(|change| change.try_into().ok()),
+        books: journal.books.as_ref().map(Into::into),
     }
 }
 

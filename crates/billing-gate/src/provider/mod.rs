@@ -19,6 +19,7 @@ pub use interface::{
 };
 pub use method_use::{MethodUse, UseResult};
 pub use params::{ChargeKind, ChargeParams};
+pub(crate) use stripe::is_charge_id;
 pub use stripe::{
     ATTEMPT_METADATA_KEYS, BadDetail, BadSecrets, ChargeDetails, MetadataKey, MetadataKeys,
     amount_from_stripe, test_mode,

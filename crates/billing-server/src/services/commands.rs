@@ -7,7 +7,7 @@ use billing_core::finding::{EndFinding, Finding};
 use billing_core::limits::ALL_PROVIDERS;
 use billing_core::{
     Act, AllowCharges, AttachProviderObject, BeginCharge, BeginOwnCharge, BeginPayment, CancelDebt,
-    CancelInvoice, ClaimInvoices, ClaimWork, CloseSession, Command, FinishOwnCharge, ForceRelease,
+    CancelInvoice, ClaimInvoices, CloseSession, Command, FinishOwnCharge, ForceRelease,
     ForgetObject, HoldInvoice, InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt,
     OutOfBounds, PauseProvider, PostponeInvoice, RegisterSource, ReleaseLease, RenewLease, Reply,
     ReportLostChange, ReportOnPayment, ReportRepeat, ReportUnpaid, RequeueInvoice, ResolveCharge,
@@ -117,7 +117,7 @@ ledger_requests! {
         Reply::Claimed(claimed) => claimed.into();
 
     ClaimWorkRequest => ClaimInvoicesResponse, |_| CLIENT,
-        |request, _| ClaimWork::try_from(&request).map(|claim| Command::ClaimWork(Box::new(claim))),
+        |request, _| billing_proto::balance::claim_command(&request),
         Reply::Claimed(claimed) => claimed.into();
 
     RecordEntryRequest => RecordEntryResponse, recorder,

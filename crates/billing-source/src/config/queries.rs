@@ -37,6 +37,8 @@ pub struct QueryConfig {
     pub owed: String,
     pub state: Option<String>,
     pub payments: Option<String>,
+    /// Returns `total` and `paid` for `:id`. It starts no charge, so it is part of no mapping.
+    pub total: Option<String>,
     pub lock: Option<String>,
     /// Returns `name` for `:customer`. Only shown: it is part of no fingerprint or mapping.
     pub payer_name: Option<String>,

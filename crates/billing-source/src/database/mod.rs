@@ -298,6 +298,15 @@ impl Session<'_> {
         self.begin_with(self.dialect().begin()).await
     }
 
+    /// Begins a transaction that only reads, and in which all statements see one state.
+    pub async fn begin_snapshot(&mut self) -> Result<(), Error> {
+        self.begin_with(self.dialect().begin_snapshot()).await
+    }
+
+    pub fn is_in_transaction(&self) -> bool {
+        self.in_transaction
+    }
+
     async fn begin_with(&mut self, begin: &str) -> Result<(), Error> {
         self.in_transaction = true;
         let mut script = begin.to_owned();

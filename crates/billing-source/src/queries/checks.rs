@@ -29,12 +29,13 @@ const DEFINITIONS: &str = "
 /// Statements with their names for messages.
 pub type NamedStatements = Vec<(String, Sql)>;
 
-/// Returns the user's queries `owed`, `state` and `payments`, for [`validate`].
+/// Returns the user's queries `owed`, `state`, `payments` and `total`, for [`validate`].
 pub fn reads(statements: &Statements) -> NamedStatements {
     let mut named = vec![("owed".to_owned(), statements.all_owed(true))];
     for (name, query) in [
         ("state", &statements.state),
         ("payments", &statements.payments),
+        ("total", &statements.total),
     ] {
         named.extend(
             query

@@ -25,7 +25,8 @@ pub async fn rows_by_id(
     query: &Template,
     ids: &[Option<&str>],
 ) -> Result<Option<Vec<Vec<Cells>>>, Error> {
-    if session.dialect() != Dialect::Postgres || ids.len() < IDS_MIN {
+    if session.dialect() != Dialect::Postgres || ids.len() < IDS_MIN || session.is_in_transaction()
+    {
         return Ok(None);
     }
     match run(session, query, ids).await {

@@ -162,6 +162,81 @@ impl Queries {
         Ok(())
     }
 
+    /// Adds the payments that the application lists, and what workers have booked.
+    async fn add_bookings(&self, session: &mut Session<'_>, row: &mut Row) -> Result<(), Error> {
+        row.is_remainder = true;
+        row.counted = match row.raw.payments.take() {
+            Some(prefetched) => prefetched,
+            None => self.reader().payments(session, &row.id).await?,
+        };
+        let lists_none = self.config.payments.is_some() && row.counted.is_empty();
+        row.counted.extend(row.reference.clone());
+        if row.fence.is_none() {
+            return Ok(());
+        }
+        let events = self.tables.events(session, &row.id).await?;
+        row.booked = standing_payments(&events)
+            .filter(|paid| paid.applied)
+            .map(|paid| paid.reference.clone())
+            .collect();
+        let paid = events.iter().filter(|event| event.kind == EventKind::Paid);
+        row.handled = paid.map(|event| event.reference.clone()).collect();
+        if let Some(sums) = row
+            .raw
+            .sums
+            .as_mut()
+            .filter(|_| !self.config.on_paid.is_empty())
+        {
+            sums.bookings = events.iter().filter_map(Event::booking).collect();
+        }
+        row.is_booking_gone = lists_none && !row.booked.is_empty();
+        row.counted.extend(row.booked.clone());
+        let was_never_booked = |id: &String| {
+            events
+                .iter()
+                .filter(|event| event.kind == EventKind::Paid)
+                .any(|event| event.reference == *id && !event.applied)
+        };
+        let returns: Vec<_> = events
+            .iter()
+            .filter(|event| event.kind == EventKind::Returned)
+            .filter(|event| !was_never_booked(&event.reference))
+            .collect();
+        if !returns.is_empty() {
+            // Statements that have run may have left the row closed.
+            let stored = self.tables.results(session, &[&row.id]).await?;
+            let has_opened = row.owed
+                || (stored.values())
+                    .any(|result| result.state == RowState::Failed && !result.closed);
+            let undone = |event: &&Event| (event.reference.clone(), event.applied && has_opened);
+            row.returns = returns.iter().map(undone).collect();
+        }
+        // A payment has come after `on_failed`, and no `state` says who has closed the row.
+        let has_failed = events
+            .iter()
+            .any(|event| event.kind == EventKind::Failed && event.applied);
+        let may_hide = has_failed && !self.config.on_failed.is_empty();
+        if may_hide && !row.is_recognised && row.state == RowState::Other && row.status.is_none() {
+            row.state = RowState::Failed;
+        }
+        Ok(())
+    }
+
+    /// Reads the row of each id, with its sums and bookings.
+    async fn rows_with_books(
+        &self,
+        session: &mut Session<'_>,
+        ids: &[&str],
+    ) -> Result<Vec<Row>, Error> {
+        let mut rows = self.reader().rows(session, ids).await?;
+        self.complete(session, &mut rows).await?;
+        self.reader().add_sums(session, &mut rows).await?;
+        for row in &mut rows {
+            self.add_bookings(session, row).await?;
+        }
+        Ok(rows)
+    }
+
     /// Whether this word of the query `state`, in lower case, says that the row is void.
     fn means_void(&self, word: &str) -> bool {
         let archived = archived_states(self.config.archived.as_deref());
@@ -432,51 +507,21 @@ impl Layout for Queries {
     }
 
     async fn add_counted(&self, row: &mut Row) -> Result<(), Error> {
+        self.add_bookings(&mut self.database.session().await?, row)
+            .await
+    }
+
+    async fn read_books(&self, rows: &mut [&mut Row]) -> Result<(), Error> {
         let mut session = self.database.session().await?;
-        row.is_remainder = true;
-        row.counted = match row.raw.payments.take() {
-            Some(prefetched) => prefetched,
-            None => self.reader().payments(&mut session, &row.id).await?,
-        };
-        let lists_none = self.config.payments.is_some() && row.counted.is_empty();
-        row.counted.extend(row.reference.clone());
-        if row.fence.is_none() {
-            return Ok(());
-        }
-        let events = self.tables.events(&mut session, &row.id).await?;
-        row.booked = standing_payments(&events)
-            .filter(|paid| paid.applied)
-            .map(|paid| paid.reference.clone())
-            .collect();
-        row.is_booking_gone = lists_none && !row.booked.is_empty();
-        row.counted.extend(row.booked.clone());
-        let was_never_booked = |id: &String| {
-            events
-                .iter()
-                .filter(|event| event.kind == EventKind::Paid)
-                .any(|event| event.reference == *id && !event.applied)
-        };
-        let returns: Vec<_> = events
-            .iter()
-            .filter(|event| event.kind == EventKind::Returned)
-            .filter(|event| !was_never_booked(&event.reference))
-            .collect();
-        if !returns.is_empty() {
-            // Statements that have run may have left the row closed.
-            let stored = self.tables.results(&mut session, &[&row.id]).await?;
-            let has_opened = row.owed
-                || (stored.values())
-                    .any(|result| result.state == RowState::Failed && !result.closed);
-            let undone = |event: &&Event| (event.reference.clone(), event.applied && has_opened);
-            row.returns = returns.iter().map(undone).collect();
-        }
-        // A payment has come after `on_failed`, and no `state` says who has closed the row.
-        let has_failed = events
-            .iter()
-            .any(|event| event.kind == EventKind::Failed && event.applied);
-        let may_hide = has_failed && !self.config.on_failed.is_empty();
-        if may_hide && !row.is_recognised && row.state == RowState::Other && row.status.is_none() {
-            row.state = RowState::Failed;
+        session.begin_snapshot().await?;
+        let ids: Vec<_> = rows.iter().map(|row| row.id.as_str()).collect();
+        let read = self.rows_with_books(&mut session, &ids).await;
+        for (row, mut again) in rows.iter_mut().zip(session.end(read).await?) {
+            // Without a result, only the checks before a charge set the hold.
+            if row.is_recognised || row.fence.is_none_or(|fence| fence.0 == 0) {
+                again.hold = again.hold.or(row.hold.take());
+            }
+            **row = again;
         }
         Ok(())
     }

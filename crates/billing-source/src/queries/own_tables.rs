@@ -61,6 +61,19 @@ pub struct OwnTables {
     source: Mutex<Option<String>>,
 }
 
+impl Event {
+    /// Returns the reference and the signed amount by which its statements have changed the row.
+    pub fn booking(&self) -> Option<(String, String)> {
+        let sign = match self.kind {
+            EventKind::Paid => "",
+            EventKind::Returned => "-",
+            EventKind::Failed => return None,
+        };
+        self.applied
+            .then(|| (self.reference.clone(), format!("{sign}{}", self.amount)))
+    }
+}
+
 impl OwnTables {
     /// Takes the tables' names, each as `NAME` or `SCHEMA.NAME`. `None` stands for the default
     /// name.

@@ -11,6 +11,7 @@ use super::template::{Template, Value};
 use crate::database::{Cells, Session, Sql};
 use crate::error::Error;
 use crate::row::{Row, RowState, Unit, filled, take};
+use crate::sums::RawSums;
 
 /// Copies of the query `payments` in one union. SQLite allows 500.
 const PAYMENT_QUERIES_MAX: usize = 50;
@@ -111,7 +112,7 @@ impl Reader<'_> {
             .rows(&query.bind_id(Some(id)))
             .await
             .map_err(|error| error.of("payments"))?;
-        Ok(rows.into_iter().flatten().flatten().collect())
+        Ok(references(rows))
     }
 
     /// Runs `payments` for each of these owed rows, with few round trips. Stores the references in
@@ -125,14 +126,34 @@ impl Reader<'_> {
             return Ok(());
         };
         let ids: Vec<_> = rows.iter().map(|row| self.usable_id(row)).collect();
-        let listed = match rows_by_id(session, query, &ids).await? {
-            Some(listed) => listed,
-            None => rows_by_union(session, query, &ids)
-                .await
-                .map_err(|error| error.of("payments"))?,
-        };
+        let listed = rows_for_each(session, "payments", query, &ids).await?;
         for (row, listed) in rows.iter_mut().zip(listed) {
-            row.raw.payments = Some(listed.into_iter().flatten().flatten().collect());
+            row.raw.payments = Some(references(listed));
+        }
+        Ok(())
+    }
+
+    /// Runs `total` and `payments` for each of these rows, and stores their cells in `raw`. Does
+    /// nothing if the file has no `total`.
+    pub async fn add_sums(&self, session: &mut Session<'_>, rows: &mut [Row]) -> Result<(), Error> {
+        let Some(total) = &self.statements.total else {
+            return Ok(());
+        };
+        let ids: Vec<_> = rows.iter().map(|row| self.usable_id(row)).collect();
+        let totals = rows_for_each(session, "total", total, &ids).await?;
+        let lines = match &self.statements.payments {
+            Some(query) => rows_for_each(session, "payments", query, &ids).await?,
+            None => vec![Vec::new(); ids.len()],
+        };
+        for ((row, totals), lines) in rows.iter_mut().zip(totals).zip(lines) {
+            row.raw.payments = Some(references(lines.clone()));
+            row.raw.sums = Some(RawSums {
+                unit: self.unit,
+                totals,
+                lines,
+                has_line_amounts: self.statements.has_line_amounts,
+                bookings: Vec::new(),
+            });
         }
         Ok(())
     }
@@ -232,6 +253,27 @@ fn set_state(row: &mut Row, exists: bool) {
             Some("paid") => RowState::Paid,
             Some(_) | None => RowState::Other,
         };
+    }
+}
+
+/// Returns the references in a result of the query `payments`.
+fn references(lines: Vec<Cells>) -> Vec<String> {
+    let first_cells = lines.into_iter().map(|cells| cells.into_iter().next());
+    first_cells.flatten().flatten().collect()
+}
+
+/// Returns the rows of the user's query `name` for each id, in the order of the ids.
+async fn rows_for_each(
+    session: &mut Session<'_>,
+    name: &str,
+    query: &Template,
+    ids: &[Option<&str>],
+) -> Result<Vec<Vec<Cells>>, Error> {
+    match rows_by_id(session, query, ids).await? {
+        Some(rows) => Ok(rows),
+        None => rows_by_union(session, query, ids)
+            .await
+            .map_err(|error| error.of(name)),
     }
 }
 

@@ -50,6 +50,7 @@ pub async fn statements(
     for (key, query) in [
         ("state", &statements.state),
         ("payments", &statements.payments),
+        ("total", &statements.total),
         (lock_key, &statements.find_row),
     ] {
         if let Some(query) = query {

@@ -17,6 +17,10 @@ const OWED_COLUMNS: [&str; 7] = [
     "payment_method",
 ];
 const STATE_COLUMNS: [&str; 2] = ["state", "reference"];
+const PAYMENT_COLUMNS: [&str; 2] = ["reference", "amount"];
+const TOTAL_COLUMNS: [&str; 2] = ["total", "paid"];
+/// The columns of those queries that hold money.
+const AMOUNT_COLUMNS: [&str; 3] = ["amount", "total", "paid"];
 pub const QUERY_VERBS: &[&str] = &["select", "with"];
 /// No statement with one of these verbs ends the transaction.
 const EVENT_VERBS: &[&str] = &[
@@ -55,8 +59,12 @@ pub struct Statements {
     pub origin: Option<Origin>,
     /// Returns state and reference as text.
     pub state: Option<Template>,
-    /// Returns references as text.
+    /// Returns the reference and the amount of each line as text.
     pub payments: Option<Template>,
+    /// The query `payments` has the column `amount`.
+    pub has_line_amounts: bool,
+    /// Returns total and paid as text.
+    pub total: Option<Template>,
     /// Finds the row to lock. `None`: neither the file nor `owed` says which one that is.
     pub find_row: Option<Template>,
     /// Finds the rows with an id in `origin`.
@@ -80,8 +88,10 @@ impl Statements {
         })?;
         let state = config.state.as_deref();
         let payments = config.payments.as_deref();
-        let state = text_query("state", state, &STATE_COLUMNS, session).await?;
-        let payments = text_query("payments", payments, &["reference"], session).await?;
+        let state = text_query("state", state, &STATE_COLUMNS, 1, session).await?;
+        let payments = text_query("payments", payments, &PAYMENT_COLUMNS, 1, session).await?;
+        let total = config.total.as_deref();
+        let total = text_query("total", total, &TOTAL_COLUMNS, 2, session).await?;
         let find_in_origin = match &id.origin {
             Some(origin) => find_in(origin, session).await?,
             None => None,
@@ -104,8 +114,10 @@ impl Statements {
             id_type,
             origin: id.origin.clone(),
             owed,
-            state,
-            payments,
+            state: state.map(|(query, _)| query),
+            has_line_amounts: matches!(payments, Some((_, 2))),
+            payments: payments.map(|(query, _)| query),
+            total: total.map(|(query, _)| query),
             find_row,
             find_in_origin,
             on_event: [
@@ -141,6 +153,7 @@ impl Statements {
         let queries = [
             &mut self.state,
             &mut self.payments,
+            &mut self.total,
             &mut self.find_row,
             &mut self.find_in_origin,
         ];
@@ -418,31 +431,38 @@ fn invoice_columns(columns: &[ResultColumn], dialect: Dialect) -> Result<Invoice
     })
 }
 
-/// A query by id that returns `names` as text. Only the first of them is required.
+/// Builds a query by id that returns `names` as text, and says how many of them the user's query has.
+/// The first `required_count` are required.
 async fn text_query(
     name: &str,
     text: Option<&str>,
     names: &[&str],
+    required_count: usize,
     session: &mut Session<'_>,
-) -> Result<Option<Template>, Error> {
+) -> Result<Option<(Template, usize)>, Error> {
     let Some(text) = text else {
         return Ok(None);
     };
     let dialect = session.dialect();
     let query = by_id(name, text, dialect)?;
     let columns = result_columns(name, &query, names, session).await?;
-    required(name, &columns, names[0])?;
+    for column in &names[..required_count] {
+        required(name, &columns, column)?;
+    }
+    let cell = |column: &ResultColumn| format!("s.{}", dialect.quoted(&column.name));
     let cells = names
         .iter()
         .map(|name| match find(&columns, name) {
-            Some(column) => dialect.text(&format!("s.{}", dialect.quoted(&column.name))),
+            Some(column) if AMOUNT_COLUMNS.contains(name) => {
+                dialect.amount_text(&cell(column), &column.sql_type)
+            }
+            Some(column) => dialect.text(&cell(column)),
             None => dialect.text("NULL"),
         })
         .collect::<Vec<_>>()
         .join(", ");
-    Ok(Some(
-        query.wrapped(&format!("SELECT {cells} FROM ("), ") AS s"),
-    ))
+    let query = query.wrapped(&format!("SELECT {cells} FROM ("), ") AS s");
+    Ok(Some((query, columns.len())))
 }
 
 /// Returns the query that finds a row by its id in `origin`. `None`: the database has named a

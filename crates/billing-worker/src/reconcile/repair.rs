@@ -166,7 +166,7 @@ impl Repairer<'_> {
         let Some(source) = self.source.filter(|_| self.judge.has_balances()) else {
             return Ok(());
         };
-        rows::report(self.client, source, self.judge.live, &[self.id.as_str()]).await
+        rows::report(self.client, source, self.gate, &[self.id.as_str()]).await
     }
 
     /// Submits the invoice from its row, so that the payment has something to pay. False: no row of

@@ -26,7 +26,7 @@ const POLL_EVERY: Duration = Duration::from_millis(500);
 
 /// Returns the differences between the ledger and the database, and changes neither. Compares the
 /// invoices in `paid`, the PENDING and FAILED ones, all due rows, and all rows that a worker has
-/// marked as paid. Workers get `wait` to write the results that are missing.
+/// marked as paid or that other money has paid lately. Workers get `wait` to write the results that are missing.
 pub async fn compare_rows(
     (client, gate, source): (&Client, &Gate, &Source),
     paid: BTreeSet<String>,
@@ -34,7 +34,7 @@ pub async fn compare_rows(
     steps: &Steps,
 ) -> Result<Vec<Finding>> {
     steps.begin("comparing rows", None);
-    let mut rows = RowPlanner::new(client, source, gate.is_live());
+    let mut rows = RowPlanner::new(client, source, gate);
     rows.setup.may_change_ledger = false;
     let folder = std::env::temp_dir();
     let mut differing = paid;
@@ -57,6 +57,12 @@ pub async fn compare_rows(
     }
     for status in [InvoiceStatus::Pending, InvoiceStatus::Failed] {
         let mut pages = pin!(rows.plan_listed(status));
+        while let Some(plans) = pages.try_next().await? {
+            note(plans);
+        }
+    }
+    if source.config().has_total() {
+        let mut pages = pin!(rows.plan_paid_by_other_money());
         while let Some(plans) = pages.try_next().await? {
             note(plans);
         }
@@ -86,7 +92,7 @@ pub async fn recheck_row(
     (client, gate, source): (&Client, &Gate, &Source),
     id: &InvoiceId,
 ) -> Result<Vec<Finding>> {
-    let mut rows = RowPlanner::new(client, source, gate.is_live());
+    let mut rows = RowPlanner::new(client, source, gate);
     rows.setup.may_change_ledger = false;
     let plans = rows.plan_ids(&[id.to_string()]).await?;
     findings(client, gate, &plans).await
@@ -123,18 +129,18 @@ fn lost_booking(RowPlan { ledger, row, .. }: &RowPlan) -> Option<&str> {
     (!is_known).then_some(reference)
 }
 
-/// Brings the ledger in step with the rows of the findings `NotBooked` and `RowLost`: the rows that
-/// are gone, or lack their payment. No worker looks at the closed rows of paid invoices again, and
+/// Brings the ledger in step with the rows of the findings `NotBooked`, `RowLost` and
+/// `OtherAmount`: the rows that are gone, lack their payment, or have other sums. No worker looks at the closed rows of paid invoices again, and
 /// a restore of the database may have undone the booking.
 pub async fn fix_rows(
     (client, gate, source): (&Client, &Gate, &Source),
     findings: &[Finding],
 ) -> Result<()> {
-    let mut rows = RowPlanner::new(client, source, gate.is_live());
+    let mut rows = RowPlanner::new(client, source, gate);
     rows.setup.was_written = true;
     let ids: Vec<_> = findings
         .iter()
-        .filter(|finding| matches!(finding.kind, NotBooked | RowLost))
+        .filter(|finding| matches!(finding.kind, NotBooked | RowLost | OtherAmount))
         .filter_map(|finding| Some(finding.invoice_id.as_ref()?.as_str()))
         .collect();
     for ids in ids.chunks(BATCH_ROWS) {
@@ -160,7 +166,7 @@ pub async fn submit_lost_failures(
                     .fence
                     .is_some_and(|fence| fence.0 > restore.backup_token)
         });
-        let mut plans = RowPlanner::new(client, source, false)
+        let mut plans = RowPlanner::without_books(client, source)
             .plan_rows(lost)
             .await?;
         plans.retain(|planned| planned.step == RowStep::Ask(RowQuestion::FailedElsewhere));
@@ -193,6 +199,15 @@ fn finding(planned: &RowPlan, gate: &Gate) -> Option<Finding> {
         // `on_paid` runs only once for a payment.
         RowStep::Book if is_paid && references.iter().any(|id| row.returns.contains_key(id)) => {
             let detail = "a returned payment counts again, but the row is open".to_owned();
+            return found(NotBooked, detail, OperatorStep::BookPayment);
+        }
+        RowStep::Book
+            if is_paid
+                && references
+                    .iter()
+                    .any(|id| row.handled.contains(id) && !row.booked.contains(id)) =>
+        {
+            let detail = "the row was closed when its payment came, and is open again".to_owned();
             return found(NotBooked, detail, OperatorStep::BookPayment);
         }
         RowStep::Book if is_paid => {
@@ -238,6 +253,7 @@ fn finding(planned: &RowPlan, gate: &Gate) -> Option<Finding> {
             }
             return Some(finding);
         }
+        RowQuestion::SumsChanged => (OtherAmount, OperatorStep::Fix),
         RowQuestion::LossNotInRow => (BookedOnly, OperatorStep::ReopenRow),
         RowQuestion::CorrectionNotInRow(..) => {
             let facts = &invoice?.facts;

@@ -35,6 +35,15 @@ pub struct StatedInvoice {
     pub had_failed: bool,
 }
 
+/// The payments that a row lacks, in minor units.
+#[derive(Clone, Copy, Default)]
+pub struct Unbooked {
+    /// billingd's own.
+    pub ours: u64,
+    /// The transfers that a person has recorded.
+    pub typed: u64,
+}
+
 impl InLedger {
     /// Classifies an invoice by whether its debt is stated, is still to be stated, or is missing or
     /// unreadable. Drops the list of payments of a node of the first release, which is incomplete.
@@ -84,6 +93,40 @@ impl InLedger {
 impl StatedInvoice {
     pub fn has_status(&self, status: InvoiceStatus) -> bool {
         self.facts.status == Some(status)
+    }
+
+    /// Whether it is PAID or CANCELLED.
+    pub fn is_settled(&self) -> bool {
+        self.has_status(InvoiceStatus::Paid) || self.has_status(InvoiceStatus::Cancelled)
+    }
+
+    /// Whether a row with a total may still give it another customer or currency.
+    pub fn is_freely_corrected(&self) -> bool {
+        let is_paid =
+            self.has_status(InvoiceStatus::Paid) || self.has_status(InvoiceStatus::Review);
+        !is_paid && !self.has_attempt_or_entry()
+    }
+
+    /// Returns the money that the row lacks, and that `on_paid` could still book.
+    pub fn unbooked_in(&self, row: &Row) -> Unbooked {
+        let mut unbooked = Unbooked::default();
+        for payment in self.bookings() {
+            let id = &payment.reference;
+            if row.counted.contains(id) || row.handled.contains(id) {
+                continue;
+            }
+            let lost = self
+                .facts
+                .entry(id)
+                .map_or(0, |entry| self.taken_from(entry, EntryKind::Dispute));
+            let kept = payment.amount.saturating_sub(lost.unsigned_abs());
+            match payment.made_by {
+                MadeBy::Billingd => unbooked.ours += kept,
+                MadeBy::Operator => unbooked.typed += kept,
+                MadeBy::OtherProgram => {}
+            }
+        }
+        unbooked
     }
 
     /// Returns the name of the source that owns the invoice. Empty unless a source is the owner.
@@ -172,7 +215,7 @@ impl StatedInvoice {
         self.has_status(InvoiceStatus::Paid)
             && facts.journal.is_some()
             && !facts.is_void_row_decided()
-            && facts.sums().paid > facts.sums().refunded
+            && facts.sums().paid > facts.sums().refunded + facts.other_money()
     }
 
     /// Whether a bank has taken money back, or an operator has struck a payment.

@@ -117,6 +117,8 @@ pub(crate) struct Source {
     health: Arc<Health>,
     /// The worker has changed an invoice, which may be due now or have an object to close.
     has_changed: AtomicBool,
+    /// At the last scan, the cluster knew rows with a total.
+    takes_totals: AtomicBool,
 }
 
 impl Source {
@@ -155,6 +157,7 @@ impl Source {
             state_file: std::path::absolute(options.state_file)?,
             health,
             has_changed: AtomicBool::new(false),
+            takes_totals: AtomicBool::new(false),
         };
         source.log_missing_indexes().await;
         source.confirm(options.confirm).await?;
@@ -431,7 +434,7 @@ impl Source {
 
     /// Returns a planner with this worker's settings.
     fn rows(&self) -> RowPlanner<'_> {
-        let mut rows = RowPlanner::new(&self.client, &self.database, self.gate.is_live());
+        let mut rows = RowPlanner::new(&self.client, &self.database, &self.gate);
         rows.setup.trust_row_ids = self.trust_row_ids;
         rows.is_worker = true;
         rows

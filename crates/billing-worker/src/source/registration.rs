@@ -115,7 +115,7 @@ async fn hides_invoices(client: &Client, source: &Source) -> Result<bool, Source
         ledger.stated().is_some_and(is_open) && !row.owed && !has_ended
     };
     for status in UNFINISHED {
-        let mut pages = pin!(RowPlanner::new(client, source, false).plan_listed(status));
+        let mut pages = pin!(RowPlanner::without_books(client, source).plan_listed(status));
         while let Some(plans) = pages.try_next().await? {
             if plans.iter().any(is_hidden) {
                 return Ok(true);

@@ -17,7 +17,7 @@ use billing_gate::{Payer, PayerChoice, RowPayers};
 use billing_source::{Error, Row, RowState};
 use futures::future::BoxFuture;
 
-use super::plan::{RowQuestion, RowStep};
+use super::plan::{RowQuestion, RowStep, follows_readings};
 use super::rows::RowPlan;
 use super::void_rows::{VoidRow, VoidRowFinder, question_about};
 use super::{FAILED_PAUSE, Source};
@@ -53,6 +53,10 @@ pub struct RowCheck {
 impl ChargeCheck for RowCheck {
     fn source_name(&self) -> &str {
         self.source.database.source_name()
+    }
+
+    fn compares_books(&self) -> bool {
+        self.source.takes_totals.load(Ordering::Relaxed)
     }
 
     fn check<'a>(&'a self, bill: &'a Bill, lease: &'a LeaseGuard) -> BoxFuture<'a, Choice> {
@@ -150,6 +154,8 @@ impl RowCheck {
         rows.setup.may_change_ledger = !is_barred;
         let mut plans = rows.plan_rows(vec![row]).await?;
         let planned = &mut plans[0];
+        let has_readings =
+            (planned.ledger.stated()).is_some_and(|invoice| follows_readings(&rows.setup, invoice));
         match &planned.step {
             RowStep::Charge(_) if is_barred => return Ok(Some(self.payer(&planned.row, bill))),
             RowStep::Charge(_) => return self.charge_unless_copy(planned, bill, lease).await,
@@ -165,6 +171,16 @@ impl RowCheck {
             // The debt is still owed, so an open attempt is not cancelled. If its charge of 80 won
             // against the cancellation, the ledger would ask for a refund of 80.
             RowStep::Wait if attempt.is_some() => return withheld,
+            RowStep::Wait if has_readings && planned.row.due_later => {
+                return self
+                    .try_later(lease, "its row is not due yet", UNCHECKED_FOR)
+                    .await;
+            }
+            // The report that ends the difference also ends this wait.
+            RowStep::Wait if has_readings => {
+                let why = "its row is not known to ask for exactly the amount due";
+                return self.try_later(lease, why, HOLD_FOR).await;
+            }
             RowStep::Wait => planned.step = RowStep::Cancel,
             RowStep::Report(_) | RowStep::Cancel => {}
         }
@@ -230,7 +246,7 @@ impl RowCheck {
                 return Ok(None);
             }
         }
-        if let Some(question) = void_rows.iter().find_map(VoidRow::question_about_strike) {
+        if let Some(question) = void_rows.iter().find_map(VoidRow::question_about_money) {
             return self.hold(lease, &question).await;
         }
         let Some(void) = void_rows.iter().find(|void| void.is_running) else {

@@ -6,21 +6,26 @@ use std::collections::BTreeMap;
 use billing_client::v1;
 use billing_client::{Client, Failure, Rejection};
 use billing_core::ledger::ROW_CLOSED;
-use billing_core::release::{BALANCES, DEBTS};
+use billing_core::release::{BALANCES, DEBTS, TOTALS};
 use billing_core::{InvoiceId, InvoiceStatus};
 use billing_explain::facts::InvoiceFacts;
+use billing_gate::{BooksError, Gate};
 use billing_source::{BATCH_ROWS, Row, Source};
 use futures::{Stream, StreamExt, TryStreamExt};
 use ring::digest::{SHA256, digest};
 
 use super::error::SourceError;
-use super::ledger::InLedger;
-use super::plan::{PlanSetup, RowQuestion, RowStep, open_row_report, plan};
+use super::ledger::{InLedger, StatedInvoice};
+use super::plan::{PlanSetup, RowQuestion, RowStep, follows_readings, open_row_report, plan};
 use super::released;
 use crate::admission::barred;
 
 /// One step may lead to another, as a report leads to a requeue. The next scan takes further ones.
 const STEPS_MAX: usize = 2;
+
+/// For this long `reconcile` reads the total of a finished invoice again. A transfer may follow our
+/// charge.
+const READ_AGAIN_FOR_MS: u64 = 90 * 24 * 60 * 60 * 1_000;
 
 /// The statuses of the invoices whose rows each scan reads. PROCESSING and CHARGING are left out,
 /// because the holder of the lease reads the row itself.
@@ -37,6 +42,8 @@ pub(super) const UNFINISHED: [InvoiceStatus; 5] = [
 pub struct RowPlanner<'a> {
     client: &'a Client,
     database: &'a Source,
+    /// Tells which PaymentIntent a listed charge belongs to. `None`: the caller reads no totals.
+    gate: Option<&'a Gate>,
     pub setup: PlanSetup<'a>,
     /// The caller is a worker, and not `reconcile`. Only a worker requeues invoices, and only a
     /// worker changes nothing while the cluster forbids charges, as after a restore.
@@ -99,15 +106,15 @@ pub async fn submit(
 }
 
 /// Reads the rows with these ids, and submits, corrects, closes or cancels their invoices to match,
-/// also while charges are not allowed. Writes no row. `live`: the provider account has real money.
+/// also while charges are not allowed. Writes no row.
 pub async fn report(
     client: &Client,
     database: &Source,
-    live: bool,
+    gate: &Gate,
     ids: &[&str],
 ) -> anyhow::Result<()> {
     for ids in ids.chunks(BATCH_ROWS) {
-        RowPlanner::new(client, database, live).follow(ids).await?;
+        RowPlanner::new(client, database, gate).follow(ids).await?;
     }
     Ok(())
 }
@@ -127,22 +134,39 @@ fn in_ledger(message: v1::InvoiceBalance) -> (String, InLedger) {
     (id, ledger)
 }
 
+/// Whether the invoice is finished, and its journal has not grown for [`READ_AGAIN_FOR_MS`].
+pub fn is_history(invoice: &StatedInvoice, now_ms: u64) -> bool {
+    let changed_at = invoice.facts.books().and_then(|books| books.changed_at);
+    let is_old = changed_at.is_some_and(|at| now_ms.saturating_sub(at.0) > READ_AGAIN_FOR_MS);
+    invoice.is_settled() && is_old && invoice.facts.named_step.is_none()
+}
+
 impl<'a> RowPlanner<'a> {
-    /// Returns a planner that may change the ledger. `live`: the provider account has real money.
-    pub fn new(client: &'a Client, database: &'a Source, live: bool) -> Self {
+    /// Returns a planner that may change the ledger.
+    pub fn new(client: &'a Client, database: &'a Source, gate: &'a Gate) -> Self {
+        let mut planner = Self::without_books(client, database);
+        planner.gate = Some(gate);
+        planner.setup.live = gate.is_live();
+        planner.setup.compares_books = true;
+        planner
+    }
+
+    /// Returns a planner that reads no totals, for a caller that only looks at rows.
+    pub fn without_books(client: &'a Client, database: &'a Source) -> Self {
         let setup = PlanSetup {
             name: database.source_name(),
             former_name: database.config().former_name(),
             lists_payments: database.config().lists_payments(),
             marks_failures: database.marks_failures(),
             accepted_rises: database.accepted_rises(),
-            live,
+            has_total: database.config().has_total(),
             may_change_ledger: true,
             ..PlanSetup::default()
         };
         RowPlanner {
             client,
             database,
+            gate: None,
             setup,
             is_worker: false,
         }
@@ -167,19 +191,13 @@ impl<'a> RowPlanner<'a> {
         if rows.iter().any(|row| needs(row) == DEBTS) {
             release = self.client.ledger(false).await?.release;
         }
-        let (mut rows, unusable): (Vec<_>, Vec<_>) =
+        let (rows, unusable): (Vec<_>, Vec<_>) =
             rows.into_iter().partition(|row| needs(row) <= release);
         let ids: Vec<_> = rows.iter().map(|row| &*row.id).collect();
         let ledgers = self.read_ledger(&ids).await?;
-        let mut plans = Vec::new();
-        let mut new = Vec::new();
-        for (ledger, row) in ledgers.iter().zip(&mut rows) {
-            new.extend((row.owed && ledger.stated().is_none()).then_some(row));
-        }
-        self.database.prefetch_payments(new).await?;
-        for (ledger, row) in ledgers.into_iter().zip(rows) {
-            plans.push(self.plan_one(ledger, row).await?);
-        }
+        let mut plans = self
+            .plan_pairs(ledgers.into_iter().zip(rows).collect())
+            .await?;
         for mut row in unusable {
             row.debt = row
                 .debt
@@ -203,12 +221,61 @@ impl<'a> RowPlanner<'a> {
         self,
         status: InvoiceStatus,
     ) -> impl Stream<Item = Result<Vec<RowPlan>, SourceError>> + Send + 'a {
+        self.plan_listed_if(status, |_| true)
+    }
+
+    /// Yields the plans of the PAID invoices that have only other money, and are no history yet. The
+    /// table of results does not mark their rows as paid.
+    pub fn plan_paid_by_other_money(
+        self,
+    ) -> impl Stream<Item = Result<Vec<RowPlan>, SourceError>> + Send + 'a {
+        let now_ms = self.client.env().clock.wall_ms();
+        self.plan_listed_if(InvoiceStatus::Paid, move |ledger| {
+            ledger.stated().is_some_and(|invoice| {
+                invoice.facts.payments.is_empty() && !is_history(invoice, now_ms)
+            })
+        })
+    }
+
+    /// Returns the ids of this source's finished invoices that follow readings, and need a person for
+    /// this reason. No other list of a scan has them once their rows are closed.
+    pub async fn finished_in_question(
+        &self,
+        reason: v1::PersonReason,
+    ) -> Result<Vec<String>, SourceError> {
+        let mut request = v1::ListCollectionRequest::default();
+        request.set_reason(reason);
+        request.page_size = BATCH_ROWS as u32;
+        let mut ids = Vec::new();
+        loop {
+            let page = self.client.list_collection(request.clone()).await?;
+            for (id, ledger) in page.invoices.into_iter().map(in_ledger) {
+                let is_followed = |invoice: &StatedInvoice| {
+                    invoice.is_settled()
+                        && invoice.source_name() == self.setup.name
+                        && follows_readings(&self.setup, invoice)
+                };
+                ids.extend(ledger.stated().is_some_and(is_followed).then_some(id));
+            }
+            if page.next_page_token.is_empty() {
+                return Ok(ids);
+            }
+            request.page_token = page.next_page_token;
+        }
+    }
+
+    fn plan_listed_if(
+        self,
+        status: InvoiceStatus,
+        is_wanted: impl Fn(&InLedger) -> bool + Send + 'a,
+    ) -> impl Stream<Item = Result<Vec<RowPlan>, SourceError>> + Send + 'a {
         let mut request = v1::ListBalancesRequest::default();
         let list = request.list.get_or_insert_default();
         list.set_status(status.into());
         list.page_size = BATCH_ROWS as u32;
         let invoices = self.client.balances(request).map_ok(in_ledger);
         invoices
+            .try_filter(move |(_, ledger)| std::future::ready(is_wanted(ledger)))
             .try_chunks(BATCH_ROWS)
             .then(move |page| async move {
                 let page = page.map_err(|error| error.1)?;
@@ -231,12 +298,71 @@ impl<'a> RowPlanner<'a> {
             .into_iter()
             .map(|row| (row.id.clone(), row))
             .collect();
+        let pair = |(id, ledger): (String, InLedger)| {
+            (
+                ledger,
+                rows.remove(&id).unwrap_or_else(|| Row::missing(&id)),
+            )
+        };
+        self.plan_pairs(invoices.into_iter().map(pair).collect())
+            .await
+    }
+
+    /// Returns the plan for each invoice and its row. Reads the books of those rows that need them.
+    async fn plan_pairs(
+        &self,
+        mut pairs: Vec<(InLedger, Row)>,
+    ) -> Result<Vec<RowPlan>, SourceError> {
+        let is_new =
+            |(ledger, row): &(InLedger, Row)| row.owed && matches!(ledger, InLedger::Nothing);
+        let submits_totals = self.setup.has_total
+            && pairs.iter().any(is_new)
+            && self.client.ledger(false).await?.release >= TOTALS;
+        let now_ms = self.client.env().clock.wall_ms();
+        let reads_books = |pair: &(InLedger, Row)| {
+            let is_followed = |invoice| {
+                follows_readings(&self.setup, invoice)
+                    && (pair.1.owed || !is_history(invoice, now_ms))
+            };
+            let can_read = pair.1.debt.is_ok() && submits_totals;
+            self.setup.compares_books
+                && (pair.0.stated().is_some_and(is_followed) || (is_new(pair) && can_read))
+        };
+        let has_books: Vec<_> = pairs.iter().map(reads_books).collect();
+        let mut with_books = Vec::new();
+        let mut new = Vec::new();
+        for ((ledger, row), has_books) in pairs.iter_mut().zip(&has_books) {
+            if *has_books {
+                with_books.push(row);
+            } else if row.owed && ledger.stated().is_none() {
+                new.push(row);
+            }
+        }
+        self.database.read_books(with_books).await?;
+        self.database.prefetch_payments(new).await?;
         let mut plans = Vec::new();
-        for (id, ledger) in invoices {
-            let row = rows.remove(&id).unwrap_or_else(|| Row::missing(&id));
-            plans.push(self.plan_one(ledger, row).await?);
+        for ((ledger, row), has_books) in pairs.into_iter().zip(has_books) {
+            let mut planner = *self;
+            planner.setup.compares_books = has_books;
+            plans.push(planner.plan_one(ledger, row).await?);
         }
         Ok(plans)
+    }
+
+    /// Lets the row list each charge under the id of its PaymentIntent, as the ledger does.
+    async fn rename_charges(&self, ledger: &InLedger, row: &mut Row) -> Result<(), BooksError> {
+        let Some(gate) = self.gate else {
+            return Ok(());
+        };
+        for listed in row.counted.clone() {
+            let is_known = ledger
+                .stated()
+                .is_some_and(|invoice| invoice.knows_payment(&listed));
+            if !is_known && let Some(object) = gate.object_of_charge(&listed).await? {
+                row.rename_payment(&listed, object.as_str());
+            }
+        }
+        Ok(())
     }
 
     /// Returns the plan for one row. Reads those further facts from the ledger and the database
@@ -265,6 +391,16 @@ impl<'a> RowPlanner<'a> {
             self.setup.has_former_rows = sources
                 .iter()
                 .any(|known| known.name == former && known.identity == own);
+        }
+        if self.setup.compares_books {
+            let step = match self.rename_charges(&ledger, &mut row).await {
+                Ok(()) => plan(&self.setup, &ledger, &row),
+                Err(error) => {
+                    tracing::warn!(invoice = row.id, %error, "cannot look up a charge that the row lists");
+                    RowStep::Wait
+                }
+            };
+            return Ok(RowPlan { ledger, row, step });
         }
         // The row's list of payments costs further queries, so it is read only where it can change
         // the step. That includes each new row: its 50 may count a deposit of 30, which would later

@@ -3,10 +3,13 @@
 //! the row of each unfinished invoice, because a row that has closed is not among the due ones.
 
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use billing_client::v1::PersonReason;
 use billing_core::InvoiceStatus;
 use billing_core::money::grouped;
+use billing_core::release::TOTALS;
 use billing_core::rule;
 use billing_env::MonoTime;
 use billing_source::{BATCH_ROWS, RowState};
@@ -90,8 +93,9 @@ impl Source {
     ///
     /// 1. Registers the source's name in the ledger again, and creates billingd's own tables again
     ///    if a restore of the database has removed them.
-    /// 2. Tells the ledger about the changed rows of unfinished invoices.
-    /// 3. Submits the new due rows. It cancels a row that may repeat a paid one which the database
+    /// 2. Tells the ledger about the changed rows of unfinished invoices, and of finished ones that
+    ///    need a person.
+    /// 3. Submits the new due rows, and with the query `total` also the later ones. It cancels a row that may repeat a paid one which the database
     ///    has lost, and checks each due row whose invoice is PAID or CANCELLED.
     /// 4. Lets the write-back try its unwritten rows again.
     ///
@@ -108,6 +112,8 @@ impl Source {
         let clock = &self.client.env().clock;
         let began = clock.monotonic();
         self.check_admitted().await?;
+        let takes_totals = self.client.ledger(false).await?.release >= TOTALS;
+        self.takes_totals.store(takes_totals, Ordering::Relaxed);
         // At each scan, because a restore of the ledger may have lost the registration.
         let before = write_back.state().borrow().registered.clone();
         let now = register(&self.client, &self.database, &self.state_file, &before).await?;
@@ -139,7 +145,25 @@ impl Source {
                 breaks.after(rows).await;
             }
         }
-        let mut batches = self.database.due_rows(self.state_folder()).await?;
+        let reasons = [PersonReason::Question, PersonReason::ReconcileFinding];
+        for reason in reasons.into_iter().filter(|_| takes_totals) {
+            for ids in reader
+                .finished_in_question(reason)
+                .await?
+                .chunks(BATCH_ROWS)
+            {
+                self.act(reader.plan_ids(ids).await?, write_back).await?;
+                breaks.after(ids.len()).await;
+            }
+        }
+        // A trial with `--limit` leaves the later rows out of the ledger.
+        let submits_early =
+            takes_totals && self.database.config().has_total() && self.options.limit.is_none();
+        let mut batches = if submits_early {
+            self.database.owed_rows(self.state_folder()).await?
+        } else {
+            self.database.due_rows(self.state_folder()).await?
+        };
         // After the rows, so that it knows of every restore that they show.
         let mut lost = LostPayments::read(self, write_back.state()).await?;
         let mut read = 0;

@@ -16,10 +16,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::{Failure, Rejection, v1};
-use billing_core::Bill;
+use billing_core::{Bill, Money};
 use billing_env::MonoTime;
 use billing_explain::facts::{EntryFacts, InvoiceFacts};
-use billing_source::RowState;
+use billing_source::{Row, RowState};
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 
@@ -58,13 +58,22 @@ pub struct VoidRow {
     /// A payment or transfer that an operator has struck. The ledger no longer counts it, but the
     /// customer may have paid it.
     struck_payment: Option<String>,
+    /// What the row still counts as paid, if the ledger has only other money for it.
+    other_money: Option<Money>,
+    /// A worker has booked a payment that the query `payments` no longer lists.
+    is_booking_gone: bool,
 }
 
 impl VoidRow {
-    /// Returns the question that holds a copy back until an operator undoes the strike.
-    pub fn question_about_strike(&self) -> Option<RowQuestion> {
-        let payment = self.struck_payment.clone()?;
-        Some(RowQuestion::MayReplaceStruck(self.id.clone(), payment))
+    /// Returns the question that holds a copy back for money that the ledger cannot move: a struck
+    /// payment, or the row's other money.
+    pub fn question_about_money(&self) -> Option<RowQuestion> {
+        let id = self.id.clone();
+        match (self.struck_payment.clone(), self.other_money) {
+            (Some(payment), _) => Some(RowQuestion::MayReplaceStruck(id, payment)),
+            (None, Some(money)) => Some(RowQuestion::MayReplaceOtherMoney(id, money)),
+            (None, None) => None,
+        }
     }
 }
 
@@ -148,14 +157,14 @@ pub async fn question_about(
     for row in closed.iter().filter(|row| !row.is_running) {
         if let Some(sign) = &row.sign {
             let question = RowQuestion::MayBeVoid(row.id.clone(), sign.clone());
-            return Ok(Some(row.question_about_strike().unwrap_or(question)));
+            return Ok(Some(row.question_about_money().unwrap_or(question)));
         }
     }
     let Some(id) = lookalike(source, closed, copy).await? else {
         return Ok(None);
     };
     let row = closed.iter().find(|row| row.id == id);
-    let about_strike = row.and_then(VoidRow::question_about_strike);
+    let about_strike = row.and_then(VoidRow::question_about_money);
     Ok(Some(about_strike.unwrap_or(RowQuestion::LooksLike(id))))
 }
 
@@ -165,36 +174,37 @@ pub async fn question_about(
 /// to the ledger after its twin was paid. So the table must also have dropped the closed row's
 /// payment, as an application does when it voids an invoice.
 ///
-/// A query `payments` need not list billingd's own payments. So the row must also have the amount
-/// and the stated due date of `copy`, and have been paid before the ledger heard of `copy`.
+/// A query `payments` need not list billingd's own payments. So the row must have been paid before
+/// the ledger heard of `copy`. Unless `on_paid` inserts each payment, the row must also have the
+/// amount and the stated due date of `copy`.
 async fn lookalike(
     source: &Source,
     closed: &[VoidRow],
     copy: &StatedInvoice,
 ) -> Result<Option<String>> {
     let terms = |bill: &Bill| (bill.amount, bill.currency, bill.due_at);
+    let is_twin = |row: &VoidRow| {
+        copy.due_s.is_some() && row.bill.as_ref().map(terms) == Some(terms(&copy.bill))
+    };
+    let lists_bookings = source.database.config().lists_bookings();
     let ids: Vec<_> = closed
         .iter()
-        .filter(|row| !row.is_running && row.bill.as_ref().map(terms) == Some(terms(&copy.bill)))
+        .filter(|row| !row.is_running && row.is_booking_gone && (lists_bookings || is_twin(row)))
         .map(|row| row.id.as_str())
         .collect();
-    if copy.due_s.is_none() || ids.is_empty() {
+    if ids.is_empty() {
         return Ok(None);
     }
     let of_copy = history(source, copy.bill.invoice.as_str()).await?;
     let Some(heard) = of_copy.first().map(|record| record.index) else {
         return Ok(None);
     };
-    for mut row in source.database.rows(&ids).await? {
-        source.database.add_counted(&mut row).await?;
-        if row.owed || !row.is_booking_gone {
-            continue;
-        }
-        let of_row = history(source, &row.id).await?;
+    for id in ids {
+        let of_row = history(source, id).await?;
         let is_earlier_payment =
             |record: &v1::AuditRecord| is_payment(record) && record.index < heard;
         if of_row.iter().any(is_earlier_payment) {
-            return Ok(Some(row.id));
+            return Ok(Some(id.to_owned()));
         }
     }
     Ok(None)
@@ -252,6 +262,19 @@ async fn void_rows_among(
     }
     recent.retain(|(_, facts)| rows.iter().any(|row| row.id == facts.invoice_id()));
     let closed: Vec<_> = recent.iter().map(|(_, facts)| facts.invoice_id()).collect();
+    // Only a row that may be void is worth the further queries.
+    let needs_books = |row: &&mut Row| {
+        let has_other_money = |(_, facts): &(u64, &InvoiceFacts)| {
+            facts.invoice_id() == row.id && facts.other_money() > 0
+        };
+        let may_lose_booking =
+            !database.config().tells_void_rows() && database.config().lists_payments();
+        may_lose_booking || (row.is_voided && recent.iter().any(has_other_money))
+    };
+    database
+        .read_books(rows.iter_mut().filter(needs_books).collect())
+        .await?;
+    let row_of = |facts: &InvoiceFacts| rows.iter().find(|row| row.id == facts.invoice_id());
     let signs = database.void_signs(&closed, copy.invoice_id()).await?;
     let void_row = |(money_at_ms, facts): (u64, &InvoiceFacts)| VoidRow {
         id: facts.invoice_id().to_owned(),
@@ -263,8 +286,18 @@ async fn void_rows_among(
         struck_payment: struck_payments(facts, source.gate.is_live())
             .next()
             .map(|payment| payment.id.to_string()),
+        other_money: row_of(facts).and_then(|row| other_money(facts, row)),
+        is_booking_gone: row_of(facts).is_some_and(|row| row.is_booking_gone),
     };
     Ok(recent.into_iter().map(void_row).collect())
+}
+
+/// Returns the other money that a void row still has. The application may have moved it to the copy.
+fn other_money(facts: &InvoiceFacts, row: &Row) -> Option<Money> {
+    let currency = facts.currency?;
+    let sums = row.sums(currency).ok()??;
+    let minor = sums.paid.min(facts.other_money());
+    (row.is_voided && minor > 0).then(|| Money::new(minor, currency))
 }
 
 /// Returns the Unix time in milliseconds from which a payment is recent for this copy.
@@ -284,12 +317,17 @@ fn money_time(facts: &InvoiceFacts, live: bool) -> Option<u64> {
     let times = kept
         .chain(struck_payments(facts, live))
         .filter_map(|receipt| Some(receipt.at?.0));
+    let books = facts.books().filter(|_| facts.other_money() > 0);
+    let times = times.chain(books.and_then(|books| Some(books.changed_at?.0)));
     times.chain(is_running(facts).then_some(u64::MAX)).max()
 }
 
 /// Returns the customer's payments and transfers that would pay the invoice if an operator had not
-/// struck them. A program's strike does not count: that is how earlier releases record a dispute.
+/// struck them, here or on the invoice that has shared them. A program's strike does not count: that
+/// is how earlier releases record a dispute.
 fn struck_payments(facts: &InvoiceFacts, live: bool) -> impl Iterator<Item = &EntryFacts> {
+    let shares = (facts.entries.iter())
+        .filter(|entry| entry.split_from.is_some() && entry.void_reason == v1::VoidReason::Struck);
     (facts.journal.iter())
         .flat_map(|journal| &journal.undoable)
         .filter(|action| action.kind == v1::ActionKind::Strike)
@@ -298,6 +336,7 @@ fn struck_payments(facts: &InvoiceFacts, live: bool) -> impl Iterator<Item = &En
             let is_struck = |entry: &&EntryFacts| Some(&entry.id) == action.entry.as_ref();
             facts.entries.iter().find(is_struck)
         })
+        .chain(shares)
         .filter(|entry| entry.is_receipt() && !entry.is_of_other_customer())
         .filter(|payment| payment.currency_code() == facts.currency_code())
         .filter(move |payment| !(live && payment.test))

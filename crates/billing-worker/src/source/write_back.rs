@@ -14,14 +14,14 @@ use std::time::Duration;
 use anyhow::anyhow;
 use billing_client::{AcquireOptions, FencingToken, v1};
 use billing_core::rule;
-use billing_source::{BATCH_ROWS, Row, Stage, Written};
+use billing_source::{BATCH_ROWS, InvoiceResult, MadeBy, Row, Stage, Written};
 use futures::TryStreamExt;
 
 use super::Source;
 use super::error::SourceError;
-use super::ledger::{InLedger, history, is_payment};
+use super::ledger::{InLedger, StatedInvoice, history, is_payment};
 use super::lost::notice_restore;
-use super::plan::{RowQuestion, RowStep, plan};
+use super::plan::{RowQuestion, RowStep, follows_readings, plan};
 use super::state::SourceState;
 
 /// The pause between two reads of the audit log.
@@ -263,6 +263,8 @@ impl<'a> WriteBack<'a> {
         let mut are_new = Vec::new();
         let mut setup = source.rows().setup;
         setup.may_change_ledger = false;
+        setup.compares_books = false;
+        let mut to_read_again = Vec::new();
         for (row, ledger) in rows.into_iter().zip(invoices) {
             let Some(recorded) = ledger.stated() else {
                 continue;
@@ -271,6 +273,18 @@ impl<'a> WriteBack<'a> {
                 continue;
             };
             result.struck = recorded.struck_in(&row);
+            // Only our own payment leaves the row's other money as it is.
+            let has_only_ours = recorded
+                .facts
+                .entries
+                .iter()
+                .all(|entry| entry.own && !entry.struck);
+            let differs = recorded.facts.books().is_some_and(|books| books.differs);
+            if follows_readings(&setup, recorded) && (differs || !has_only_ours) {
+                self.skip_payments_in_row(recorded, &row, &mut result)
+                    .await?;
+                to_read_again.push(row.id.clone());
+            }
             setup.was_written = cause == WriteCause::Vanished;
             let named = result.payment().map(|payment| payment.reference.clone());
             if let Some(reference) = named.filter(|_| !recorded.is_payment_named_in(&row)) {
@@ -329,6 +343,7 @@ impl<'a> WriteBack<'a> {
                 }
             }
         }
+        differing.extend(to_read_again.iter().map(String::as_str));
         if rule!(RowChangesReported) {
             self.report_rows(&differing).await?;
         }
@@ -343,6 +358,27 @@ impl<'a> WriteBack<'a> {
             }
         }
         Ok(missed)
+    }
+
+    /// Marks the outside payments as counted if the row asks for exactly ours. The row then has them
+    /// under other texts. For example, it has a transfer of 30 as "4711", and asks for our 50.
+    async fn skip_payments_in_row(
+        &self,
+        invoice: &StatedInvoice,
+        row: &Row,
+        result: &mut InvoiceResult,
+    ) -> Result<(), SourceError> {
+        let (Stage::Paid, Ok(debt)) = (result.stage, &row.debt) else {
+            return Ok(());
+        };
+        let mut listing = row.clone();
+        self.source.database.add_counted(&mut listing).await?;
+        if debt.amount.get() == invoice.unbooked_in(&listing).ours {
+            for payment in &mut result.payments {
+                payment.is_counted |= payment.made_by != MadeBy::Billingd;
+            }
+        }
+        Ok(())
     }
 
     /// Tells the ledger about rows that have not taken a new payment, and about rows that may end

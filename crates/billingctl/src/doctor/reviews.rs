@@ -25,9 +25,14 @@ pub fn has_check(invoice: &InvoiceFacts) -> bool {
         return false;
     }
     invoice.cause().is_some_and(|cause| match cause {
-        Cause::RowRaised | Cause::VoidRow | Cause::MayBeCopy | Cause::OtherPayer => {
-            has_unexpected_payment(invoice)
-        }
+        Cause::TotalNeeded
+        | Cause::BooksDiffer
+        | Cause::MayCountTwice
+        | Cause::TotalUnread
+        | Cause::RowRaised
+        | Cause::VoidRow
+        | Cause::MayBeCopy
+        | Cause::OtherPayer => has_unexpected_payment(invoice),
         Cause::Unanswered
         | Cause::Unreported
         | Cause::NothingLeft

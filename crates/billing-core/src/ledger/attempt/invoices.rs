@@ -118,6 +118,12 @@ impl Ledger {
                 invoice: id(),
                 reference: charge.reference.clone(),
             }),
+            // Other money has paid its row.
+            (None, Phase::Paid) => Err(Rejection::WrongStatus {
+                invoice: id(),
+                status: invoice.status(),
+                wanted: "unpaid".into(),
+            }),
             (Some(_), Phase::Review(ReviewReason::LostChange)) => Ok(()),
             (Some(charge), Phase::Review(_)) => Err(Rejection::ChargeRecorded {
                 invoice: id(),

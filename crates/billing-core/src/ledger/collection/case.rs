@@ -177,7 +177,9 @@ impl Invoice {
         }
         let account = self.account();
         let is_asked = matches!(self.phase, Phase::Review(_)) && !account.awaits_dispute();
-        if is_asked || account.balance.gap > 0 {
+        // A FAILED invoice is listed for its own reason.
+        let asks_total = self.phase != Phase::Failed && self.asks_for_total(&account);
+        if is_asked || asks_total || account.balance.gap > 0 {
             Some(PersonReason::Question)
         } else if !account.book.open_disputes.is_empty() {
             Some(PersonReason::OpenDispute)

@@ -29,7 +29,9 @@ impl Ledger {
         let reply = self.run_rule(command)?;
         match command {
             Command::ClaimInvoices(claim) => self.note_worker(claim.session, None),
-            Command::ClaimWork(work) => self.note_worker(work.claim.session, Some(work)),
+            Command::ClaimWork(work) | Command::ClaimRows(work) => {
+                self.note_worker(work.claim.session, Some(work));
+            }
             _ if self.audit.last_index() == audited_before => {}
             Command::ReportUnpaid(report) => self.note_report(report),
             Command::SettleCharge(settle) => self.note_outcome(settle),

@@ -30,11 +30,14 @@ pub(crate) struct ServedLanes {
     account: Option<u64>,
     /// The ledger allows new attempts in the worker's mode.
     may_begin: bool,
+    /// False: the worker is older than 0.6.
+    compares_books: bool,
 }
 
 impl ServedLanes {
     pub fn contains(&self, lane: &Lane) -> bool {
         (self.reads(lane) || !rule!(ClaimsFollowSource))
+            && (self.compares_books || !lane.has_books)
             && match (self.account, lane.account) {
                 (None, _) => !lane.newer_worker,
                 (Some(_), 0) => self.may_begin,
@@ -56,10 +59,12 @@ impl Ledger {
     ///
     /// `work` names the worker's provider account and table. It is None for `ClaimInvoices`, which
     /// names neither. With `work`, the claim is also refused until an operator has allowed charges.
+    /// Only a worker that `compares_books` gets the rows with a total.
     pub(crate) fn claim(
         &mut self,
         claim: &ClaimInvoices,
         work: Option<&ClaimWork>,
+        compares_books: bool,
     ) -> Result<Reply, Rejection> {
         let body = RequestBody::Claim { max: claim.max };
         if let Some(answered) =
@@ -89,7 +94,10 @@ impl Ledger {
         let max = usize::from(claim.max.get()).min(leases_left);
         let mut leases = Vec::with_capacity(max.min(64));
         let account = work.map(|work| &work.account);
-        let served = self.lanes_served_by(account, work.and_then(|work| work.source.as_ref()));
+        let served = ServedLanes {
+            compares_books,
+            ..self.lanes_served_by(account, work.and_then(|work| work.source.as_ref()))
+        };
         let serves_lane = |lane: &Lane| served.contains(lane);
         for id in self.claimable(max, &serves_lane) {
             let token = self.grant(&id, claim.session, None);
@@ -129,6 +137,7 @@ impl Ledger {
             source: Lane::of_source(source),
             account: account.map(|own| Lane::of_account(&own.provider, &own.account, own.live)),
             may_begin: account.is_none_or(|own| self.allows_mode(&own.provider, own.live)),
+            compares_books: true,
         }
     }
 

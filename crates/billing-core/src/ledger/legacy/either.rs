@@ -90,11 +90,13 @@ impl Ledger {
             .map(|account| self.journal_view(invoice, account));
         match account {
             Some(account) if invoice.has_journal() => MoneyView {
-                balance: account.balance,
+                balance: self.shown_balance(invoice, &account),
                 entries: account.entry_views(),
-                is_cancelled: account.book.cancellation.is_some(),
-                stop_reason: account.stop_reason().or(invoice.extension.stop_reason),
-                next_step: self.next_step(invoice, &account),
+                is_cancelled: account.book.cancellation.is_some() || account.is_void(),
+                stop_reason: account
+                    .shown_stop_reason()
+                    .or(invoice.extension.stop_reason),
+                next_step: self.shown_step(invoice, &account),
                 journal,
             },
             _ => {

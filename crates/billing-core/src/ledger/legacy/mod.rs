@@ -20,7 +20,7 @@ use super::Ledger;
 use crate::command::Command;
 use crate::extension::LedgerExtension;
 use crate::rejection::Rejection;
-use crate::release::{BALANCES, DEBTS, JOURNAL};
+use crate::release::{BALANCES, DEBTS, JOURNAL, TOTALS};
 use crate::reply::Reply;
 
 /// A feature that a later release has added to a shared rule. [`Ledger::has`] says whether it is
@@ -51,6 +51,8 @@ pub(super) enum Addition {
     LowerRequests,
     /// Recording a payment also stores the owner of an invoice that an earlier release has created.
     StoredOwners,
+    /// A row can state its total. A transfer of all that is due on a row marks its invoice as paid.
+    Totals,
 }
 
 impl Ledger {
@@ -91,7 +93,10 @@ impl Ledger {
     /// Works out whether the ledger has made live or test attempts. Releases 1 and 2 do not store
     /// that, so the upgrade reads it from the newest invoices, which are in memory.
     fn derive_mode(&mut self) {
-        self.extension = LedgerExtension::default();
+        self.extension = LedgerExtension {
+            totals_since: self.extension.totals_since,
+            ..LedgerExtension::default()
+        };
         if self.release >= BALANCES {
             let attempts = self.invoices.values().flat_map(|invoice| &invoice.attempts);
             for terms in attempts.filter_map(|attempt| attempt.terms.as_ref()) {
@@ -110,6 +115,7 @@ impl Ledger {
             Addition::DeclineWindows | Addition::LowerRequests => JOURNAL,
             Addition::GradualAuditArchiving => JOURNAL,
             Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
+            Addition::Totals => TOTALS,
         };
         self.release >= since
     }

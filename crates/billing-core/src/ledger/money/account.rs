@@ -8,6 +8,7 @@ use super::balance::{Reading, Sums, least_unpaid_since};
 use super::book::{Book, Line, Returned, standing_facts};
 use super::refunds::Purposes;
 use super::row_debt::RowHistory;
+use super::totals::{Excess, has_money_changed_since};
 use crate::currency::Currency;
 use crate::entry::{Balance, EntryKind, Row, VoidReason};
 use crate::ids::{AmountMinor, InvoiceId, Reference};
@@ -67,6 +68,11 @@ pub(crate) struct Account {
     pub rise: Option<AmountMinor>,
     /// Set while the money of the void row is in question: an invoice that may be its copy.
     pub copy: Option<InvoiceId>,
+    /// The row has a total, and it is unclear whether all money really came. Only a person or a new
+    /// reading of the row can tell.
+    pub is_money_unsure: bool,
+    /// The row has a total that is newer than the last change of the journal's money.
+    pub is_total_current: bool,
     /// There is an overpayment, and a question about the row may end it.
     is_refund_held: bool,
     /// [`Sums::covered`] if every date is exact.
@@ -99,7 +105,9 @@ impl Account {
 
         // A row can rise while our payment runs, so its gap may be a late fee. If the invoice were
         // PAID, a worker would close the row with that fee.
-        if reading.row.is_some() && balance.gap > 0 && balance.due == 0 && questions.is_empty() {
+        let total = reading.book.total.as_ref();
+        let has_row = reading.row.is_some() || total.is_some();
+        if has_row && balance.gap > 0 && balance.due == 0 && questions.is_empty() {
             let ours = reading.book.payments().filter(|line| line.posting.own);
             questions.extend(ours.last().map(|line| (line.id().clone(), Question::Short)));
         }
@@ -119,6 +127,10 @@ impl Account {
                 balance.owed = by_dates.balance.owed;
             }
         }
+        let is_total_current =
+            total.is_some_and(|total| !has_money_changed_since(journal, total.position));
+        let excess = Excess::new(&reading.book, &balance, is_total_current);
+        balance.to_refund = excess.sure;
         let is_debt_unsure = |(_, question): &(Reference, Question)| {
             matches!(
                 question,
@@ -144,6 +156,8 @@ impl Account {
             rule_change,
             rise: None,
             copy: None,
+            is_money_unsure: excess.is_unsure,
+            is_total_current,
             is_refund_held: false,
             covered,
         }
@@ -172,7 +186,10 @@ impl Account {
 
     /// Why an operator must decide about this money. None: no need.
     pub fn review_reason(&self) -> Option<ReviewReason> {
-        let has_excess = self.balance.to_refund > 0 || self.is_refund_held || self.awaits_dispute();
+        let has_excess = self.balance.to_refund > 0
+            || self.is_refund_held
+            || self.is_money_unsure
+            || self.awaits_dispute();
         let is_overpaid = has_excess && rule!(OverpaymentReviewed);
         match self.questions.first().map(|(_, question)| question) {
             _ if is_overpaid && self.is_given_up() => Some(ReviewReason::WasCancelled),
@@ -197,7 +214,8 @@ impl Account {
             Some(accepted) => self.covered >= accepted.min(whole.max(1)),
             None => owed > 0 && (owed + self.sums.shortfall >= whole || self.is_paid_by_row()),
         };
-        is_covered && self.balance.due == 0 && self.received().next().is_some()
+        let has_money = self.received().next().is_some() || self.book.other_money() > 0;
+        is_covered && self.balance.due == 0 && has_money
     }
 
     /// Whether the row is paid and lists a payment of ours. For example, we charged 9 of 34, and
@@ -220,7 +238,12 @@ impl Account {
     pub fn is_given_up(&self) -> bool {
         let is_credited =
             self.balance.credited > 0 && self.sums.whole == 0 && self.balance.due == 0;
-        self.book.cancellation.is_some() || self.is_closed_by_row() || is_credited
+        self.book.cancellation.is_some() || self.is_closed_by_row() || self.is_void() || is_credited
+    }
+
+    /// Whether the row has a total, and has given up its rest.
+    pub fn is_void(&self) -> bool {
+        self.book.stated_total().is_some_and(|total| total.is_void)
     }
 
     pub fn row(&self) -> Option<&Row> {
@@ -229,7 +252,7 @@ impl Account {
 
     /// Whether the newest report of the invoice's row lists this payment.
     pub fn is_listed(&self, payment: &Reference) -> bool {
-        self.row.as_ref().is_some_and(|row| row.lists(payment))
+        self.row.as_ref().is_some_and(|row| row.lists(payment)) || self.book.total_lists(payment)
     }
 
     /// The payments and transfers of which the merchant still has something, in any currency.
@@ -405,7 +428,8 @@ fn doubt_that_matters(
 ) -> Option<Question> {
     let book = &reading.book;
     let (doubt, raised_at) = line.doubt?;
-    let is_listed = (reading.row.iter()).any(|row| row.ever_listed.contains(line.id()));
+    let is_listed = (reading.row.iter()).any(|row| row.ever_listed.contains(line.id()))
+        || book.total_lists(line.id());
     // A payment that has gone back as too much pays no invoice, so its doubt is moot.
     let given_back = if book.has_currency(line) {
         returned.of_payment(book, line)
@@ -418,7 +442,8 @@ fn doubt_that_matters(
             (sums.excess() > 0).then_some(Question::AboveDebt)
         }
         Doubt::UnexplainedAmount => {
-            let unpaid = least_unpaid_since(book, returned, line, sums.whole);
+            let whole = sums.whole.saturating_sub(book.other_money());
+            let unpaid = least_unpaid_since(book, returned, line, whole);
             let is_explained = is_listed || book.shortfall_owed_at > Some(raised_at);
             (!is_explained && sums.balance.due > 0 && unpaid > 0).then_some(Question::Short)
         }
@@ -442,6 +467,10 @@ fn doubt_that_matters(
 /// cancelled invoice, whose requeue may be lost.
 fn is_above_debt(reading: &Reading, sums: &Sums, payment: &Line) -> bool {
     let book = &reading.book;
+    // No restore of the ledger loses a row's total.
+    if book.total.is_some() && book.cancellation.is_none() {
+        return false;
+    }
     let statements = &book.statements;
     let earlier = statements.partition_point(|statement| statement.position < payment.position);
     let mut debts = statements[earlier.saturating_sub(1)..]

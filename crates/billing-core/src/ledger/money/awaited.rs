@@ -123,7 +123,7 @@ impl Ledger {
             // A worker's reason must not replace an operator's decision.
             let was_open = invoice.phase != Phase::Cancelled && !invoice.account().is_given_up();
             let reply = ledger.withdraw_invoice(invoice, debt)?;
-            if was_open {
+            if was_open && !invoice.ignores_cancellation(debt) {
                 invoice.change().extension.stop_reason = debt.stop_reason;
             }
             Ok(reply)

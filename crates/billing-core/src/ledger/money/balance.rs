@@ -2,17 +2,18 @@
 //!
 //! ```text
 //! owed      = debt - credit notes, or what a cancellation or an operator has left of that
-//! paid      = payments and transfers - lost disputes - shares of other invoices
+//! paid      = payments, transfers and other money - lost disputes - shares of other invoices
 //! covered   = paid - the refunds that returned an overpayment
 //! due       = owed - covered - gap
 //! to refund = paid - all refunds - owed
 //! ```
 //!
-//! So a refund that was a gift is never due again. A table's row may leave open how much is owed.
-//! Then the least is charged, and only money above the most is refunded.
+//! So a refund that was a gift is never due again. A row without a total may leave open how much is
+//! owed. Then the least is charged, and only money above the most is refunded.
 
 use super::book::{Book, Cancellation, Line, Returned, standing_facts};
 use super::row_debt::{RowDebt, RowHistory};
+use super::totals::kept_with_total;
 use crate::currency::Currency;
 use crate::entry::{Balance, EntryKind};
 use crate::journal::{Doubt, Fact};
@@ -64,7 +65,10 @@ impl Reading {
     ) -> Self {
         let facts = standing_facts(journal, is_known);
         let book = Book::new(&facts, currency);
-        let row = RowHistory::new(journal, &facts, &book);
+        let row = match book.total {
+            Some(_) => None,
+            None => RowHistory::new(journal, &facts, &book),
+        };
         Self { book, row }
     }
 
@@ -74,14 +78,22 @@ impl Reading {
         let Some(debt) = book.debt() else {
             return Sums::default();
         };
-        let credited: u64 = book.credit_notes().map(|note| note.amount).sum();
-        let paid: u64 = book.payments().map(Line::worth).sum();
+        let total = book.stated_total();
+        let debt = total.map_or(debt, |total| total.total);
+        // A person's total is net of all credit notes.
+        let credited: u64 = (book.credit_notes())
+            .filter(|_| !total.is_some_and(|total| total.is_by_person))
+            .map(|note| note.amount)
+            .sum();
+        let other = book.other_money();
+        let paid = other + book.payments().map(Line::worth).sum::<u64>();
         let refunded: u64 = book.payments().map(|payment| payment.refunded).sum();
         let given_back: u64 = book.refunds().map(|refund| returned.by(refund)).sum();
         let covered = paid.saturating_sub(given_back);
         let kept = book
             .cancellation
             .map(|cancellation| kept_by(book, cancellation, returned));
+        let kept = total.map_or(kept, |total| kept_with_total(book, total, kept));
 
         let row = (self.row.as_ref()).map(|row| row.debt(book, returned, credited, covered, kept));
         let (whole, least, most) = match &row {
@@ -104,7 +116,7 @@ impl Reading {
             _ => 0,
         };
         let uncovered = collectable.saturating_sub(covered) + overdrawn;
-        let shortfall = shortfall(book, returned, whole);
+        let shortfall = shortfall(book, returned, whole.saturating_sub(other));
         let gap = uncovered.min(shortfall);
         Sums {
             balance: Balance {

@@ -1,6 +1,7 @@
 //! The first step from a journal to a balance: which facts count. Applies the corrections, strikes
 //! and undos, and adds up each payment's refunds, disputes and shares. Says nothing about the debt.
 
+use crate::books::RowTotal;
 use crate::currency::Currency;
 use crate::entry::{EntryKind, PayingCustomer, VoidReason};
 use crate::ids::{AmountMinor, InvoiceId, Reference, WallTime};
@@ -193,6 +194,15 @@ pub(crate) struct Statement {
     pub status: InvoiceStatus,
 }
 
+/// The newest total of a row.
+#[derive(Clone)]
+pub(crate) struct TotalLine {
+    /// Its other money is without the listed payments that the ledger has recorded since.
+    pub stated: RowTotal,
+    pub position: usize,
+    pub recorded_at: Option<WallTime>,
+}
+
 /// The facts of a journal that count.
 #[derive(Clone, Default)]
 pub(crate) struct Book {
@@ -214,6 +224,8 @@ pub(crate) struct Book {
     pub lost_change: Option<LostChange>,
     /// The position of an operator's newest word that a shortfall is owed.
     pub shortfall_owed_at: Option<usize>,
+    /// It replaces the statements and the reports of the row.
+    pub total: Option<TotalLine>,
 }
 
 impl Book {
@@ -305,6 +317,7 @@ impl Book {
             | FactKind::LostChangeFound(_)
             | FactKind::LostChangeEnded { .. }
             | FactKind::ShortfallOwed { .. }
+            | FactKind::Total(_)
             | FactKind::Undone { .. } => {}
         }
     }
@@ -515,6 +528,7 @@ impl Book {
             }
             FactKind::LostChangeEnded { .. } => self.lost_change = None,
             FactKind::ShortfallOwed { .. } => self.shortfall_owed_at = Some(position),
+            FactKind::Total(ref total) => self.read_total(position, fact.recorded_at, total),
             FactKind::VoidRowDecided(ref answer) => {
                 if *answer != VoidRowAnswer::Archived {
                     self.cancellation = Some(Cancellation {
@@ -529,6 +543,52 @@ impl Book {
             }
             _ => {}
         }
+    }
+
+    /// Takes a row's total. It ends the cancellation by a closed row, and new sums replace an accepted
+    /// one. A person's total also says that no shortfall is hidden.
+    ///
+    /// A listed payment is other money until the ledger records it. For example, the row has 30 paid
+    /// as `pi_1`. After the webhook of `pi_1` those 30 are an entry, and the other money is 0.
+    fn read_total(&mut self, position: usize, recorded_at: Option<WallTime>, total: &RowTotal) {
+        let recorded_since: u64 = (self.lines.iter())
+            .filter(|line| line.kind().is_money_in() && line.position > position)
+            .filter(|line| total.listed.contains(line.id()))
+            .map(|line| line.amount)
+            .sum();
+        let stated = RowTotal {
+            other: total.other.saturating_sub(recorded_since),
+            ..total.clone()
+        };
+        let sums = |total: &RowTotal| (total.total, total.other, total.is_void);
+        let has_same_sums = self.stated_total().map(sums) == Some(sums(&stated));
+        if total.is_by_person || !has_same_sums {
+            self.accepted = None;
+        }
+        if total.is_by_person {
+            self.shortfall_owed_at = Some(position);
+        }
+        self.cancellation.take_if(|cancelled| cancelled.by_row);
+        self.total = Some(TotalLine {
+            stated,
+            position,
+            recorded_at,
+        });
+    }
+
+    pub fn stated_total(&self) -> Option<&RowTotal> {
+        self.total.as_ref().map(|total| &total.stated)
+    }
+
+    /// The money that a row has got without an entry. 0 without a total.
+    pub fn other_money(&self) -> u64 {
+        self.stated_total().map_or(0, |total| total.other)
+    }
+
+    /// Whether the row's total names this entry as one that the row has.
+    pub fn total_lists(&self, id: &Reference) -> bool {
+        self.stated_total()
+            .is_some_and(|total| total.listed.contains(id))
     }
 
     /// Whether this fact makes the whole debt owed again, after a cancellation or a closed row.

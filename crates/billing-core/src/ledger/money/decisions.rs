@@ -26,7 +26,7 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         debt: &CancelDebt,
     ) -> Result<Reply, Rejection> {
-        if invoice.phase == Phase::Cancelled {
+        if invoice.phase == Phase::Cancelled || invoice.ignores_cancellation(debt) {
             return invoice.status_reply();
         }
         if !invoice.is_in_review_for_row_alone() {
@@ -62,6 +62,9 @@ impl Ledger {
         withdraw: &CancelDebt,
     ) -> Result<Reply, Rejection> {
         let id = &withdraw.cancel.invoice;
+        if invoice.ignores_cancellation(withdraw) {
+            return invoice.status_reply();
+        }
         if invoice.unresolved_attempt().is_none()
             && let Some(withdrawn) = self.new_withdrawal(invoice)?
         {
@@ -401,6 +404,7 @@ impl Ledger {
         // A confirmation answers none of these, and would give up the rest.
         if invoice.share_question().is_some()
             || account.asks_about_row()
+            || account.is_money_unsure
             || invoice.is_in_review_for_lost_change()
             || invoice.extension.awaited_void_row.is_some()
             || is_asked(Question::OtherDebt)
@@ -511,6 +515,12 @@ impl Ledger {
 }
 
 impl Invoice {
+    /// Whether this is an older worker's word that the row is closed or not due, for an invoice that
+    /// follows the readings of its row.
+    pub(super) fn ignores_cancellation(&self, debt: &CancelDebt) -> bool {
+        debt.stop_reason == Some(StopReason::RowClosed) && self.books().is_some()
+    }
+
     /// Whether something is due, and only a question about a row keeps the invoice in REVIEW. Its
     /// payments are then not in question.
     fn is_in_review_for_row_alone(&self) -> bool {

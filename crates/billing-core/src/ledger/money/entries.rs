@@ -5,11 +5,12 @@ use super::account::{Account, Question};
 use super::book::Line;
 use super::status::MoneyChangeCause;
 use crate::command::{Charged, MarkInvoicePaid, RecordEntry};
-use crate::entry::{EntryKind, VoidReason};
+use crate::entry::{EntryKind, Row, VoidReason};
 use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
 use crate::journal::{Doubt, EntryDate, FactKind, Origin, Posting};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
+use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Invoice, Phase};
@@ -36,6 +37,17 @@ impl Invoice {
         let standing = lines.iter().filter(|line| line.void.is_none()).count();
         Bound::ChargesPerInvoice.check(standing + account.book.open_disputes.len(), ENTRIES_MAX)?;
         Bound::ChargesPerInvoice.check(self.journal().len(), FACTS_MAX)
+    }
+
+    /// Whether a transfer of this amount pays all that is due on a row. It then has the result of
+    /// one without an amount. A row without a total must show no sign of money, because its
+    /// remainder may have that transfer subtracted already.
+    fn is_rest_of_row(&self, amount: Option<AmountMinor>) -> bool {
+        let account = self.account();
+        let is_unchanged = |row: &Row| row.open.is_none() && row.counted.is_empty();
+        (account.book.total.is_some() || account.row().is_some_and(is_unchanged))
+            && self.is_open()
+            && amount.map(AmountMinor::get) == Some(account.balance.due)
     }
 
     /// Returns the doubt about a new entry from outside, if a job may have subtracted that entry
@@ -445,6 +457,8 @@ impl Ledger {
                 return Err(invalid("amount_minor", bound));
             }
             transfer.amount = AmountMinor::new(owed.rest()).ok();
+            transfer.pays_rest = true;
+        } else if self.has(Addition::Totals) && invoice.is_rest_of_row(record.amount) {
             transfer.pays_rest = true;
         }
         self.record_money_in(invoice, transfer, None)

@@ -25,7 +25,7 @@ impl Ledger {
     /// Outside REVIEW, that is only to state a missing debt, or to record the entries that explain
     /// a gap. In REVIEW, the order is: state the debt, resolve the attempt, accept the sums
     /// of an upgrade, decide about another customer's payment, answer about a row, split a payment,
-    /// decide about an entry, check a lost change, wait for a dispute, refund.
+    /// state the total, decide about an entry, check a lost change, wait for a dispute, refund.
     pub(crate) fn next_step(
         &self,
         invoice: &Invoice,
@@ -52,6 +52,7 @@ impl Ledger {
         }
         self.step_about_row(invoice, account)
             .or_else(|| self.step_about_shares(invoice, account))
+            .or_else(|| account.is_money_unsure.then(InvoiceNextStep::state_total))
             .or_else(|| step_about_entry(account))
             .or_else(|| step_about_lost_change(account))
             .or_else(|| Some(step_about_overpayment(account)))

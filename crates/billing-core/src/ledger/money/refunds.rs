@@ -141,12 +141,30 @@ impl<'a> Past<'a> {
                 excess(&reading).max(with_next_row.as_ref().map_or(0, excess))
             };
             overpayments.push(overpayment(&earlier.by_dates));
+            let corrected = self.with_newest_total(&reading);
+            overpayments.extend(corrected.map(|reading| reading.sums(&earlier.by_dates).excess()));
             if earlier.least != earlier.most {
                 overpayments.extend([&earlier.least, &earlier.most].map(overpayment));
             }
         }
         overpayments.extend(self.refund.assumed);
         overpayments
+    }
+
+    /// Returns the past as the newest total shows it, if that has less other money, or is the first.
+    ///
+    /// For example, a transfer of 80 stood in both books when 20 were refunded. A person has said
+    /// since that it came only once, so the 20 may have been a gift.
+    fn with_newest_total(&self, past: &Reading) -> Option<Reading> {
+        let newest = self.book.total.as_ref()?;
+        let mut total = past.book.total.clone().unwrap_or_else(|| newest.clone());
+        if past.book.total.is_some() && total.stated.other <= newest.stated.other {
+            return None;
+        }
+        total.stated.other = newest.stated.other;
+        let mut book = past.book.clone();
+        book.total = Some(total);
+        Some(Reading { book, row: None })
     }
 
     fn select(&self, vantage: Vantage) -> Selection {
@@ -218,6 +236,7 @@ impl<'a> Past<'a> {
             | FactKind::Accepted { .. }
             | FactKind::RiseAccepted(_)
             | FactKind::VoidRowDecided(_)
+            | FactKind::Total(_)
             | FactKind::DisputeOpened(_) => is_recorded_earlier,
             // The other facts were true all along.
             _ => true,
@@ -235,7 +254,7 @@ impl<'a> Past<'a> {
 fn is_row(fact: &Fact) -> bool {
     matches!(
         fact.kind,
-        FactKind::RowReported(_) | FactKind::RowAssumed(_)
+        FactKind::RowReported(_) | FactKind::RowAssumed(_) | FactKind::Total(_)
     )
 }
 

@@ -33,6 +33,9 @@ impl Ledger {
         let report = &command.report;
         check_bounds(report)?;
         invoice.check_source(&report.source)?;
+        if invoice.books().is_some() {
+            return Ok(UNCHANGED);
+        }
         if report.closed || invoice.extension.row.is_none() || !invoice.follows_row(report)? {
             let bound = "set only for an open row whose invoice has an attempt or an entry";
             return Err(invalid("raised", bound));
@@ -79,22 +82,26 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         open: AmountMinor,
     ) -> Result<Reply, Rejection> {
-        let asked = invoice.account().rise;
-        let Some(rise) = invoice.extension.rise.clone().filter(|_| asked.is_some()) else {
+        let Some(asked) = invoice.account().rise else {
             if invoice.row_open() == Some(open) {
                 return invoice.status_reply();
             }
             return Err(invalid("invoice_id", "that of a row which asks for more"));
         };
-        if rise.open != open {
-            let bound = format!("{}, which the row asks for now", rise.open);
+        if asked != open {
+            let bound = format!("{asked}, which the row asks for now");
             return Err(invalid("amount_minor", bound));
         }
         if invoice.unresolved_attempt().is_some() {
             Self::check_not_charged(invoice)?;
         }
         invoice.check_room()?;
-        self.take_rise(invoice, rise, Origin::Operator);
+        match invoice.extension.rise.clone() {
+            Some(rise) if !invoice.has_read_sums() => {
+                self.take_rise(invoice, rise, Origin::Operator)
+            }
+            Some(_) | None => self.accept_reading(invoice, open),
+        }
         invoice.status_reply()
     }
 

@@ -81,8 +81,16 @@ impl Ledger {
     ///
     /// Once the invoice has an attempt or an entry, the report's amount is only what remains open,
     /// and does not replace the debt. A table may take over the invoices of its former name.
+    /// Ignores the report for an invoice with a reading: see `books.rs`.
     pub(crate) fn report_row(&mut self, report: &ReportRow) -> Result<Reply, Rejection> {
         check_bounds(report)?;
+        if self
+            .invoice(&report.submit.invoice)
+            .and_then(Invoice::books)
+            .is_some()
+        {
+            return Ok(UNCHANGED);
+        }
         self.on_invoice_or_new(&report.submit.invoice, report, |ledger, invoice, report| {
             invoice.check_owner(Owner::Source)?;
             // An invoice stays with its source. If two databases have an invoice 17 of 80, the
@@ -116,7 +124,7 @@ impl Ledger {
     }
 
     /// Whether the invoice was reported under the former name of this source.
-    fn has_renamed(&self, source: &SourceId, invoice: &Invoice) -> bool {
+    pub(super) fn has_renamed(&self, source: &SourceId, invoice: &Invoice) -> bool {
         let reported = invoice.extension.row.as_ref().map(|row| &row.source);
         self.sources().iter().any(|registered| {
             registered.name == *source && registered.former_name.as_ref() == reported

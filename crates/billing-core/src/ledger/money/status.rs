@@ -32,6 +32,9 @@ pub(crate) enum MoneyChangeCause {
     /// An undo or a correction. The invoice goes on as it would have without the mistake, after an
     /// hour in which the operator can finish.
     Correction,
+    /// A row has given its total. After a question, or once a void row is back, the invoice goes on as
+    /// before.
+    RowRead,
     Other,
 }
 
@@ -99,7 +102,9 @@ impl Invoice {
     /// payments and the struck ids. Ends the questions about a row that the journal has answered.
     /// Returns the payments that no longer count.
     fn update_copies(&mut self, account: &Account, evidence: &Evidence) -> Vec<Charge> {
-        self.extension.row = account.row().cloned().map(Box::new);
+        if account.book.total.is_none() {
+            self.extension.row = account.row().cloned().map(Box::new);
+        }
         if (self.extension.rise.as_ref()).is_some_and(|rise| self.has_taken(rise)) {
             self.extension.rise = None;
         }
@@ -395,6 +400,7 @@ impl Ledger {
             (Phase::Ready, _) => invoice.extension.suspended.is_some(),
             (_, MoneyChangeCause::Correction) => true,
             (Phase::Review(_), MoneyChangeCause::WaitEnded) => true,
+            (Phase::Review(_) | Phase::Cancelled, MoneyChangeCause::RowRead) => true,
             (Phase::Review(_), MoneyChangeCause::Answer) => !was_charged_or_lost(account),
             _ => false,
         };
@@ -425,7 +431,9 @@ impl Ledger {
                 self.append_from(Origin::Ledger, invoice, cancelled);
             }
         }
-        let reason = Evidence::new(ROW_CLOSED).ok().filter(|_| by_row);
+        let reason = Evidence::new(ROW_CLOSED)
+            .ok()
+            .filter(|_| by_row || account.is_void());
         self.move_to(
             invoice,
             Phase::Cancelled,

@@ -70,6 +70,11 @@ impl Ledger {
                     ledger.confirm_due(invoice, *amount)
                 })
             }
+            Action::StateTotal { total, other, .. } => {
+                self.on_invoice(id, &(), |ledger, invoice, ()| {
+                    ledger.state_total(invoice, *total, *other)
+                })
+            }
             Action::DecideVoidRow { answer, .. } => self.decide_void_row(id, answer),
             Action::AcceptNewRules { .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
                 ledger.accept_new_rules(invoice)
@@ -481,6 +486,14 @@ fn action_of<'a>(
         FactKind::RiseAccepted(rise) if is_by_person => {
             let is_newest = account.row.as_ref()?.reported_at == position;
             is_newest.then_some((ActionKind::Rise, None, rise.open.get()))
+        }
+        FactKind::Total(total) if fact.origin == Origin::Operator => {
+            let kind = if total.is_by_person {
+                ActionKind::Answer
+            } else {
+                ActionKind::Rise
+            };
+            (book.total.as_ref()?.position == position).then_some((kind, None, total.total))
         }
         FactKind::VoidRowDecided(_) => Some((ActionKind::VoidRow, None, 0)),
         FactKind::LostChangeEnded { due } if is_by_person => {

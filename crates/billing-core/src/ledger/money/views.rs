@@ -44,9 +44,14 @@ impl Invoice {
     /// Returns the account of this journal, with the open questions about the invoice's row.
     fn account_of(&self, journal: &[Fact]) -> Account {
         let mut account = Account::new(journal, self.currency());
-        account.rise = (self.extension.rise.as_ref())
-            .filter(|rise| self.changes_debt(rise, journal, &account))
-            .map(|rise| rise.open);
+        account.rise = if self.has_read_sums() {
+            self.rise_of_reading(journal, &account)
+                .map(|rise| rise.open)
+        } else {
+            (self.extension.rise.as_ref())
+                .filter(|rise| self.changes_debt(rise, journal, &account))
+                .map(|rise| rise.open)
+        };
         account.copy = (self.extension.copy.clone())
             .filter(|_| account.book.void_row_answer.is_none() && account.held() > 0);
         if account.asks_about_row() {
@@ -68,6 +73,7 @@ impl Invoice {
         revision
             .saturating_add(self.journal().len() as u32)
             .saturating_add(repeats)
+            .saturating_add(self.books().map_or(0, |books| books.readings))
     }
 
     /// The amount of the unresolved attempt, or else of the next one. None: nothing is due.
@@ -150,6 +156,13 @@ impl Account {
             .is_some_and(|cancelled| cancelled.by_row);
         by_row.then_some(StopReason::RowClosed)
     }
+
+    /// As [`Account::stop_reason`], and also for a void row with a total, which needs no cancellation.
+    pub(crate) fn shown_stop_reason(&self) -> Option<StopReason> {
+        let by_row = self.is_void() && self.book.cancellation.is_none() && !self.is_paid();
+        self.stop_reason()
+            .or(by_row.then_some(StopReason::RowClosed))
+    }
 }
 
 impl Ledger {
@@ -163,9 +176,14 @@ impl Ledger {
             grace_ms: grace_until.map_or(0, |until| self.scalars.now.ms_until(until)),
             // A settled record of an earlier release keeps its sums until its money changes.
             rule_change: account.rule_change.filter(|_| invoice.has_journal()),
-            rise: invoice.extension.rise.as_deref().cloned(),
+            rise: if invoice.has_read_sums() {
+                invoice.rise_of_reading(&invoice.journal(), account)
+            } else {
+                invoice.extension.rise.as_deref().cloned()
+            },
             is_void_row_decided: account.book.void_row_answer.is_some(),
             lost_change: account.lost_change().cloned(),
+            books: self.books_view(invoice, account),
         }
     }
 }

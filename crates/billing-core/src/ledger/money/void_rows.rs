@@ -85,7 +85,10 @@ impl Ledger {
             None => {}
         }
         let is_collected = account.copy.is_none() && account.balance.due > 0;
-        if void.extension.row.is_none() || account.held() == 0 || is_collected {
+        // Only the application can move or refund its other money.
+        let keeps_other = *answer == VoidRowAnswer::Archived && account.book.other_money() > 0;
+        let has_money = account.held() > 0 || keeps_other;
+        if void.extension.row.is_none() || !has_money || is_collected {
             return Err(invalid("invoice_id", "that of a void row with money"));
         }
         if void.unresolved_attempt().is_some() {

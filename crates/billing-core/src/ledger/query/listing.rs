@@ -329,6 +329,7 @@ fn amounts(invoice: &Invoice) -> Option<(Currency, [u64; Group::ALL.len()])> {
         Group::CollectedInTest => 0,
         Group::Open | Group::Declined | Group::InDoubt if due_in == Some(group) => balance.due,
         Group::Open | Group::Declined | Group::InDoubt => 0,
+        Group::ToRefund if balance.to_refund > 0 && invoice.guesses_excess(&invoice.account()) => 0,
         Group::ToRefund => balance.to_refund,
         Group::Gap => balance.gap,
         Group::Awaiting => 0,

@@ -499,7 +499,7 @@ impl Ledger {
             journal: money.journal,
             collection: self.collection_view(invoice),
             source: invoice.extension.row.as_ref().map(|row| row.source.clone()),
-            row_closed: invoice.has_closed_row(),
+            row_closed: invoice.shows_closed_row(),
             object: invoice.payable_object().map(|object| object.id.clone()),
             closing_object: invoice.object_to_close().is_some(),
             attempt_outdated: invoice.has_withdrawn_attempt() && !money.is_cancelled,

@@ -1,4 +1,5 @@
-//! Gives the audit log's word that an invoice needs a person a form that older programs read.
+//! Gives two kinds of audit record a form that older programs read: an invoice needs a person, and a
+//! person has stated a total.
 //!
 //! A program of 0.2 to 0.4 neither verifies a log nor serves events past a kind of record that it
 //! does not know, and the first failed invoice needs a person. So a need is stored as a `Postponed`
@@ -7,7 +8,7 @@
 
 use super::audit::{AuditEvent, AuditRecord};
 use crate::collection::PersonReason;
-use crate::ids::{Detail, InvoiceId};
+use crate::ids::{Detail, FencingToken, InvoiceId};
 
 /// Stands between the invoice and the reason. Audit logs keep it, so it never changes.
 const NEEDS: &str = " needs a person: ";
@@ -30,6 +31,18 @@ impl PersonNeeded {
 }
 
 impl AuditRecord {
+    /// Returns the words of a person's statement of a row's total, or None for another record. It is
+    /// stored as a `Postponed` without a token, which no worker can send.
+    #[must_use]
+    pub fn total_stated(&self) -> Option<&Detail> {
+        match &self.what {
+            AuditEvent::Postponed { reason } if self.token == FencingToken::NONE => {
+                self.invoice.as_ref().map(|_| reason)
+            }
+            _ => None,
+        }
+    }
+
     /// Returns the need that this record announces. None: it is another record.
     #[must_use]
     pub fn person_needed(&self) -> Option<PersonNeeded> {

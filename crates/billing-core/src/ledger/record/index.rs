@@ -237,6 +237,9 @@ impl Invoice {
         });
         let rise = self.extension.rise.as_ref();
         let raised = rise.map_or(0, |rise| rise.counted.len());
+        let books = self.extension.books.iter();
+        let readings = books.flat_map(|books| books.answered.iter().chain([&books.reading]));
+        let listed: usize = readings.map(|reading| reading.listed.len()).sum();
         let payers = self.extension.former_payers.as_ref().map_or(0, Vec::len);
         let kept = self.extension.kept_payments.as_ref().map_or(0, Vec::len);
         let facts = self
@@ -254,7 +257,7 @@ impl Invoice {
             .count();
         self.attempts.len() + continued + declines + facts / FACTS_PER_ATTEMPT <= ARCHIVED_ATTEMPTS_MAX
             && facts <= ARCHIVED_FACTS_MAX
-            && entries + counted + raised + payers + kept <= ARCHIVED_ATTEMPTS_MAX
+            && entries + counted + raised + listed + payers + kept <= ARCHIVED_ATTEMPTS_MAX
             && self.charges.len() + struck <= ARCHIVED_ATTEMPTS_MAX
             && self.unresolved_attempt().is_none()
             // A dispute of a shared payment changes all of its invoices.
@@ -282,6 +285,7 @@ impl Invoice {
             source: Lane::of_source(self.extension.row.as_ref().map(|row| &row.source)),
             account,
             newer_worker: is_part || order.is_some() || self.has_customer_attempt(),
+            has_books: self.extension.books.is_some(),
         }
     }
 

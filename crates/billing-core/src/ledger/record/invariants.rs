@@ -393,7 +393,10 @@ fn check_balance(invoice: &Invoice) -> Result<(), Broken> {
             attempt.state != AttemptState::Open || (needs_no_review && amount == Some(balance.due))
         }
         (Phase::Paid | Phase::Cancelled | Phase::Failed, Some(_)) => false,
-        (Phase::Paid, None) => needs_no_review && balance.due == 0 && !invoice.charges.is_empty(),
+        (Phase::Paid, None) => {
+            let has_other_money = invoice.extension.books.is_some() && balance.paid > 0;
+            needs_no_review && balance.due == 0 && (!invoice.charges.is_empty() || has_other_money)
+        }
         (Phase::Cancelled, None) => needs_no_review && balance.due == 0,
         (Phase::Ready | Phase::Failed, None) => {
             needs_no_review && (balance.due > 0 || invoice.submission.is_none())

@@ -552,6 +552,8 @@ pub(crate) struct Lane {
     pub account: u64,
     /// A worker of release 2 would charge the wrong amount or payment method.
     pub newer_worker: bool,
+    /// A worker before release 6 would not compare the row with the amount due.
+    pub has_books: bool,
 }
 
 impl Invoice {

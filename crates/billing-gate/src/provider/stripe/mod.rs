@@ -50,6 +50,7 @@ pub use api::hints;
 pub use details::{BadDetail, ChargeDetails};
 pub use metadata::{ATTEMPT_METADATA_KEYS, InvoiceKeys, MetadataKey, MetadataKeys};
 pub use signature::BadSecrets;
+pub(crate) use transactions::is_charge_id;
 
 const INTENTS: &str = "/v1/payment_intents";
 const CHARGES: &str = "/v1/charges";

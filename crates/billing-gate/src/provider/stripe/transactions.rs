@@ -25,6 +25,13 @@ const INTENT_PREFIX: &str = "pi_";
 /// `py_` begins the id of a charge without a card.
 const CHARGE_PREFIXES: [&str; 2] = ["ch_", "py_"];
 
+/// Whether the text has the form of a charge's id.
+pub(crate) fn is_charge_id(text: &str) -> bool {
+    CHARGE_PREFIXES
+        .iter()
+        .any(|prefix| text.starts_with(prefix))
+}
+
 #[derive(Deserialize)]
 struct RawCharge {
     id: String,
@@ -147,9 +154,7 @@ pub(super) fn request(query: &TransactionsQuery) -> Option<HttpRequest> {
                 path_segment(id)
             )
         }
-        TransactionsQuery::Charge(id)
-            if CHARGE_PREFIXES.iter().any(|prefix| id.starts_with(prefix)) =>
-        {
+        TransactionsQuery::Charge(id) if is_charge_id(id) => {
             format!("/v1/charges/{}?expand[]=payment_intent", path_segment(id))
         }
         TransactionsQuery::Charge(_) => return None,

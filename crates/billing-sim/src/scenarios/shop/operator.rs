@@ -81,6 +81,11 @@ pub enum Request {
     AcceptRise(u64),
     /// Says that this amount is still owed after a restore.
     ConfirmDue(u64),
+    /// States what the customer must pay in all, and the money that the ledger has no entry for.
+    StateTotal {
+        total: u64,
+        other: u64,
+    },
     /// Says what becomes of the money of a void row. `to` is empty unless it moves.
     DecideVoidRow {
         answer: v1::VoidRowAnswer,
@@ -195,6 +200,11 @@ impl Request {
             Request::ConfirmDue(amount) => {
                 let confirm = v1::ConfirmDueAction::new(invoice, amount.cast_signed());
                 act(Action::ConfirmDue(confirm)).await
+            }
+            Request::StateTotal { total, other } => {
+                let stated =
+                    v1::StateTotalAction::new(invoice, total.cast_signed(), other.cast_signed());
+                act(Action::StateTotal(stated)).await
             }
             Request::DecideVoidRow { answer, to } => {
                 let mut decision = v1::DecideVoidRowAction::new(invoice, *answer);

@@ -22,10 +22,14 @@ pub enum InvoiceStorage {
     TableAndApi,
     /// One table has the customers of two sellers. Each seller has a worker.
     TwoSellers,
+    /// `billing.toml` has the query `total`, and `payments` gives the amount of each line.
+    TableWithTotal,
+    /// The same, without those amounts.
+    TableWithBareTotal,
 }
 
 impl InvoiceStorage {
-    pub const ALL: [InvoiceStorage; 8] = [
+    pub const ALL: [InvoiceStorage; 10] = [
         InvoiceStorage::Files,
         InvoiceStorage::Table,
         InvoiceStorage::TableWithPayments,
@@ -34,6 +38,8 @@ impl InvoiceStorage {
         InvoiceStorage::Columns,
         InvoiceStorage::TableAndApi,
         InvoiceStorage::TwoSellers,
+        InvoiceStorage::TableWithTotal,
+        InvoiceStorage::TableWithBareTotal,
     ];
 
     /// The kind of its `billing.toml`. `None`: it has no table.
@@ -45,7 +51,14 @@ impl InvoiceStorage {
             InvoiceStorage::TableWithPayments
             | InvoiceStorage::TableAndApi
             | InvoiceStorage::TwoSellers => Some(Mapping::QueriesWithPayments),
+            InvoiceStorage::TableWithTotal => Some(Mapping::TotalWithAmounts),
+            InvoiceStorage::TableWithBareTotal => Some(Mapping::Total),
         }
+    }
+
+    /// Whether its `billing.toml` has the query `total`.
+    pub fn has_total(self) -> bool {
+        self.mapping().is_some_and(Mapping::has_total)
     }
 
     pub fn has_table(self) -> bool {

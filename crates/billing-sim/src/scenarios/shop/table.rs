@@ -22,6 +22,10 @@ const SCHEMA: &str = "
 const OPEN: &str =
     "i.total - (SELECT coalesce(sum(amount), 0) FROM payments WHERE invoice_id = i.id)";
 
+const TOTAL: &str = r#"total = """SELECT i.total,
+    (SELECT coalesce(sum(amount), 0) FROM payments WHERE invoice_id = i.id) AS paid
+    FROM invoices i WHERE i.id = :id""""#;
+
 /// `billing.toml` of version 1, without its database.
 const COLUMNS: &str = r#"version = 1
     table = "invoices"
@@ -45,6 +49,14 @@ pub enum Mapping {
     Columns,
     Queries,
     QueriesWithPayments,
+    Total,
+    TotalWithAmounts,
+}
+
+impl Mapping {
+    pub fn has_total(self) -> bool {
+        matches!(self, Mapping::Total | Mapping::TotalWithAmounts)
+    }
 }
 
 pub struct Table {
@@ -79,7 +91,12 @@ impl Table {
 
     /// Whether `billing.toml` has a query for the payments that a row counts.
     pub fn lists_payments(&self) -> bool {
-        self.mapping == Mapping::QueriesWithPayments
+        self.mapping == Mapping::QueriesWithPayments || self.has_total()
+    }
+
+    /// Whether `billing.toml` has the query `total`.
+    pub fn has_total(&self) -> bool {
+        self.mapping.has_total()
     }
 
     /// Builds the `billing.toml` that selects this seller's rows, and the path of a state file that
@@ -97,11 +114,16 @@ impl Table {
     }
 
     fn source_in(&self, file: &Path, program: &str, seller: u64) -> SourceFiles {
-        let payments = if self.lists_payments() {
-            "payments = 'SELECT reference FROM payments WHERE invoice_id = :id'"
-        } else {
-            ""
+        let payments = match self.mapping {
+            Mapping::Columns | Mapping::Queries => "",
+            Mapping::QueriesWithPayments | Mapping::Total => {
+                "payments = 'SELECT reference FROM payments WHERE invoice_id = :id'"
+            }
+            Mapping::TotalWithAmounts => {
+                "payments = 'SELECT reference, amount FROM payments WHERE invoice_id = :id'"
+            }
         };
+        let total = if self.has_total() { TOTAL } else { "" };
         let name = if self.named_seller == Some(seller) {
             "name = 'other-seller'"
         } else {
@@ -118,11 +140,13 @@ impl Table {
             on_paid = ["INSERT INTO payments VALUES (:id, :reference, :amount)"]
             on_returned = ["UPDATE payments SET amount = amount - :amount WHERE invoice_id = :id AND reference = :reference"]
             {payments}
+            {total}
             {name}"#
         );
-        let text = match self.mapping {
-            Mapping::Columns => COLUMNS,
-            Mapping::Queries | Mapping::QueriesWithPayments => &queries,
+        let text = if self.mapping == Mapping::Columns {
+            COLUMNS
+        } else {
+            &queries
         };
         let fees = if self.accepts_small_fees {
             "accept_rise_up_to = ['20.00 USD']"

@@ -71,6 +71,18 @@ impl<'a> InvoiceAndRow<'a> {
                 return RowStep::Cancel;
             }
         }
+        self.step_for_closed_row()
+    }
+
+    /// Returns the question about a closed row of which the ledger gets no report, if there is one.
+    pub(super) fn step_for_closed_row(self) -> RowStep {
+        let InvoiceAndRow { invoice, row, .. } = self;
+        let facts = &invoice.facts;
+        let sums = facts.sums();
+        if invoice.has_status(InvoiceStatus::Paid) && self.shows_payments() {
+            return RowStep::Nothing;
+        }
+        let is_cancelled = invoice.has_status(InvoiceStatus::Cancelled);
         let has_payment = !facts.payments.is_empty();
         // A payment of ours that the database has lost is asked about before any dispute. For
         // example, a restore has lost our 80, and the bank took back 30. The other 50 come first.
@@ -110,7 +122,7 @@ impl<'a> InvoiceAndRow<'a> {
     }
 
     /// Whether the application has no row with this id.
-    fn is_gone(self) -> bool {
+    pub(super) fn is_gone(self) -> bool {
         self.row.state == RowState::Missing
     }
 
@@ -126,7 +138,7 @@ impl<'a> InvoiceAndRow<'a> {
     ///
     /// So our 80 stays booked when the application gives the row a status such as `archived`. The
     /// application knows the payments of other programs by itself.
-    fn shows_payments(self) -> bool {
+    pub(super) fn shows_payments(self) -> bool {
         let InvoiceAndRow { invoice, row, .. } = self;
         let is_named = invoice.is_payment_named_in(row) && !invoice.has_newer_payment_than(row);
         let lists_ours = invoice
@@ -138,7 +150,7 @@ impl<'a> InvoiceAndRow<'a> {
 
     /// Whether a worker has booked a payment that was struck or disputed since, and has not taken
     /// that money out of the database yet. Taking it out may open the row.
-    fn has_unbooked_return(self) -> bool {
+    pub(super) fn has_unbooked_return(self) -> bool {
         let InvoiceAndRow { invoice, row, .. } = self;
         // During a REVIEW a worker books no dispute about a part of a payment.
         let books_parts = !invoice.has_status(InvoiceStatus::Review);
@@ -177,7 +189,7 @@ impl<'a> InvoiceAndRow<'a> {
     /// It may not if our own payment may have closed the row, and an archive or a restore has
     /// removed the traces of that. The ledger would take our 80 for an overpayment, and ask for a
     /// refund.
-    fn may_report_closing(self) -> bool {
+    pub(super) fn may_report_closing(self) -> bool {
         let InvoiceAndRow {
             setup,
             invoice,
@@ -284,7 +296,7 @@ impl<'a> InvoiceAndRow<'a> {
 
     /// Whether the row lists this payment of ours, or names it or a later one. A row names only the
     /// last payment: after a dispute about 30 of our first 80, that is our second payment of 30.
-    fn shows_our_payment(self, payment: &EntryFacts) -> bool {
+    pub(super) fn shows_our_payment(self, payment: &EntryFacts) -> bool {
         let mut from_this_on = self
             .invoice
             .facts

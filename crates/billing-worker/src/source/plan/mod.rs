@@ -13,8 +13,10 @@
 //!   before the charge, so a fence shows that billingd has worked on this very row.
 //! - A *question* is a problem with a row that only an operator can decide.
 //! - The ledger *awaits* a debt if the id has entries or a running payment, but no stated debt.
+//! - A *reading* is a report with the row's total, or one that asks for it: see `books.rs`.
 //! - A *return* is a payment's dispute, or its strike.
 
+mod books;
 mod closed;
 mod open;
 mod question;
@@ -50,6 +52,11 @@ pub struct PlanSetup<'a> {
     pub is_only_source: bool,
     /// `billing.toml` has the query `payments`.
     pub lists_payments: bool,
+    /// `billing.toml` has the query `total`.
+    pub has_total: bool,
+    /// The rows for which [`follows_readings`] holds were read with their sums and bookings. False:
+    /// the plan neither reports nor charges such a row.
+    pub compares_books: bool,
     /// A worker marks a row as failed after its last attempt.
     pub marks_failures: bool,
     /// The total rise of a row that needs no operator, from `billing.toml`.
@@ -63,6 +70,22 @@ pub struct PlanSetup<'a> {
     /// The database has had the invoice's present result before, or may have had it. If the row
     /// lacks that result now, the database may have been restored.
     pub was_written: bool,
+}
+
+impl PlanSetup<'_> {
+    /// Returns the total rise that `billing.toml` accepts in this currency, in minor units.
+    fn accepted_rise(&self, currency: Currency) -> u64 {
+        let accepted = self.accepted_rises.iter().find(|(own, _)| *own == currency);
+        accepted.map_or(0, |(_, amount)| amount.get())
+    }
+}
+
+/// Whether the invoice follows the readings of its row, and no longer its remainder. An invoice that
+/// was settled before the file had the query `total` stays as it is until its money changes.
+pub fn follows_readings(setup: &PlanSetup, invoice: &StatedInvoice) -> bool {
+    invoice.facts.books().is_some_and(|books| {
+        books.reading.is_some() || books.needs_total || (setup.has_total && !invoice.is_settled())
+    })
 }
 
 /// What an invoice and its row need next.
@@ -102,7 +125,7 @@ impl RowStep {
 /// Without `may_change_ledger`, it never returns such a step.
 pub fn plan(setup: &PlanSetup, ledger: &InLedger, row: &Row) -> RowStep {
     let step = match ledger {
-        InLedger::Nothing => plan_new(row),
+        InLedger::Nothing => plan_new(setup, row),
         InLedger::Awaiting(awaited, entries) if row.owed && row.state != RowState::Paid => {
             plan_awaited(setup, awaited, entries, row)
         }
@@ -123,7 +146,7 @@ pub fn plan(setup: &PlanSetup, ledger: &InLedger, row: &Row) -> RowStep {
 
 /// Returns the step for a row that the ledger does not know. The worker submits an open row, unless
 /// it is unusable or shows a payment or failure of which this ledger has no record.
-fn plan_new(row: &Row) -> RowStep {
+fn plan_new(setup: &PlanSetup, row: &Row) -> RowStep {
     match (&row.debt, &row.hold) {
         _ if has_booked_payment(row) && (row.reopened || !row.owed) => {
             RowStep::Ask(RowQuestion::LedgerLacksPayment)
@@ -131,7 +154,7 @@ fn plan_new(row: &Row) -> RowStep {
         _ if !row.owed || row.state == RowState::Paid => RowStep::Nothing,
         (Err(why), _) | (_, Some(why)) => RowStep::Ask(RowQuestion::Unusable(why.clone())),
         _ if row.state == RowState::Failed => RowStep::Ask(RowQuestion::FailedElsewhere),
-        (Ok(debt), None) => RowStep::Report(open_row_report(row, debt, &[])),
+        (Ok(debt), None) => books::first_reading(setup, row, debt).unwrap_or_else(RowStep::Ask),
     }
 }
 
@@ -310,16 +333,16 @@ impl InvoiceAndRow<'_> {
                 _ => return RowStep::NotOurs,
             });
         }
-        let step = match self.doubt_about_outcome() {
-            Some(question) => RowStep::Ask(question),
-            None if is_open => self.plan_open().unwrap_or_else(RowStep::Ask),
-            None => match self.plan_closed() {
-                RowStep::Nothing if row.is_voided && invoice.is_paid_without_answer() => {
-                    RowStep::Ask(RowQuestion::VoidWithPayment(invoice.debt.clone()))
-                }
-                step => step,
-            },
+        let books = facts.books().filter(|_| follows_readings(setup, invoice));
+        let step = match (self.doubt_about_outcome(), books) {
+            (Some(question), _) => RowStep::Ask(question),
+            (None, Some(books)) => self.plan_books(books).unwrap_or_else(RowStep::Ask),
+            (None, None) if is_open => self.plan_open().unwrap_or_else(RowStep::Ask),
+            (None, None) => self.plan_closed(),
         };
+        if step == RowStep::Nothing && row.is_voided && invoice.is_paid_without_answer() {
+            return RowStep::Ask(RowQuestion::VoidWithPayment(invoice.debt.clone()));
+        }
         // The source adopts a file's invoice unchanged if its open row raises a question. Otherwise
         // a worker without the table would charge the file's 80 while an operator decides.
         if is_open && is_due_from_file && matches!(step, RowStep::Ask(_)) && setup.may_change_ledger

@@ -26,9 +26,7 @@ impl InvoiceAndRow<'_> {
         let lacks_failure = invoice.has_status(InvoiceStatus::Failed)
             && setup.marks_failures
             && row.state != RowState::Failed;
-        if lacks_failure && setup.was_written && row.reopened && row.state != RowState::Paid {
-            return Err(RowQuestion::ReopenedAfterFailure);
-        }
+        self.check_not_reopened_after_failure()?;
         let debt = usable_debt(row)?;
         if let Some(step) = self.step_for_changes(debt)? {
             return Ok(step);
@@ -67,6 +65,47 @@ impl InvoiceAndRow<'_> {
         }
     }
 
+    /// Fails if the application has opened the row again after a worker had marked it as failed.
+    pub(super) fn check_not_reopened_after_failure(self) -> Result<(), RowQuestion> {
+        let InvoiceAndRow {
+            setup,
+            invoice,
+            row,
+        } = self;
+        let has_failed =
+            invoice.has_status(InvoiceStatus::Failed) && setup.marks_failures && setup.was_written;
+        if has_failed && row.reopened && !matches!(row.state, RowState::Paid | RowState::Failed) {
+            return Err(RowQuestion::ReopenedAfterFailure);
+        }
+        Ok(())
+    }
+
+    /// Whether the row is known to be the one that was charged, and no new debt with its id.
+    fn is_charged_row(self) -> bool {
+        let InvoiceAndRow {
+            setup,
+            invoice,
+            row,
+        } = self;
+        let has_same_date = row.due_s.is_some() && row.due_s == invoice.due_s;
+        row.fence.is_some() || has_same_date || setup.trust_row_ids
+    }
+
+    /// Fails if the database may have lost the payment of a PAID invoice, and nothing proves that it
+    /// was for this open row.
+    pub(super) fn check_payment_is_for_row(self) -> Result<(), RowQuestion> {
+        if self.setup.was_written && !self.is_charged_row() {
+            let first = self
+                .invoice
+                .facts
+                .payments
+                .first()
+                .map(Reference::to_string);
+            return Err(RowQuestion::PaymentLost(first.unwrap_or_default()));
+        }
+        Ok(())
+    }
+
     /// Returns the step for an open and due row whose invoice is CANCELLED. A worker requeues only
     /// what a worker has cancelled for a closed row, and only if it had not failed before.
     fn plan_open_and_cancelled(self) -> Result<RowStep, RowQuestion> {
@@ -85,18 +124,9 @@ impl InvoiceAndRow<'_> {
     /// Returns the step for an open row whose invoice is PAID. It is never a charge. The worker
     /// books the payment if the row is still the debt that was charged.
     fn plan_open_and_paid(self) -> Result<RowStep, RowQuestion> {
-        let InvoiceAndRow {
-            setup,
-            invoice,
-            row,
-        } = self;
+        let InvoiceAndRow { invoice, row, .. } = self;
         let facts = &invoice.facts;
-        let has_same_date = row.due_s.is_some() && row.due_s == invoice.due_s;
-        let is_proved = row.fence.is_some() || has_same_date || setup.trust_row_ids;
-        if setup.was_written && !is_proved {
-            let first = facts.payments.first().map(Reference::to_string);
-            return Err(RowQuestion::PaymentLost(first.unwrap_or_default()));
-        }
+        self.check_payment_is_for_row()?;
         if row.state == RowState::Paid && row.debt.is_err() {
             return Ok(RowStep::Nothing);
         }
@@ -122,7 +152,7 @@ impl InvoiceAndRow<'_> {
             && !invoice.has_loss()
             && rise > 0
             && rise != facts.sums().refunded.cast_signed();
-        if (asks_for_loss || (is_unbooked && (has_risen || (has_fallen && is_proved))))
+        if (asks_for_loss || (is_unbooked && (has_risen || (has_fallen && self.is_charged_row()))))
             && let Some(step) = self.step_for_changes(debt)?
         {
             return Ok(step);

@@ -67,6 +67,18 @@ pub enum RowQuestion {
     MayReplaceStruck(String, String),
     #[error("paid as an invoice of {0}, but the row is void")]
     VoidWithPayment(Debt),
+    #[error(
+        "it may replace the void row {0:?}, which still counts {1} that billingd has no entry for"
+    )]
+    MayReplaceOtherMoney(String, Money),
+    #[error(
+        "its open amount does not say what is owed, because money has gone back or was corrected"
+    )]
+    TotalNeeded,
+    #[error("it has asked for another amount than is due, for an hour")]
+    BooksDiffer,
+    #[error("its total or its paid amount has changed since its invoice was finished")]
+    SumsChanged,
     #[error("its row does not ask for {0}")]
     AsksLess(Debt),
     #[error("it is in REVIEW, because its amount may or may not count the payment {0}")]
@@ -167,6 +179,15 @@ impl RowQuestion {
             Self::VoidWithPayment(_) => {
                 "`billingctl invoice answer` says what becomes of its money"
             }
+            Self::MayReplaceOtherMoney(void, _) => &format!(
+                "if it does, move that money to this row in the application. If both rows are owed, run billingctl invoice answer {} --archived",
+                quoted(void)
+            ),
+            Self::TotalNeeded => {
+                "add the query `total` to the file, or run `billingctl invoice answer` with --total and --other-money"
+            }
+            Self::BooksDiffer => "`billingctl invoice explain` shows both books, and what to do",
+            Self::SumsChanged => "run `billing-worker reconcile --fix`",
             Self::AsksLess(_) => "correct the row, or cancel the invoice",
             Self::MayCount(_) => {
                 "make sure that the application has booked it. Then let `payments` list it. Without that query, and only if the customer still owes the row's whole amount, run `billingctl source counted`"

@@ -41,7 +41,8 @@ impl InvoiceAndRow<'_> {
         }
         // The limit holds only after the attempt, so an earlier report would need an operator.
         let rise = debt.amount.get().saturating_sub(invoice.debt.amount.get());
-        let may_be_accepted = (1..=self.accepted_rise()).contains(&rise);
+        let may_be_accepted =
+            (1..=self.setup.accepted_rise(self.invoice.debt.currency)).contains(&rise);
         if may_be_accepted && facts.entries.is_empty() && facts.open_attempt.is_some() {
             return Ok(Some(RowStep::Wait));
         }
@@ -87,19 +88,12 @@ impl InvoiceAndRow<'_> {
     /// Marks the report as that of a rise. `None`: the ledger has this rise already, or the caller
     /// may not change it.
     fn as_rise(self, debt: &Debt, mut report: v1::Row) -> Option<v1::Row> {
-        let accepted_max = self.accepted_rise();
+        let accepted_max = self.setup.accepted_rise(self.invoice.debt.currency);
         let is_known = (self.invoice.facts.rise()).is_some_and(|rise| {
             rise.amount == debt.amount.get() && rise.accepted_max == accepted_max
         });
         report.raised = true;
         report.accepted_rise_minor = accepted_max.cast_signed();
         (self.setup.may_change_ledger && !is_known).then_some(report)
-    }
-
-    /// Returns the total rise that `billing.toml` accepts for this invoice, in minor units.
-    fn accepted_rise(self) -> u64 {
-        let mut rises = self.setup.accepted_rises.iter();
-        let accepted = rises.find(|(currency, _)| *currency == self.invoice.debt.currency);
-        accepted.map_or(0, |(_, amount)| amount.get())
     }
 }

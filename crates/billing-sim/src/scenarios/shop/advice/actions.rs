@@ -80,6 +80,13 @@ impl InvoiceReview<'_, '_> {
                 }
             }
             Action::AcceptRise { amount, .. } => self.ask(Request::AcceptRise(amount)),
+            Action::StateTotal { recorded, .. } => self.state_total(&recorded),
+            Action::RefundOtherMoney {
+                recorded, amount, ..
+            } => {
+                self.refund_other_money(&recorded, amount)?;
+                self.state_total(&recorded);
+            }
             Action::CountPayment { payment, .. } => self.ask(Request::Counted(payment)),
             Action::MoveMoney { void, copy } => {
                 self.decide_void_row(&void, VoidRowAnswer::Move, copy)?;
@@ -113,6 +120,9 @@ impl InvoiceReview<'_, '_> {
             Action::ReopenRow { .. } => drop(self.correct_bookings()?),
             Action::CorrectRow { .. } => {
                 self.correct_bookings()?;
+                for id in self.missing_bookings()? {
+                    self.shop.book(debt, &id)?;
+                }
                 self.shop.publish(debt)?;
             }
             // Time passes, and `reconcile --fix` runs, after each step.
@@ -166,6 +176,43 @@ impl InvoiceReview<'_, '_> {
                     self.cannot_follow("that route is only for nodes without balances".to_owned())
                 );
             }
+        }
+        Ok(())
+    }
+
+    /// The transfers of the books that are none of `recorded`, each less its refunds.
+    fn other_money(&self, recorded: &[String]) -> Vec<(String, u64)> {
+        let debt = &self.shop.debts[self.debt];
+        (self.typed_entries().into_iter())
+            .filter(|(id, kind, _)| *kind == EntryKind::Transfer && !recorded.contains(id))
+            .map(|(id, _, amount)| {
+                let refunded = debt.excess_refunded_from(&id, &self.shop.payments);
+                (id, amount - refunded)
+            })
+            .collect()
+    }
+
+    /// States the total and the other money as the books have them.
+    fn state_total(&mut self, recorded: &[String]) {
+        let debt = &self.shop.debts[self.debt];
+        let total = match debt.closed_with {
+            Some(_) => self.shop.standing(self.debt).price,
+            None => debt.total,
+        };
+        let other = self.other_money(recorded).iter().map(|(_, sum)| sum).sum();
+        self.ask(Request::StateTotal { total, other });
+    }
+
+    /// Gives `amount` back from the transfers that only the table has. The table takes no refunds.
+    fn refund_other_money(&mut self, recorded: &[String], mut amount: u64) -> Result<()> {
+        for (transfer, left) in self.other_money(recorded) {
+            let part = amount.min(left);
+            amount -= part;
+            let by_hand = &mut self.shop.debts[self.debt].refunds_by_hand;
+            by_hand.insert(format!("refund-{}", by_hand.len() + 1), (transfer, part));
+        }
+        if amount > 0 {
+            return Err(self.cannot_follow(format!("the table lacks {amount} of that money")));
         }
         Ok(())
     }

@@ -63,6 +63,9 @@ impl InvoiceReview<'_, '_> {
                 let is_money = shop.amount_to_book(self.debt, entry) > 0;
                 (is_money && !self.is_booked(entry)?) || !self.wrong_bookings()?.is_empty()
             }
+            Condition::RowIsWrong => {
+                !self.wrong_bookings()?.is_empty() || !self.missing_bookings()?.is_empty()
+            }
             Condition::RowShows { open } => row_open == Some(*open),
             Condition::RowCounts { payment, open } => {
                 !shop.table.iter().any(Table::lists_payments)
@@ -107,6 +110,24 @@ impl InvoiceReview<'_, '_> {
     fn is_booked(&self, entry: &str) -> Result<bool> {
         let bookings = self.shop.bookings(self.debt)?;
         Ok(bookings.iter().any(|(id, _)| id == entry))
+    }
+
+    /// The payments and transfers that the shop has got, and that its open row lacks.
+    pub fn missing_bookings(&self) -> Result<Vec<String>> {
+        let debt = &self.shop.debts[self.debt];
+        let payments = self.shop.payments.of(&debt.id).map(|payment| &payment.id);
+        let transfers = debt
+            .transfers
+            .keys()
+            .filter(|id| debt.reported.contains(*id));
+        let is_open = self.shop.row_open(self.debt)? > Some(0);
+        let mut missing = Vec::new();
+        for id in payments.chain(transfers).filter(|_| is_open) {
+            if self.shop.amount_to_book(self.debt, id) > 0 && !self.is_booked(id)? {
+                missing.push(id.clone());
+            }
+        }
+        Ok(missing)
     }
 
     /// The payments and transfers that the row counts with another amount than the shop has got,

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use anyhow::{Result, ensure};
 use billing_client::v1;
 use billing_explain::choices::{Action, Choice, choices};
+use billing_explain::facts::InvoiceFacts;
 use billing_worker::reconcile::{Finding, OperatorStep};
 
 use super::state::Shop;
@@ -173,7 +174,19 @@ fn situation(in_ledger: &v1::InvoiceBalance, copy: Option<&v1::InvoiceBalance>) 
         .map_or(0, |balance| balance.refunded_minor);
     let sums_of_copy = copy.and_then(|copy| copy.balance.as_ref());
     let has_due_copy = sums_of_copy.is_some_and(|sums| sums.due_minor > 0);
+    let facts = InvoiceFacts::from(in_ledger.clone());
+    let sums = facts.sums();
+    let books =
+        (facts.books().filter(|books| books.reading.is_some())).map_or(String::new(), |books| {
+            let read = books.reading.as_ref().and_then(|reading| reading.sums);
+            format!(
+                ", {} owed, {} paid, {} entries, {read:?}",
+                sums.owed,
+                sums.paid,
+                facts.entries.len()
+            )
+        });
     format!(
-        "row closed {is_closed}, last open with {open}, refunded {refunded}, copy due {has_due_copy}"
+        "row closed {is_closed}, last open with {open}, refunded {refunded}, copy due {has_due_copy}{books}"
     )
 }

@@ -41,11 +41,16 @@ impl Ending<'_> {
             .step()
             .filter(|step| doubts_entry.contains(&step.kind())))
         .map_or(0, |step| self.entry_amount(&step.entry_id));
-        let mut shown = vec![(
-            "the amount due",
-            due,
-            self.truth.unpaid_most() + in_question,
-        )];
+        // While it asks for the total, the amount due is itself in question, and no worker charges it.
+        let due_max = if self
+            .step()
+            .is_some_and(|step| step.kind() == NextStepKind::StateTotal)
+        {
+            self.highest_price() + self.truth.refunded
+        } else {
+            self.truth.unpaid_most() + in_question
+        };
+        let mut shown = vec![("the amount due", due, due_max)];
         if let Some(step) = self.step() {
             shown.push((
                 "the step",
@@ -76,7 +81,6 @@ impl Ending<'_> {
     fn most_of(&self, step: &v1::NextStep) -> u64 {
         let other = self.shop.debt_of(&step.other_invoice_id);
         let other = other.map(|other| self.shop.standing(other));
-        let debt = self.debt;
         match step.kind() {
             NextStepKind::Refund | NextStepKind::KeepOrRefund | NextStepKind::AwaitDispute => {
                 self.excess_most()
@@ -96,14 +100,21 @@ impl Ending<'_> {
             // These ask whether the amount is owed. It must be one that the shop has asked for.
             NextStepKind::AcceptRise
             | NextStepKind::RecordLostEntries
-            | NextStepKind::CheckLostChange => (debt.statements.iter())
-                .map(|statement| statement.amount + debt.fees)
-                .max()
-                .unwrap_or(0),
+            | NextStepKind::CheckLostChange => self.highest_price(),
             NextStepKind::ResolveAttempt | NextStepKind::AcceptNewRules => 0,
             // The simulation and the node are of one version.
             _ => 0,
         }
+    }
+
+    /// The most that the shop has ever asked for.
+    fn highest_price(&self) -> u64 {
+        let amounts = self
+            .debt
+            .statements
+            .iter()
+            .map(|statement| statement.amount);
+        amounts.max().unwrap_or(0) + self.debt.fees
     }
 
     /// The most that the customer may have paid too much. A gift need not lower it.

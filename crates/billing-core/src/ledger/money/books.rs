@@ -1,0 +1,460 @@
+//! Keeps a row and its invoice in step: takes a worker's reading of the row or a person's total, and
+//! notes whether the two books agree. See docs/internals/totals.md.
+//!
+//! The journal has the total that counts. The newest reading stands beside it. Where that reading
+//! would make more owed, it is a *rise*, and waits for an operator.
+
+use super::account::Account;
+use super::status::MoneyChangeCause;
+use crate::books::{Books, BooksView, RowReading, RowTotal};
+use crate::collection::UnpaidCause;
+use crate::command::{ReportReading, StateDebt, SubmitInvoice};
+use crate::debt::{InvoiceNextStep, NextStepKind, Owner};
+use crate::entry::Row;
+use crate::ids::{AmountMinor, Detail, FencingToken, SourceId};
+use crate::journal::{Fact, FactKind, Origin};
+use crate::ledger::attempt::invoices::check_same_bill;
+use crate::ledger::legacy::Addition;
+use crate::ledger::record::audit::AuditEvent;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::ledger::{Ledger, UNCHANGED};
+use crate::limits::{DIFFERENCE_AWAITED_MS, ENTRIES_MAX, FACTS_MAX};
+use crate::money::Money;
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+use crate::row_question::Rise;
+use crate::rule;
+
+impl InvoiceNextStep {
+    pub(super) fn state_total() -> Self {
+        Self {
+            kind: NextStepKind::StateTotal,
+            entry: None,
+            amount: 0,
+            other_invoice: None,
+        }
+    }
+}
+
+impl Ledger {
+    /// Creates or corrects the invoice of a row, and stores the reading. Ignores a reading that rests
+    /// on another version of the invoice. Refuses an invoice of an application or of another table,
+    /// and another customer or currency once the invoice has an attempt or an entry.
+    pub(crate) fn report_reading(&mut self, report: &ReportReading) -> Result<Reply, Rejection> {
+        let id = &report.submit.invoice;
+        let reading = &report.reading;
+        if reading.listed.len() > ENTRIES_MAX {
+            return Err(invalid("listed_ids", "at most 64 ids"));
+        }
+        let known = self.invoice(id);
+        if known.map_or(0, Invoice::version) != report.version {
+            return Ok(UNCHANGED);
+        }
+        if reading.sums.is_none() && known.is_none_or(|known| known.extension.row.is_none()) {
+            return Err(invalid("sums", "set for the first report of a row"));
+        }
+        self.on_invoice_or_new(id, report, |ledger, invoice, report| {
+            invoice.check_owner(Owner::Source)?;
+            if !ledger.has_renamed(&report.source, invoice) && rule!(SourceKeepsItsInvoices) {
+                invoice.check_source(&report.source)?;
+            }
+            if reading.open > 0 {
+                invoice.check_room_for_row()?;
+            } else {
+                invoice.check_room()?;
+            }
+            let is_free = invoice.is_freely_corrected();
+            let reply = ledger.follow_bill(invoice, &report.submit, is_free)?;
+            let is_known = invoice
+                .books()
+                .is_some_and(|books| books.reading == *reading)
+                && invoice.check_source(&report.source).is_ok();
+            if reply == UNCHANGED && is_known && !ledger.awaits_reading(invoice, &invoice.account())
+            {
+                return Ok(UNCHANGED);
+            }
+            let is_new = reply == Reply::Submitted { unchanged: false };
+            ledger.change_money(invoice, MoneyChangeCause::RowRead, |ledger, invoice| {
+                if !is_new && !is_known {
+                    let what = AuditEvent::RowChanged { open: reading.open };
+                    ledger.append_audit(what, Some(id), FencingToken::NONE, None);
+                }
+                invoice.change().store_reading(&report.source, reading);
+                ledger.take_reading(invoice, is_free);
+                ledger.compare_books(invoice);
+            });
+            invoice.adopt(Owner::Source);
+            Ok(if is_new { reply } else { Reply::Corrected })
+        })
+    }
+
+    /// Lets the row correct the whole bill while that `is_free`. Later it only moves the due date of
+    /// an unfinished invoice.
+    fn follow_bill(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        submit: &SubmitInvoice,
+        is_free: bool,
+    ) -> Result<Reply, Rejection> {
+        let Some(known) = invoice.submission.as_ref().filter(|_| !is_free) else {
+            return self.apply_statement(invoice, &StateDebt::new(submit.clone(), Owner::Source));
+        };
+        let submit = SubmitInvoice {
+            amount: known.amount,
+            priority: known.priority,
+            ..submit.clone()
+        };
+        check_same_bill(known, &submit, None)?;
+        if submit.due_at.is_none_or(|at| at == known.due_at) || invoice.is_settled() {
+            return Ok(UNCHANGED);
+        }
+        Ok(self.store_submission(invoice, &submit))
+    }
+
+    /// Appends the total of the newest reading. Of a rise, it takes only what lowers the amount due.
+    fn take_reading(&mut self, invoice: &mut InvoiceHandle, is_free: bool) {
+        let account = invoice.account();
+        let Some(mut total) = invoice.total_of_reading(&account) else {
+            return;
+        };
+        let standing = account.book.stated_total();
+        let is_correction = is_free && total.other >= account.book.other_money();
+        if let Some(rise) = account.rise.filter(|_| !is_correction) {
+            if invoice.is_rise_within_limit(&account, &total) {
+                self.audit_rise(invoice, rise, true);
+            } else if let Some(standing) = standing {
+                total.total = total.total.min(standing.total);
+                total.other = total.other.max(standing.other);
+            } else {
+                return;
+            }
+        }
+        let needs_fresh = account.is_money_unsure && !account.is_total_current;
+        if standing != Some(&total) || needs_fresh {
+            self.append_total(invoice, total);
+        }
+        if is_free {
+            invoice.change().drop_replaced_facts();
+        }
+    }
+
+    fn append_total(&self, invoice: &mut InvoiceHandle, total: RowTotal) {
+        invoice.change().extension.rise = None;
+        self.append_fact(invoice, FactKind::Total(Box::new(total)));
+    }
+
+    /// Notes whether the row asks for what is due. A difference becomes a question once a worker has
+    /// seen it for an hour. An attempt ends if its amount may be too high.
+    fn compare_books(&mut self, invoice: &mut InvoiceHandle) {
+        let account = invoice.account();
+        let differs = invoice.books_differ(&account);
+        let wall = self.scalars.wall;
+        let books = invoice.change().extension.books.get_or_insert_default();
+        let had_differed = books.differs_since.is_some();
+        books.differs_since = differs.then(|| books.differs_since.unwrap_or(wall));
+        books.has_lasted = (books.differs_since)
+            .is_some_and(|since| since.ms_until(wall) >= DIFFERENCE_AWAITED_MS);
+        let asks_less = differs && books.reading.open < account.balance.due;
+        if asks_less || (account.book.total.is_none() && account.rise.is_none()) {
+            self.withdraw_outdated(invoice);
+            self.close_object(invoice);
+        } else if had_differed && !differs {
+            self.end_wait_for_row(invoice);
+        }
+    }
+
+    /// Lets workers claim an invoice at once that they have postponed for its row.
+    fn end_wait_for_row(&self, invoice: &mut InvoiceHandle) {
+        let cause = invoice.extension.unpaid.map(|unpaid| unpaid.cause);
+        let is_held = matches!(cause, Some(UnpaidCause::Held | UnpaidCause::Temporary));
+        if is_held && invoice.unresolved_attempt().is_none() {
+            let changed = invoice.change();
+            changed.extension.unpaid = None;
+            changed.next_try = changed.next_try.min(self.scalars.now);
+        }
+    }
+
+    /// Records an operator's word that the rise in the newest reading is owed.
+    pub(super) fn accept_reading(&mut self, invoice: &mut InvoiceHandle, open: AmountMinor) {
+        let Some(total) = invoice.total_of_reading(&invoice.account()) else {
+            return;
+        };
+        self.audit_rise(invoice, open, false);
+        self.change_money(invoice, MoneyChangeCause::RowRead, |ledger, invoice| {
+            ledger.append_total(invoice, total);
+            ledger.compare_books(invoice);
+        });
+        self.forget_amount_refusals(invoice, false);
+    }
+
+    /// Records a person's total and other money. Both stand until the row gives other sums. The
+    /// invoice goes on as after a correction. A repeat changes nothing.
+    pub(super) fn state_total(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        total: u64,
+        other: u64,
+    ) -> Result<Reply, Rejection> {
+        let (Some(row), Some(currency)) = (invoice.extension.row.clone(), invoice.currency())
+        else {
+            return Err(invalid("invoice_id", "that of an invoice from a table"));
+        };
+        let account = invoice.account();
+        let is_stated = |known: &RowTotal| (known.total, known.other) == (total, other);
+        if invoice.overrides_row(&account) && account.book.stated_total().is_some_and(is_stated) {
+            return invoice.status_reply();
+        }
+        invoice.check_room()?;
+        let reading = match invoice.books() {
+            Some(books) => books.reading.clone(),
+            None => invoice.reading_of_remainder(&row),
+        };
+        let words = format!(
+            "{} in all, with {} of other money",
+            Money::new(total, currency),
+            Money::new(other, currency)
+        );
+        let what = AuditEvent::Postponed {
+            reason: Detail::stored(&words),
+        };
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        self.change_money(invoice, MoneyChangeCause::Correction, |ledger, invoice| {
+            let stated = RowTotal {
+                is_by_person: true,
+                listed: reading.listed.clone(),
+                ..RowTotal::new(total, other)
+            };
+            let changed = invoice.change();
+            changed.store_reading(&row.source, &reading);
+            changed.extension.books.get_or_insert_default().answered = Some(reading);
+            ledger.append_total(invoice, stated);
+            ledger.compare_books(invoice);
+            ledger.end_wait_for_row(invoice);
+        });
+        invoice.status_reply()
+    }
+
+    /// Whether the stored reading, reported again, would change something: it would make an excess
+    /// sure, or begin or end a difference, or turn that into a question.
+    fn awaits_reading(&self, invoice: &Invoice, account: &Account) -> bool {
+        let Some(books) = invoice.books() else {
+            return false;
+        };
+        let is_stale = account.is_money_unsure
+            && !account.is_total_current
+            && books.reading.sums.is_some()
+            && account.book.total.is_some()
+            && invoice.total_of_reading(account).is_some();
+        let has_lasted = (books.differs_since)
+            .is_some_and(|since| since.ms_until(self.scalars.wall) >= DIFFERENCE_AWAITED_MS);
+        is_stale
+            || invoice.books_differ(account) != books.differs_since.is_some()
+            || has_lasted != books.has_lasted
+    }
+
+    /// Returns what readers see of both books, or None if the invoice comes from no table.
+    pub(super) fn books_view(&self, invoice: &Invoice, account: &Account) -> Option<BooksView> {
+        if invoice.extension.row.is_none() || !self.has(Addition::Totals) {
+            return None;
+        }
+        let books = invoice.books();
+        let journal = invoice.extension.journal.as_ref();
+        Some(BooksView {
+            total: account.book.stated_total().cloned(),
+            reading: books.map(|books| books.reading.clone()),
+            needs_total: self.needs_total(invoice, account),
+            differs: books.is_some_and(|books| books.differs_since.is_some()),
+            overrides_row: invoice.overrides_row(account),
+            awaits_reading: self.awaits_reading(invoice, account),
+            changed_at: journal.and_then(|journal| journal.last()?.recorded_at),
+        })
+    }
+}
+
+impl Invoice {
+    pub(crate) fn books(&self) -> Option<&Books> {
+        self.extension.books.as_deref()
+    }
+
+    /// Whether the newest reading has the answer of the query `total`.
+    pub(super) fn has_read_sums(&self) -> bool {
+        self.books()
+            .is_some_and(|books| books.reading.sums.is_some())
+    }
+
+    /// Whether the newest report or reading has said that the row asks for nothing.
+    pub(crate) fn shows_closed_row(&self) -> bool {
+        match self.books() {
+            Some(books) => books.reading.open == 0,
+            None => self.has_closed_row(),
+        }
+    }
+
+    /// Whether a person must state the total: a worker has found no plain history, or the books have
+    /// differed for an hour.
+    pub(crate) fn asks_for_total(&self, account: &Account) -> bool {
+        self.books().is_some_and(|books| {
+            let is_decided =
+                account.book.total.is_some() || super::totals::keeps_nothing(&account.book);
+            !is_decided || (books.has_lasted && self.books_differ(account))
+        })
+    }
+
+    /// Whether the row asks for another amount than is due. A debt that is given up and a rise are
+    /// no difference, and a person's total overrides it.
+    fn books_differ(&self, account: &Account) -> bool {
+        let is_compared = account.book.total.is_some()
+            && account.book.cancellation.is_none()
+            && account.rise.is_none()
+            && !self.overrides_row(account);
+        is_compared
+            && self
+                .books()
+                .is_some_and(|books| books.reading.open != account.balance.due)
+    }
+
+    /// Whether a person has stated the total, and neither the row nor the money has changed since.
+    fn overrides_row(&self, account: &Account) -> bool {
+        let is_same_open = |books: &Books| {
+            (books.answered.iter()).any(|answered| answered.open == books.reading.open)
+        };
+        self.is_reading_answered(account)
+            && account.is_total_current
+            && self.books().is_some_and(is_same_open)
+    }
+
+    /// Whether a person has stated the total, and the row still gives the sums of that time.
+    fn is_reading_answered(&self, account: &Account) -> bool {
+        let has_same_total = |books: &Books| {
+            (books.answered.iter()).any(|answered| answered.has_total_of(&books.reading))
+        };
+        account
+            .book
+            .stated_total()
+            .is_some_and(|total| total.is_by_person)
+            && self.books().is_some_and(has_same_total)
+    }
+
+    /// Returns the total that the newest reading gives. None: it gives none, or a person's stands. A
+    /// reading without sums can only void the row, or bring it back.
+    fn total_of_reading(&self, account: &Account) -> Option<RowTotal> {
+        let reading = &self.books()?.reading;
+        if self.is_reading_answered(account) {
+            return None;
+        }
+        let sums = match (reading.sums, account.book.stated_total()) {
+            (Some(sums), _) => RowTotal::new(sums.total, sums.other),
+            (None, Some(known)) if known.is_void != reading.is_void => {
+                RowTotal::new(known.total, known.other)
+            }
+            (None, _) => return None,
+        };
+        Some(RowTotal {
+            is_void: reading.is_void,
+            is_read: reading.sums.is_some(),
+            listed: reading.listed.clone(),
+            ..sums
+        })
+    }
+
+    /// Returns the rise in the newest reading: a higher total that makes more owed, or less other
+    /// money that makes more due. A first total is a rise if it makes more due than the remainder did.
+    pub(super) fn rise_of_reading(&self, journal: &[Fact], account: &Account) -> Option<Rise> {
+        let reading = &self.books()?.reading;
+        let total = self.total_of_reading(account)?;
+        let standing = account.book.stated_total();
+        let is_higher = standing.is_some_and(|standing| total.total > standing.total);
+        let has_less_money = standing.is_none_or(|standing| total.other < standing.other);
+        if !(is_higher || has_less_money) || !rule!(HigherTotalAsked) {
+            return None;
+        }
+        let open = AmountMinor::new(reading.open)
+            .or(AmountMinor::new(total.total))
+            .ok()?;
+        let mut journal = journal.to_vec();
+        journal.push(Fact {
+            kind: FactKind::Total(Box::new(total)),
+            origin: Origin::Program,
+            recorded_at: None,
+            status: self.status(),
+        });
+        let after = Account::new(&journal, self.currency()).balance;
+        let before = account.balance;
+        let is_rise =
+            (is_higher && after.owed > before.owed) || (has_less_money && after.due > before.due);
+        is_rise.then(|| Rise {
+            open,
+            accepted_max: reading.accepted_rise_max,
+            counted: Vec::new(),
+        })
+    }
+
+    /// Whether the source's limit accepts a higher total. It does only while no money has come or can
+    /// still come, and for at most half of the journal.
+    fn is_rise_within_limit(&self, account: &Account, total: &RowTotal) -> bool {
+        let limit = self
+            .books()
+            .map_or(0, |books| books.reading.accepted_rise_max);
+        let first = (self.submission.as_ref()).map_or(0, |submission| submission.amount.get());
+        (1..=limit).contains(&total.total.saturating_sub(first))
+            && total.other == 0
+            && account.book.other_money() == 0
+            && account.book.lines.is_empty()
+            && self.unresolved_attempt().is_none()
+            && self.journal().len() < FACTS_MAX / 2
+    }
+
+    /// Whether the row may still replace the bill without a question.
+    fn is_freely_corrected(&self) -> bool {
+        let is_paid = matches!(self.phase, Phase::Paid | Phase::Review(_));
+        self.submission.is_none() || (self.is_untouched() && !is_paid)
+    }
+
+    /// Stores the reading, and the row's name and open amount where older rules read them.
+    fn store_reading(&mut self, source: &SourceId, reading: &RowReading) {
+        let last_open = self.extension.row.as_ref().and_then(|row| row.open);
+        self.extension.row = Some(Box::new(Row {
+            source: source.clone(),
+            open: AmountMinor::new(reading.open).ok().or(last_open),
+            remainder: true,
+            counted: Vec::new(),
+            closed_by: None,
+            closing: None,
+        }));
+        let books = self.extension.books.get_or_insert_default();
+        books.reading = reading.clone();
+        books.readings = books.readings.saturating_add(1);
+    }
+
+    /// Returns the last report of the row's remainder as a reading.
+    fn reading_of_remainder(&self, row: &Row) -> RowReading {
+        let raised = self.extension.rise.as_ref().map(|rise| rise.open);
+        let open = raised
+            .or(self.row_open())
+            .filter(|_| row.closed_by.is_none());
+        RowReading {
+            open: open.map_or(0, AmountMinor::get),
+            sums: None,
+            is_void: open.is_none() && row.closing.is_some_and(|closing| closing.is_void),
+            listed: row.closed_by.as_ref().unwrap_or(&row.counted).clone(),
+            accepted_rise_max: 0,
+        }
+    }
+
+    /// Keeps only the newest debt and total of a journal that has nothing else. Otherwise a row that
+    /// changes every day before its due date would fill it.
+    fn drop_replaced_facts(&mut self) {
+        let Some(journal) = &mut self.extension.journal else {
+            return;
+        };
+        let is_debt = |fact: &Fact| matches!(fact.kind, FactKind::Debt { .. });
+        let is_read =
+            |fact: &Fact| matches!(fact.kind, FactKind::Total(_)) && fact.origin == Origin::Program;
+        if journal.iter().all(|fact| is_debt(fact) || is_read(fact)) {
+            let debt = journal.iter().rfind(|fact| is_debt(fact));
+            let total = journal.iter().rfind(|fact| is_read(fact));
+            *journal = debt.into_iter().chain(total).cloned().collect();
+        }
+    }
+}

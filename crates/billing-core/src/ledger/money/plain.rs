@@ -1,0 +1,151 @@
+//! Says when a row without a total needs one, and hides what the ledger would have to guess. Only
+//! readers use this file. No rule in `apply` does, so it may change without a new release.
+
+use super::account::Account;
+use super::book::{Book, Line};
+use super::totals::keeps_nothing;
+use crate::debt::{InvoiceNextStep, NextStepKind};
+use crate::entry::{Balance, EntryKind};
+use crate::journal::{Doubt, Fact, FactKind, Origin};
+use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
+use crate::ledger::record::state::Invoice;
+use crate::rule;
+
+/// Whether a row's remainder is enough to know its debt. It is not once money has gone back or was
+/// taken back, because the remainder does not say whether the table knows of that.
+///
+/// For example, a row of 50 counts a deposit of 30, which the bank then takes. If the row next asks
+/// for 70, it has booked the loss and a transfer of 10, or only a fee of 20.
+fn is_plain(journal: &[Fact], book: &Book) -> bool {
+    let is_plain_fact = |(position, fact): (usize, &Fact)| match &fact.kind {
+        FactKind::Entry(posting) => match &posting.kind {
+            EntryKind::Dispute { payment } => book.line(payment).is_some_and(|payment| {
+                book.is_of_other_customer(payment) || is_loss_of_our_only_payment(book, position)
+            }),
+            EntryKind::Payment
+            | EntryKind::Transfer
+            | EntryKind::CreditNote
+            | EntryKind::Refund { .. } => true,
+        },
+        // The win of a dispute that was never lost moves no money.
+        FactKind::Reversed { entry, .. } => {
+            book.line(entry).is_none_or(|line| line.position > position)
+        }
+        // Another customer's payment has never counted.
+        FactKind::Struck { entry } => book
+            .line(entry)
+            .is_some_and(|line| book.is_of_other_customer(line)),
+        FactKind::Corrected { .. } | FactKind::Retracted { .. } | FactKind::Undone { .. } => false,
+        // These show that a restore has lost a change of the amount.
+        FactKind::Doubted { doubt, .. } => *doubt != Doubt::UnexplainedAmount,
+        FactKind::LostChangeEnded { .. } => fact.origin == Origin::Ledger,
+        FactKind::ShortfallOwed { .. } => false,
+        FactKind::Debt { .. }
+        | FactKind::RowReported(_)
+        | FactKind::RowAssumed(_)
+        | FactKind::RiseAccepted(_)
+        | FactKind::Total(_)
+        | FactKind::Cancelled { .. }
+        | FactKind::Requeued
+        | FactKind::RowReturned
+        | FactKind::DisputeOpened(_)
+        | FactKind::Debit { .. }
+        | FactKind::Claimed { .. }
+        | FactKind::Verified { .. }
+        | FactKind::PaidBy { .. } => true,
+        // The ledger asks about these by itself, or a person has answered.
+        FactKind::Confirmed { .. }
+        | FactKind::Split { .. }
+        | FactKind::Kept { .. }
+        | FactKind::Accepted { .. }
+        | FactKind::RefundExplained { .. }
+        | FactKind::RefundAssumed { .. }
+        | FactKind::GiftConfirmed { .. }
+        | FactKind::RulesChanged { .. }
+        | FactKind::RulesAccepted
+        | FactKind::VoidRowDecided(_)
+        | FactKind::NotDeducted { .. }
+        | FactKind::OtherCustomerAccepted { .. }
+        | FactKind::LostChangeFound(_) => true,
+    };
+    journal.iter().enumerate().all(is_plain_fact)
+}
+
+/// Whether all money before the dispute at this position was ours, and is lost in full. A returned
+/// debit is such a loss, and a worker has booked both the debit and its return.
+fn is_loss_of_our_only_payment(book: &Book, position: usize) -> bool {
+    let is_lost_by_then = |payment: &Line| {
+        let mut returns = book.returns_of(payment.id());
+        payment.is_all_lost() && returns.all(|line| line.is_refund() || line.position <= position)
+    };
+    (book.lines.iter())
+        .filter(|line| line.kind().is_money_in() && line.position < position)
+        .filter(|line| !book.is_of_other_customer(line))
+        .all(|payment| payment.posting.own && is_lost_by_then(payment))
+}
+
+impl Invoice {
+    /// Whether an excess of this invoice rests on a row's remainder. A fee that was added and paid
+    /// between two scans looks like one.
+    pub(crate) fn guesses_excess(&self, account: &Account) -> bool {
+        account.row.is_some() && !keeps_nothing(&account.book)
+    }
+}
+
+impl Ledger {
+    /// Whether the invoice's row has no total, and a history that is not plain. An invoice that was
+    /// settled before the upgrade needs none until its journal grows.
+    pub(super) fn needs_total(&self, invoice: &Invoice, account: &Account) -> bool {
+        let Some(since) = self.extension.totals_since else {
+            return false;
+        };
+        let journal = invoice.journal();
+        let changed_at = journal.last().and_then(Fact::recorded_at);
+        account.row.is_some()
+            && !keeps_nothing(&account.book)
+            && (!invoice.is_settled() || changed_at >= Some(since))
+            && !is_plain(&journal, &account.book)
+            && rule!(OnlyPlainHistoryRuns)
+    }
+
+    fn hides_excess(&self, invoice: &Invoice, account: &Account) -> bool {
+        self.has(Addition::Totals) && invoice.guesses_excess(account) && rule!(NoRefundWithoutTotal)
+    }
+
+    /// Returns the balance that readers see. It has no guessed sum to refund.
+    pub(crate) fn shown_balance(&self, invoice: &Invoice, account: &Account) -> Balance {
+        let mut balance = account.balance;
+        if self.hides_excess(invoice, account) {
+            balance.to_refund = 0;
+        }
+        balance
+    }
+
+    /// Returns the step that readers see. The question for the total replaces each step that would
+    /// rest on a guess about the row.
+    pub(crate) fn shown_step(
+        &self,
+        invoice: &Invoice,
+        account: &Account,
+    ) -> Option<InvoiceNextStep> {
+        let step = self.next_step(invoice, account);
+        let needs_total = self.needs_total(invoice, account);
+        let asks = match step.as_ref().map(|step| step.kind) {
+            None => needs_total || invoice.asks_for_total(account),
+            Some(
+                NextStepKind::Refund | NextStepKind::KeepOrRefund | NextStepKind::AwaitDispute,
+            ) => self.hides_excess(invoice, account),
+            Some(NextStepKind::ListPayment | NextStepKind::CheckDispute) => needs_total,
+            Some(NextStepKind::ExplainRefund) => needs_total,
+            // A rise from the query `total` is no guess.
+            Some(NextStepKind::AcceptRise) => needs_total && !invoice.has_read_sums(),
+            Some(_) => false,
+        };
+        if asks {
+            Some(InvoiceNextStep::state_total())
+        } else {
+            step
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! What the queries `total` and `payments` say about a row's money. Amounts are exact or refused.
+
+use std::collections::BTreeMap;
+
+use billing_core::Currency;
+
+use crate::database::Cells;
+use crate::row::{Row, Unit, exact_amount, wrong};
+
+/// A row's sums, in minor units.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RowSums {
+    /// What the customer must pay in all, after credit notes.
+    pub total: u64,
+    /// What the table counts as paid.
+    pub paid: u64,
+    /// The net amount under each reference. Empty unless `payments` gives amounts.
+    pub lines: BTreeMap<String, i64>,
+    /// What `on_paid` has added under each reference, less what `on_returned` has taken. The returned
+    /// part of a payment stands under its dispute's id.
+    pub bookings: BTreeMap<String, i64>,
+}
+
+/// The cells from which [`RowSums`] follow, once the currency is known.
+#[derive(Clone, Debug)]
+pub(crate) struct RawSums {
+    pub unit: Unit,
+    /// The result of `total`.
+    pub totals: Vec<Cells>,
+    /// The result of `payments`.
+    pub lines: Vec<Cells>,
+    pub has_line_amounts: bool,
+    /// The reference and the amount of each event whose statements have run. A return is negative.
+    pub bookings: Vec<(String, String)>,
+}
+
+impl Row {
+    /// Returns the row's sums in this currency. `None`: the file has no query `total`, the row was
+    /// not read by `Source::read_books`, or it is gone. The error says why they cannot be used.
+    pub fn sums(&self, currency: Currency) -> Result<Option<RowSums>, String> {
+        let Some(raw) = &self.raw.sums else {
+            return Ok(None);
+        };
+        let cells = match raw.totals.as_slice() {
+            [] if self.owed => return Err("the query `total` does not return it".to_owned()),
+            [] => return Ok(None),
+            [cells] => cells,
+            all => {
+                return Err(format!(
+                    "the query `total` returns {} rows for it",
+                    all.len()
+                ));
+            }
+        };
+        let amount = |name: &str, cell: Option<&Option<String>>| match cell {
+            Some(Some(text)) => {
+                signed_amount(text, raw.unit, currency).map_err(|why| format!("{name}: {why}"))
+            }
+            Some(None) | None => Err(format!("{name} is NULL; if that means 0, use coalesce")),
+        };
+        let sum = |name: &str, position: usize| {
+            let minor = amount(name, cells.get(position))?;
+            u64::try_from(minor).map_err(|_| format!("{name} must not be negative"))
+        };
+        let mut sums = RowSums {
+            total: sum("total", 0)?,
+            paid: sum("paid", 1)?,
+            ..RowSums::default()
+        };
+        for line in raw.lines.iter().filter(|_| raw.has_line_amounts) {
+            if let Some(Some(reference)) = line.first() {
+                let minor = amount("the amount of a payment", line.get(1))?;
+                *sums.lines.entry(reference.clone()).or_default() += minor;
+            }
+        }
+        for (reference, text) in &raw.bookings {
+            let minor = signed_amount(text, raw.unit, currency)?;
+            *sums.bookings.entry(reference.clone()).or_default() += minor;
+        }
+        Ok(Some(sums))
+    }
+
+    /// Gives a listed payment another id, as when the table names a PaymentIntent by its charge.
+    pub fn rename_payment(&mut self, from: &str, to: &str) {
+        let lines = self.raw.sums.iter_mut().flat_map(|sums| &mut sums.lines);
+        let in_lines = lines.filter_map(|cells| cells.first_mut()?.as_mut());
+        for id in in_lines.chain(&mut self.counted).filter(|id| *id == from) {
+            to.clone_into(id);
+        }
+    }
+}
+
+/// Converts a number that may be zero or negative to minor units, without rounding.
+fn signed_amount(text: &str, unit: Unit, currency: Currency) -> Result<i64, String> {
+    let digits = text.strip_prefix('-').unwrap_or(text);
+    if digits.parse() == Ok(0.0) {
+        return Ok(0);
+    }
+    let minor = exact_amount(digits, unit, currency).map_err(|rule| wrong(rule, text))?;
+    let sign = if digits == text { 1 } else { -1 };
+    Ok(sign * minor.get().cast_signed())
+}

@@ -1,0 +1,375 @@
+//! Decides the step for an invoice that follows the *readings* of its row: it has a total, or needs
+//! one. See docs/internals/totals.md.
+//!
+//! The worker concludes nothing from a reading but the other money. The ledger decides what is due,
+//! and the row can only forbid the charge.
+
+use billing_client::v1::{self, NextStepKind};
+use billing_core::{BooksView, InvoiceStatus, Reference, RowReading, StopReason, rule};
+use billing_explain::facts::EntryFacts;
+use billing_source::{Debt, Row, RowState, RowSums};
+
+use super::{
+    InvoiceAndRow, PlanSetup, RowQuestion, RowStep, counted_ids, has_id, is_listed,
+    open_row_report, usable_debt,
+};
+use crate::source::ledger::total;
+
+/// Returns the report that submits an open row with its total.
+pub(super) fn first_reading(
+    setup: &PlanSetup,
+    row: &Row,
+    debt: &Debt,
+) -> Result<RowStep, RowQuestion> {
+    let Some(sums) = row.sums(debt.currency).map_err(RowQuestion::Unusable)? else {
+        return Ok(RowStep::Report(open_row_report(row, debt, &[])));
+    };
+    let reading = RowReading {
+        open: debt.amount.get(),
+        sums: Some(with_other_money(row, &sums, &[])),
+        is_void: false,
+        listed: references(counted_ids(row, &[], |_| false)),
+        accepted_rise_max: setup.accepted_rise(debt.currency),
+    };
+    let mut report = v1::Row::new(open_row_report(row, debt, &[]).invoice.unwrap_or_default());
+    set_reading(&mut report, &reading);
+    Ok(RowStep::Report(report))
+}
+
+fn set_reading(report: &mut v1::Row, reading: &RowReading) {
+    if let Some(sums) = reading.sums.filter(|sums| sums.total > 0) {
+        report.invoice.get_or_insert_default().amount_minor = sums.total.cast_signed();
+    }
+    report.reading = Some(reading.into());
+}
+
+/// Returns the ids in the order in which the ledger stores them.
+fn references(ids: Vec<String>) -> Vec<Reference> {
+    let mut ids: Vec<_> = ids
+        .iter()
+        .filter_map(|id| Reference::new(id).ok())
+        .collect();
+    ids.sort_unstable();
+    ids.dedup();
+    ids
+}
+
+/// Adds the other money: what the row counts as paid, less what stands there for `entries`.
+///
+/// For example, the row has 50 paid, and lists the ledger's deposit of 30. Then 20 are other money.
+fn with_other_money(row: &Row, sums: &RowSums, entries: &[EntryFacts]) -> billing_core::RowSums {
+    let receipts = entries.iter().filter(|entry| entry.is_receipt());
+    let for_entries: i64 = receipts
+        .map(|receipt| amount_in_row(row, sums, receipt, entries))
+        .sum();
+    billing_core::RowSums {
+        total: sums.total,
+        paid: sums.paid,
+        other: sums.paid.saturating_sub(for_entries.max(0).cast_unsigned()),
+    }
+}
+
+/// Returns how much the row counts as paid for this payment or transfer: the amount of its lines, or
+/// else what workers have booked.
+///
+/// A line without an amount counts as the whole payment, even after a loss. That can only make the
+/// other money too low, and the row then asks for less than is due, which stops the charge.
+fn amount_in_row(row: &Row, sums: &RowSums, receipt: &EntryFacts, entries: &[EntryFacts]) -> i64 {
+    let id = receipt.id.as_str();
+    let returns = entries.iter().filter(|entry| entry.takes_from(id));
+    let ids = returns.map(|entry| entry.id.as_str()).chain([id]);
+    let amounts = if sums.lines.contains_key(id) {
+        &sums.lines
+    } else if sums.bookings.contains_key(id) {
+        &sums.bookings
+    } else if has_id(&row.counted, &receipt.id) && !has_id(&row.booked, &receipt.id) {
+        return total([receipt]);
+    } else {
+        return 0;
+    };
+    ids.filter_map(|id| amounts.get(id)).sum()
+}
+
+impl InvoiceAndRow<'_> {
+    /// Returns the step. The error is the problem that an operator must decide first.
+    ///
+    /// A new total goes to the ledger first. Then the worker books what the row lacks, because that
+    /// ends most differences. It charges only if the ledger has this very reading, and the row asks
+    /// for exactly the amount due.
+    pub(super) fn plan_books(self, books: &BooksView) -> Result<RowStep, RowQuestion> {
+        let InvoiceAndRow {
+            setup,
+            invoice,
+            row,
+        } = self;
+        self.check_restores()?;
+        if !setup.compares_books {
+            return Ok(if invoice.is_settled() && !row.owed && !row.is_hidden() {
+                self.step_for_closed_row()
+            } else if invoice.has_status(InvoiceStatus::Paid) && invoice.is_payment_named_in(row) {
+                RowStep::Nothing
+            } else {
+                RowStep::Book
+            });
+        }
+        let reading = self.reading(books)?;
+        if let Some(step) = self.step_without_reading(books, &reading) {
+            return Ok(step);
+        }
+        let has_new_total = has_new_total(books, &reading);
+        if has_new_total && invoice.is_settled() && !setup.may_change_ledger {
+            return Err(RowQuestion::SumsChanged);
+        }
+        if !has_new_total && self.has_money_to_book(&reading) {
+            return Ok(RowStep::Book);
+        }
+        let report = self.reading_report(&reading);
+        let is_news = has_new_total || self.is_news(books, &reading, &report);
+        if is_news && setup.may_change_ledger && !self.rise_awaits_attempt(books, &reading) {
+            return Ok(RowStep::Report(report));
+        }
+        self.step_by_status(books, &reading, is_news)
+    }
+
+    /// Fails if a restore of the ledger or of the database has lost a result.
+    fn check_restores(self) -> Result<(), RowQuestion> {
+        let InvoiceAndRow { invoice, row, .. } = self;
+        let is_unknown = |id: &String| !invoice.knows_payment(id);
+        let names_unknown = super::has_booked_payment(row) && row.reference.iter().any(is_unknown);
+        if row.booked.iter().any(is_unknown) || (names_unknown && row.owed) {
+            return Err(RowQuestion::LedgerLacksPayment);
+        }
+        if !row.owed {
+            return Ok(());
+        }
+        if !invoice.facts.payments.is_empty() && invoice.has_status(InvoiceStatus::Paid) {
+            self.check_payment_is_for_row()?;
+        }
+        self.check_not_reopened_after_failure()
+    }
+
+    /// Returns what the row shows. Fails if its values are invalid, or it may be another debt.
+    fn reading(self, books: &BooksView) -> Result<RowReading, RowQuestion> {
+        let InvoiceAndRow {
+            setup,
+            invoice,
+            row,
+        } = self;
+        let currency = row.debt.as_ref().unwrap_or(&invoice.debt).currency;
+        let sums = row.sums(currency).map_err(RowQuestion::Unusable)?;
+        let is_covered = sums.as_ref().is_some_and(|sums| sums.paid >= sums.total);
+        // A file without `on_paid` still returns the rows that a worker has marked as paid.
+        let is_marked_paid =
+            row.state == RowState::Paid && !row.reopened && invoice.has_status(InvoiceStatus::Paid);
+        let has_nothing_left = row.has_nothing_left() || (row.debt.is_err() && is_covered);
+        let open = if row.owed && !has_nothing_left && !is_marked_paid {
+            let debt = usable_debt(row)?;
+            if !debt.is_like(&invoice.debt) && !invoice.is_freely_corrected() {
+                return Err(self.other_debt(debt));
+            }
+            debt.amount.get()
+        } else {
+            0
+        };
+        let is_void = self.has_given_up(books, is_covered);
+        let entries = &invoice.facts.entries;
+        let mut sums = sums.map(|sums| with_other_money(row, &sums, entries));
+        // An application may empty a void row. Its money stays until an operator has decided.
+        if let (Some(sums), Some(known), true) = (&mut sums, &books.total, is_void) {
+            sums.total = sums.total.max(known.total);
+        }
+        let has_taken = |entry: &EntryFacts| {
+            is_listed(row, entry)
+                || (entry.own && self.shows_our_payment(entry))
+                || (is_void && entry.counted_by_source)
+        };
+        Ok(RowReading {
+            open,
+            sums,
+            is_void,
+            listed: references(counted_ids(row, entries, |entry| {
+                entry.is_receipt() && has_taken(entry)
+            })),
+            accepted_rise_max: setup.accepted_rise(currency),
+        })
+    }
+
+    /// Whether the application has closed the row without calling it paid. After a loss only a void
+    /// status says that, because an application may archive or delete paid rows.
+    fn has_given_up(self, books: &BooksView, is_covered: bool) -> bool {
+        let InvoiceAndRow { invoice, row, .. } = self;
+        if row.is_hidden() {
+            let was_void = books.total.as_ref().is_some_and(|total| total.is_void);
+            return was_void || self.must_stop_for_hidden_row();
+        }
+        let may_be_paid = row.state == RowState::Paid || is_covered || invoice.has_loss();
+        !row.owed && (row.is_voided || !may_be_paid)
+    }
+
+    /// Whether the invoice of a hidden row would be charged, or its customer could still pay.
+    fn must_stop_for_hidden_row(self) -> bool {
+        let facts = &self.invoice.facts;
+        let says_open =
+            self.row.state != RowState::Failed && self.row.status.as_deref() == Some("open");
+        match facts.status {
+            Some(InvoiceStatus::Pending | InvoiceStatus::Processing) => true,
+            Some(InvoiceStatus::Failed) => says_open && facts.object.is_some(),
+            _ => false,
+        }
+    }
+
+    /// Returns the step for a closed row whose reading would mislead the ledger. It is hidden and
+    /// still owed, or it is void, and our payment may have closed it before a restore.
+    fn step_without_reading(self, books: &BooksView, reading: &RowReading) -> Option<RowStep> {
+        let InvoiceAndRow { invoice, row, .. } = self;
+        let is_paid = invoice.has_status(InvoiceStatus::Paid);
+        if row.is_hidden() {
+            return match (is_paid, reading.is_void) {
+                (true, _) if self.shows_payments() => Some(RowStep::Nothing),
+                (true, _) => Some(RowStep::Book),
+                (false, false) if !invoice.has_status(InvoiceStatus::Review) => Some(RowStep::Wait),
+                (false, _) => None,
+            };
+        }
+        let is_unproved = books.total.is_some()
+            && (reading.is_void || self.is_gone())
+            && !self.may_report_closing();
+        (is_unproved && !invoice.has_status(InvoiceStatus::Review))
+            .then(|| self.step_for_closed_row())
+    }
+
+    /// Whether a worker can still write money into the row: the return of a payment that it has
+    /// booked, or the payments that settle the row.
+    fn has_money_to_book(self, reading: &RowReading) -> bool {
+        let InvoiceAndRow { invoice, row, .. } = self;
+        if !invoice.has_status(InvoiceStatus::Paid) {
+            let is_returned = row.debt.is_ok() && invoice.is_returned_in(row);
+            let may_book = !reading.is_void && !invoice.has_status(InvoiceStatus::Review);
+            return (!reading.is_void && self.has_unbooked_return()) || (may_book && is_returned);
+        }
+        let unbooked = invoice.unbooked_in(row);
+        // A table without part payments asks for its total again after a dispute.
+        let is_whole = invoice.is_partly_disputed() && reading.open == invoice.facts.sums().owed;
+        let settles = [unbooked.ours, unbooked.ours + unbooked.typed].contains(&reading.open);
+        reading.open > 0 && (settles || (is_whole && unbooked.ours > 0))
+    }
+
+    /// Whether the ledger must hear of a reading that has no new total. Of a finished invoice it need
+    /// not hear that the row has closed, which is so after each charge.
+    fn is_news(self, books: &BooksView, reading: &RowReading, report: &v1::Row) -> bool {
+        let InvoiceAndRow { setup, invoice, .. } = self;
+        let Some(known) = &books.reading else {
+            return true;
+        };
+        if invoice.is_settled() && reading.open == 0 && !books.differs {
+            return false;
+        }
+        let has_new_bill = report.invoice.iter().any(|bill| {
+            bill.due_at.is_some()
+                || bill.customer_id != invoice.debt.customer.as_str()
+                || bill.currency != invoice.debt.currency.as_str()
+        });
+        known != reading
+            || books.awaits_reading
+            || has_new_bill
+            || invoice.source_name() != setup.name
+    }
+
+    /// Whether the file's limit may accept the row's higher total once the open attempt has ended.
+    fn rise_awaits_attempt(self, books: &BooksView, reading: &RowReading) -> bool {
+        let facts = &self.invoice.facts;
+        let (Some(sums), Some(known)) = (reading.sums, &books.total) else {
+            return false;
+        };
+        let is_within_limit =
+            sums.total <= self.invoice.debt.amount.get() + reading.accepted_rise_max;
+        let is_only_rise = sums.total > known.total && sums.paid == 0 && !reading.is_void;
+        is_only_rise && is_within_limit && facts.entries.is_empty() && facts.open_attempt.is_some()
+    }
+
+    /// Builds the report of a reading. It has a due date only if the row's has changed.
+    fn reading_report(self, reading: &RowReading) -> v1::Row {
+        let InvoiceAndRow { invoice, row, .. } = self;
+        let mut bill = v1::Invoice {
+            due_at: None,
+            ..invoice.bill.clone().into()
+        };
+        if let Some(debt) = row.debt.as_ref().ok().filter(|_| reading.open > 0) {
+            bill.customer_id = debt.customer.to_string();
+            bill.currency = debt.currency.to_string();
+            let is_new_date = row.due_s != invoice.due_s
+                && (!invoice.is_settled() || invoice.is_freely_corrected());
+            if let Some(seconds) = row.due_s.filter(|_| is_new_date) {
+                bill.due_at.get_or_insert_default().seconds = seconds;
+            }
+        }
+        let mut report = v1::Row::new(bill);
+        report.version = invoice
+            .facts
+            .journal
+            .as_ref()
+            .map_or(0, |journal| journal.version);
+        set_reading(&mut report, reading);
+        report
+    }
+
+    /// Returns the step once the ledger needs no report, or cannot get one now.
+    fn step_by_status(
+        self,
+        books: &BooksView,
+        reading: &RowReading,
+        is_unreported: bool,
+    ) -> Result<RowStep, RowQuestion> {
+        let InvoiceAndRow {
+            setup,
+            invoice,
+            row,
+        } = self;
+        let facts = &invoice.facts;
+        if let Some((void, _)) = (facts.void_row_and_copy()).filter(|(_, copy)| *copy == row.id) {
+            return Err(RowQuestion::MayReplace(void.to_owned()));
+        }
+        let due = facts.sums().due;
+        let lacks_failure = setup.marks_failures && row.owed && row.state != RowState::Failed;
+        let agrees = reading.open == due || books.overrides_row || !rule!(BooksMustAgree);
+        match facts.status {
+            Some(InvoiceStatus::Review) if facts.names_step(NextStepKind::AcceptRise) => Err(
+                RowQuestion::Raised(invoice.debt_with_amount(reading.open.cast_signed())),
+            ),
+            Some(InvoiceStatus::Failed) if lacks_failure => Ok(RowStep::Book),
+            Some(InvoiceStatus::Cancelled)
+                if facts.stop_reason == Some(StopReason::RowRepeated) && row.owed =>
+            {
+                Err(RowQuestion::MayRepeat(facts.reason.clone()))
+            }
+            Some(
+                InvoiceStatus::Paid
+                | InvoiceStatus::Cancelled
+                | InvoiceStatus::Failed
+                | InvoiceStatus::Review,
+            ) => Ok(RowStep::Nothing),
+            _ if books.total.is_none() => Err(RowQuestion::TotalNeeded),
+            _ if facts.names_step(NextStepKind::StateTotal) => Err(RowQuestion::BooksDiffer),
+            _ if is_unreported || !agrees || facts.rise().is_some() => Ok(RowStep::Wait),
+            // A customer may pay before the due date.
+            _ if row.due_later && !facts.customer_attempt => Ok(RowStep::Wait),
+            _ => match &row.hold {
+                Some(why) => Err(RowQuestion::Unusable(why.clone())),
+                None => Ok(RowStep::Charge(due)),
+            },
+        }
+    }
+}
+
+/// Whether the reading gives a total, other money or void that the ledger has neither taken nor seen.
+fn has_new_total(books: &BooksView, reading: &RowReading) -> bool {
+    let Some(known) = &books.total else {
+        return reading.sums.is_some()
+            && !books.reading.iter().any(|seen| seen.has_total_of(reading));
+    };
+    let is_taken = known.is_void == reading.is_void
+        && reading
+            .sums
+            .is_none_or(|sums| (sums.total, sums.other) == (known.total, known.other));
+    !is_taken && !books.reading.iter().any(|seen| seen.has_total_of(reading))
+}
