@@ -43,6 +43,7 @@ impl TryFrom<&v1::RowSums> for RowSums {
             total: sum_from_wire(sums.total_minor, "total_minor")?,
             paid: sum_from_wire(sums.paid_minor, "paid_minor")?,
             other: sum_from_wire(sums.other_minor, "other_minor")?,
+            is_short: sums.short,
         })
     }
 }
@@ -55,6 +56,7 @@ impl From<&RowReading> for v1::RowReading {
                 total_minor: sums.total.cast_signed(),
                 paid_minor: sums.paid.cast_signed(),
                 other_minor: sums.other.cast_signed(),
+                short: sums.is_short,
             }),
             void: reading.is_void,
             listed_ids: reading.listed.iter().map(ToString::to_string).collect(),

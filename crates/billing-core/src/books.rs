@@ -19,7 +19,7 @@ pub struct RowTotal {
     /// The row has given up its rest, so only the money that it has taken is owed.
     pub is_void: bool,
     pub is_by_person: bool,
-    /// The query `total` has given it. If neither it nor a person has, only `is_void` is new.
+    /// The query `total` has given it, and the row shows no sign of a refund that the ledger lacks.
     pub(crate) is_read: bool,
     /// The ids that the row lists, also those that the ledger does not know yet.
     pub(crate) listed: Vec<Reference>,
@@ -55,6 +55,9 @@ pub struct RowSums {
     pub total: u64,
     pub paid: u64,
     pub other: u64,
+    /// The row counts less than was booked there for the ledger's entries. The application may have
+    /// given money back without the provider.
+    pub is_short: bool,
 }
 
 /// What the ledger keeps beside the journal about the comparison with the row.

@@ -14,6 +14,8 @@ pub struct RowSums {
     pub total: u64,
     /// What the table counts as paid.
     pub paid: u64,
+    /// The references that the query `payments` returns.
+    pub references: Vec<String>,
     /// The net amount under each reference. Empty unless `payments` gives amounts.
     pub lines: BTreeMap<String, i64>,
     /// What `on_paid` has added under each reference, less what `on_returned` has taken. The returned
@@ -65,6 +67,9 @@ impl Row {
         let mut sums = RowSums {
             total: sum("total", 0)?,
             paid: sum("paid", 1)?,
+            references: (raw.lines.iter())
+                .filter_map(|line| line.first()?.clone())
+                .collect(),
             ..RowSums::default()
         };
         for line in raw.lines.iter().filter(|_| raw.has_line_amounts) {

@@ -93,6 +93,13 @@ impl Billing<'_> {
         Ok(())
     }
 
+    /// States the invoice's total and its other money, as a person does.
+    pub(super) async fn state_total(&self, id: &str, total: i64, other: i64) -> Result<()> {
+        let stated = Action::StateTotal(v1::StateTotalAction::new(id, total, other));
+        self.cluster.client.act(v1::ActRequest::new(stated)).await?;
+        Ok(())
+    }
+
     /// The invoices that have a PaymentIntent which can still succeed.
     async fn payable(&self) -> Result<String> {
         let list = self
@@ -206,12 +213,13 @@ async fn a_dispute_that_the_operator_has_booked_as_advised_is_not_booked_again()
     billing
         .record("1", EntryKind::Dispute, "du_1", 1000)
         .await?;
-    billing.charge_all(1, &["may or may not count"]).await?;
+    billing.charge_all(0, &["open question: 1"]).await?;
     shop.sql(
         "UPDATE invoices SET cents = 6000, card = 'pm_card_visa';
         INSERT INTO journal VALUES (1, 3000, 'pi_part', NULL), (1, -1000, 'du_1', NULL)",
     )
     .await?;
+    billing.state_total("1", 8000, 0).await?;
     billing.charge_all(1, &["has taken nothing back"]).await?;
     billing.operator("invoice retry 1").await?;
     billing.charge_all(1, &["charged=1 "]).await?;
@@ -241,20 +249,18 @@ async fn a_booked_transfer_that_is_corrected_or_undone_leaves_its_rest_due() -> 
         let request = v1::ActRequest::new(action);
         billing.cluster.client.act(request).await?;
     }
-    billing.charge_all(0, &[]).await?;
+    billing.charge_all(1, &["open question: 2"]).await?;
     assert_eq!(shop.sql(JOURNAL).await?, "1:8000 2:-8000 2:8000");
-    let compare = "reconcile --since 1d --wait 0s --source billing.toml";
-    billing
-        .run(compare, 1, &["let the row ask for only 50.00 EUR"])
-        .await?;
 
     shop.sql(
         "UPDATE invoices SET card = 'pm_card_visa';
         UPDATE invoices SET cents = 5000 WHERE id = 1",
     )
     .await?;
-    billing.operator("invoice retry 1").await?;
-    billing.operator("invoice retry 2").await?;
+    for id in ["1", "2"] {
+        billing.state_total(id, 8000, 0).await?;
+        billing.operator(&format!("invoice retry {id}")).await?;
+    }
     billing.charge_all(0, &["charged=2 "]).await?;
     assert_eq!(billing.charges().await?, "1:5000 2:8000");
     Ok(())
@@ -380,6 +386,7 @@ async fn each_payment_and_dispute_is_booked_with_its_own_amount_and_date(shop: S
     let dated =
         "SELECT concat(count(*)) FROM journal WHERE at BETWEEN '2021-01-14' AND '2021-01-17'";
     assert_eq!(shop.sql(dated).await?, "2");
+    billing.state_total("1", 8000, 0).await?;
     billing.operator("invoice retry 1").await?;
     billing.charge_all(0, &["charged=1 "]).await?;
 
@@ -425,6 +432,7 @@ async fn columns_get_the_date_of_a_payment_and_only_its_disputed_part_is_charged
     assert_eq!(shop.sql(row).await?, "failed -");
     shop.sql("UPDATE invoices SET card = 'pm_card_visa'")
         .await?;
+    billing.state_total("1", 8000, 0).await?;
     billing.operator("invoice retry 1").await?;
     billing.charge_all(0, &["charged=1 "]).await?;
     assert_eq!(billing.charges().await?, "1:1000");

@@ -15,5 +15,6 @@ mod questions;
 mod recipes;
 mod scans;
 pub mod shop;
+mod totals;
 mod trial;
 mod void_signs;

@@ -32,8 +32,8 @@ pub struct ReportReading {
     /// With the row's total. Once the invoice has an attempt or an entry, its amount is not read.
     pub submit: SubmitInvoice,
     pub source: SourceId,
-    /// The [`crate::JournalView::version`] that the worker has read before the row, or 0 for a new
-    /// invoice. The other money rests on the entries of that version, so the ledger ignores another.
+    /// The [`crate::JournalView::version`] that the worker has read before the row, or 0 if the debt is
+    /// not stated. The other money rests on the entries of that version, so the ledger ignores another.
     pub version: u32,
     pub reading: RowReading,
 }

@@ -35,6 +35,7 @@ mod rows;
 mod sessions;
 mod settles;
 mod shares;
+mod totals;
 mod undo;
 mod upgrade;
 mod void_rows;

@@ -50,7 +50,8 @@ fn the_undo_of_the_answer_asks_again() {
          2s  undoable of inv                 => [2 acceptance of a rise]
          3s  clerk undoes 2 on inv           => REVIEW
          3s  balance of inv                  => REVIEW, owed 80, due 80
-         3s  step of inv                     => AcceptRise 85
+         3s  case of inv                     => question
+         4s  clerk accepts rise of 85 on inv => PENDING
     ",
     );
 }

@@ -1,12 +1,20 @@
 //! Invoices from a user's table: the row says what is open, and which payments that counts.
+//!
+//! From release 6 on, readers see no guessed refund or question of such a row: see `totals.rs`.
+
+use billing_core::release::RELEASE;
 
 use crate::check::check;
 
 /// A story that begins with a row of 80 in ana's open attempt 1, which has the object pi_1.
 fn charging_row(story: &str) {
+    charging_row_until(RELEASE, story);
+}
+
+fn charging_row_until(release: u32, story: &str) {
     check(&format!(
         "
-        from release 3
+        from release 3 until {release}
          0s  db reports inv of 80                             => submitted
          0s  ana acquires inv for 60s                         => token 1
          0s  ana begins inv with token 1 lookup               => L.1.inv within 3600000 ms
@@ -123,7 +131,8 @@ fn a_closed_row_cancels_its_invoice_until_that_is_requeued() {
 
 #[test]
 fn a_charge_that_beats_a_closed_row_causes_a_review() {
-    charging_row(
+    charging_row_until(
+        5,
         "
          1s  db reports inv of 80 closed                      => corrected
          2s  ana settles inv/1 with token 1 charged pi_1      => REVIEW
@@ -148,7 +157,7 @@ fn a_row_does_not_reopen_a_paid_invoice() {
 
 #[test]
 fn a_closed_row_that_lacks_our_payment_says_that_it_was_not_owed() {
-    charging_row("
+    charging_row_until(5, "
          1s  ana settles inv/1 with token 1 charged pi_1      => PAID
          2s  db reports inv of 80 closed table crm            => refused: source must be shop, the table of this invoice
          2s  db reports inv of 80 closed                      => corrected
@@ -260,7 +269,7 @@ fn a_payment_after_the_end_of_a_row_makes_up_for_no_dispute() {
             "corrected"
         };
         check(&format!("
-        from release 4
+        from release 4 until 5
          0s  db reports inv of 53 remainder counting pi_a     => submitted
          0s  hook records payment pi_a of 33 on inv           => PENDING
          1s  {end}                                            => {answer}
@@ -310,7 +319,7 @@ fn the_row_of_a_failed_invoice_makes_it_failed_again_when_it_comes_back() {
 fn only_a_payment_after_the_closing_of_a_row_is_surely_to_be_refunded() {
     check(
         "
-        from release 3
+        from release 3 until 5
          0s  db reports inv of 80 remainder                   => submitted
          5s  db reports inv of 80 remainder void              => corrected
          6s  hook records payment pi_a of 30 on inv dated 2s  => REVIEW
@@ -411,7 +420,7 @@ fn a_later_date_does_not_prove_that_a_paid_row_lacks_the_payment() {
 fn a_refund_from_a_counted_payment_lowers_what_a_closed_row_has_to_refund() {
     check(
         "
-        from release 4
+        from release 4 until 5
          0s  db reports inv of 15 remainder counting pi_a     => submitted
          1s  hook records payment pi_a of 28 on inv           => PENDING
          2s  hook records payment pi_b of 53 on inv           => REVIEW
@@ -462,7 +471,7 @@ fn a_paid_row_may_have_booked_a_dispute_before_the_ledger_hears_of_it() {
     let alarm = "\nalarm: inv t1: charged with another sum than invoiced";
     for (releases, disputed, reported) in [
         ("4 until 4", "FAILED".into(), format!("corrected{alarm}")),
-        ("5", format!("REVIEW{alarm}"), "unchanged".into()),
+        ("5 until 5", format!("REVIEW{alarm}"), "unchanged".into()),
     ] {
         check(&format!("
         from release {releases}
@@ -485,7 +494,7 @@ fn a_paid_row_may_have_booked_a_dispute_before_the_ledger_hears_of_it() {
 fn a_paid_row_may_count_our_payment_after_the_dispute_of_another_one() {
     check(
         "
-        from release 4
+        from release 4 until 5
          0s  db reports inv of 74                             => submitted
          1s  ana records payment pi_1 of 74 on inv attempt 1  => PAID
          2s  hook records payment pi_a of 54 on inv           => REVIEW
@@ -535,7 +544,7 @@ fn a_row_that_returns_need_not_list_our_payment_that_was_refunded_as_too_much() 
 fn a_lost_deposit_that_the_first_report_may_count_stays_a_question() {
     check(
         "
-        from release 5
+        from release 5 until 5
          0s  db reports inv of 61                                => submitted
          1s  hook records payment pi_a of 29 on inv              => REVIEW
              alarm: inv pi_a: charged with another sum than invoiced

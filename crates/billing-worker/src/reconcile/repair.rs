@@ -192,7 +192,12 @@ impl Repairer<'_> {
             };
             row.debt.as_ref().is_ok_and(is_payer) && !(has_ours && row.state == RowState::Paid)
         });
-        Ok(!rows::submit(self.client, source, rows).await?.is_empty())
+        let submitted = rows::submit(self.client, source, rows).await?;
+        // The invoice gets its total before the payment can finish it.
+        if !submitted.is_empty() && source.config().has_total() {
+            self.report_row().await?;
+        }
+        Ok(!submitted.is_empty())
     }
 
     /// Records a payment that waits for the statement of its debt.

@@ -231,5 +231,10 @@ fn lost_debt(RowPlan { ledger, row, step }: &RowPlan) -> Option<Debt> {
         RowStep::Ask(question) if question.is_other_debt() => true,
         _ => row.has_no_trace() || (!row.owed && row.debt.iter().any(is_other)),
     };
-    (is_lost && !paid.is_payment_named_in(row)).then(|| paid.debt.clone())
+    // A new row is compared by its open amount.
+    let debt = match paid.facts.row_total() {
+        Some(_) => paid.debt_with_amount(paid.row_open),
+        None => paid.debt.clone(),
+    };
+    (is_lost && !paid.is_payment_named_in(row)).then_some(debt)
 }

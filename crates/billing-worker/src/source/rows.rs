@@ -313,8 +313,7 @@ impl<'a> RowPlanner<'a> {
         &self,
         mut pairs: Vec<(InLedger, Row)>,
     ) -> Result<Vec<RowPlan>, SourceError> {
-        let is_new =
-            |(ledger, row): &(InLedger, Row)| row.owed && matches!(ledger, InLedger::Nothing);
+        let is_new = |(ledger, row): &(InLedger, Row)| row.owed && ledger.stated().is_none();
         let submits_totals = self.setup.has_total
             && pairs.iter().any(is_new)
             && self.client.ledger(false).await?.release >= TOTALS;

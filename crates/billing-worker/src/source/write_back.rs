@@ -279,8 +279,11 @@ impl<'a> WriteBack<'a> {
                 .entries
                 .iter()
                 .all(|entry| entry.own && !entry.struck);
-            let differs = recorded.facts.books().is_some_and(|books| books.differs);
-            if follows_readings(&setup, recorded) && (differs || !has_only_ours) {
+            let is_in_question = recorded
+                .facts
+                .books()
+                .is_some_and(|books| books.differs || books.needs_total);
+            if follows_readings(&setup, recorded) && (is_in_question || !has_only_ours) {
                 self.skip_payments_in_row(recorded, &row, &mut result)
                     .await?;
                 to_read_again.push(row.id.clone());

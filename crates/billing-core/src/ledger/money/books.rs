@@ -9,7 +9,7 @@ use super::status::MoneyChangeCause;
 use crate::books::{Books, BooksView, RowReading, RowTotal};
 use crate::collection::UnpaidCause;
 use crate::command::{ReportReading, StateDebt, SubmitInvoice};
-use crate::debt::{InvoiceNextStep, NextStepKind, Owner};
+use crate::debt::{InvoiceNextStep, NextStepKind, Owner, Stated};
 use crate::entry::Row;
 use crate::ids::{AmountMinor, Detail, FencingToken, SourceId};
 use crate::journal::{Fact, FactKind, Origin};
@@ -48,7 +48,8 @@ impl Ledger {
             return Err(invalid("listed_ids", "at most 64 ids"));
         }
         let known = self.invoice(id);
-        if known.map_or(0, Invoice::version) != report.version {
+        let stated = known.filter(|known| known.submission.is_some());
+        if stated.map_or(0, Invoice::version) != report.version {
             return Ok(UNCHANGED);
         }
         if reading.sums.is_none() && known.is_none_or(|known| known.extension.row.is_none()) {
@@ -64,6 +65,7 @@ impl Ledger {
             } else {
                 invoice.check_room()?;
             }
+            let reading = &invoice.without_early_entries(reading);
             let is_free = invoice.is_freely_corrected();
             let reply = ledger.follow_bill(invoice, &report.submit, is_free)?;
             let is_known = invoice
@@ -106,9 +108,17 @@ impl Ledger {
             ..submit.clone()
         };
         check_same_bill(known, &submit, None)?;
-        if submit.due_at.is_none_or(|at| at == known.due_at) || invoice.is_settled() {
+        let has_due_date = invoice.stated().and_then(|stated| stated.has_due_date) == Some(true);
+        let is_known = submit
+            .due_at
+            .is_none_or(|at| has_due_date && at == known.due_at);
+        if is_known || invoice.is_settled() {
             return Ok(UNCHANGED);
         }
+        invoice.change().extension.stated = invoice.stated().map(|stated| Stated {
+            has_due_date: Some(true),
+            ..stated
+        });
         Ok(self.store_submission(invoice, &submit))
     }
 
@@ -129,6 +139,9 @@ impl Ledger {
             } else {
                 return;
             }
+        } else if let Some(standing) = standing.filter(|_| !is_correction) {
+            // A debt that is given up asks about its higher total once it is owed again.
+            total.total = total.total.min(standing.total);
         }
         let needs_fresh = account.is_money_unsure && !account.is_total_current;
         if standing != Some(&total) || needs_fresh {
@@ -222,6 +235,7 @@ impl Ledger {
         self.change_money(invoice, MoneyChangeCause::Correction, |ledger, invoice| {
             let stated = RowTotal {
                 is_by_person: true,
+                is_void: reading.is_void,
                 listed: reading.listed.clone(),
                 ..RowTotal::new(total, other)
             };
@@ -352,7 +366,7 @@ impl Invoice {
         };
         Some(RowTotal {
             is_void: reading.is_void,
-            is_read: reading.sums.is_some(),
+            is_read: reading.sums.is_some_and(|sums| !sums.is_short),
             listed: reading.listed.clone(),
             ..sums
         })
@@ -405,6 +419,19 @@ impl Invoice {
             && self.journal().len() < FACTS_MAX / 2
     }
 
+    /// Takes the listed entries that wait for their debt out of a first reading's other money.
+    fn without_early_entries(&self, reading: &RowReading) -> RowReading {
+        let mut reading = reading.clone();
+        if let Some(sums) = reading.sums.as_mut().filter(|_| self.submission.is_none()) {
+            let early: u64 = (self.account().book.lines.iter())
+                .filter(|line| line.kind().is_money_in() && reading.listed.contains(line.id()))
+                .map(|line| line.amount)
+                .sum();
+            sums.other = sums.other.saturating_sub(early);
+        }
+        reading
+    }
+
     /// Whether the row may still replace the bill without a question.
     fn is_freely_corrected(&self) -> bool {
         let is_paid = matches!(self.phase, Phase::Paid | Phase::Review(_));
@@ -442,15 +469,17 @@ impl Invoice {
         }
     }
 
-    /// Keeps only the newest debt and total of a journal that has nothing else. Otherwise a row that
+    /// Keeps only the newest debt and total of a journal without any money. Otherwise a row that
     /// changes every day before its due date would fill it.
     fn drop_replaced_facts(&mut self) {
         let Some(journal) = &mut self.extension.journal else {
             return;
         };
         let is_debt = |fact: &Fact| matches!(fact.kind, FactKind::Debt { .. });
-        let is_read =
-            |fact: &Fact| matches!(fact.kind, FactKind::Total(_)) && fact.origin == Origin::Program;
+        let is_read = |fact: &Fact| {
+            matches!(&fact.kind, FactKind::Total(total) if total.other == 0)
+                && fact.origin == Origin::Program
+        };
         if journal.iter().all(|fact| is_debt(fact) || is_read(fact)) {
             let debt = journal.iter().rfind(|fact| is_debt(fact));
             let total = journal.iter().rfind(|fact| is_read(fact));

@@ -11,14 +11,16 @@ use crate::rule;
 /// Returns the money that stays owed of a debt that is given up, or None if the whole debt stands.
 /// `kept`: the entries that an operator's cancellation keeps.
 ///
-/// A void row keeps the payments that it lists. Other money always stays, because the table has taken
+/// A void row keeps the payments that it lists, or all up to a person's total. Other money always stays, because the table has taken
 /// it for this debt. For example, a row of 80 is voided with a deposit of 30 while we charge 50.
 /// Then 30 are owed, and our 50 are to be refunded.
 pub(super) fn kept_with_total(book: &Book, total: &RowTotal, kept: Option<u64>) -> Option<u64> {
     if keeps_nothing(book) {
         return Some(total.other);
     }
-    let listed = book.payments().filter(|line| book.total_lists(line.id()));
+    let listed = book
+        .payments()
+        .filter(|line| total.is_by_person || book.total_lists(line.id()));
     let by_row = total.is_void.then(|| listed.map(Line::worth).sum());
     kept.max(by_row).map(|kept| kept + total.other)
 }

@@ -1,14 +1,18 @@
 //! Reads the commands of a story that need a journal: an operator's actions, and a gate's news.
 
-use billing_core::{LostChange, LostChangeKind, ReportLostChange, ReportRise, VoidRowAnswer};
+use billing_core::{
+    LostChange, LostChangeKind, ReportLostChange, ReportReading, ReportRise, RowReading, RowSums,
+    VoidRowAnswer,
+};
 
-use super::commands::amount;
+use super::commands::{amount, submission};
 use super::*;
 
 impl Play {
     /// Reads `undoes 3 on inv-7`, `amends T1 on inv-7 to 30 dated 5s`, `explains re_1 on inv-7 as
     /// gift`, `accepts rules on inv-7`, `accepts repeats on inv-7`, `accepts rise of 85 on inv-7`,
-    /// `accepts due of 50 on inv-7`, and `decides refund on inv-7`. The other decisions are
+    /// `accepts due of 50 on inv-7`, `accepts total 80 other 30 on inv-7`, and
+    /// `decides refund on inv-7`. The other decisions are
     /// `archived` and `move to inv-8`.
     pub(super) fn action(&self, words: &[&str]) -> Action {
         let id = after(words, "on").expect("on inv-7");
@@ -44,6 +48,11 @@ impl Play {
                 invoice,
                 amount: amount(after(words, "of").unwrap()),
             },
+            "accepts" if words[1] == "total" => Action::StateTotal {
+                invoice,
+                total: sum_after(words, "total").unwrap(),
+                other: sum_after(words, "other").unwrap(),
+            },
             "decides" => Action::DecideVoidRow {
                 invoice,
                 answer: match words[1] {
@@ -56,6 +65,39 @@ impl Play {
             },
             _ => Action::AcceptNewRules { invoice },
         }
+    }
+
+    /// Reads `reads inv-7 of 80 paid 30 other 30 listing pi_1/pi_2`. The row asks for its rest, unless
+    /// the line has `open 0` or `void`. Without `of`, the reading has no sums. It is for the present
+    /// version, unless the line has `seeing 4`.
+    pub(super) fn reading(&self, words: &[&str]) -> Command {
+        let sums = sum_after(words, "of").map(|total| RowSums {
+            total,
+            paid: sum_after(words, "paid").unwrap_or(0),
+            other: sum_after(words, "other").unwrap_or(0),
+            is_short: words.contains(&"short"),
+        });
+        let is_void = words.contains(&"void");
+        let rest = sums
+            .filter(|_| !is_void)
+            .map(|sums| sums.total.saturating_sub(sums.paid));
+        let listed = after(words, "listing")
+            .into_iter()
+            .flat_map(|ids| ids.split('/'));
+        let journal = self.view(words[1]).and_then(|view| view.journal);
+        let seen = after(words, "seeing").map(|version| version.parse().unwrap());
+        Command::ReportReading(Box::new(ReportReading {
+            submit: submission(words),
+            source: SourceId::new("shop").unwrap(),
+            version: seen.or(journal.map(|journal| journal.version)).unwrap_or(0),
+            reading: RowReading {
+                open: sum_after(words, "open").or(rest).unwrap_or(0),
+                sums,
+                is_void,
+                listed: listed.map(|id| Reference::new(id).unwrap()).collect(),
+                accepted_rise_max: sum_after(words, "limit").unwrap_or(0),
+            },
+        }))
     }
 
     /// Returns when the fact with this number was recorded, even if it cannot be undone.
@@ -159,6 +201,10 @@ pub(super) fn lost_change(words: &[&str]) -> Command {
         invoice: invoice(after(words, "on").unwrap()),
         change: LostChange { reference, kind },
     }))
+}
+
+fn sum_after(words: &[&str], word: &str) -> Option<u64> {
+    after(words, word).map(|sum| sum.parse().unwrap())
 }
 
 fn dated(words: &[&str]) -> Option<WallTime> {

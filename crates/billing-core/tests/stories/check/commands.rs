@@ -40,6 +40,7 @@ impl Play {
             "undoes" | "amends" | "explains" | "accepts" | "decides" => {
                 actions::act(self.action(rest), rest)
             }
+            "reads" => self.reading(rest),
             "finds" => Command::ReportVoidRow(Box::new(billing_core::ReportVoidRow {
                 void: invoice(second),
                 copy: invoice(after("before").unwrap()),
@@ -249,11 +250,16 @@ impl Play {
                     max: ClaimMax::new(second.parse().unwrap()).unwrap(),
                 };
                 if has("at") {
-                    Command::ClaimWork(Box::new(ClaimWork {
+                    let work = Box::new(ClaimWork {
                         claim,
                         account: account(rest),
                         source: after("table").map(|name| SourceId::new(name).unwrap()),
-                    }))
+                    });
+                    if has("comparing") {
+                        Command::ClaimRows(work)
+                    } else {
+                        Command::ClaimWork(work)
+                    }
                 } else {
                     Command::ClaimInvoices(claim)
                 }

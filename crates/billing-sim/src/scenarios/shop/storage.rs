@@ -56,11 +56,6 @@ impl InvoiceStorage {
         }
     }
 
-    /// Whether its `billing.toml` has the query `total`.
-    pub fn has_total(self) -> bool {
-        self.mapping().is_some_and(Mapping::has_total)
-    }
-
     pub fn has_table(self) -> bool {
         self.mapping().is_some()
     }

@@ -15,14 +15,16 @@ use super::{
 };
 use crate::source::ledger::total;
 
-/// Returns the report that submits an open row with its total.
-pub(super) fn first_reading(
+/// Returns the report that submits an open row, with its total if that was read. `entries` wait for
+/// this debt. The ledger itself takes those that the row lists out of the other money.
+pub(super) fn first_report(
     setup: &PlanSetup,
     row: &Row,
     debt: &Debt,
+    entries: &[EntryFacts],
 ) -> Result<RowStep, RowQuestion> {
     let Some(sums) = row.sums(debt.currency).map_err(RowQuestion::Unusable)? else {
-        return Ok(RowStep::Report(open_row_report(row, debt, &[])));
+        return Ok(RowStep::Report(open_row_report(row, debt, entries)));
     };
     let reading = RowReading {
         open: debt.amount.get(),
@@ -57,37 +59,39 @@ fn references(ids: Vec<String>) -> Vec<Reference> {
 /// Adds the other money: what the row counts as paid, less what stands there for `entries`.
 ///
 /// For example, the row has 50 paid, and lists the ledger's deposit of 30. Then 20 are other money.
+///
+/// A line without an amount counts as the whole payment, even after a loss. That can only make the
+/// other money too low, and the row then asks for less than is due, which stops the charge.
 fn with_other_money(row: &Row, sums: &RowSums, entries: &[EntryFacts]) -> billing_core::RowSums {
-    let receipts = entries.iter().filter(|entry| entry.is_receipt());
-    let for_entries: i64 = receipts
-        .map(|receipt| amount_in_row(row, sums, receipt, entries))
+    let receipts = || entries.iter().filter(|entry| entry.is_receipt());
+    let known: i64 = receipts()
+        .filter_map(|receipt| amount_in_row(sums, receipt, entries))
         .sum();
+    let is_only_listed = |receipt: &&EntryFacts| {
+        let is_named = row.reference.as_deref() == Some(receipt.id.as_str())
+            && !has_id(&row.booked, &receipt.id);
+        amount_in_row(sums, receipt, entries).is_none()
+            && (has_id(&sums.references, &receipt.id) || is_named)
+    };
+    let for_entries = known + total(receipts().filter(is_only_listed));
     billing_core::RowSums {
         total: sums.total,
         paid: sums.paid,
         other: sums.paid.saturating_sub(for_entries.max(0).cast_unsigned()),
+        is_short: sums.paid.cast_signed() < known,
     }
 }
 
 /// Returns how much the row counts as paid for this payment or transfer: the amount of its lines, or
-/// else what workers have booked.
-///
-/// A line without an amount counts as the whole payment, even after a loss. That can only make the
-/// other money too low, and the row then asks for less than is due, which stops the charge.
-fn amount_in_row(row: &Row, sums: &RowSums, receipt: &EntryFacts, entries: &[EntryFacts]) -> i64 {
+/// else what workers have booked. `None`: neither is known.
+fn amount_in_row(sums: &RowSums, receipt: &EntryFacts, entries: &[EntryFacts]) -> Option<i64> {
     let id = receipt.id.as_str();
+    let amounts = [&sums.lines, &sums.bookings]
+        .into_iter()
+        .find(|amounts| amounts.contains_key(id))?;
     let returns = entries.iter().filter(|entry| entry.takes_from(id));
     let ids = returns.map(|entry| entry.id.as_str()).chain([id]);
-    let amounts = if sums.lines.contains_key(id) {
-        &sums.lines
-    } else if sums.bookings.contains_key(id) {
-        &sums.bookings
-    } else if has_id(&row.counted, &receipt.id) && !has_id(&row.booked, &receipt.id) {
-        return total([receipt]);
-    } else {
-        return 0;
-    };
-    ids.filter_map(|id| amounts.get(id)).sum()
+    Some(ids.filter_map(|id| amounts.get(id)).sum())
 }
 
 impl InvoiceAndRow<'_> {
@@ -117,6 +121,15 @@ impl InvoiceAndRow<'_> {
             return Ok(step);
         }
         let has_new_total = has_new_total(books, &reading);
+        // A restore of the database may have given the id of a paid row to a new debt.
+        let is_paid_debt = row.owed && !invoice.facts.payments.is_empty() && invoice.is_settled();
+        if let Ok(debt) = &row.debt
+            && has_new_total
+            && is_paid_debt
+            && !self.is_charged_row()
+        {
+            return Err(self.other_debt(debt));
+        }
         if has_new_total && invoice.is_settled() && !setup.may_change_ledger {
             return Err(RowQuestion::SumsChanged);
         }
@@ -337,6 +350,8 @@ impl InvoiceAndRow<'_> {
                 RowQuestion::Raised(invoice.debt_with_amount(reading.open.cast_signed())),
             ),
             Some(InvoiceStatus::Failed) if lacks_failure => Ok(RowStep::Book),
+            // The write-back says why it cannot book, and `reconcile` names the row.
+            Some(InvoiceStatus::Paid) if !agrees && !facts.payments.is_empty() => Ok(RowStep::Book),
             Some(InvoiceStatus::Cancelled)
                 if facts.stop_reason == Some(StopReason::RowRepeated) && row.owed =>
             {
@@ -351,6 +366,10 @@ impl InvoiceAndRow<'_> {
             _ if books.total.is_none() => Err(RowQuestion::TotalNeeded),
             _ if facts.names_step(NextStepKind::StateTotal) => Err(RowQuestion::BooksDiffer),
             _ if is_unreported || !agrees || facts.rise().is_some() => Ok(RowStep::Wait),
+            // Only an open row has a payer, and takes a booking.
+            _ if reading.open == 0 => Err(RowQuestion::AsksLess(
+                invoice.debt_with_amount(due.cast_signed()),
+            )),
             // A customer may pay before the due date.
             _ if row.due_later && !facts.customer_attempt => Ok(RowStep::Wait),
             _ => match &row.hold {

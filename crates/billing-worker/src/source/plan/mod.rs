@@ -154,7 +154,7 @@ fn plan_new(setup: &PlanSetup, row: &Row) -> RowStep {
         _ if !row.owed || row.state == RowState::Paid => RowStep::Nothing,
         (Err(why), _) | (_, Some(why)) => RowStep::Ask(RowQuestion::Unusable(why.clone())),
         _ if row.state == RowState::Failed => RowStep::Ask(RowQuestion::FailedElsewhere),
-        (Ok(debt), None) => books::first_reading(setup, row, debt).unwrap_or_else(RowStep::Ask),
+        (Ok(debt), None) => books::first_report(setup, row, debt, &[]).unwrap_or_else(RowStep::Ask),
     }
 }
 
@@ -178,7 +178,9 @@ fn plan_awaited(
         .find(|entry| entry.own && !was_charged_for(setup, row, entry));
     match (unproved.filter(|_| needs_proof), usable_debt(row)) {
         (Some(payment), _) => RowStep::Ask(RowQuestion::PaymentLost(payment.id.to_string())),
-        (None, Ok(debt)) => RowStep::Report(open_row_report(row, debt, entries)),
+        (None, Ok(debt)) => {
+            books::first_report(setup, row, debt, entries).unwrap_or_else(RowStep::Ask)
+        }
         (None, Err(question)) => RowStep::Ask(question),
     }
 }

@@ -81,7 +81,7 @@ impl InvoiceAndRow<'_> {
     }
 
     /// Whether the row is known to be the one that was charged, and no new debt with its id.
-    fn is_charged_row(self) -> bool {
+    pub(super) fn is_charged_row(self) -> bool {
         let InvoiceAndRow {
             setup,
             invoice,
