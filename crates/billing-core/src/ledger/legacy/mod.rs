@@ -51,8 +51,6 @@ pub(super) enum Addition {
     LowerRequests,
     /// Recording a payment also stores the owner of an invoice that an earlier release has created.
     StoredOwners,
-    /// A row can state its total. A transfer of all that is due on a row marks its invoice as paid.
-    Totals,
 }
 
 impl Ledger {
@@ -115,7 +113,6 @@ impl Ledger {
             Addition::DeclineWindows | Addition::LowerRequests => JOURNAL,
             Addition::GradualAuditArchiving => JOURNAL,
             Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
-            Addition::Totals => TOTALS,
         };
         self.release >= since
     }

@@ -14,7 +14,6 @@ use crate::entry::Row;
 use crate::ids::{AmountMinor, Detail, FencingToken, SourceId};
 use crate::journal::{Fact, FactKind, Origin};
 use crate::ledger::attempt::invoices::check_same_bill;
-use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
@@ -269,7 +268,7 @@ impl Ledger {
 
     /// Returns what readers see of both books, or None if the invoice comes from no table.
     pub(super) fn books_view(&self, invoice: &Invoice, account: &Account) -> Option<BooksView> {
-        if invoice.extension.row.is_none() || !self.has(Addition::Totals) {
+        if invoice.extension.row.is_none() || !self.takes_totals() {
             return None;
         }
         let books = invoice.books();
@@ -316,16 +315,16 @@ impl Invoice {
     }
 
     /// Whether the row asks for another amount than is due. A debt that is given up and a rise are
-    /// no difference, and a person's total overrides it.
+    /// no difference, and a person's total overrides it. While an attempt is unresolved the row may ask
+    /// for more, because a worker books money only after that.
     fn books_differ(&self, account: &Account) -> bool {
         let is_compared = account.book.total.is_some()
             && account.book.cancellation.is_none()
             && account.rise.is_none()
             && !self.overrides_row(account);
-        is_compared
-            && self
-                .books()
-                .is_some_and(|books| books.reading.open != account.balance.due)
+        let due = account.balance.due;
+        let differs = |open| open < due || (open > due && self.unresolved_attempt().is_none());
+        is_compared && self.books().is_some_and(|books| differs(books.reading.open))
     }
 
     /// Whether a person has stated the total, and neither the row nor the money has changed since.

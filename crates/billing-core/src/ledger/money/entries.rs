@@ -10,7 +10,6 @@ use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
 use crate::journal::{Doubt, EntryDate, FactKind, Origin, Posting};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
-use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Invoice, Phase};
@@ -458,7 +457,7 @@ impl Ledger {
             }
             transfer.amount = AmountMinor::new(owed.rest()).ok();
             transfer.pays_rest = true;
-        } else if self.has(Addition::Totals) && invoice.is_rest_of_row(record.amount) {
+        } else if self.takes_totals() && invoice.is_rest_of_row(record.amount) {
             transfer.pays_rest = true;
         }
         self.record_money_in(invoice, transfer, None)

@@ -8,7 +8,6 @@ use crate::debt::{InvoiceNextStep, NextStepKind};
 use crate::entry::{Balance, EntryKind};
 use crate::journal::{Doubt, Fact, FactKind, Origin};
 use crate::ledger::Ledger;
-use crate::ledger::legacy::Addition;
 use crate::ledger::record::state::Invoice;
 use crate::rule;
 
@@ -94,6 +93,11 @@ impl Invoice {
 }
 
 impl Ledger {
+    /// Whether every node knows rows with a total.
+    pub(super) fn takes_totals(&self) -> bool {
+        self.extension.totals_since.is_some()
+    }
+
     /// Whether the invoice's row has no total, and a history that is not plain. An invoice that was
     /// settled before the upgrade needs none until its journal grows.
     pub(super) fn needs_total(&self, invoice: &Invoice, account: &Account) -> bool {
@@ -110,7 +114,7 @@ impl Ledger {
     }
 
     fn hides_excess(&self, invoice: &Invoice, account: &Account) -> bool {
-        self.has(Addition::Totals) && invoice.guesses_excess(account) && rule!(NoRefundWithoutTotal)
+        self.takes_totals() && invoice.guesses_excess(account) && rule!(NoRefundWithoutTotal)
     }
 
     /// Returns the balance that readers see. It has no guessed sum to refund.

@@ -352,6 +352,10 @@ impl InvoiceAndRow<'_> {
             Some(InvoiceStatus::Failed) if lacks_failure => Ok(RowStep::Book),
             // The write-back says why it cannot book, and `reconcile` names the row.
             Some(InvoiceStatus::Paid) if !agrees && !facts.payments.is_empty() => Ok(RowStep::Book),
+            // A person's total does not close the row.
+            Some(InvoiceStatus::Paid) if books.overrides_row && reading.open > 0 => {
+                Err(RowQuestion::BooksDiffer)
+            }
             Some(InvoiceStatus::Cancelled)
                 if facts.stop_reason == Some(StopReason::RowRepeated) && row.owed =>
             {

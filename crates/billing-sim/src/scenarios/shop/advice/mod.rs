@@ -32,6 +32,7 @@ pub const CHOICES: &[&str] = &[
     "ReopenRow",
     "Requeue",
     "Split",
+    "StateTotal",
     "Submit",
     "Wait",
 ];
