@@ -103,13 +103,24 @@ fn state_debt(statement: v1::DebtStatement) -> Result<Command, OutOfBounds> {
         .ok_or(OutOfBounds::new("invoice", "set"))?;
     let owner = owner(statement.owner)?.filter(|owner| *owner != Owner::Source);
     let former_customer = value_or_none(&statement.former_customer_id, CustomerId::new);
-    Ok(Command::StateDebt(Box::new(StateDebt {
+    let debt = Box::new(StateDebt {
         submit: invoice.try_into()?,
         owner: owner.ok_or(OutOfBounds::new("owner", "OPERATOR or API"))?,
         replaces_revision: statement.replaces_revision,
         correct_attempted: statement.correct_attempted,
         former_customer: former_customer.map_err(in_field("former_customer_id"))?,
-    })))
+    });
+    match (statement.lacks_payment_method, statement.is_open_amount) {
+        (false, false) => Ok(Command::StateDebt(debt)),
+        (false, true) => Ok(Command::StateOpenAmount(debt)),
+        (true, false) if debt.owner == Owner::Api => {
+            Ok(Command::ReportMissingMethod(Box::new(debt.submit)))
+        }
+        (true, _) => Err(OutOfBounds::new(
+            "lacks_payment_method",
+            "set only with the owner API and a whole amount",
+        )),
+    }
 }
 
 /// Translates the request to a command. Uses the older `RecordEntry` if that holds all fields of

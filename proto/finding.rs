@@ -21,6 +21,10 @@ impl From<&FindingKey> for v1::FindingKey {
         match &key.side {
             ComparedSide::Provider(account) => wire.account = Some(account.into()),
             ComparedSide::Source(source) => wire.source = source.to_string(),
+            ComparedSide::UnchargedRows(source) => {
+                wire.source = source.to_string();
+                wire.uncharged_row = true;
+            }
         }
         wire
     }
@@ -31,6 +35,7 @@ impl TryFrom<&v1::FindingKey> for FindingKey {
     fn try_from(key: &v1::FindingKey) -> Result<Self, OutOfBounds> {
         let side = match (&key.account, value_or_none(&key.source, SourceId::new)?) {
             (Some(account), None) => ComparedSide::Provider(account.try_into()?),
+            (None, Some(source)) if key.uncharged_row => ComparedSide::UnchargedRows(source),
             (None, Some(source)) => ComparedSide::Source(source),
             _ => return Err(OutOfBounds::new("source", "set if account is not")),
         };

@@ -129,6 +129,11 @@ pub enum Command {
     ReportReading(Box<ReportReading>),
     /// Like [`Command::ClaimWork`], by a worker that compares both books before a charge.
     ClaimRows(Box<ClaimWork>),
+    /// Like [`Command::StateDebt`], with an amount from which payments may be deducted already.
+    StateOpenAmount(Box<StateDebt>),
+    /// An application's charge call for this debt has failed, because its customer has no payment
+    /// method. Safe to repeat.
+    ReportMissingMethod(Box<SubmitInvoice>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

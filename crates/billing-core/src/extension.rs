@@ -162,6 +162,8 @@ extension! {
         own_charges: () = 32, since 6;
         /// Set once a worker has reported a reading of the row, or a person has stated its total.
         books: Box<Books> = 33, since 6;
+        /// Set if the debt is an open amount, which may have the entries before this time deducted.
+        open_amount_at: WallTime = 40, since 6;
         #[cfg(test)]
         test_text: String = 1_000_001, since 2;
         #[cfg(test)]

@@ -210,6 +210,7 @@ pub(crate) enum Doubt {
     UnexplainedAmount,
     /// An earlier release did not know whether the row counts it.
     Uncounted,
-    /// It came from outside after a job had lowered the debt. The job may have subtracted it.
+    /// It came from outside after a job had lowered the debt, or is older than a file's open amount.
+    /// That amount may have it subtracted.
     MaybeSubtracted,
 }

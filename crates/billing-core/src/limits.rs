@@ -239,6 +239,8 @@ pub const WORKER_SESSIONS_MAX: usize = 4;
 pub const FINDINGS_MAX: usize = 200;
 /// Of these, the findings that no invoice of the ledger shows.
 pub const FINDINGS_WITHOUT_INVOICE_MAX: usize = 50;
+/// The findings about single rows that no worker charges, of all sources together.
+pub const UNCHARGED_ROWS_MAX: usize = 50;
 /// The provider accounts and tables of which the ledger notes that they have further findings.
 pub const UNLISTED_FINDINGS_MAX: usize = 32;
 /// The payments that one finding names.

@@ -1,10 +1,11 @@
-//! The differences that a reconciliation has found, as the ledger keeps them until a later one finds
-//! them gone. The rule is in `ledger/collection/findings.rs`.
+//! The differences that a reconciliation or a worker's scan has found, as the ledger keeps them until
+//! a later one finds them gone. The rule is in `ledger/collection/findings.rs`.
 
 use serde::{Deserialize, Serialize};
 
 use super::ProviderAccount;
 use crate::ids::{Detail, InvoiceId, Reference, SourceId, WallTime};
+use crate::release::{JOURNAL, TOTALS};
 
 /// Identifies a finding. The ledger keeps one finding for each key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +19,24 @@ pub struct FindingKey {
 pub enum ComparedSide {
     Provider(ProviderAccount),
     Source(SourceId),
+    /// The due rows of this source that no worker charges. Its workers store and end these findings,
+    /// and a reconciliation stores and ends all others.
+    UnchargedRows(SourceId),
+}
+
+impl ComparedSide {
+    /// Whether workers store the side's findings.
+    #[must_use]
+    pub fn is_by_workers(&self) -> bool {
+        matches!(self, Self::UnchargedRows(_))
+    }
+
+    pub(crate) fn min_release(&self) -> u32 {
+        match self {
+            Self::Provider(_) | Self::Source(_) => JOURNAL,
+            Self::UnchargedRows(_) => TOTALS,
+        }
+    }
 }
 
 /// The subject of a finding. The ledger stores a variant by its position.

@@ -266,11 +266,11 @@ command_table! {
     }
     // These move no money, so a gate without a name may send them.
     ReportFinding(finding) {
-        release: 5, work: New, calls: ["ReportFinding" => Gate],
+        release: finding.key.side.min_release(), work: New, calls: ["ReportFinding" => Gate],
         token: NONE, reads: finding.key.subject, sessions: (),
     }
     EndFinding(end) {
-        release: 5, work: Ongoing, calls: ["EndFinding" => Gate],
+        release: end.key.side.min_release(), work: Ongoing, calls: ["EndFinding" => Gate],
         token: NONE, reads: end.key.subject, sessions: (),
     }
     // An archived invoice needs no person.
@@ -300,6 +300,15 @@ command_table! {
     ReportReading(report) {
         release: 6, work: if report.reading.open == 0 { Ongoing } else { New }, calls: [],
         token: NONE, reads: report.submit.invoice, sessions: (),
+    }
+    // The method `StateDebts` sends these two.
+    StateOpenAmount(debt) {
+        release: 6, work: New, calls: [],
+        token: NONE, reads: debt.submit.invoice, sessions: (),
+    }
+    ReportMissingMethod(submit) {
+        release: 6, work: New, calls: [],
+        token: NONE, reads: submit.invoice, sessions: (),
     }
     // The method `ClaimWork` sends it.
     ClaimRows(work) {

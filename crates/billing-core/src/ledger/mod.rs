@@ -399,6 +399,8 @@ impl Ledger {
             Command::SplitPayment(split) => self.split_payment(split, false),
             Command::RegisterSource(register) => self.register_source(register),
             Command::StateDebt(debt) => self.state_debt(debt),
+            Command::StateOpenAmount(debt) => self.state_open_amount(debt),
+            Command::ReportMissingMethod(submit) => self.report_missing_method(submit),
             Command::SubmitInvoice(submit) => self.submit(submit),
             Command::SubmitOrCorrect(submit) => {
                 self.state_debt(&StateDebt::new(submit.clone(), Owner::Operator))

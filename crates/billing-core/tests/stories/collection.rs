@@ -374,3 +374,37 @@ fn an_invoice_that_waits_for_a_lost_debit_needs_a_worker() {
     ",
     );
 }
+
+#[test]
+fn an_open_amount_asks_only_about_older_money_until_the_whole_debt_is_stated() {
+    check(
+        "
+        from release 6
+         5s  op states new of 50 open                              => submitted
+         7s  hook records payment pi_a of 30 on new dated 6s       => PENDING
+         7s  op states old of 50 open                              => submitted
+         8s  hook records payment pi_b of 30 on old dated 2s       => REVIEW
+             alarm: old pi_b: charged with another sum than invoiced
+         8s  step of old                                           => StateDebt 30, pi_b
+         9s  op states old of 50 open                              => unchanged
+         9s  case of old                                           => question
+         9s  op states old of 80 late                              => corrected
+         9s  hook records payment pi_c of 10 on old dated 3s       => PENDING
+    ",
+    );
+}
+
+#[test]
+fn a_call_without_a_method_needs_a_person_until_the_next_call() {
+    check(
+        "
+        from release 6
+         0s  app states inv of 80 cardless                         => submitted
+         0s  case of inv                                           => no_method
+         1s  app states inv of 80 cardless                         => submitted
+         1s  needs of inv                                          => no_method
+         2s  app requests inv of 80 by pm_1                        => submitted
+         2s  app states inv of 80 cardless                         => unchanged
+    ",
+    );
+}

@@ -212,7 +212,7 @@ impl<'a> Recorder<'a> {
             (ComparedSide::Source(_), Some(source), Some(id)) => {
                 recheck_row((client, gate, source), id).await.map(Some)
             }
-            (ComparedSide::Source(_), ..) => Ok(None),
+            (ComparedSide::Source(_) | ComparedSide::UnchargedRows(_), ..) => Ok(None),
         }
     }
 
@@ -312,7 +312,7 @@ fn detail(side: &ComparedSide, findings: &[&Finding]) -> Result<Detail> {
     };
     let place = match side {
         ComparedSide::Provider(_) => "at the provider",
-        ComparedSide::Source(_) => "in the database",
+        ComparedSide::Source(_) | ComparedSide::UnchargedRows(_) => "in the database",
     };
     let all: Vec<_> = findings.iter().map(words).collect();
     let line = fit_detail(&format!("{place}, {}", all.join("; ")));
@@ -343,7 +343,7 @@ fn has_name(key: &FindingKey, name: &str) -> bool {
 fn side_name(side: &ComparedSide) -> String {
     match side {
         ComparedSide::Provider(account) => format!("{}/{}", account.provider, account.account),
-        ComparedSide::Source(name) => name.to_string(),
+        ComparedSide::Source(name) | ComparedSide::UnchargedRows(name) => name.to_string(),
     }
 }
 

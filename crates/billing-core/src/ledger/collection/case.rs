@@ -8,6 +8,7 @@ use crate::debt::StopReason;
 use crate::ids::WallTime;
 use crate::ledger::Ledger;
 use crate::ledger::attempt::attempts::MANUAL;
+use crate::ledger::legacy::Addition;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{
     APPLICATION_AWAITED_MS, OTHER_PAYMENT_AWAITED_MS, REQUEST_DECLINES_MAX, STALLED_AFTER_MS,
@@ -79,6 +80,10 @@ impl Ledger {
             return Collection::NotDue { due_at };
         }
         if attempt.is_none() && invoice.waits_for_order() {
+            let lacks_method = invoice.lasting_obstacle() == Some(PersonReason::NoMethod);
+            if lacks_method && self.has(Addition::MissingMethods) {
+                return Collection::NeedsPerson(PersonReason::NoMethod);
+            }
             return application_case(invoice, wall);
         }
         if let Some(reason) = invoice.obstacle(wall) {

@@ -5,14 +5,15 @@ use super::case::lasting_reason;
 use crate::collection::{Unpaid, UnpaidCause};
 use crate::command::{
     AttemptOutcome, Command, FinishOwnCharge, OwnOutcome, ReportUnpaid, Retry, SettleCharge,
-    UnpaidStep,
+    StateDebt, SubmitInvoice, UnpaidStep,
 };
 use crate::debt::{Owner, StopReason};
 use crate::ids::{IdempotencyKey, InvoiceId, MethodId};
-use crate::ledger::Ledger;
+use crate::ledger::attempt::invoices::check_same_bill;
 use crate::ledger::legacy::causes::cause_of_code;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase};
+use crate::ledger::{Ledger, UNCHANGED};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
 
@@ -72,6 +73,35 @@ impl Ledger {
         report: &ReportUnpaid,
     ) -> Result<Reply, Rejection> {
         self.run_rule(&report.step.command())
+    }
+
+    /// Lets an invoice need a person, because its charge call has found no payment method. States a
+    /// new debt as that call's request would have, and stores no order: only the next call charges.
+    /// Changes nothing while the invoice is closed or being charged.
+    pub(in crate::ledger) fn report_missing_method(
+        &mut self,
+        submit: &SubmitInvoice,
+    ) -> Result<Reply, Rejection> {
+        let id = &submit.invoice;
+        if let Some(invoice) = self.invoice(id).filter(|known| !known.is_lease_only()) {
+            let is_idle = matches!(invoice.phase, Phase::Ready | Phase::Failed)
+                && invoice.unresolved_attempt().is_none()
+                && !invoice.is_requested();
+            let Some(known) = invoice.submission.as_ref().filter(|_| is_idle) else {
+                return Ok(UNCHANGED);
+            };
+            check_same_bill(known, submit, None)?;
+            invoice.check_owner(Owner::Api)?;
+            invoice.check_no_own_charges()?;
+        } else {
+            self.state_debt(&StateDebt::new(submit.clone(), Owner::Api))?;
+            self.with_existing_invoice(id, |_, invoice| {
+                invoice.change().extension.stated_by_request = Some(());
+            });
+        }
+        self.note_statement(id);
+        self.note_cause(id, UnpaidCause::NoMethod, None);
+        Ok(Reply::Submitted { unchanged: false })
     }
 
     fn note_report(&mut self, report: &ReportUnpaid) {

@@ -1,15 +1,16 @@
-//! Keeps the findings of reconciliations, so that a person is told. No rule about money depends on
-//! them.
+//! Keeps the findings of reconciliations and of workers, so that a person is told. No rule about
+//! money depends on them.
 //!
 //! The ledger keeps all findings in one bounded list. An invoice with a finding only has a flag,
 //! which keeps it out of the archive and makes it need a person.
 
-use crate::command::finding::{EndFinding, Finding, FindingSubject, OpenFinding};
+use crate::command::finding::{EndFinding, Finding, FindingKey, FindingSubject, OpenFinding};
 use crate::ids::{Detail, InvoiceId};
 use crate::ledger::Ledger;
 use crate::ledger::record::state::Invoice;
 use crate::limits::{
-    FINDING_PAYMENTS_MAX, FINDINGS_MAX, FINDINGS_WITHOUT_INVOICE_MAX, UNLISTED_FINDINGS_MAX,
+    FINDING_PAYMENTS_MAX, FINDINGS_MAX, FINDINGS_WITHOUT_INVOICE_MAX, UNCHARGED_ROWS_MAX,
+    UNLISTED_FINDINGS_MAX,
 };
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
@@ -55,7 +56,7 @@ impl Ledger {
             return Err(invalid("payment_ids", bound));
         }
         let known = (self.findings().iter()).position(|open| open.finding.key == finding.key);
-        if known.is_none() && !self.has_room_for(&finding.key.subject) {
+        if known.is_none() && !self.has_room_for(&finding.key) {
             return Err(invalid("finding", "one for which the ledger has room"));
         }
         let mut reported = OpenFinding {
@@ -85,13 +86,17 @@ impl Ledger {
     }
 
     /// Findings without an invoice get only a part of the room, so that a shop's other sales cannot
-    /// hide an invoice that was paid twice.
-    fn has_room_for(&self, subject: &FindingSubject) -> bool {
+    /// hide an invoice that was paid twice. For the same reason, workers have a room of their own.
+    fn has_room_for(&self, FindingKey { side, subject }: &FindingKey) -> bool {
         let (unlisted, listed): (Vec<_>, Vec<_>) = (self.findings().iter())
             .map(|open| &open.finding)
+            .filter(|finding| finding.key.side.is_by_workers() == side.is_by_workers())
             .partition(|finding| finding.key.subject == FindingSubject::Unlisted);
         if *subject == FindingSubject::Unlisted {
             return unlisted.len() < UNLISTED_FINDINGS_MAX;
+        }
+        if side.is_by_workers() {
+            return listed.len() < UNCHARGED_ROWS_MAX;
         }
         let invoice = subject.invoice().and_then(|id| self.invoice(id));
         let has_invoice = invoice.is_some_and(|invoice| !invoice.is_lease_only());

@@ -49,6 +49,8 @@ pub(super) enum Addition {
     LateDeclines,
     /// After a decline, a job may lower the debt that its request has stated.
     LowerRequests,
+    /// An application's invoice that lacks a payment method needs a person before its first attempt.
+    MissingMethods,
     /// Recording a payment also stores the owner of an invoice that an earlier release has created.
     StoredOwners,
     /// A row can state its total. A transfer of all that is due on a row marks its invoice as paid.
@@ -114,6 +116,7 @@ impl Ledger {
             Addition::ClosingObjects | Addition::CustomerAttempts => BALANCES,
             Addition::DeclineWindows | Addition::LowerRequests => JOURNAL,
             Addition::GradualAuditArchiving => JOURNAL,
+            Addition::MissingMethods => TOTALS,
             Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
             Addition::Totals => TOTALS,
         };

@@ -42,7 +42,7 @@ pub(crate) enum Question {
     PaidBeforeCancellation,
     /// Whether a refund has returned an overpayment, or was a gift.
     RefundPurpose,
-    /// Whether a job has subtracted it already, when it lowered the debt.
+    /// Whether a job's lower amount or a file's open amount has it subtracted already.
     MaybeSubtracted,
     /// Whether it pays the invoice, although another customer has made it.
     OtherCustomer,

@@ -266,6 +266,8 @@ impl Invoice {
             && (*line.kind() != EntryKind::CreditNote || takes_credit);
         if line.kind().payment().is_none() && !fits {
             Some(Doubt::OtherDebt)
+        } else if line.is_from_outside() && self.predates_open_amount(&line.posting) {
+            line.doubt.is_none().then_some(Doubt::MaybeSubtracted)
         } else {
             (line.posting.own && line.doubt.is_none()).then_some(Doubt::Unexpected)
         }

@@ -19,6 +19,15 @@ use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
 use crate::rule;
 
+/// What the amount of a statement is.
+#[derive(Clone, Copy)]
+enum StatedAmount {
+    /// The debt before all of its entries.
+    Whole,
+    /// What remains after the payments that the sender knows.
+    Open,
+}
+
 impl Ledger {
     /// Creates or corrects an invoice for an operator or an application, and then counts the
     /// entries that arrived before it. Refuses a table, which uses `report_row` instead.
@@ -26,11 +35,34 @@ impl Ledger {
     /// An application becomes the owner, unless the invoice is PAID or CANCELLED. A deliberate
     /// correction, even to the same amount, ends the questions about that amount.
     pub(crate) fn state_debt(&mut self, debt: &StateDebt) -> Result<Reply, Rejection> {
+        self.state_amount(debt, StatedAmount::Whole)
+    }
+
+    /// States a debt like `state_debt`. Each entry from outside with an earlier date is then a
+    /// question, because the amount may have it deducted.
+    ///
+    /// For example, an export has 50 open of 80. If the provider then shows last week's deposit of
+    /// 30, only a person knows whether 50 or 20 are due.
+    pub(crate) fn state_open_amount(&mut self, debt: &StateDebt) -> Result<Reply, Rejection> {
+        self.state_amount(debt, StatedAmount::Open)
+    }
+
+    fn state_amount(&mut self, debt: &StateDebt, kind: StatedAmount) -> Result<Reply, Rejection> {
         if debt.owner == Owner::Source {
             return Err(invalid("owner", "OPERATOR or API: a source reports rows"));
         }
         self.on_invoice_or_new(&debt.submit.invoice, debt, |ledger, invoice, debt| {
+            let is_confirmed = invoice.is_corrected_by(debt);
             let reply = ledger.apply_statement(invoice, debt)?;
+            let open_amount_at = match (kind, reply == UNCHANGED) {
+                (StatedAmount::Open, false) => Some(ledger.wall_earliest()),
+                (StatedAmount::Whole, true) if is_confirmed && !invoice.is_settled() => None,
+                (StatedAmount::Whole, false) => None,
+                (_, true) => invoice.extension.open_amount_at,
+            };
+            if invoice.extension.open_amount_at != open_amount_at {
+                invoice.change().extension.open_amount_at = open_amount_at;
+            }
             // Even the same amount says that it is the whole debt, which no job may lower.
             if invoice.extension.stated_by_request.is_some() && !invoice.is_settled() {
                 invoice.change().extension.stated_by_request = None;
@@ -217,7 +249,15 @@ impl Ledger {
         let now = self.scalars.now;
         // A waiting request ends, because a call that has asked for 80 must not get a charge of 85.
         self.end_request(invoice);
-        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+        // The whole debt answers the question about an open amount, and workers go on.
+        let is_answer = invoice.extension.open_amount_at.is_some()
+            && (invoice.account().asked(Question::MaybeSubtracted).next()).is_some();
+        let cause = if is_answer {
+            MoneyChangeCause::Answer
+        } else {
+            MoneyChangeCause::Other
+        };
+        self.change_money(invoice, cause, |ledger, invoice| {
             invoice.change().pin_amounts(before.amount);
             ledger.store_debt(invoice, submit);
             ledger.withdraw_outdated(invoice);

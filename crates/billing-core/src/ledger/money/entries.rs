@@ -5,6 +5,7 @@ use super::account::{Account, Question};
 use super::book::Line;
 use super::status::MoneyChangeCause;
 use crate::command::{Charged, MarkInvoicePaid, RecordEntry};
+use crate::debt::Owner;
 use crate::entry::{EntryKind, Row, VoidReason};
 use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
 use crate::journal::{Doubt, EntryDate, FactKind, Origin, Posting};
@@ -50,10 +51,19 @@ impl Invoice {
             && amount.map(AmountMinor::get) == Some(account.balance.due)
     }
 
-    /// Returns the doubt about a new entry from outside, if a job may have subtracted that entry
-    /// from the debt already.
-    pub(super) fn doubt_after_lowering(&self, account: &Account) -> Option<Doubt> {
-        (self.is_lowered_by_job() && !account.is_given_up()).then_some(Doubt::MaybeSubtracted)
+    /// Returns the doubt about a new entry from outside, if a job or a file may have subtracted that
+    /// entry from the debt already.
+    pub(super) fn doubt_after_lowering(&self, account: &Account, entry: &Posting) -> Option<Doubt> {
+        let may_be_subtracted = self.is_lowered_by_job() || self.predates_open_amount(entry);
+        (may_be_subtracted && !account.is_given_up()).then_some(Doubt::MaybeSubtracted)
+    }
+
+    /// Whether the debt is an open amount, and the entry's money has moved before its statement. A
+    /// row that has adopted the invoice says by itself what it counts.
+    pub(super) fn predates_open_amount(&self, entry: &Posting) -> bool {
+        let dates = entry.date.zip(self.extension.open_amount_at);
+        self.owner() != Some(Owner::Source)
+            && dates.is_some_and(|(moved, stated_at)| moved.at < stated_at)
     }
 
     /// Returns what a new payment contradicts, if anything. `made_by`: the attempt that has made
@@ -93,7 +103,7 @@ impl Invoice {
         } else if is_unasked || has_second_id {
             Some(Doubt::AttemptNotOpen)
         } else if !payment.own {
-            self.doubt_after_lowering(account)
+            self.doubt_after_lowering(account, payment)
         } else if !is_as_asked {
             Some(Doubt::UnexplainedAmount)
         } else {
@@ -482,7 +492,7 @@ impl Ledger {
         note.amount = note.amount.or(AmountMinor::new(account.rest()).ok());
         self.check_credit(invoice, &account, note.amount.map(AmountMinor::get))?;
         invoice.check_entry_limit(&account)?;
-        let doubt = invoice.doubt_after_lowering(&account);
+        let doubt = invoice.doubt_after_lowering(&account, &note);
         self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
             ledger.audit_entry(invoice, &note);
             ledger.append_fact(invoice, FactKind::Entry(Box::new(note)));

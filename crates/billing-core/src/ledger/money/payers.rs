@@ -62,14 +62,14 @@ impl Ledger {
         let record = &report.money.record;
         let account = invoice.account();
         invoice.check_entry_limit(&account)?;
+        let mut payment = self.posting(record);
         // The doubt becomes a question once the payment counts.
         let doubt = if invoice.has_other_currency_than(record) {
             Some(Doubt::OtherSum)
         } else {
-            invoice.doubt_after_lowering(&account)
+            invoice.doubt_after_lowering(&account, &payment)
         };
         let number = invoice.next_number()?;
-        let mut payment = self.posting(record);
         payment.number = Some(number);
         self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
             invoice.change().number_last = number.get();

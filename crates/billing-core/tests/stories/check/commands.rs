@@ -89,6 +89,11 @@ impl Play {
             "records" if has("awaiting") || has("listing") => {
                 Command::RecordMoney(Box::new(money(rest, token)))
             }
+            "states" if has("open") => {
+                let debt = StateDebt::new(submission(rest), Owner::Operator);
+                Command::StateOpenAmount(Box::new(debt))
+            }
+            "states" if has("cardless") => Command::ReportMissingMethod(Box::new(submission(rest))),
             "states" => Command::StateDebt(Box::new(StateDebt {
                 replaces_revision: number("replacing").unwrap_or(0) as u32,
                 correct_attempted: has("late"),

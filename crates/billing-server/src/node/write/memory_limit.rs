@@ -121,7 +121,10 @@ impl MemoryLimit {
             Command::SubmitInvoice(_) | Command::SubmitOrCorrect(_) => true,
             // A worker must be able to lower and close known invoices, or it cannot charge them.
             Command::ReportRow(row) => is_unknown(&row.submit.invoice),
-            Command::StateDebt(debt) => is_unknown(&debt.submit.invoice),
+            Command::StateDebt(debt) | Command::StateOpenAmount(debt) => {
+                is_unknown(&debt.submit.invoice)
+            }
+            Command::ReportMissingMethod(submit) => is_unknown(&submit.invoice),
             Command::RequestAmount(asked) => is_unknown(&asked.request.submit.invoice),
             Command::RequestCharge(request) => is_unknown(&request.submit.invoice),
             // Payments, settlements and cancellations pass for unknown ids, too. If a payment of 80
