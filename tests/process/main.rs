@@ -35,6 +35,7 @@ mod month;
 mod needs;
 mod new_methods;
 mod node_setup;
+mod open_amounts;
 mod other_customers;
 mod own_advice;
 mod own_charge;

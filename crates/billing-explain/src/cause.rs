@@ -44,7 +44,7 @@ pub enum Cause {
     LostInvoice,
     /// Entries or a hold wait for the first statement of the debt.
     NoDebt,
-    /// A job has lowered the debt, and may have subtracted the entry already.
+    /// A job's lower amount or a file's open amount may have the entry subtracted already.
     MaybeSubtracted,
     /// billingd's payment took more than the debt, so a restore may have lost a correction.
     AboveDebt,

@@ -139,6 +139,9 @@ pub(crate) fn background(audience: Audience, state: &InvoiceFacts) -> Option<Str
         Cause::LostInvoice => {
             "a restore has lost this invoice, which billingd has not collected".to_owned()
         }
+        Cause::MaybeSubtracted if state.owner == Some(billing_core::Owner::Operator) => {
+            format!("its file gave an open amount, which may have {entry} deducted already")
+        }
         Cause::MaybeSubtracted => {
             format!("a job has lowered the debt, and may have subtracted {entry} already")
         }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use billing_client::{Client, Failure, Rejection};
-use billing_core::{Currency, InvoiceId, Money};
+use billing_core::{Currency, InvoiceId, Money, release::TOTALS};
 use billing_explain::refusal::Currencies;
 use billing_proto::v1::{self, submit_invoices_response::RefusedInvoice};
 use billing_sheets::{Anomalies, DuplicateGroup, InvoiceTerms, Skipped, Total, Totals};
@@ -207,7 +207,10 @@ fn preview(lines: InvoiceLines<impl Read>) -> Option<String> {
     first_broken.map(|Broken { line, reason }| format!("line {line} is then broken: {reason}"))
 }
 
-fn described(Line { number, invoice }: Line) -> Option<String> {
+fn described(line: Line) -> Option<String> {
+    let Line {
+        number, invoice, ..
+    } = line;
     let currency = Currency::new(&invoice.currency).ok()?;
     let amount = Money::new(invoice.amount_minor.unsigned_abs(), currency);
     let due = invoice
@@ -389,7 +392,12 @@ pub async fn generated(mut context: Context<'_, '_>, plan: &Plan) -> Result<Exit
     let mut number = 0;
     for invoice in plan.invoices() {
         number += 1;
-        submission.add(Line { number, invoice }).await?;
+        let line = Line {
+            number,
+            invoice,
+            is_open_amount: false,
+        };
+        submission.add(line).await?;
     }
     submission.flush(number).await?;
     submission.reporter.progress.finish();
@@ -542,6 +550,7 @@ impl<'a> Submission<'a> {
             self.reporter.progress.update(position, &self.report.text());
             return Ok(());
         };
+        let are_open: Vec<_> = batch.iter().map(|line| line.is_open_amount).collect();
         let (numbers, invoices): (Vec<u64>, Vec<v1::Invoice>) = batch
             .into_iter()
             .map(|line| (line.number, line.invoice))
@@ -550,7 +559,7 @@ impl<'a> Submission<'a> {
             .client()
             .await
             .map_err(|problem| self.stopped(problem, cluster.was_denied(), &numbers))?;
-        let answer = self.send(&client, &invoices).await;
+        let answer = self.send(&client, &invoices, &are_open).await;
         let denied = answer.as_ref().is_err_and(billing_client::is_denied);
         let answer = answer.map_err(|failure| self.stopped(failure.into(), denied, &numbers))?;
         self.report.submitted += answer.submitted;
@@ -604,10 +613,12 @@ impl<'a> Submission<'a> {
 
     /// A file with open amounts shows 50 for a debt of 80 with a transfer of 30. If the ledger has
     /// that transfer too, only 20 would be charged. So such a file states no debt that has entries.
+    /// `are_open` marks the amounts for which the ledger must ask about an older entry that it gets later.
     async fn send(
         &self,
         client: &Client,
         invoices: &[v1::Invoice],
+        are_open: &[bool],
     ) -> Result<v1::SubmitInvoicesResponse, Failure> {
         let ids: Vec<_> = invoices
             .iter()
@@ -618,6 +629,7 @@ impl<'a> Submission<'a> {
         } else {
             vec![None; ids.len()]
         };
+        let marks_open = are_open.contains(&true) && client.ledger(false).await?.release >= TOTALS;
         let mut request = v1::StateDebtsRequest::default();
         let mut positions = Vec::new();
         let mut withheld = Vec::new();
@@ -638,11 +650,12 @@ impl<'a> Submission<'a> {
                 continue;
             }
             let mut statement = v1::DebtStatement::new(invoice.clone(), v1::Owner::Operator);
-            statement.correct_attempted = known.entries.is_empty();
+            statement.correct_attempted = self.correct_attempted && known.entries.is_empty();
+            statement.is_open_amount = marks_open && are_open[position as usize];
             request.statements.push(statement);
             positions.push(position);
         }
-        let mut answer = if self.correct_attempted {
+        let mut answer = if self.correct_attempted || marks_open {
             client.state_debts(request).await?
         } else {
             let invoices = request

@@ -14,6 +14,8 @@ pub struct Terms {
     pub priority: i32,
     /// What another column says that the items add up to.
     pub invoice_amount: Option<i64>,
+    /// The amount may have payments deducted. One such line decides for the invoice.
+    pub is_open_amount: bool,
 }
 
 impl Terms {
@@ -79,12 +81,17 @@ impl Items {
         &self.terms.customer_id
     }
 
+    pub fn is_open_amount(&self) -> bool {
+        self.terms.is_open_amount
+    }
+
     /// Adds a further line of the invoice. Notes the first line whose terms differ, which
     /// [`Items::invoice`] then refuses.
     pub fn add(&mut self, line: u64, terms: &Terms, amount: i64) {
         self.conflict = self
             .conflict
             .or(self.terms.difference(terms).map(|name| (line, name)));
+        self.terms.is_open_amount |= terms.is_open_amount;
         self.amounts_differ |= amount != self.first_amount;
         self.sum = self.sum.saturating_add(amount);
         self.count += 1;

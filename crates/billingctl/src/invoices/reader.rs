@@ -507,6 +507,7 @@ impl<R: Read> InvoiceLines<R> {
             due_at: due.transpose()?.map(|due| (due.seconds, due.nanos)),
             priority: self::priority(priority)?,
             invoice_amount: owed.invoice_amount,
+            is_open_amount: owed.is_open_amount,
         };
         if owed.is_currency_assumed {
             self.lacks_company_currency = self.company_currency.is_none();

@@ -41,6 +41,8 @@ pub struct Owed {
     pub invoice_amount: Option<i64>,
     /// `amount` is in the company's currency, and the row does not show that the invoice is too.
     pub is_currency_assumed: bool,
+    /// `amount` may have payments deducted: the row does not show that it is the whole invoice.
+    pub is_open_amount: bool,
 }
 
 struct Column {
@@ -456,15 +458,20 @@ impl Settlement {
                 return Err(cell.question("but the row deducts no payment"));
             }
         }
+        let whole = (evidence.total.or(evidence.plain_amount))
+            .or((!self.amount_is_open()).then_some(amount));
         Ok(if self.per_item {
             Owed {
                 is_currency_assumed,
+                is_open_amount: self.amount_is_open(),
                 amount,
                 invoice_amount: open.or(evidence.total).filter(|_| !self.amount_is_open()),
             }
         } else {
             Owed {
                 is_currency_assumed,
+                is_open_amount: open.is_some()
+                    && (open != whole || !evidence.deductions.is_empty()),
                 amount: open.unwrap_or(amount),
                 invoice_amount: None,
             }

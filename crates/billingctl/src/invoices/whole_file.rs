@@ -26,6 +26,8 @@ const LINES_PER_PROGRESS: u64 = 1_000;
 pub struct Line {
     pub number: u64,
     pub invoice: v1::Invoice,
+    /// The amount may have payments deducted.
+    pub is_open_amount: bool,
 }
 
 /// What becomes of a line. The further items of a good invoice have no outcome of their own.
@@ -204,6 +206,7 @@ impl Invoices {
             Ok(Some(invoice)) if line == first => Some(LineOutcome::Invoice(Line {
                 number: line,
                 invoice,
+                is_open_amount: items.is_open_amount(),
             })),
             Ok(None) if line == first => Some(LineOutcome::Settled(
                 nothing(&id, "its items add up to 0"),

@@ -50,7 +50,9 @@ fn read(file: impl AsRef<[u8]>, flags: &str) -> Vec<String> {
         return vec![question];
     }
     let texts = lines.filter_map(|entry| match entry.expect("a slice has no I/O errors") {
-        LineOutcome::Invoice(Line { number, invoice }) => {
+        LineOutcome::Invoice(Line {
+            number, invoice, ..
+        }) => {
             let v1::Invoice {
                 invoice_id,
                 customer_id,
