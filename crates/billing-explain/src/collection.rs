@@ -45,8 +45,8 @@ fn words(reason: PersonReason) -> Words {
         },
         PersonReason::RepeatDiffers => Words {
             label: "Repeated call differs",
-            sentence: "A call with other metadata got the payment of an earlier call, so a second \
-                       debt may be unpaid.",
+            sentence: "A call got an earlier payment with other metadata or another description, so \
+                       a second debt may be unpaid.",
             for_clerk: "Find out whether both calls were for the same debt. A second debt needs \
                         an invoice id of its own.",
             for_operator: "find out whether both calls were for the same debt, and charge a \

@@ -326,6 +326,38 @@ async fn a_repeat_with_other_metadata_replays_and_needs_a_person_once() -> Resul
 
 #[tokio::test]
 #[ignore = "long"]
+async fn another_program_s_payment_with_another_description_needs_a_person() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    for (id, description, need) in [
+        ("same", "Deposit", None),
+        ("half", "Balance", Some(PersonReason::RepeatDiffers)),
+    ] {
+        let form = format!(
+            "amount=4000&currency=eur&customer=cus_42&confirm=true{VISA}&metadata[invoice_id]={id}&description=Deposit"
+        );
+        let deposit = test
+            .provider
+            .call("POST /v1/payment_intents", &form)
+            .await?;
+        let more = format!("{VISA}&description={description}");
+        assert_eq!(test.pay(id, 4000, &more).await?["id"], deposit["id"]);
+        assert_eq!(test.need(id).await?, need, "{id}");
+    }
+    test.operate("invoice answer half --repeats-checked")
+        .await?;
+    for (description, need) in [
+        ("Balance", None),
+        ("Fee", Some(PersonReason::RepeatDiffers)),
+    ] {
+        let more = format!("{VISA}&description={description}");
+        test.pay("half", 4000, &more).await?;
+        assert_eq!(test.need("half").await?, need, "{description}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
 async fn racing_calls_and_running_debits_need_a_person_only_if_they_differ() -> Result<()> {
     let test = TestBed::start(&["--confirm-delay-ms", "200"]).await?;
     for (id, second, need) in [

@@ -20,11 +20,13 @@ use super::job_reads::AnswerForm;
 const RUNNING: [&str; 3] = ["processing", "requires_action", "requires_source_action"];
 /// Stripe's limit for a metadata key, in characters.
 const KEY_CHARS_MAX: usize = 40;
+/// Stands for the description among the keys that differ.
+const DESCRIPTION: &str = "description";
 
 impl RunningCall {
     /// Reads the PaymentIntent of a charge call that has succeeded. Fails unless it has succeeded
     /// or is running, for the call's customer and amount. If it has other metadata than the call,
-    /// the ledger records that first.
+    /// or is another program's and has another description, the ledger records that first.
     pub async fn payment_for_job(
         &self,
         call: &ChargeCall,
@@ -42,7 +44,8 @@ impl RunningCall {
         let read = self.read_in_form(ReadQuery::payment_intent(&id), form);
         let intent = read.await.map_err(|_| not_shown())?.body;
         check_payment(&intent, &id, &call.debt, is_paid)?;
-        let keys = self.differing_keys(call, &intent, &id).await?;
+        let is_ours = invoice.entry(&id).is_none_or(|payment| payment.own);
+        let keys = self.differing_keys(call, &intent, &id, is_ours).await?;
         if keys.is_empty() {
             return Ok(intent);
         }
@@ -56,7 +59,10 @@ impl RunningCall {
         }
         let mut report = v1::ReportRepeatRequest::default();
         report.invoice_id = invoice.invoice_id().to_owned();
-        report.digest = call.details.metadata_digest(&id);
+        report.digest = match call.details.description().filter(|_| !is_ours) {
+            Some(description) => call.details.metadata_digest(&format!("{id} {description}")),
+            None => call.details.metadata_digest(&id),
+        };
         report.payment_id = id;
         report.metadata_keys = keys
             .iter()
@@ -71,13 +77,25 @@ impl RunningCall {
     ///
     /// The merchant may have changed the PaymentIntent's metadata since. Its charge keeps the
     /// earlier values, so a key counts only if it differs there too.
+    ///
+    /// For another program's payment, the description counts as a key. For example, the shop has
+    /// taken 40 as "Deposit", and the job asks for the other 40 as "Balance".
     async fn differing_keys(
         &self,
         call: &ChargeCall,
         intent: &Value,
         id: &str,
+        is_ours: bool,
     ) -> Result<BTreeSet<String>, ApiError> {
-        let mut keys = call.details.differing_metadata(intent);
+        let differing = |payment: &Value| {
+            let mut keys = call.details.differing_metadata(payment);
+            let asked = call.details.description().unwrap_or_default();
+            if !is_ours && asked != payment[DESCRIPTION].as_str().unwrap_or_default() {
+                keys.insert(DESCRIPTION.to_owned());
+            }
+            keys
+        };
+        let mut keys = differing(intent);
         // The call has this key or `invoice_id`, and both name the invoice.
         if let Some(key) = &self.gate().looks().invoice_key {
             keys.remove(key.as_str());
@@ -88,7 +106,7 @@ impl RunningCall {
         let query = ReadQuery::payment_intent(id).expanding(&["latest_charge"]);
         let charge = self.forward(&query).await?.body["latest_charge"].take();
         if charge.is_object() {
-            let of_charge = call.details.differing_metadata(&charge);
+            let of_charge = differing(&charge);
             keys.retain(|key| of_charge.contains(key));
         }
         Ok(keys)

@@ -145,6 +145,11 @@ impl ChargeDetails {
             .collect()
     }
 
+    /// Returns the description that the application has given, if any.
+    pub fn description(&self) -> Option<&str> {
+        self.0.get("description").map(String::as_str)
+    }
+
     /// Returns a hash of the metadata together with the id of a payment.
     pub fn metadata_digest(&self, payment: &str) -> u64 {
         let form = Serializer::new(String::new())
