@@ -388,6 +388,10 @@ fn clerk_step(state: &InvoiceFacts, reason: PersonReason) -> Option<&'static str
             (_, Some(Remedy::Retry)) => "Retry when the customer can pay, or ask for a transfer.",
             (_, None) => "Retry when the cause is corrected.",
         },
+        PersonReason::NoMethod if state.awaits_call() => {
+            "Get a payment method from the customer, and have the application ask for the charge \
+             again."
+        }
         PersonReason::UnknownCustomer if state.order.is_some() => {
             "Have the application correct the invoice's customer, and ask for the charge again. \
              Or ask the customer for a transfer."
@@ -556,6 +560,11 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
 
 /// Says how the invoice gets another payment method, which depends on who names the method.
 fn new_method_step(state: &InvoiceFacts, retry: &str) -> String {
+    if state.awaits_call() {
+        return "get a payment method from the customer, and let the application repeat its charge \
+                call"
+            .to_owned();
+    }
     if state.order.is_none() {
         return format!(
             "name the customer's payment method in {}, or set the default at the provider if \

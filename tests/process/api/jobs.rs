@@ -358,6 +358,35 @@ async fn another_program_s_payment_with_another_description_needs_a_person() -> 
 
 #[tokio::test]
 #[ignore = "long"]
+async fn a_call_without_a_method_needs_a_person_until_the_next_call() -> Result<()> {
+    let test = TestBed::start(&["--create-payers", "none"]).await?;
+    let customer = test.provider.call("POST /v1/customers", "").await?;
+    let without = json!({"customer": customer["id"]});
+    for _ in 0..2 {
+        let refused = test.charge("inv-1", without.clone()).await?;
+        refused.is(400, json!({"code": "no_payment_method"}));
+        assert_eq!(test.need("inv-1").await?, Some(PersonReason::NoMethod));
+    }
+    let explained = test.operate("invoice explain inv-1").await?;
+    assert!(explained.contains("repeat its charge call"), "{explained}");
+    let with_card = json!({"customer": customer["id"], "payment_method": "pm_card_visa"});
+    let paid = test.charge("inv-1", with_card).await?;
+    paid.is(200, json!({"replayed": false}));
+    assert_eq!(test.need("inv-1").await?, None);
+
+    let form = format!("customer={}", id_of(&customer)?);
+    let attach = "POST /v1/payment_methods/pm_card_visa/attach";
+    let card = test.provider.call(attach, &form).await?;
+    let detach = format!("POST /v1/payment_methods/{}/detach", id_of(&card)?);
+    test.provider.call(&detach, "").await?;
+    let removed = json!({"customer": customer["id"], "payment_method": card["id"]});
+    test.charge("inv-2", removed).await?.is(400, json!({}));
+    assert_eq!(test.need("inv-2").await?, Some(PersonReason::NoMethod));
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
 async fn racing_calls_and_running_debits_need_a_person_only_if_they_differ() -> Result<()> {
     let test = TestBed::start(&["--confirm-delay-ms", "200"]).await?;
     for (id, second, need) in [

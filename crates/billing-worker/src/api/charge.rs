@@ -125,7 +125,7 @@ impl RunningCall {
                     ChargeEvent::ReleaseRead(self.client().ledger(false).await?.release)
                 }
                 ChargeAction::ReadCustomer => {
-                    ChargeEvent::CustomerRead(self.method_at_provider(call).await?)
+                    ChargeEvent::CustomerRead(self.method_at_provider(call, invoice).await?)
                 }
                 ChargeAction::Request(debt) => {
                     self.check_time()?;
@@ -218,17 +218,23 @@ impl RunningCall {
     }
 
     /// Reads the customer at the provider. Returns the call's payment method or else the customer's
-    /// default, with the call's mandate. Fails if the provider does not know the customer.
-    async fn method_at_provider(&self, call: &ChargeCall) -> Result<MethodId, ApiError> {
+    /// default, with the call's mandate. Fails if the provider does not know the customer. Also
+    /// fails if there is no method, and the invoice then needs a person.
+    async fn method_at_provider(
+        &self,
+        call: &ChargeCall,
+        invoice: &InvoiceFacts,
+    ) -> Result<MethodId, ApiError> {
         let customer = &call.debt.customer;
         let default = self.default_method(customer).await?;
-        let method = call.method.clone().or(default).ok_or_else(|| {
+        let Some(method) = call.method.clone().or(default) else {
+            Box::pin(self.report_missing_method(&call.debt, invoice)).await?;
             let why = format!(
                 "customer {} has no default payment method at the provider",
                 customer_name(customer.as_str())
             );
-            ApiError::new(Reason::NoPaymentMethod, why)
-        })?;
+            return Err(ApiError::new(Reason::NoPaymentMethod, why));
+        };
         Ok(call.with_mandate(method)?)
     }
 

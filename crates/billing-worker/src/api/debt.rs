@@ -100,6 +100,30 @@ impl RunningCall {
         }
     }
 
+    /// Tells the ledger that a charge call has found no payment method, and states the debt `asked`
+    /// if the invoice has none. Does nothing if the cluster cannot take that from this worker. Fails
+    /// if the cluster does not answer, so that the caller repeats its call.
+    pub(super) async fn report_missing_method(
+        &self,
+        asked: &Debt,
+        invoice: &InvoiceFacts,
+    ) -> Result<(), ApiError> {
+        let ledger = self.client().ledger(false).await?;
+        let conflict = ModeConflict::between(self.gate().is_live(), ledger.live);
+        if ledger.release < release::TOTALS || conflict == Some(ModeConflict::TestOnLive) {
+            return Ok(());
+        }
+        let debt = (invoice.bill.clone()).map_or_else(|| asked.to_invoice(), v1::Invoice::from);
+        let mut statement = v1::DebtStatement::new(debt, v1::Owner::Api);
+        statement.lacks_payment_method = true;
+        match self.client().state_debt(statement).await {
+            Err(Failure::Rejected(full @ Rejection::Overloaded { .. })) => Err(full.into()),
+            // Any other refusal means that the invoice has changed since the read.
+            Ok(()) | Err(Failure::Rejected(_)) => Ok(()),
+            Err(failure) => Err(failure.into()),
+        }
+    }
+
     /// Searches the provider for the customer's payments of the invoice, and records them. Does so
     /// only if the call asks for less than is due, and the invoice is PENDING or FAILED and was
     /// stated through the API. Returns whether it has searched. Fails if such a payment is still
