@@ -1,11 +1,12 @@
 //! Two shops share a Stripe account and their invoice ids. A payment by the other shop's customer
 //! counts only if an operator says so. `webhooks.rs` has the cases with events.
 
-use anyhow::Result;
-use billing_testkit::harness::invoice;
+use anyhow::{Context, Result};
+use billing_testkit::harness::{TIMEOUT, free_ports, invoice, wait_until};
 
 use crate::common::{TestBed, billingctl};
 use crate::source::shop::{Billing, Shop};
+use crate::webhooks::{SECRET, delivery, sign};
 
 /// The form of a payment of 3 euros by the other shop's customer.
 fn strangers_payment(invoice: &str) -> String {
@@ -153,4 +154,64 @@ async fn the_write_back_books_only_the_payers_money() -> Result<()> {
     assert_eq!(shop.sql("SELECT cents FROM journal").await?, "500");
     let reconcile = "reconcile --since yesterday --fix --source billing.toml";
     billing.run(reconcile, 0, &[]).await
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_webhook_at_a_worker_without_the_row_leaves_no_question_about_the_payer() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    shop.admin("CREATE TABLE invoices AS SELECT 'debited' AS id")
+        .await?;
+    shop.write_queries(
+        r#"amounts = "minor"
+        owed = """SELECT id, 'ana' AS customer, 500 AS amount, 'USD' AS currency,
+            'cus_ana' AS provider_customer, 'pm_usBankAccount_processing' AS payment_method
+            FROM invoices""""#,
+    )?;
+    let billing = Billing::with_sandbox(&shop, &["--create-payers", "all"]).await?;
+    billing.charge_all(0, &[]).await?;
+    shop.sql("INSERT INTO invoices VALUES ('untried')").await?;
+    billing
+        .operator("cluster pause-charges --reason test")
+        .await?;
+    billing.charge_all(1, &[]).await?;
+
+    let address = format!("127.0.0.1:{}", free_ports(1)?[0]);
+    shop.write("secret", SECRET)?;
+    let _other = billing.worker(&format!(
+        "--webhook-listen {address} --webhook-secret-file secret"
+    ))?;
+    let counts = async |id: &str| -> Result<bool> {
+        let invoice = billing.cluster.client.get_balance(id, false).await?;
+        Ok(invoice
+            .balance
+            .is_some_and(|balance| balance.paid_minor == 300))
+    };
+    for id in ["debited", "untried"] {
+        let form = strangers_payment(id)
+            .replace("cus_other", "cus_ana")
+            .replace("eur", "usd");
+        let paid = billing
+            .provider
+            .call("POST /v1/payment_intents", &form)
+            .await?;
+        let events = billing.provider.call("POST /_config/events", "").await?;
+        let event = (events.as_array().into_iter().flatten())
+            .rfind(|event| event["data"]["object"]["id"] == paid["id"])
+            .context("no event")?;
+        let request = delivery(event, &sign(SECRET, event, 0)?);
+        let is_taken = async || {
+            let answer = request.clone().send(&address).await;
+            Ok(answer.is_ok_and(|answer| answer.to_string().starts_with("200 recorded")))
+        };
+        wait_until("the webhook is recorded", TIMEOUT, is_taken).await?;
+    }
+    // The running debit names the payer. Without an attempt, only the row does.
+    assert!(counts("debited").await?);
+    assert!(!counts("untried").await?);
+    let _seller = billing.worker("--source billing.toml --yes")?;
+    wait_until("the payment counts", TIMEOUT, async || {
+        counts("untried").await
+    })
+    .await
 }

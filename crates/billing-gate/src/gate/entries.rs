@@ -109,7 +109,7 @@ impl Gate {
 
     /// Records a payment as [`Gate::record_payment`] does. `rows` can also tell the invoice's payer
     /// from the merchant's SQL table.
-    pub(super) async fn record_payment_with(
+    pub async fn record_payment_with(
         &self,
         ledger: &impl LedgerPort,
         payment: &str,

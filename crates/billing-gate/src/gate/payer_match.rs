@@ -6,7 +6,7 @@ use billing_proto::v1;
 
 use super::Gate;
 use crate::payers::Payers;
-use crate::provider::{CallContext, ProviderAnswer};
+use crate::provider::ReadQuery;
 use crate::recorded::{debt, entries, entry_of, is_payer_asked};
 use crate::transactions::{BooksError, PaidBy, ProviderCharge};
 
@@ -150,7 +150,7 @@ impl Gate {
     }
 
     /// Returns the provider's ids of the customers whom this ledger has charged for the invoice, or
-    /// has tried to.
+    /// has tried to. The object names its customer in every status, also while its debit runs.
     async fn charged_customers(
         &self,
         recorded: &v1::InvoiceBalance,
@@ -162,12 +162,9 @@ impl Gate {
         }
         // An object that cannot be read only leaves the question to an operator.
         if let Ok(object) = ObjectId::new(&recorded.provider_object)
-            && let Ok(
-                ProviderAnswer::Confirmable { customer, .. }
-                | ProviderAnswer::AwaitsCustomer { customer, .. },
-            ) = self.retrieve(&object, CallContext::NO_CHARGE).await
+            && let Ok(read) = self.read(&ReadQuery::payment_intent(object.as_str())).await
         {
-            ids.extend(customer);
+            ids.extend(read.body["customer"].as_str().map(str::to_owned));
         }
         Ok(ids)
     }

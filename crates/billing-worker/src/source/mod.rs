@@ -26,6 +26,7 @@ mod state;
 mod void_rows;
 mod write_back;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,9 +34,10 @@ use std::time::Duration;
 
 use anyhow::bail;
 use billing_client::{Client, is_denied};
-use billing_core::{InvoiceId, LedgerId};
+use billing_core::{InvoiceId, LedgerId, Reference};
 use billing_gate::Gate;
 use billing_source::{Config, Debt, Row, Survey};
+use parking_lot::Mutex;
 
 use crate::admission::{Barred, barred, other_ledger};
 use crate::run::{Ending, Run, RunOptions};
@@ -119,6 +121,8 @@ pub(crate) struct Source {
     has_changed: AtomicBool,
     /// At the last scan, the cluster knew rows with a total.
     takes_totals: AtomicBool,
+    /// The payments in question whose customers this worker has compared with their rows.
+    compared_payments: Mutex<BTreeSet<Reference>>,
 }
 
 impl Source {
@@ -158,6 +162,7 @@ impl Source {
             health,
             has_changed: AtomicBool::new(false),
             takes_totals: AtomicBool::new(false),
+            compared_payments: Mutex::default(),
         };
         source.log_missing_indexes().await;
         source.confirm(options.confirm).await?;

@@ -12,6 +12,7 @@ use billing_core::money::grouped;
 use billing_core::release::TOTALS;
 use billing_core::rule;
 use billing_env::MonoTime;
+use billing_gate::EventError;
 use billing_source::{BATCH_ROWS, RowState};
 use futures::TryStreamExt;
 use futures::future::join;
@@ -33,6 +34,8 @@ const REST_MAX: Duration = Duration::from_secs(1);
 /// A table may outgrow its indexes while the worker runs. After a rescan whose work took this long,
 /// the worker looks for missing ones again.
 const SLOW_SCAN: Duration = Duration::from_secs(30);
+/// The compared payments that a worker remembers. Beyond that it forgets all of them.
+const COMPARED_PAYMENTS_MAX: usize = 10_000;
 
 /// What runs beside a scan.
 #[derive(Clone, Copy)]
@@ -141,6 +144,7 @@ impl Source {
             let mut pages = pin!(reader.plan_listed(status));
             while let Some(plans) = pages.try_next().await? {
                 let rows = plans.len();
+                self.compare_payers(&plans).await;
                 self.act(plans, write_back).await?;
                 breaks.after(rows).await;
             }
@@ -281,6 +285,37 @@ impl Source {
             }
         }
         Ok(())
+    }
+
+    /// Compares the customer of each payment in question with its row, once. Its webhook may have
+    /// reached a worker without this source, which could not tell who the payer is.
+    async fn compare_payers(&self, plans: &[RowPlan]) {
+        let asked: Vec<_> = (plans.iter())
+            .filter(|planned| planned.row.provider_customer.is_some())
+            .filter_map(|planned| planned.ledger.stated())
+            .filter(|invoice| invoice.source_name() == self.database.source_name())
+            .flat_map(|invoice| &invoice.facts.entries)
+            .filter(|entry| entry.is_of_other_customer() && entry.doubtful)
+            .map(|entry| entry.id.clone())
+            .collect();
+        for payment in asked {
+            if self.compared_payments.lock().contains(&payment) {
+                continue;
+            }
+            let record = self
+                .gate
+                .record_payment_with(&self.client, payment.as_str(), Some(self));
+            if let Err(EventError::TryLater(why)) = Box::pin(record).await {
+                // The next scan tries again. A provider that is away must not hold up this one.
+                tracing::warn!(%payment, why, "cannot compare the payment's customer with its row");
+                return;
+            }
+            let mut compared = self.compared_payments.lock();
+            if compared.len() >= COMPARED_PAYMENTS_MAX {
+                compared.clear();
+            }
+            compared.insert(payment);
+        }
     }
 
     /// Takes the steps for invoices that the ledger has: changes the ledger, logs the due rows that
