@@ -148,8 +148,9 @@ fn words(reason: PersonReason) -> Words {
                        billingd's records.",
             for_clerk: "Ask your operator to clear up the difference. Until then, refund nothing \
                         and do not ask the customer to pay.",
-            for_operator: "run billing-worker reconcile --since 7d with the workers' settings, \
-                           take the steps that it prints, and run it again",
+            for_operator: "a row that no worker charges is named with its cause, so remove that; \
+                           for any other difference, run billing-worker reconcile --since 7d with \
+                           the workers' settings, take the steps that it prints, and run it again",
         },
         _ => Words {
             label: "Other reason",

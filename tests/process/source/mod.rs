@@ -16,4 +16,5 @@ mod recipes;
 mod scans;
 pub mod shop;
 mod trial;
+mod uncharged;
 mod void_signs;

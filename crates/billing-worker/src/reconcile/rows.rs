@@ -181,7 +181,7 @@ pub async fn submit_lost_failures(
 }
 
 /// Returns the finding that follows from a row's plan. `None`: the database has the invoice's money
-/// right, even if its row is not charged.
+/// right, even if its row is not charged. Workers list such a row: see [`RowQuestion::listing`].
 fn finding(planned: &RowPlan, gate: &Gate) -> Option<Finding> {
     let RowPlan { ledger, row, step } = planned;
     let invoice = ledger.stated();

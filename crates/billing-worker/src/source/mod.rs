@@ -4,7 +4,7 @@
 //! ledger. It is called by `scan.rs` for all rows, by `row_check.rs` before a charge, and by
 //! `write_back.rs` before a result is written. `lost.rs` notices a restore of the database, and
 //! `void_rows.rs` a paid row that another one may replace. `start.rs` waits for a database that is
-//! away at the start.
+//! away at the start. `uncharged.rs` tells a person of the due rows that no worker charges.
 //!
 //! A *scan* reads the due rows and submits them. The *write-back* writes each invoice's *result*,
 //! such as its payment, to the database. The *mapping* is the database's identity and the part of
@@ -23,6 +23,7 @@ pub(crate) mod rows;
 mod scan;
 pub(crate) mod start;
 mod state;
+mod uncharged;
 mod void_rows;
 mod write_back;
 

@@ -23,6 +23,7 @@ use super::lost::LostPayments;
 use super::plan::RowStep;
 use super::registration::register;
 use super::rows::{RowPlan, UNFINISHED};
+use super::uncharged::UnchargedRows;
 use super::write_back::WriteBack;
 
 /// The pause after a scan is this many times as long as its work took, up to [`PAUSE_MAX`].
@@ -88,6 +89,16 @@ struct ScanCounts {
     submitted: u64,
     /// The rows whose attempts are used up.
     failed: u64,
+    /// `None`: this scan stores no findings.
+    uncharged: Option<UnchargedRows>,
+}
+
+impl ScanCounts {
+    fn note_uncharged(&mut self, planned: &RowPlan) {
+        if let Some(uncharged) = &mut self.uncharged {
+            uncharged.note(planned);
+        }
+    }
 }
 
 impl Source {
@@ -100,7 +111,8 @@ impl Source {
     ///    need a person.
     /// 3. Submits the new due rows, and with the query `total` also the later ones. It cancels a row that may repeat a paid one which the database
     ///    has lost, and checks each due row whose invoice is PAID or CANCELLED.
-    /// 4. Lets the write-back try its unwritten rows again.
+    /// 4. Stores a finding for each due row that it leaves uncharged, and ends the other ones.
+    /// 5. Lets the write-back try its unwritten rows again.
     ///
     /// It logs the rows that need an operator, and passes the rows that lack their result to the
     /// write-back. The first scan also writes results between its batches.
@@ -160,6 +172,11 @@ impl Source {
                 breaks.after(ids.len()).await;
             }
         }
+        let mut uncharged = None;
+        if takes_totals && self.only_row.is_none() {
+            let begun = UnchargedRows::begin(&self.client, self.database.source_name()).await;
+            uncharged = begun.map_err(log_unlisted).ok();
+        }
         // A trial with `--limit` leaves the later rows out of the ledger.
         let submits_early =
             takes_totals && self.database.config().has_total() && self.options.limit.is_none();
@@ -175,6 +192,7 @@ impl Source {
             wanted: self.options.limit.unwrap_or(u64::MAX),
             submitted: 0,
             failed: 0,
+            uncharged,
         };
         let mut plans = None;
         while counts.wanted > 0 {
@@ -199,6 +217,13 @@ impl Source {
             if plans.is_none() {
                 break;
             }
+        }
+        if let Some(uncharged) = &counts.uncharged {
+            self.check_admitted().await?;
+            // At its limit, the scan leaves a batch that it has read.
+            let has_read_all = plans.is_none() && self.options.limit != Some(0);
+            let stored = uncharged.store(&self.client, has_read_all).await;
+            stored.unwrap_or_else(log_unlisted);
         }
         if counts.submitted > 0 {
             tracing::info!(rows = counts.submitted, "submitted");
@@ -273,6 +298,8 @@ impl Source {
             }
             if is_wanted && known.is_none() {
                 new.push(planned);
+            } else {
+                counts.note_uncharged(&planned);
             }
         }
         self.rows().carry_out(&mut new).await?;
@@ -280,9 +307,12 @@ impl Source {
             if planned.step.changes_ledger() {
                 counts.submitted += 1;
             }
-            if let RowStep::Ask(question) = &planned.step {
+            if let RowStep::Ask(question) = &planned.step
+                && !planned.row.due_later
+            {
                 self.health.ask(&planned.row.id, question);
             }
+            counts.note_uncharged(&planned);
         }
         Ok(())
     }
@@ -342,4 +372,9 @@ impl Source {
         }
         Ok(plans)
     }
+}
+
+/// A finding that cannot be stored stops no charge. The next scan tries again.
+fn log_unlisted(error: anyhow::Error) {
+    tracing::warn!("cannot list the rows that need a person: {error:#}");
 }

@@ -78,14 +78,14 @@ fn failed_by_status(count: u64) -> Check {
 }
 
 impl Needs {
-    /// Returns the check `findings`, if a reconciliation has found a difference without an invoice.
+    /// Returns the check `findings`, if the ledger has a finding without an invoice.
     fn findings_check(&self) -> Option<Check> {
         if self.findings.is_empty() {
             return None;
         }
         let count = self.findings.len() as u64;
         let said = format!(
-            "reconcile has found {} outside the ledger's invoices: {}",
+            "reconcile or a worker has found {} outside the ledger's invoices: {}",
             counted(count, "difference"),
             listed(self.findings.iter().take(NAMED_MAX).cloned(), count)
         );

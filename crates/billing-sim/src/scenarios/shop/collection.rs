@@ -36,6 +36,7 @@ struct Overview {
     invoices: Vec<Option<v1::InvoiceBalance>>,
     listed: Vec<v1::InvoiceBalance>,
     groups: Vec<v1::CollectionGroup>,
+    findings: Vec<v1::OpenFinding>,
 }
 
 /// The number of invoices and the sum due, for each case and reason.
@@ -50,13 +51,14 @@ impl Overview {
             loop {
                 let before = client.get_balances(&ids, false).await?;
                 let listed = list_all(&client).await?;
-                let report = client.collection_report(false).await?;
+                let report = client.collection_report(false).await?.unwrap_or_default();
                 let invoices = client.get_balances(&ids, false).await?;
                 if before.iter().map(summary).eq(invoices.iter().map(summary)) {
                     return Ok(Overview {
                         invoices,
                         listed,
-                        groups: report.unwrap_or_default().groups,
+                        groups: report.groups,
+                        findings: report.findings,
                     });
                 }
             }
@@ -65,7 +67,15 @@ impl Overview {
         shop.done("the list is read", job)
     }
 
-    /// The property `views_agree`: the list and the report follow from the invoices' own cases.
+    /// Whether a worker's finding says that the row with this id is not charged.
+    fn lists_row(&self, id: &str) -> bool {
+        (self.findings.iter())
+            .filter_map(|open| open.finding.as_ref()?.key.as_ref())
+            .any(|key| key.uncharged_row && key.invoice_id == id)
+    }
+
+    /// The property `views_agree`: the list and the report follow from the invoices' own cases. A
+    /// finding without an invoice is in neither.
     fn check_agreement(&self) -> Result<()> {
         let mut own = Tally::new();
         for (case, due) in self.invoices.iter().filter_map(summary) {
@@ -230,7 +240,8 @@ impl Collector {
         let mut paid_by_new_method = 0;
         let mut verdicts = Vec::new();
         for ending in shop.endings_of(&overview.invoices, findings)? {
-            let mut verdict = ending.require("cases_are_true", untrue_case(shop, &ending));
+            let wrong = untrue_case(shop, &ending, overview.lists_row(&ending.debt.id));
+            let mut verdict = ending.require("cases_are_true", wrong);
             if self.taken.is_empty() && self.new_method_must_pay(shop, ending.debt) {
                 let is_paid = ending.status() == InvoiceStatus::Paid;
                 let wrong = (!is_paid).then(|| "the new card has not paid".to_owned());
@@ -271,15 +282,20 @@ impl Collector {
     /// Takes the step of each unfinished invoice, and returns whether there was one. If there was
     /// none, every debt must be paid. Call it when the operator has answered all questions.
     pub fn follow(&mut self, shop: &mut Shop, findings: &[Finding]) -> Result<bool> {
+        let overview = Overview::read(shop)?;
         let mut steps = Vec::new();
         let mut verdicts = Vec::new();
-        for ending in shop.endings(findings)? {
+        for ending in shop.endings_of(&overview.invoices, findings)? {
             let key = |(case, reason)| (ending.nth, ending.debt.wanted, case, reason);
             let is_retried_first = ending.debt.way == Way::Api && ending.has_loss();
             let steps_max = if is_retried_first { 2 } else { 1 };
             let times_taken = |key| self.taken.iter().filter(|taken| **taken == key).count();
-            let wrong = match summary(&ending.in_ledger) {
-                Some((case, _)) if times_taken(key(case)) < steps_max => {
+            let of_row = (CollectionCase::NeedsPerson, PersonReason::ReconcileFinding);
+            let case = summary(&ending.in_ledger)
+                .map(|(case, _)| case)
+                .or(overview.lists_row(&ending.debt.id).then_some(of_row));
+            let wrong = match case {
+                Some(case) if times_taken(key(case)) < steps_max => {
                     self.taken.push(key(case));
                     steps.push((ending.nth, case.1));
                     None
@@ -306,8 +322,9 @@ impl Collector {
     }
 }
 
-/// Reports a case that the provider's books or the shop's own data contradict.
-fn untrue_case(shop: &Shop, ending: &Ending) -> Option<String> {
+/// Reports a case that the provider's books or the shop's own data contradict. `is_row_listed`: a
+/// worker's finding names the debt's row.
+fn untrue_case(shop: &Shop, ending: &Ending, is_row_listed: bool) -> Option<String> {
     let nth = ending.nth;
     let debt = ending.debt;
     let collection = ending.collection().cloned().unwrap_or_default();
@@ -325,6 +342,7 @@ fn untrue_case(shop: &Shop, ending: &Ending) -> Option<String> {
         }
         CollectionCase::NeedsPerson => (!has_cause(shop, nth, ending, collection.reason()))
             .then_some("nothing has happened that gives this reason"),
+        _ if is_row_listed => (!debt.has_bad_row).then_some("its row is listed, and is good"),
         _ => (is_due && ending.truth.unpaid() > 0)
             .then_some("it is owed, and billingd neither collects nor lists it"),
     };
@@ -366,7 +384,7 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
             .flat_map(|payment| &payment.charges)
             .any(|charge| charge.blocks_method && debt.methods.contains(&charge.method)),
         PersonReason::NoWorker => shop.lacks_worker(nth),
-        PersonReason::Held => debt.has_bad_row,
+        PersonReason::Held | PersonReason::ReconcileFinding => debt.has_bad_row,
         PersonReason::ApplicationSilent => debt.way == Way::Api,
         // The other reasons end with the faults.
         _ => false,
@@ -387,9 +405,13 @@ fn take_step(shop: &mut Shop, nth: usize, reason: PersonReason) -> Result<()> {
     if waits.contains(&reason) {
         return Ok(());
     }
-    if reason == PersonReason::Held {
+    if [PersonReason::Held, PersonReason::ReconcileFinding].contains(&reason) {
         shop.debts[nth].has_bad_row = false;
         shop.publish(nth)?;
+    }
+    // Workers now submit the row. If its method fails, the invoice is listed for that.
+    if reason == PersonReason::ReconcileFinding {
+        return Ok(());
     }
     let debt = &shop.debts[nth];
     if debt.way == Way::Api {

@@ -34,7 +34,9 @@ use billing_gate::ModeConflict;
 use billing_source::{Debt, Row, RowState};
 use jiff::Timestamp;
 
-pub use self::question::{RowQuestion, VOID_ROW_ADVICE, lowered_row_advice, paid_void_row_advice};
+pub use self::question::{
+    Listing, RowQuestion, VOID_ROW_ADVICE, lowered_row_advice, paid_void_row_advice,
+};
 use super::ledger::{InLedger, StatedInvoice, unix_second};
 
 /// What [`plan`] must know about the source and about its caller.

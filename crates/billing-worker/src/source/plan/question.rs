@@ -116,7 +116,61 @@ pub enum RowQuestion {
     PaidRowGone(Debt),
 }
 
+/// How a person hears of a [`RowQuestion`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listing {
+    /// The invoice needs a person already: it is in REVIEW or FAILED, the ledger asks about it, or
+    /// its lease holder reports that it is held back.
+    ByLedger,
+    /// As `ByLedger` while the row has an unfinished invoice. Otherwise as `ByWorker`.
+    ByLedgerIfUnfinished,
+    /// The ledger sees nothing wrong, so the worker stores a finding.
+    ByWorker,
+    /// The row asks for no money, so no charge is missing. `reconcile` stores the difference.
+    ByReconcile,
+}
+
 impl RowQuestion {
+    /// Returns who puts the row among the things that need a person.
+    pub fn listing(&self) -> Listing {
+        match self {
+            Self::MayReplace(_)
+            | Self::LooksLike(_)
+            | Self::MayBeVoid(..)
+            | Self::MayReplaceStruck(..)
+            | Self::MayReplaceOtherMoney(..)
+            | Self::TotalNeeded
+            | Self::BooksDiffer
+            | Self::AsksLess(_)
+            | Self::MayCount(_)
+            | Self::Overpaid { .. }
+            | Self::ReopenedAfterFailure => Listing::ByLedger,
+            Self::Unusable(_)
+            | Self::Rehearsal
+            | Self::OtherDueDate { .. }
+            | Self::OtherDebt(..)
+            | Self::OtherPaidDebt(..)
+            | Self::Raised(_)
+            | Self::PaymentLost(_)
+            | Self::LedgerLacksPayment => Listing::ByLedgerIfUnfinished,
+            Self::OtherOwner
+            | Self::OtherSource(_)
+            | Self::MayRepeat(_)
+            | Self::FailedElsewhere
+            | Self::ClosedAfterFailure
+            | Self::ReopenedAfterPayment => Listing::ByWorker,
+            Self::MayBeSubmitted(_)
+            | Self::VoidWithPayment(_)
+            | Self::SumsChanged
+            | Self::ClosedWithoutPayment(_)
+            | Self::VoidWithoutPayment(_)
+            | Self::CorrectionNotInRow(..)
+            | Self::LossNotInRow
+            | Self::RowGone
+            | Self::PaidRowGone(_) => Listing::ByReconcile,
+        }
+    }
+
     /// Whether the worker must not write the invoice's result to the row. The row may be another
     /// debt, or the result would undo a change by the application.
     pub fn bars_result(&self) -> bool {

@@ -1,0 +1,165 @@
+//! Keeps a finding in the ledger for each due row that no worker charges, unless its invoice needs a
+//! person already. A scan stores and ends only these findings, and `reconcile` only the others.
+//!
+//! The findings follow from the rows alone, so all workers of a source want the same ones. A scan
+//! that finds them in the ledger writes nothing.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use billing_client::Client;
+use billing_core::finding::{ComparedSide, Finding, FindingKey, FindingSubject, OpenFinding};
+use billing_core::limits::UNCHARGED_ROWS_MAX;
+use billing_core::money::grouped;
+use billing_core::{Detail, InvoiceId, SourceId, WallTime};
+
+use super::ledger::InLedger;
+use super::plan::{Listing, RowQuestion, RowStep};
+use super::rows::RowPlan;
+use crate::detail::fit_detail;
+
+/// The rows that one scan has left uncharged so far.
+pub(super) struct UnchargedRows {
+    side: ComparedSide,
+    now: WallTime,
+    /// The source's findings from before the scan.
+    stored: Vec<OpenFinding>,
+    /// How many rows can get a finding of their own, beside those of the other sources.
+    room: usize,
+    /// The words for the rows with the lowest ids, at most `room`.
+    listed: BTreeMap<InvoiceId, String>,
+    /// The rows that have no room, or no valid id.
+    unlisted: u64,
+    /// The lowest id of these, and its words.
+    example: Option<(String, String)>,
+}
+
+impl UnchargedRows {
+    /// Reads the ledger's findings. Call it before the rows are read, so that a finding which another
+    /// worker stores meanwhile stays.
+    pub async fn begin(client: &Client, source: &str) -> Result<UnchargedRows> {
+        let side = ComparedSide::UnchargedRows(SourceId::new(source)?);
+        let report = client.collection_report(false).await?.unwrap_or_default();
+        let mut stored = Vec::new();
+        let mut room = UNCHARGED_ROWS_MAX;
+        for open in &report.findings {
+            let open = OpenFinding::try_from(open)?;
+            let key = &open.finding.key;
+            if key.side == side {
+                stored.push(open);
+            } else if key.side.is_by_workers() && key.subject != FindingSubject::Unlisted {
+                room = room.saturating_sub(1);
+            }
+        }
+        Ok(UnchargedRows {
+            side,
+            now: WallTime(client.env().clock.wall_ms()),
+            stored,
+            room,
+            listed: BTreeMap::new(),
+            unlisted: 0,
+            example: None,
+        })
+    }
+
+    /// Adds the row if it needs a finding.
+    pub fn note(&mut self, planned: &RowPlan) {
+        let Some(question) = unlisted_question(planned, self.now) else {
+            return;
+        };
+        let words = question.with_advice();
+        let Ok(id) = InvoiceId::new(&planned.row.id) else {
+            return self.count_unlisted(planned.row.id.clone(), words);
+        };
+        self.listed.insert(id, words);
+        if self.listed.len() > self.room
+            && let Some((id, words)) = self.listed.pop_last()
+        {
+            self.count_unlisted(id.to_string(), words);
+        }
+    }
+
+    fn count_unlisted(&mut self, id: String, words: String) {
+        self.unlisted += 1;
+        if self.example.as_ref().is_none_or(|(lowest, _)| id < *lowest) {
+            self.example = Some((id, words));
+        }
+    }
+
+    /// Ends the findings that are gone, and stores the new and changed ones. Unless the scan has
+    /// read all rows, it only adds findings while there is room.
+    pub async fn store(&self, client: &Client, has_read_all: bool) -> Result<()> {
+        let wanted = self.details()?;
+        for open in &self.stored {
+            if has_read_all && !wanted.contains_key(&open.finding.key.subject) {
+                client.end_finding(open.into()).await?;
+            }
+        }
+        let mut room = self.room.saturating_sub(self.stored.len());
+        for (subject, detail) in wanted {
+            let mut stored = self.stored.iter().map(|open| &open.finding);
+            let before = stored.find(|finding| finding.key.subject == subject);
+            if before.is_some_and(|before| before.detail == detail || !has_read_all) {
+                continue;
+            }
+            if !has_read_all && subject != FindingSubject::Unlisted {
+                if room == 0 {
+                    continue;
+                }
+                room -= 1;
+            }
+            let finding = Finding {
+                key: FindingKey {
+                    side: self.side.clone(),
+                    subject,
+                },
+                payments: Vec::new(),
+                detail,
+                since: self.now,
+            };
+            client.report_finding((&finding).into()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the words of each finding that the ledger should have.
+    fn details(&self) -> Result<BTreeMap<FindingSubject, Detail>> {
+        let listed = self.listed.iter().map(|(id, words)| {
+            let line = format!("no worker charges its row: {words}");
+            (FindingSubject::Invoice(id.clone()), line)
+        });
+        let unlisted = self.example.iter().map(|(id, words)| {
+            let count = grouped(self.unlisted);
+            let line = format!(
+                "rows that no worker charges, and that only the workers' log lists: {count}, such as {id:?}: {words}"
+            );
+            (FindingSubject::Unlisted, line)
+        });
+        listed
+            .chain(unlisted)
+            .map(|(subject, line)| Ok((subject, Detail::new(&fit_detail(&line))?)))
+            .collect()
+    }
+}
+
+/// Returns why a due row is not charged, unless a person hears of that in another way.
+fn unlisted_question(planned: &RowPlan, now: WallTime) -> Option<&RowQuestion> {
+    let RowPlan { ledger, row, step } = planned;
+    let RowStep::Ask(question) = step else {
+        return None;
+    };
+    if !row.owed || row.due_later || row.has_nothing_left() {
+        return None;
+    }
+    let needs_finding = match (question.listing(), ledger) {
+        (Listing::ByLedger | Listing::ByReconcile, _) => false,
+        (Listing::ByWorker, _) | (Listing::ByLedgerIfUnfinished, InLedger::Nothing) => true,
+        // The ledger asks for the debt, unless an operator has cancelled the id.
+        (Listing::ByLedgerIfUnfinished, InLedger::Awaiting(..)) => false,
+        // No worker takes the lease before the invoice's own due date.
+        (Listing::ByLedgerIfUnfinished, InLedger::Stated(invoice)) => {
+            invoice.is_settled() || invoice.bill.due_at > now
+        }
+    };
+    needs_finding.then_some(question)
+}
