@@ -17,7 +17,8 @@ use crate::form::Params;
 use crate::limits::{KEY_LENGTH_MAX, PAGE_MAX};
 use crate::objects::ReturnKind;
 use crate::provider::{
-    Confirm, CustomerChange, DirectCharge, Moment, NewIntent, NewRefund, Page, Provider,
+    Confirm, CustomerChange, DirectCharge, DisputeChange, Moment, NewIntent, NewRefund, Page,
+    Provider,
 };
 use crate::query::Query;
 
@@ -265,9 +266,15 @@ pub fn return_charge(context: &mut Context<'_>, id: &str, mut params: Params) ->
     let status = params.take("status");
     let amount = params.take_integer("amount")?;
     let reason = params.take("reason");
+    let reinstated = params.take_integer("reinstated")?;
     params.finish()?;
-    let status = status.as_deref().unwrap_or("lost");
-    context.provider.return_charge(id, status, amount, reason)
+    let change = DisputeChange {
+        status: status.as_deref().unwrap_or("lost"),
+        amount,
+        reason,
+        reinstated,
+    };
+    context.provider.return_charge(id, change)
 }
 
 /// Lets a refund fail at the customer's bank.

@@ -66,7 +66,7 @@ const API_SUMMARY: &[&str] = &[
     "POST /_config/authenticate/{intent}        outcome=success|failure: the customer acts",
     "POST /_config/end_debit/{intent}           outcome=success|failure: the bank decides a debit of pm_usBankAccount_processing",
     "POST /_config/transfer/{intent}            amount: money arrives for a payment with pm_sandbox_bankTransfer",
-    "POST /_config/return/{charge or intent}    the bank takes a payment back: a lost dispute. amount, reason=insufficient_funds, status=needs_response|under_review|won, or an inquiry's warning_needs_response|warning_under_review|warning_closed",
+    "POST /_config/return/{charge or intent}    the bank takes a payment back: a lost dispute. amount, reinstated (the part that comes back), reason=insufficient_funds, status=needs_response|under_review|won, or an inquiry's warning_needs_response|warning_under_review|warning_closed",
     "POST /_config/fail_refund/{refund}         the customer's bank does not accept a refund",
     "/_config/v1/...                            any request above, without a key or faults: the shop or the dashboard acts",
     "                                           at=UNIX_SECONDS dates what a POST under /_config/ creates",

@@ -78,6 +78,11 @@ impl Provider {
                 _ => "charge.dispute.created",
             };
             report(kind, &format!("{} {}", dispute.id, dispute.status), &object);
+            let has_come_back = dispute.funds.last().is_some_and(|(amount, _)| *amount > 0);
+            if dispute.status == "lost" && has_come_back {
+                let cause = format!("{} {}", dispute.id, dispute.funds.len());
+                report("charge.dispute.funds_reinstated", &cause, &object);
+            }
         }
         for (number, id) in self.default_changes.iter().enumerate() {
             if let Some(customer) = self.customers.get(id) {

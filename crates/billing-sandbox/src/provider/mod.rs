@@ -34,8 +34,8 @@ pub use customers::CustomerChange;
 pub use events::Event;
 use index::Index;
 pub use lists::Page;
-pub use returns::NewRefund;
 use returns::Returns;
+pub use returns::{DisputeChange, NewRefund};
 
 /// The current time, as the caller read it.
 #[derive(Clone, Copy, Debug, Default)]

@@ -21,6 +21,9 @@ const DISPUTE_STATUSES: [&str; 7] = [
     "warning_closed",
 ];
 
+/// How long the merchant has to answer a dispute.
+const EVIDENCE_DUE_S: u64 = 9 * 86_400;
+
 /// The parameters of a refund. Names a charge or a PaymentIntent.
 pub struct NewRefund {
     pub id: String,
@@ -42,6 +45,67 @@ pub struct Return {
     amount: u64,
     reason: Option<String>,
     metadata: Metadata,
+    /// For a dispute: each withdrawal (negative) and reinstatement, with its Unix second.
+    pub funds: Vec<(i64, u64)>,
+}
+
+/// The parameters that open or update a dispute.
+pub struct DisputeChange<'a> {
+    pub status: &'a str,
+    /// Set: it opens a new dispute.
+    pub amount: Option<u64>,
+    /// Replaces the usual reason of a new dispute.
+    pub reason: Option<String>,
+    /// The part of a lost dispute that the bank gives back.
+    pub reinstated: Option<u64>,
+}
+
+impl Return {
+    /// What the bank has of a dispute now.
+    fn withdrawn(&self) -> u64 {
+        let moved = self.funds.iter().map(|(amount, _)| amount);
+        moved.sum::<i64>().unsigned_abs()
+    }
+
+    /// Moves the money of a dispute as its status asks. The bank first takes the whole amount, and
+    /// then gives back what it does not keep.
+    fn move_funds(&mut self, reinstated: u64, now_s: u64) {
+        let is_inquiry = self.status.starts_with("warning_");
+        let is_won = self.status == "won";
+        let has_ended_before = is_won && !self.funds.is_empty();
+        if self.withdrawn() == 0 && !is_inquiry && !has_ended_before {
+            self.funds.push((-self.amount.cast_signed(), now_s));
+        }
+        let kept = if is_inquiry || is_won {
+            0
+        } else {
+            self.amount - reinstated
+        };
+        let given_back = self.withdrawn().saturating_sub(kept);
+        if given_back > 0 {
+            self.funds.push((given_back.cast_signed(), now_s));
+        }
+    }
+
+    /// The dispute's balance transactions. The sandbox takes no fees.
+    fn balance_transactions(&self, currency: &str) -> Vec<Value> {
+        let transaction = |(nth, (amount, at)): (usize, &(i64, u64))| {
+            let category = if *amount < 0 {
+                "dispute"
+            } else {
+                "dispute_reversal"
+            };
+            json!({
+                "id": format!("{}_{nth}", self.id.replacen("du_", "txn_", 1)),
+                "object": "balance_transaction", "amount": amount, "net": amount, "fee": 0,
+                "fee_details": [], "currency": currency, "exchange_rate": null, "created": at,
+                "available_on": at, "balance_type": "payments", "description": null,
+                "reporting_category": category, "source": self.id, "status": "available",
+                "type": "adjustment",
+            })
+        };
+        self.funds.iter().enumerate().map(transaction).collect()
+    }
 }
 
 /// The refunds or the disputes of the account, the oldest first.
@@ -95,6 +159,7 @@ impl Provider {
             amount,
             reason: new.reason,
             metadata: new.metadata,
+            funds: Vec::new(),
         };
         let refund = self.refunds.add(refund, &charge.id);
         Ok(self.return_json(ReturnKind::Refund, refund))
@@ -112,17 +177,17 @@ impl Provider {
         Ok(self.return_json(ReturnKind::Refund, position))
     }
 
-    /// Opens or updates a dispute of a successful charge or PaymentIntent, and gives it `status`.
-    /// With `amount`, it opens a new dispute. Without, it updates the payment's last dispute, or
+    /// Opens or updates a dispute of a successful charge or PaymentIntent, and gives it the status.
+    /// With an amount, it opens a new dispute. Without, it updates the payment's last dispute, or
     /// opens one for the whole amount if there is none. As at Stripe, a bank debit that the bank
-    /// takes back is a `lost` dispute. `reason` replaces the usual reason of a new dispute.
-    pub fn return_charge(
-        &mut self,
-        payment: &str,
-        status: &str,
-        amount: Option<u64>,
-        reason: Option<String>,
-    ) -> ApiResult {
+    /// takes back is a `lost` dispute, and so is one that the merchant has won in part.
+    pub fn return_charge(&mut self, payment: &str, change: DisputeChange<'_>) -> ApiResult {
+        let DisputeChange {
+            status,
+            amount,
+            reason,
+            reinstated,
+        } = change;
         let status = DISPUTE_STATUSES
             .into_iter()
             .find(|known| *known == status)
@@ -135,9 +200,18 @@ impl Provider {
         let position = self.paid_charge(payment)?;
         let charge = &mut self.charges[position];
         let earlier = self.disputes.index.select(Some(&charge.id));
-        let dispute = match (earlier.last(), amount) {
-            (Some(last), None) => *last,
-            _ => {
+        let updated = earlier.last().copied().filter(|_| amount.is_none());
+        let amount = match updated {
+            Some(last) => self.disputes.all[last].amount,
+            None => part_of(charge.amount.saturating_sub(charge.lost), amount)?,
+        };
+        if reinstated.is_some_and(|part| status != "lost" || part >= amount) {
+            let message = format!("Only a lost dispute has a reinstated part, below {amount}.");
+            return Err(ApiError::invalid_value("reinstated", message));
+        }
+        let dispute = match updated {
+            Some(last) => last,
+            None => {
                 let number = "x".repeat(earlier.len());
                 let usual_reason = match charge.method_kind {
                     Some("card" | "paypal") => "general",
@@ -148,14 +222,16 @@ impl Provider {
                     charge: position,
                     status: "under_review",
                     created: self.now.unix_s,
-                    amount: part_of(charge.amount.saturating_sub(charge.lost), amount)?,
+                    amount,
                     reason: Some(reason.unwrap_or_else(|| usual_reason.to_owned())),
                     metadata: Metadata::new(),
+                    funds: Vec::new(),
                 };
                 self.disputes.add(dispute, &charge.id)
             }
         };
         self.disputes.all[dispute].status = status;
+        self.disputes.all[dispute].move_funds(reinstated.unwrap_or(0), self.now.unix_s);
         charge.lost = self
             .disputes
             .index
@@ -163,7 +239,7 @@ impl Provider {
             .into_iter()
             .map(|dispute| &self.disputes.all[dispute])
             .filter(|dispute| dispute.status == "lost")
-            .map(|dispute| dispute.amount)
+            .map(Return::withdrawn)
             .sum();
         charge.disputed = true;
         Ok(self.return_json(ReturnKind::Dispute, dispute))
@@ -208,6 +284,17 @@ impl Provider {
         });
         // Stripe's refunds have no such fields.
         if let ReturnKind::Dispute = kind {
+            let is_open = returned.status.ends_with("needs_response");
+            let is_refundable = returned.withdrawn() == 0 && charge.refunded < charge.amount;
+            json["balance_transactions"] = json!(returned.balance_transactions(&charge.currency));
+            json["enhanced_eligibility_types"] = json!([]);
+            json["evidence"] = json!({ "enhanced_evidence": {} });
+            json["evidence_details"] = json!({
+                "due_by": is_open.then_some(returned.created + EVIDENCE_DUE_S),
+                "enhanced_eligibility": {}, "has_evidence": false, "past_due": false,
+                "submission_count": 0,
+            });
+            json["is_charge_refundable"] = json!(is_refundable);
             json["livemode"] = json!(false);
             json["payment_method_details"] = json!({ "type": charge.method_kind });
         }

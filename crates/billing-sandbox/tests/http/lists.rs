@@ -200,3 +200,26 @@ async fn parts_of_a_payment_go_back_with_their_dates_and_events() {
     let kinds = ["charge.refunded", "refund.updated", "charge.dispute.closed"];
     assert_eq!(kinds.map(count), [3, 1, 2]);
 }
+
+#[tokio::test]
+async fn a_dispute_shows_the_money_that_it_has_moved() {
+    let client = TestClient::new().await;
+    let form = charge_form("inv-1");
+    let paid = client.post("/_config/v1/payment_intents", &form).await;
+    let bank = format!("/_config/return/{}", paid.text("/id"));
+    for (form, expected) in [
+        ("amount=400&status=warning_needs_response", json!([])),
+        ("status=needs_response", json!([-400])),
+        ("status=won", json!([-400, 400])),
+        ("status=won", json!([-400, 400])),
+        ("status=lost", json!([-400, 400, -400])),
+        ("reinstated=100", json!([-400, 400, -400, 100])),
+    ] {
+        let dispute = client.post(&bank, form).await.body;
+        let moved = dispute["balance_transactions"].as_array().expect("a list");
+        let amounts: Vec<_> = moved.iter().map(|moved| &moved["amount"]).collect();
+        assert_eq!(json!(amounts), expected, "{form}");
+        assert_eq!(dispute["amount"], 400);
+        assert!(dispute["evidence"].is_object() && dispute["evidence_details"].is_object());
+    }
+}
