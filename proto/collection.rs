@@ -62,6 +62,7 @@ impl From<&CollectionView> for v1::Collection {
             tried_methods: methods.map(ToString::to_string).collect(),
             declined_at: tried.map(|tried| timestamp(tried.declined_at)),
             findings: view.findings.iter().map(ToString::to_string).collect(),
+            found_payment_ids: (view.found_payments.iter().map(ToString::to_string)).collect(),
             own_charge: view.own_charge.as_ref().map(Into::into),
         }
     }

@@ -2,10 +2,11 @@
 //! from the types of the ledger.
 
 use billing_core::{
-    Act, Action, CancelDebt, CancelInvoice, CorrectEntry, Currency, CustomerId, Day, EntryDate,
-    Evidence, InvoiceId, InvoiceMovements, JournalView, LostChange, LostChangeKind, MovementFilter,
-    OpenDispute, OutOfBounds, PaymentNews, Period, Reference, ReportLostChange, ReportOnPayment,
-    Rise, RuleChange, SplitPayment, UndoAction, UndoableAction, VoidRowAnswer, WallTime,
+    AcceptedAmount, Act, Action, CancelDebt, CancelInvoice, Command, CorrectEntry, Currency,
+    CustomerId, Day, EntryDate, Evidence, InvoiceId, InvoiceMovements, JournalView, LostChange,
+    LostChangeKind, LowerDispute, MovementFilter, OpenDispute, OutOfBounds, PaymentNews, Period,
+    Reference, ReportLostChange, ReportOnPayment, Rise, RuleChange, SplitPayment, UndoAction,
+    UndoableAction, VoidRowAnswer, WallTime,
 };
 use prost_types::Timestamp;
 
@@ -270,12 +271,25 @@ impl TryFrom<act_request::Action> for Action {
     }
 }
 
+/// Returns the command for a report on a payment.
+pub fn payment_report(request: v1::ReportOnPaymentRequest) -> Result<Command, OutOfBounds> {
+    if request.news() != v1::PaymentNews::DisputeLowered {
+        return Ok(Command::ReportOnPayment(Box::new(request.try_into()?)));
+    }
+    Ok(Command::LowerDispute(Box::new(LowerDispute {
+        invoice: InvoiceId::new(&request.invoice_id)?,
+        payment: Reference::new(&request.payment_id).map_err(in_field("payment_id"))?,
+        dispute: entry_id(&request.entry_id)?,
+        amount: amount_from_wire(request.amount_minor)?,
+    })))
+}
+
 impl TryFrom<v1::ReportOnPaymentRequest> for ReportOnPayment {
     type Error = OutOfBounds;
     fn try_from(request: v1::ReportOnPaymentRequest) -> Result<ReportOnPayment, OutOfBounds> {
         let id = entry_id(&request.entry_id);
         let news = match request.news() {
-            v1::PaymentNews::Unspecified => {
+            v1::PaymentNews::Unspecified | v1::PaymentNews::DisputeLowered => {
                 return Err(OutOfBounds::new("news", "one of PaymentNews"));
             }
             v1::PaymentNews::IsDebit => PaymentNews::IsDebit,
@@ -461,6 +475,17 @@ impl From<&JournalView> for v1::Journal {
             void_row_decided: journal.is_void_row_decided,
             lost_change: journal.lost_change.as_ref().map(Into::into),
             books: journal.books.as_ref().map(Into::into),
+            highest_accepted: journal.highest_accepted.as_ref().map(Into::into),
+        }
+    }
+}
+
+impl From<&AcceptedAmount> for v1::AcceptedAmount {
+    fn from(accepted: &AcceptedAmount) -> Self {
+        let earlier = accepted.earlier_entries.iter();
+        Self {
+            amount_minor: accepted.amount.get().cast_signed(),
+            earlier_entry_ids: earlier.map(ToString::to_string).collect(),
         }
     }
 }

@@ -122,6 +122,27 @@ async fn a_run_over_another_period_or_account_ends_no_finding_that_stands() -> R
 
 #[tokio::test]
 #[ignore = "long"]
+async fn each_invoice_of_a_guests_list_has_a_finding_and_none_is_charged() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    test.submit(&["first"]).await?;
+    test.charge_all(&[], &["charged=1"]).await?;
+    test.submit(&["a", "b"]).await?;
+    test.charge("a,b", 100, "eur").await?;
+    test.reconcile("--since yesterday", &["a not_paid", "b not_paid"])?;
+    test.reconcile(LONG_AGO, &[])?;
+    assert_eq!(stored(&test.cluster).await?.len(), 2);
+
+    test.charge_all(&[], &["charged=0"]).await?;
+    for id in ["a", "b"] {
+        assert_eq!(need(&test.cluster, id).await?, Some(PersonReason::Question));
+    }
+    test.reconcile(LONG_AGO, &[])?;
+    assert_eq!(stored(&test.cluster).await?, []);
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
 async fn other_sales_fill_only_a_part_of_the_ledgers_room() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     test.submit(&["twice"]).await?;

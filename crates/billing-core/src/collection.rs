@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::ProviderAccount;
 use crate::currency::Currency;
-use crate::ids::{Detail, InvoiceId, MethodId, SessionId, SourceId, WallTime};
+use crate::ids::{Detail, InvoiceId, MethodId, Reference, SessionId, SourceId, WallTime};
 use crate::own_charge::OwnChargeView;
 pub use crate::unpaid_cause::UnpaidCause;
 
@@ -169,6 +169,8 @@ pub struct CollectionView {
     pub tried_methods: Option<TriedMethods>,
     /// The words of its open findings, one for each side that differs.
     pub findings: Vec<Detail>,
+    /// The provider's payments that those findings name.
+    pub found_payments: Vec<Reference>,
     /// Set if its application charges it itself.
     pub own_charge: Option<OwnChargeView>,
 }

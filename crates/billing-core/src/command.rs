@@ -27,7 +27,7 @@ pub use collection::{ReportUnpaid, RetryWithNewMethod, UnpaidStep};
 pub use debts::{CancelDebt, HoldInvoice, RecordMoney, RegisterSource, SplitPayment, StateDebt};
 pub use facts::{NamesSessions, Sender, Work};
 pub use journal::{
-    Act, Action, CorrectEntry, PaymentNews, RecordCustomerPayment, ReportLostChange,
+    Act, Action, CorrectEntry, LowerDispute, PaymentNews, RecordCustomerPayment, ReportLostChange,
     ReportOnPayment, UndoAction,
 };
 pub use orders::{
@@ -134,6 +134,8 @@ pub enum Command {
     /// An application's charge call for this debt has failed, because its customer has no payment
     /// method. Safe to repeat.
     ReportMissingMethod(Box<SubmitInvoice>),
+    /// The bank has given a part of a lost dispute back.
+    LowerDispute(Box<LowerDispute>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

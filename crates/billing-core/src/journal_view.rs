@@ -7,7 +7,7 @@ use crate::books::BooksView;
 use crate::currency::Currency;
 use crate::day::Day;
 use crate::entry::{Balance, EntryKind};
-use crate::ids::{InvoiceId, Reference, WallTime};
+use crate::ids::{AmountMinor, InvoiceId, Reference, WallTime};
 use crate::journal::{EntryDate, OpenDispute};
 use crate::lost_change::LostChange;
 use crate::row_question::Rise;
@@ -33,6 +33,17 @@ pub struct JournalView {
     pub lost_change: Option<LostChange>,
     /// Set for an invoice from a table, once the cluster has release 6.
     pub books: Option<BooksView>,
+    /// Set with `books`, while those have no total.
+    pub highest_accepted: Option<AcceptedAmount>,
+}
+
+/// The highest amount that a row has asked for, from its last accepted rise on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AcceptedAmount {
+    pub amount: AmountMinor,
+    /// The entries that the row may have taken into account by then.
+    pub earlier_entries: Vec<Reference>,
 }
 
 /// An operator's action that [`crate::Action::Undo`] can take back.

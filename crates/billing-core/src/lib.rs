@@ -53,7 +53,7 @@ pub use entry::{Balance, EntryKind, EntryView, PayingCustomer, VoidReason};
 pub use ids::*;
 pub use journal::{EntryDate, OpenDispute};
 pub use journal_view::{
-    ActionKind, JournalView, Movement, RuleChange, UndoWarning, UndoableAction,
+    AcceptedAmount, ActionKind, JournalView, Movement, RuleChange, UndoWarning, UndoableAction,
 };
 pub use ledger::audit::{
     AuditEvent, AuditRecord, BrokenChain, CHAIN_START, ChainHash, chain_hash, verify_chain,

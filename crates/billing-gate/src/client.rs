@@ -6,10 +6,10 @@ use std::time::Duration;
 use billing_client::{Begun, Client, LeaseGuard};
 use billing_core::{
     AccountId, AmountMinor, AttemptOutcome, AuditRecord, Bill, CHAIN_START, Detail, EntryKind,
-    Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId,
-    OutOfBounds, PaymentNews, ProviderId, RecordCustomerPayment, RecordEntry, RecordMoney,
-    Reference, Rejection, ReportOnPayment, ReportUnpaid, SubmitInvoice, Terms, UnpaidStep,
-    WallTime,
+    Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus, LowerDispute,
+    ObjectId, OutOfBounds, PaymentNews, ProviderId, RecordCustomerPayment, RecordEntry,
+    RecordMoney, Reference, Rejection, ReportOnPayment, ReportUnpaid, SubmitInvoice, Terms,
+    UnpaidStep, WallTime,
 };
 use billing_proto::v1::report_unpaid_request::Step;
 use billing_proto::{Failure, convert, v1};
@@ -98,6 +98,16 @@ impl LedgerPort for Client {
 
     async fn report(&self, report: ReportOnPayment) -> Result<(), Failure> {
         self.report_on_payment(report_request(&report)).await?;
+        Ok(())
+    }
+
+    async fn lower_dispute(&self, lower: LowerDispute) -> Result<(), Failure> {
+        let news = v1::PaymentNews::DisputeLowered;
+        let mut request =
+            v1::ReportOnPaymentRequest::new(lower.invoice.as_str(), lower.payment.as_str(), news);
+        request.entry_id = lower.dispute.to_string();
+        request.amount_minor = on_wire(lower.amount);
+        self.report_on_payment(request).await?;
         Ok(())
     }
 

@@ -10,6 +10,7 @@
 //! - `payment_search.rs` searches for earlier payments of the invoice, and `earlier.rs` acts on
 //!   them. `invoice_matching.rs` decides which invoice such a payment is for, `instalments.rs`
 //!   whether it may be the same money under another id, and `payer_match.rs` who has made it.
+//! - `guards.rs` runs the last checks: `found_payments.rs`, `ceiling.rs` and `lost_disputes.rs`.
 //! - `blocked_methods.rs` stops a payment method that one of those payments has condemned.
 //! - `exchange.rs` sends every request.
 //! - `settle.rs` reports the outcome to the ledger, and `unpaid.rs` the cause if it is no payment.
@@ -29,6 +30,7 @@
 
 mod account_list;
 mod blocked_methods;
+mod ceiling;
 mod charge_objects;
 mod closing;
 mod customer;
@@ -36,12 +38,15 @@ mod earlier;
 mod entries;
 pub(crate) mod events;
 mod exchange;
+mod found_payments;
+mod guards;
 mod instalments;
 mod invoice_matching;
 mod jobs;
 mod key_change;
 mod keys;
 mod lists;
+mod lost_disputes;
 mod method_history;
 mod new_methods;
 mod objects;

@@ -30,6 +30,10 @@ pub(crate) enum ObstacleKind {
     OtherPaymentUnrecorded,
     /// A payment under another id may have paid the invoice: its whole invoice, or an instalment.
     PaymentUnassigned,
+    /// The charge would bring more money than the debt's total.
+    AboveTotal,
+    /// A lost dispute has given money back, or exceeds its payment.
+    DisputeUnclear,
     AmountChanged,
     /// The customer has not completed 3-D Secure yet.
     AwaitsCustomer,
@@ -53,12 +57,14 @@ impl ObstacleKind {
             Self::NotConnected => "not_connected",
             Self::RateLimited => "rate_limited",
             Self::KeyRefused => "key_refused",
-            Self::OtherPaymentRunning | Self::CheckFailed | Self::OtherPaymentUnrecorded => {
-                "earlier_payments"
-            }
+            Self::OtherPaymentRunning
+            | Self::CheckFailed
+            | Self::OtherPaymentUnrecorded
+            | Self::AboveTotal => "earlier_payments",
             Self::NotCreated => Self::NotPrepared.code(),
             Self::Unanswered => Self::KeyUsed.code(),
             Self::PaymentUnassigned => "payment_unassigned",
+            Self::DisputeUnclear => "dispute_unclear",
             Self::AmountChanged => "amount_changed",
             Self::AwaitsCustomer => "awaits_customer",
             Self::KeyUsed => "key_used",
@@ -72,7 +78,10 @@ impl ObstacleKind {
         match self {
             Self::KeyRefused => UnpaidCause::AccountRefused,
             Self::OtherPaymentRunning => UnpaidCause::OtherPaymentRunning,
-            Self::OtherPaymentUnrecorded | Self::PaymentUnassigned => UnpaidCause::Held,
+            Self::OtherPaymentUnrecorded
+            | Self::PaymentUnassigned
+            | Self::AboveTotal
+            | Self::DisputeUnclear => UnpaidCause::Held,
             Self::MethodBlocked => UnpaidCause::MethodBlocked,
             Self::AwaitsCustomer => UnpaidCause::AuthenticationNeeded,
             Self::NotConnected

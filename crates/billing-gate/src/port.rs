@@ -6,8 +6,8 @@ use std::time::Duration;
 use billing_core::{
     AccountId, AmountMinor, AttemptOutcome, AttemptState, AuditRecord, ChargeAttempt, Charged,
     Detail, EntryKind, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId,
-    InvoiceStatus, ObjectId, ProviderId, RecordCustomerPayment, RecordEntry, RecordMoney,
-    Reference, Rejection, ReportOnPayment, ReportUnpaid, Terms, UnpaidStep,
+    InvoiceStatus, LowerDispute, ObjectId, ProviderId, RecordCustomerPayment, RecordEntry,
+    RecordMoney, Reference, Rejection, ReportOnPayment, ReportUnpaid, Terms, UnpaidStep,
 };
 use billing_env::BootTime;
 use billing_proto::{Failure, v1};
@@ -227,6 +227,14 @@ pub trait LedgerPort: Send + Sync {
             }
             Ok(())
         }
+    }
+
+    /// Lowers a lost dispute to what the bank has kept. By default, drops the report.
+    fn lower_dispute(
+        &self,
+        _lower: LowerDispute,
+    ) -> impl Future<Output = Result<(), Failure>> + Send {
+        async { Ok(()) }
     }
 
     /// Records the attempt's payment object unless another one is recorded already. Returns the

@@ -24,6 +24,12 @@ pub(crate) fn entries(recorded: &v1::InvoiceBalance) -> impl Iterator<Item = &v1
     recorded.balance.iter().flat_map(|balance| &balance.entries)
 }
 
+/// Whether no operator or provider has voided the entry. A payment that a bank has taken back in
+/// full still counts, together with its dispute. Only for an invoice with a journal.
+pub(crate) fn counts(entry: &v1::Entry) -> bool {
+    entry.void_reason() == v1::VoidReason::Unspecified
+}
+
 /// Returns the entry of the charge, even a void one. One that counts comes first.
 pub(crate) fn entry_of<'a>(
     recorded: &'a v1::InvoiceBalance,

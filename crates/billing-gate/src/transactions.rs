@@ -4,7 +4,7 @@
 
 use std::ops::Deref;
 
-use billing_core::{Currency, CustomerId, IdempotencyKey, InvoiceId, ObjectId};
+use billing_core::{Currency, CustomerId, IdempotencyKey, InvoiceId, Money, ObjectId};
 
 use crate::webhooks::{PaymentChange, RelatedObject};
 
@@ -178,11 +178,21 @@ pub struct ProviderReturn {
     pub kind: ReturnKind,
     /// Unix seconds by the provider's clock. For a dispute: when the bank withdrew the money.
     pub created: u64,
-    /// In ISO 4217's minor unit.
+    /// In ISO 4217's minor unit. For a lost dispute: less what the bank has given back, if the
+    /// provider shows that in the same currency.
     pub amount_minor: u64,
     pub state: ReturnState,
     /// The bank has returned a debit only because the account lacked funds.
     pub(crate) lacked_funds: bool,
+    /// Set for a lost dispute of which money has come back.
+    pub(crate) reinstated: Option<Reinstatement>,
+}
+
+/// What a dispute has moved without its fees, in the currency of the merchant's account.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Reinstatement {
+    pub taken: Money,
+    pub given_back: Money,
 }
 
 impl ProviderReturn {
@@ -202,6 +212,7 @@ impl ProviderReturn {
             amount_minor,
             state,
             lacked_funds: false,
+            reinstated: None,
         }
     }
 

@@ -109,6 +109,7 @@ pub fn stricter_name(command: &Command) -> Option<&'static str> {
         Command::ReportOnPayment(report) if report.news.reversal(&report.payment).is_some() => {
             Some("ReportOnPayment of a reversal")
         }
+        Command::LowerDispute(_) => Some("ReportOnPayment of a reversal"),
         _ => None,
     }
 }

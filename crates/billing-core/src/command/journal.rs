@@ -168,6 +168,16 @@ pub struct ReportOnPayment {
     pub at: Option<WallTime>,
 }
 
+/// Lowers a lost dispute to what the bank has kept. Never raises one, so reports may come in any
+/// order. Safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LowerDispute {
+    pub invoice: InvoiceId,
+    pub payment: Reference,
+    pub dispute: Reference,
+    pub amount: AmountMinor,
+}
+
 /// The contents of a [`ReportOnPayment`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PaymentNews {

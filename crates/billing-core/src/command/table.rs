@@ -310,6 +310,11 @@ command_table! {
         release: 6, work: New, calls: [],
         token: NONE, reads: submit.invoice, sessions: (),
     }
+    // The method `ReportOnPayment` sends it.
+    LowerDispute(lower) {
+        release: 6, work: Ongoing, calls: [],
+        token: NONE, reads: lower.invoice, sessions: (),
+    }
     // The method `ClaimWork` sends it.
     ClaimRows(work) {
         release: 6, work: New, calls: [],

@@ -425,6 +425,9 @@ impl Ledger {
             }
             Command::StrikePayment(strike) => self.strike(strike),
             Command::Act(act) => self.act(act),
+            Command::LowerDispute(lower) => {
+                self.on_invoice(&lower.invoice, &**lower, Self::lower_dispute)
+            }
             Command::ReportOnPayment(report) => {
                 self.on_invoice(&report.invoice, &**report, Self::report_on_payment)
             }

@@ -322,7 +322,7 @@ impl Gate {
         }
     }
 
-    async fn read_balance(
+    pub(super) async fn read_balance(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
     ) -> Result<v1::InvoiceBalance, Finding> {
@@ -349,7 +349,7 @@ fn may_lack_decline(recorded: &v1::InvoiceBalance, object: &ObjectId) -> Option<
 }
 
 /// Returns the ledger's view of the job's attempt. None: the attempt has ended.
-fn open_attempt_of<'a, L>(
+pub(super) fn open_attempt_of<'a, L>(
     job: &ChargeJob<'_, L>,
     read: &'a v1::GetInvoiceResponse,
 ) -> Option<&'a v1::ChargeAttempt> {

@@ -47,7 +47,7 @@ pub enum PayerPayments {
 }
 
 /// What the ledger has learned from another payment of the invoice.
-enum Learned {
+pub(super) enum Learned {
     Nothing,
     Payment,
     /// Another customer has made the payment, so an operator must say whether it counts.
@@ -175,7 +175,9 @@ impl Gate {
     ) -> Result<(ObjectId, Result<(), Finding>), Finding> {
         let creation = Box::pin(creation);
         let Some(customer) = self.customer_to_check(job) else {
-            return Ok((creation.await?, Ok(())));
+            let ours = creation.await?;
+            let checked = self.check_guards(job, Some(&ours), Vec::new()).await;
+            return Ok((ours, checked));
         };
         let fresh_until = self.env.clock.boottime() + SEARCH_AGE_MAX;
         let create_then_list = async {
@@ -196,7 +198,8 @@ impl Gate {
 
     /// Searches for the invoice's other payments and records them. Fails if that changes the amount
     /// due, if one of them may still succeed, or if the search fails. The error is the finding to
-    /// report. Does nothing if the check is off, or if the payer has no customer at the provider.
+    /// report. Then runs `check_guards`, and only that if the search is off or the payer has no
+    /// customer at the provider.
     ///
     /// `ours` is this attempt's object. If there is one, the gate also cancels the invoice's other
     /// unconfirmed objects that billingd has created.
@@ -206,7 +209,7 @@ impl Gate {
         ours: Option<&ObjectId>,
     ) -> Result<(), Finding> {
         let Some(customer) = self.customer_to_check(job) else {
-            return Ok(());
+            return self.check_guards(job, ours, Vec::new()).await;
         };
         let listed = self.payments_of(PaymentKind::Usual, customer, job.bill);
         let (listed, elsewhere) = if ours.is_none() && self.config.profile.single_use_object {
@@ -244,9 +247,10 @@ impl Gate {
         // A payment that has succeeded is recorded even if another one is still running.
         let mut new = None;
         let mut is_asked = false;
+        let mut shown = Vec::new();
         for other in &others {
             if let PaymentState::Charged(charged) = &other.state {
-                match self.record_other(job, charged).await? {
+                match self.record_other(job, charged, &mut shown).await? {
                     Learned::Nothing => {}
                     Learned::Payment => new = Some(charged.clone()),
                     Learned::Question => is_asked = true,
@@ -258,7 +262,7 @@ impl Gate {
         }
         if !for_several.is_empty() {
             match self
-                .record_payments_meant_for(job.ledger, job.bill, job.customer, for_several)
+                .record_payments_meant_for(job.ledger, job.bill, job.customer, for_several.clone())
                 .await
             {
                 Ok(PayerPayments::Running(id)) => {
@@ -270,6 +274,7 @@ impl Gate {
                 }
                 Err(error) => return Err(self.unreadable(job, error.reason())),
             }
+            Box::pin(self.check_texts(job, &for_several)).await?;
         }
         for other in others.into_iter().chain(under_other_id) {
             match other.state {
@@ -295,20 +300,21 @@ impl Gate {
                 | PaymentState::AwaitsTransfer => {
                     // Another program's payment stays as it is. It may never be confirmed.
                     if other.by_billingd && ours.is_some() && rule!(OtherLedgersObjectCancelled) {
-                        self.cancel_other_payment(job, &other).await?;
+                        self.cancel_other_payment(job, &other, &mut shown).await?;
                     }
                 }
             }
         }
-        Ok(())
+        self.check_guards(job, ours, shown).await
     }
 
-    /// Records another payment of the invoice with its refunds and disputes. Fails if the gate
-    /// must not charge now.
-    async fn record_other(
+    /// Records another payment of the invoice with its refunds and disputes, and adds it to `shown`
+    /// unless another customer may have made it. Fails if the gate must not charge now.
+    pub(super) async fn record_other(
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
         charged: &Charged,
+        shown: &mut Vec<FoundPayment>,
     ) -> Result<Learned, Finding> {
         let invoice = &job.bill.invoice;
         let id = &charged.reference;
@@ -335,6 +341,9 @@ impl Gate {
             .compare_with_bill(&found, &recorded, job.bill, job.customer)
             .await
             .map_err(|error| self.unreadable(job, error.to_string()))?;
+        if !payer.is_in_doubt() {
+            shown.push(found.clone());
+        }
         if self.is_struck(job, &recorded, &found).await? {
             if self.counts_again(job, &recorded, &found).await? {
                 return Ok(Learned::Payment);
@@ -432,7 +441,7 @@ impl Gate {
         self.put_off(job, ObstacleKind::PaymentUnassigned, why)
     }
 
-    fn unreadable<L>(&self, job: &ChargeJob<'_, L>, why: String) -> Finding {
+    pub(super) fn unreadable<L>(&self, job: &ChargeJob<'_, L>, why: String) -> Finding {
         self.try_later(job, format!("cannot check another payment: {why}"))
     }
 
@@ -463,6 +472,7 @@ impl Gate {
         &self,
         job: &ChargeJob<'_, impl LedgerPort>,
         payment: &Payment,
+        shown: &mut Vec<FoundPayment>,
     ) -> Result<(), Finding> {
         let other = &payment.id;
         // The other object may have another amount.
@@ -471,7 +481,7 @@ impl Gate {
             Finding::Charged(_) if payment.invoice != job.bill.invoice.as_str() => {
                 Err(self.unassigned(job, payment))
             }
-            Finding::Charged(charged) => match self.record_other(job, &charged).await? {
+            Finding::Charged(charged) => match self.record_other(job, &charged, shown).await? {
                 Learned::Nothing => Ok(()),
                 Learned::Payment => self.check_still_due(job, Some(charged)).await,
                 Learned::Question => self.check_still_due(job, None).await,
@@ -490,7 +500,11 @@ impl Gate {
 
     /// Returns a finding that makes the invoice wait for the payment `other`. That uses up no
     /// attempt, because a bank debit takes days.
-    fn other_payment_processing<L>(&self, job: &ChargeJob<'_, L>, other: &ObjectId) -> Finding {
+    pub(super) fn other_payment_processing<L>(
+        &self,
+        job: &ChargeJob<'_, L>,
+        other: &ObjectId,
+    ) -> Finding {
         let why = format!("{other}, another payment of this invoice, is being processed");
         let kind = ObstacleKind::OtherPaymentRunning;
         self.held_back(job, Obstacle::new(kind, why, self.pending_wait(job.bill)))
@@ -542,7 +556,7 @@ fn is_understated(recorded: &v1::InvoiceBalance, charge: &ProviderCharge) -> boo
         && sum < charge.amount_minor.saturating_sub(charge.refunded_minor)
 }
 
-fn not_recorded(other: &Charged, why: &str) -> String {
+pub(super) fn not_recorded(other: &Charged, why: &str) -> String {
     let id = &other.reference;
     format!("{id}, another payment of this invoice, could not be recorded: {why}")
 }

@@ -59,6 +59,7 @@ impl IgnoreReason {
 }
 
 /// A payment with its refunds and disputes, as the provider shows it now.
+#[derive(Clone)]
 pub(super) struct FoundPayment {
     pub charge: ProviderCharge,
     pub paid_by: PaidBy,
@@ -396,7 +397,10 @@ impl Gate {
         self.with_returns(charge).await.map(Some)
     }
 
-    async fn with_returns(&self, named: NamedCharge) -> Result<FoundPayment, BooksError> {
+    pub(super) async fn with_returns(
+        &self,
+        named: NamedCharge,
+    ) -> Result<FoundPayment, BooksError> {
         Ok(FoundPayment {
             returns: self.returns_of_named(&named).await?,
             is_debit: named.is_debit,

@@ -182,6 +182,11 @@ impl PaymentsCache {
         (cached.listed_at >= since).then(|| cached.methods.of(method))
     }
 
+    /// Drops the customer's payments. A listing alone would keep a payment under its former text.
+    pub fn forget(&self, customer: &str) {
+        self.0.lock().customers.remove(customer);
+    }
+
     /// Makes the next listing of the customer's payments begin at the start.
     pub fn list_anew(&self, customer: &str) {
         if let Some(cached) = self.0.lock().customers.get_mut(customer) {

@@ -5,8 +5,8 @@
 //! A ledger without journals takes only refunds and lost disputes, and a strike for their reversal.
 
 use billing_core::{
-    AmountMinor, EntryKind, InvoiceId, InvoiceStatus, PaymentNews, RecordEntry, Reference,
-    ReportOnPayment, WallTime,
+    AmountMinor, EntryKind, InvoiceId, InvoiceStatus, LowerDispute, PaymentNews, RecordEntry,
+    Reference, ReportOnPayment, WallTime,
 };
 use billing_proto::{Failure, convert, v1};
 use tonic::{Code, Status};
@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 use super::Gate;
 use super::entries::{FoundPayment, date, not_applied, reference};
 use crate::port::{LedgerPort, read_or_empty};
-use crate::recorded::{entries, is_unconfirmed_payment};
+use crate::recorded::{counts, entries, is_unconfirmed_payment};
 use crate::transactions::{ProviderReturn, ReturnKind, ReturnState};
 use crate::webhooks::{EventError, Receipt, try_later, unusable};
 
@@ -82,6 +82,9 @@ impl Gate {
             };
             match reporter.entry_of(back) {
                 Some(known) if known.is_typed => reporter.confirm(known, entry).await?,
+                Some(known) if back.kind == ReturnKind::Dispute => {
+                    reporter.lower(known, entry.id, amount).await?;
+                }
                 Some(_) => {}
                 None => {
                     self.env.pauses.reach("before_return").await;
@@ -231,6 +234,28 @@ impl<'a, L: LedgerPort> PaymentReporter<'a, L> {
         } else {
             ignore_refusal(sent)
         }
+    }
+
+    /// Reports that the bank keeps less of a lost dispute than its entry says. If the ledger refuses
+    /// that, the ceiling stops a charge of the difference.
+    async fn lower(
+        &mut self,
+        known: &v1::Entry,
+        dispute: Reference,
+        amount: AmountMinor,
+    ) -> Result<(), Failure> {
+        let is_lower = amount.get() < known.amount_minor.unsigned_abs();
+        if !is_lower || !counts(known) || self.recorded.journal.is_none() {
+            return Ok(());
+        }
+        self.may_have_changed = true;
+        let lower = LowerDispute {
+            invoice: self.invoice.clone(),
+            payment: self.payment.clone(),
+            dispute,
+            amount,
+        };
+        ignore_refusal(self.ledger.lower_dispute(lower).await)
     }
 
     /// Reports that a refund has failed or a dispute was won. A journal keeps that even without the

@@ -17,7 +17,7 @@ use crate::world::{Desk, VISA, World, id, summary};
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// The customer pays on the shop's page. `customer` is empty for a guest.
-async fn pay(world: &World, customer: &str, amount: u64, more: &str) -> String {
+pub async fn pay(world: &World, customer: &str, amount: u64, more: &str) -> String {
     let mut form =
         format!("amount={amount}&currency=eur&metadata[invoice_id]=inv-1&{BY_CARD}{more}");
     if !customer.is_empty() {
@@ -26,7 +26,7 @@ async fn pay(world: &World, customer: &str, amount: u64, more: &str) -> String {
     world.create("/v1/payment_intents", &form).await
 }
 
-async fn refund(world: &World, payment: &str, amount: u64) -> String {
+pub async fn refund(world: &World, payment: &str, amount: u64) -> String {
     let form = format!("payment_intent={payment}&amount={amount}");
     world.create("/v1/refunds", &form).await
 }
@@ -47,7 +47,7 @@ pub async fn collect(world: &World, gate: &Gate) -> (Status, Vec<u64>) {
     (world.status("inv-1"), world.amounts())
 }
 
-async fn record(world: &World, payment: &str) -> Receipt {
+pub async fn record(world: &World, payment: &str) -> Receipt {
     let gate = world.gate(VISA);
     let recorded = gate.record_payment(&world.desk, payment).await;
     recorded.expect("recorded")

@@ -5,14 +5,17 @@
 mod balances;
 mod blocked;
 mod causes;
+mod ceiling;
 mod chaos;
 mod charges;
 mod closing;
 mod doubt;
 mod earlier;
+mod found_payments;
 mod jobs;
 mod keyed_http;
 mod keys;
+mod lost_disputes;
 mod methods;
 mod pace;
 mod proxy;

@@ -7,12 +7,12 @@ use crate::earlier::{BY_CARD, invoiced};
 use crate::proxy::{Proxy, Script};
 use crate::world::{VISA, World};
 
-const BY_DEBIT: &str = "confirm=true&payment_method=pm_usBankAccount_processing";
+pub const BY_DEBIT: &str = "confirm=true&payment_method=pm_usBankAccount_processing";
 
 /// In place of a customer's id.
-const GUEST: &str = "";
+pub const GUEST: &str = "";
 
-async fn pay(world: &World, customer: &str, named: &str, amount: u64, how: &str) -> String {
+pub async fn pay(world: &World, customer: &str, named: &str, amount: u64, how: &str) -> String {
     let named: String = form_urlencoded::byte_serialize(named.as_bytes()).collect();
     let mut form = format!("amount={amount}&currency=eur&{how}&metadata[invoice_id]={named}");
     if customer != GUEST {
@@ -116,7 +116,7 @@ async fn a_charge_takes_three_round_trips_despite_payments_of_other_invoices() {
     let (world, customer, _) = invoiced(false).await;
     world.submit("17");
     pay(&world, &customer, "inv-1", 1500, BY_CARD).await;
-    let unknown = pay(&world, &customer, "RE 17", 9000, BY_CARD).await;
+    let unknown = pay(&world, &customer, "RE 170", 9000, BY_CARD).await;
     let proxy = Proxy::start(&world, Script::HoldUntil(4)).await;
     let gate = proxy.gate(&world, "stripe", &customer, VISA);
     world.check_paid_once(&gate, "17").await;

@@ -12,7 +12,7 @@ const TRANSFER: &str = "payment_method=pm_sandbox_bankTransfer";
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// Returns the object of the form, or the outcome.
-async fn pay_now(world: &World, gate: &Gate, customer: &str) -> String {
+pub async fn pay_now(world: &World, gate: &Gate, customer: &str) -> String {
     let invoice = id("inv-1");
     let terms = gate.customer_terms().into();
     let open = OpenCustomerAttempt { invoice, terms };

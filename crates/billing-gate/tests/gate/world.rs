@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use billing_core::{
-    AcquireLease, Actor, AmountMinor, AuditRecord, Bill, Bootstrap, ClusterTime, Command, Config,
-    Currency, CustomerId, EntryKind, FencingToken, FinishUpgrade, HolderId, InvoiceId,
-    InvoiceStatus, InvoiceView, Ledger, LedgerId, Priority, RecordEntry, Reference, Rejection,
-    ReleaseLease, Reply, RequestId, Requester, Stamp, SubmitInvoice, TtlMs, UnpaidCause, WaitMs,
-    WallTime,
+    AcquireLease, Actor, AmountMinor, AuditRecord, Bill, Bootstrap, ClusterTime, Collection,
+    Command, Config, Currency, CustomerId, EntryKind, FencingToken, FinishUpgrade, HolderId,
+    InvoiceId, InvoiceStatus, InvoiceView, Ledger, LedgerId, Priority, RecordEntry, Reference,
+    Rejection, ReleaseLease, Reply, RequestId, Requester, Stamp, SubmitInvoice, TtlMs, UnpaidCause,
+    WaitMs, WallTime,
 };
 use billing_env::{BootTime, BoxFuture, Clock, Env, MonoTime, PausePoints, RealClock};
 use billing_gate::{
@@ -587,6 +587,17 @@ impl World {
     pub fn assert_reason(&self, invoice: &str, words: &str) {
         let reason = self.view(invoice).reason.expect("a reason");
         assert!(reason.as_str().contains(words), "{reason}");
+    }
+
+    /// The invoice has no open attempt and no object, and needs a person for a reason with `words`.
+    #[track_caller]
+    pub fn assert_held(&self, invoice: &str, words: &str) {
+        self.assert_reason(invoice, words);
+        let view = self.view(invoice);
+        assert!(view.open_attempt.is_none() && view.object.is_none());
+        assert_eq!(self.cause(invoice), Some(UnpaidCause::Held));
+        let case = view.collection.and_then(|collection| collection.case);
+        assert!(matches!(case, Some(Collection::NeedsPerson(_))), "{case:?}");
     }
 
     /// `times`: how often the provider has charged the invoice.

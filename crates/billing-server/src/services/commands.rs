@@ -10,8 +10,8 @@ use billing_core::{
     CancelInvoice, ClaimInvoices, CloseSession, Command, FinishOwnCharge, ForceRelease,
     ForgetObject, HoldInvoice, InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt,
     OutOfBounds, PauseProvider, PostponeInvoice, RegisterSource, ReleaseLease, RenewLease, Reply,
-    ReportLostChange, ReportOnPayment, ReportRepeat, ReportUnpaid, RequeueInvoice, ResolveCharge,
-    RetryInvoice, RetryWithNewMethod, SettleCharge, SplitPayment, StrikePayment,
+    ReportLostChange, ReportRepeat, ReportUnpaid, RequeueInvoice, ResolveCharge, RetryInvoice,
+    RetryWithNewMethod, SettleCharge, SplitPayment, StrikePayment,
 };
 use billing_proto::{debt, request, v1};
 use futures::future::BoxFuture;
@@ -141,7 +141,7 @@ ledger_requests! {
         Reply::Status { status } => status.into();
 
     ReportOnPaymentRequest => ReportOnPaymentResponse, |_| CLIENT,
-        |request, _| ReportOnPayment::try_from(request).map(|report| Command::ReportOnPayment(Box::new(report))),
+        |request, _| billing_proto::journal::payment_report(request),
         Reply::Status { status } => status.into();
 
     ReportUnpaidRequest => ReportUnpaidResponse, |_| CLIENT,

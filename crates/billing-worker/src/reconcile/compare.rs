@@ -1,6 +1,7 @@
 //! Joins the provider's charges with the ledger's invoices. Both sides change meanwhile, so it
 //! reads both again before it reports a difference.
 
+mod listed;
 pub mod recheck;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -266,10 +267,13 @@ impl Comparison<'_> {
         if fixed.is_empty() && !is_relevant(&case)? {
             return Ok(None);
         }
+        let mut compared = self.describe(&case)?;
+        let of_listed = self.findings_of_listed(&case).await?;
+        compared.findings.extend(of_listed);
         Ok(Some(Compared {
             fixed,
             is_unrepaired: !left.is_empty() || self.judge.would_charge_again(&case),
-            ..self.describe(&case)?
+            ..compared
         }))
     }
 

@@ -377,6 +377,15 @@ fn open_question(case: &InvoiceCase) -> Option<Finding> {
 fn returns_differ(case: &InvoiceCase, known: &ChargeWithReturns) -> Option<Finding> {
     let charge = &known.charge;
     let status = case.ledger.status_name();
+    if let Some(dispute) = case.lowered_disputes(known).next() {
+        let kept = known.money(dispute.amount_minor);
+        let detail = format!(
+            "{status}, but the bank has kept only {kept} of {}",
+            dispute.id
+        );
+        let finding = case.finding(FindingKind::Returned, &[charge.reference()], detail);
+        return Some(finding.about(kept));
+    }
     if !case.ledger.counts(charge) {
         return None;
     }

@@ -36,6 +36,23 @@ impl InvoiceCase {
             .map(|(returned, _)| returned)
     }
 
+    /// Returns the charge's lost disputes of which the bank has given a part back since the ledger
+    /// has recorded them.
+    pub fn lowered_disputes<'a>(
+        &self,
+        known: &'a ChargeWithReturns,
+    ) -> impl Iterator<Item = &'a ProviderReturn> {
+        self.final_returns(known)
+            .filter(|(returned, entry)| {
+                entry.is_some_and(|entry| {
+                    entry.kind() == EntryKind::Dispute
+                        && !(entry.struck || entry.is_typed)
+                        && entry.amount_minor.unsigned_abs() > returned.amount_minor
+                })
+            })
+            .map(|(returned, _)| returned)
+    }
+
     /// Returns the charge's refunds and lost disputes that count only by an operator's word. Once
     /// the ledger hears that the provider shows one, it can no longer be undone.
     pub fn unconfirmed_returns<'a>(

@@ -4,8 +4,10 @@
 //! The ledger keeps all findings in one bounded list. An invoice with a finding only has a flag,
 //! which keeps it out of the archive and makes it need a person.
 
-use crate::command::finding::{EndFinding, Finding, FindingKey, FindingSubject, OpenFinding};
-use crate::ids::{Detail, InvoiceId};
+use crate::command::finding::{
+    ComparedSide, EndFinding, Finding, FindingKey, FindingSubject, OpenFinding,
+};
+use crate::ids::{Detail, InvoiceId, Reference};
 use crate::ledger::Ledger;
 use crate::ledger::record::state::Invoice;
 use crate::limits::{
@@ -38,6 +40,17 @@ impl Ledger {
         }
         let findings = self.findings_of(&invoice.id);
         findings.map(|finding| finding.detail.clone()).collect()
+    }
+
+    /// Returns the payments that an invoice's findings at a provider name.
+    pub(super) fn found_payments(&self, invoice: &Invoice) -> Vec<Reference> {
+        if invoice.extension.has_finding.is_none() {
+            return Vec::new();
+        }
+        self.findings_of(&invoice.id)
+            .filter(|finding| matches!(finding.key.side, ComparedSide::Provider(_)))
+            .flat_map(|finding| finding.payments.iter().cloned())
+            .collect()
     }
 
     /// Returns the open findings about an invoice, one for each side.

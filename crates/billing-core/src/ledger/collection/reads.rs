@@ -20,6 +20,7 @@ impl Ledger {
             retried_at: invoice.extension.retried_at,
             tried_methods: invoice.awaits_new_method(self.wall_latest()).cloned(),
             findings: self.finding_details(invoice),
+            found_payments: self.found_payments(invoice),
             own_charge: invoice.own_charge_view(),
         })
     }

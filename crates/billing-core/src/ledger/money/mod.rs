@@ -11,7 +11,7 @@
 //! - `refunds.rs`: whether a refund has returned an overpayment, or was a gift.
 //! - `account.rs`: the whole function, with the questions for an operator.
 //! - `next_step.rs`, `movements.rs`, `views.rs`: what readers see. `plain.rs` says when a row needs
-//!   a total.
+//!   a total, and `accepted.rs` gives the gate's ceiling its amount for a row without one.
 //!
 //! These files check a command, and append its facts:
 //! - `entries.rs`: payments, transfers and credit notes. `returns.rs`: refunds and disputes.
@@ -26,6 +26,7 @@
 //! - `orders.rs` handles the charge requests of applications, which the code calls orders.
 //! - `status.rs` then brings the status and the open attempt in line with the balance.
 
+mod accepted;
 pub(super) mod account;
 mod awaited;
 mod balance;

@@ -5,7 +5,7 @@
 use super::account::Account;
 use super::book::Line;
 use super::status::MoneyChangeCause;
-use crate::command::{PaymentNews, RecordEntry, ReportOnPayment};
+use crate::command::{LowerDispute, PaymentNews, RecordEntry, ReportOnPayment};
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, Detail, Evidence, FencingToken, Reference};
 use crate::journal::{Doubt, FactKind, OpenDispute, Origin, Posting};
@@ -203,6 +203,42 @@ impl Ledger {
             | PaymentNews::RefundFailed { .. }
             | PaymentNews::Failed => self.reverse(invoice, &account, report)?,
         }
+        invoice.status_reply()
+    }
+
+    /// Gives a lost dispute a lower amount. For example, a bank takes all of a payment of 80, and
+    /// later returns the 20 that were refunded before. A void dispute stays void.
+    pub(crate) fn lower_dispute(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        lower: &LowerDispute,
+    ) -> Result<Reply, Rejection> {
+        let account = invoice.account();
+        let line = (account.book.line(&lower.dispute))
+            .filter(|line| line.is_dispute() && line.kind().payment() == Some(&lower.payment))
+            .filter(|line| !account.book.is_copied_dispute(line))
+            .ok_or_else(|| invalid("entry_id", "that of a lost dispute of this payment"))?;
+        if line.void.is_some() || line.posting.amount <= Some(lower.amount) {
+            return invoice.status_reply();
+        }
+        invoice.check_room()?;
+        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+            let corrected = FactKind::Corrected {
+                entry: lower.dispute.clone(),
+                amount: lower.amount,
+                date: line.posting.date,
+            };
+            ledger.append_fact(invoice, corrected);
+            ledger.audit_correction(invoice, &lower.dispute, lower.amount, None);
+            if let Some(currency) = invoice.currency().filter(|_| line.counts) {
+                let kept = Money::new(lower.amount.get(), currency);
+                let why = format!(
+                    "the bank took back {kept} of {} in {}",
+                    lower.payment, lower.dispute
+                );
+                invoice.change().notes_mut().reason = Detail::new(&why).ok();
+            }
+        });
         invoice.status_reply()
     }
 

@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use super::accepted::highest_accepted;
 use super::account::Account;
 use super::book::Line;
 use super::movements::movements;
@@ -169,6 +170,8 @@ impl Ledger {
     /// Returns what clients see of the invoice's journal.
     pub(crate) fn journal_view(&self, invoice: &Invoice, account: &Account) -> JournalView {
         let grace_until = invoice.extension.grace_until;
+        let books = self.books_view(invoice, account);
+        let lacks_total = books.as_ref().is_some_and(|books| books.total.is_none());
         JournalView {
             version: invoice.version(),
             undoable: self.undoable(invoice, account),
@@ -183,7 +186,10 @@ impl Ledger {
             },
             is_void_row_decided: account.book.void_row_answer.is_some(),
             lost_change: account.lost_change().cloned(),
-            books: self.books_view(invoice, account),
+            books,
+            highest_accepted: lacks_total
+                .then(|| highest_accepted(&invoice.journal()))
+                .flatten(),
         }
     }
 }

@@ -16,6 +16,7 @@ mod charges;
 mod customer_events;
 mod declines;
 mod details;
+mod dispute_funds;
 mod events;
 mod failed_charge;
 mod intents;

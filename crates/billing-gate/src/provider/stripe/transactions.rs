@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use super::amount::from_stripe;
 use super::api::{RawList, error_text, id_of, object_id};
 use super::declines::RawEnvelope;
+use super::dispute_funds::{DisputeFunds, RawBalanceTransaction};
 use super::events::change_of_related;
 use super::metadata::{InvoiceKeys, attempt_key};
 use crate::http::{HttpRequest, HttpResponse, path_segment};
@@ -117,7 +118,6 @@ struct RawReturn {
     /// None: a refund from the customer's cash balance.
     charge: Option<String>,
     currency: String,
-
     #[serde(default)]
     balance_transactions: Vec<RawBalanceTransaction>,
     amount: u64,
@@ -317,24 +317,27 @@ fn open_object(raw: &RawObject, keys: &InvoiceKeys) -> Result<Option<OpenObject>
 /// Converts a refund or a dispute. None: it belongs to no charge.
 fn returned(raw: &RawReturn, kind: ReturnKind) -> Result<Option<ProviderReturn>, String> {
     let id = object_id(&raw.id)?;
-    let amount = raw.amount;
     let Some(charge) = &raw.charge else {
         return Ok(None);
     };
-    let moved = raw.balance_transactions.iter().map(|moved| moved.amount);
-    let has_paid_out = moved.fold(0, i64::saturating_add) < 0;
+    let funds = DisputeFunds::new(&raw.balance_transactions, &raw.currency);
     let state = match (kind, raw.status.as_str()) {
         (ReturnKind::Refund, "succeeded" | "pending") => ReturnState::Final,
         (ReturnKind::Refund, "failed" | "canceled") => ReturnState::Void,
         (ReturnKind::Dispute, "lost") => ReturnState::Final,
         // A chargeback is prevented either by blocking it or by paying the customer back.
-        (ReturnKind::Dispute, "prevented") if has_paid_out => ReturnState::Final,
+        (ReturnKind::Dispute, "prevented") if funds.has_paid_out() => ReturnState::Final,
         (ReturnKind::Dispute, "won" | "prevented") => ReturnState::Void,
         // An inquiry can become a chargeback until Stripe closes it, after 120 days. See
         // docs.stripe.com/disputes/how-disputes-work.
         (ReturnKind::Dispute, "warning_closed") => ReturnState::Void,
         (ReturnKind::Dispute, status) if status.starts_with("warning_") => ReturnState::Inquiry,
         _ => ReturnState::Open,
+    };
+    let (amount, reinstated) = if (kind, state) == (ReturnKind::Dispute, ReturnState::Final) {
+        funds.loss(raw.amount, &raw.currency)?
+    } else {
+        (raw.amount, None)
     };
     let amount_minor = from_stripe(amount, &raw.currency.to_ascii_uppercase())
         .ok_or_else(|| format!("{id} has {amount}, which is not a valid amount"))?;
@@ -346,6 +349,7 @@ fn returned(raw: &RawReturn, kind: ReturnKind) -> Result<Option<ProviderReturn>,
         amount_minor,
         state,
         lacked_funds: raw.reason.as_deref() == Some("insufficient_funds"),
+        reinstated,
     }))
 }
 
@@ -376,11 +380,6 @@ fn single(
         charges: found.into_iter().collect(),
         ..TransactionsPage::default()
     })
-}
-
-#[derive(Deserialize)]
-struct RawBalanceTransaction {
-    amount: i64,
 }
 
 /// Converts a charge, with the metadata of its PaymentIntent. None: the charge moved no money and
@@ -565,6 +564,28 @@ mod tests {
             (Refund, "failed", &nothing, Void),
         ] {
             assert_eq!(returned_as(kind, status, moved).state, state, "{status}");
+        }
+    }
+
+    #[test]
+    fn a_lost_dispute_counts_with_what_the_bank_has_kept() {
+        let fee = json!({"amount": 1500, "reporting_category": "fee"});
+        let in_dollars = |amount| json!({"amount": amount, "currency": "usd"});
+        let [all, back] = [-300, 300].map(|amount| json!({"amount": amount}));
+        for (moved, lost, is_asked) in [
+            (json!([]), 300, false),
+            (json!([all, {"amount": 100}]), 200, true),
+            (json!([all, back, {"amount": -200}]), 200, true),
+            (json!([all, back, all]), 300, false),
+            (json!([all, {"amount": 0, "fee": -1500}]), 300, false),
+            (json!([all, fee]), 300, false),
+            (json!([all, back]), 300, true),
+            (json!([in_dollars(-330)]), 300, false),
+            (json!([in_dollars(-330), in_dollars(20)]), 300, true),
+        ] {
+            let dispute = returned_as(ReturnKind::Dispute, "lost", &moved);
+            let read = (dispute.amount_minor, dispute.reinstated.is_some());
+            assert_eq!(read, (lost, is_asked), "{moved}");
         }
     }
 

@@ -44,7 +44,13 @@ pub async fn recheck(
         new_holders: RefCell::default(),
     };
     let case = match &earlier.key.subject {
-        FindingSubject::Invoice(id) => Some(comparison.invoice_case(id, &earlier.payments).await?),
+        FindingSubject::Invoice(id) => {
+            let payments = &earlier.payments;
+            let case = comparison.invoice_case(id, payments).await?;
+            let mut findings = judge.findings(&case);
+            findings.extend(comparison.recheck_listed(id, &case, payments).await?);
+            return Ok(Some(findings));
+        }
         FindingSubject::Payment(payment) if !scope.ignore_unnamed => {
             comparison.payment_case(payment).await?
         }

@@ -158,6 +158,13 @@ impl InvoiceJudge {
             .collect()
     }
 
+    /// Whether `--fix` records this charge of the case.
+    pub fn records(&self, case: &InvoiceCase, known: &ChargeWithReturns) -> bool {
+        self.payments_to_record(case).iter().any(|repair| {
+            matches!(repair.action, RepairAction::Record(other) if other.charge.id == known.charge.id)
+        })
+    }
+
     /// Returns a repair for each undecided payment by another customer. The ledger hears of its
     /// customer, so that it asks or stops asking, and of its refunds and lost disputes.
     fn other_customers_to_record<'a>(&self, case: &'a InvoiceCase) -> Vec<Repair<'a>> {
@@ -281,6 +288,10 @@ impl InvoiceJudge {
                 _ => "recorded a lost dispute",
             };
             add(Returned, returned.id.as_str(), what, returned.amount_minor);
+        }
+        for dispute in case.lowered_disputes(known) {
+            let what = "lowered a lost dispute to a loss";
+            add(Returned, dispute.id.as_str(), what, dispute.amount_minor);
         }
         for returned in case.unconfirmed_returns(known) {
             let what = "confirmed an operator's entry";

@@ -1,0 +1,77 @@
+//! Payments that a finding of `reconcile` names, or whose text may mean the invoice. `inv-1` is for
+//! 1500.
+
+use billing_core::finding::{ComparedSide, Finding, FindingKey, FindingSubject};
+use billing_core::{Command, Detail, InvoiceStatus as Status, Reference, WallTime};
+use billing_gate::Gate;
+
+use crate::earlier::{BY_CARD, invoiced};
+use crate::several::{BY_DEBIT, GUEST, pay};
+use crate::world::{VISA, World, id};
+
+fn report_finding(world: &World, gate: &Gate, invoice: &str, payment: &str) {
+    let account = (&gate.provider_account()).try_into().expect("an account");
+    let finding = Finding {
+        key: FindingKey {
+            side: ComparedSide::Provider(account),
+            subject: FindingSubject::Invoice(id(invoice)),
+        },
+        payments: vec![Reference::new(payment).expect("an id")],
+        detail: Detail::new("the ledger lacks it").expect("a text"),
+        since: WallTime(0),
+    };
+    world.desk.accept(Command::ReportFinding(Box::new(finding)));
+}
+
+#[tokio::test]
+async fn a_guests_list_in_a_finding_stops_both_invoices() {
+    for first in ["inv-1", "inv-2"] {
+        let (world, _, gate) = invoiced(false).await;
+        world.submit("inv-2");
+        let paid = pay(&world, GUEST, "inv-1,inv-2", 3000, BY_CARD).await;
+        report_finding(&world, &gate, first, &paid);
+        world.run(&gate, first).await;
+        let statuses = ["inv-1", "inv-2"].map(|invoice| world.status(invoice));
+        assert_eq!((statuses, world.total("charges")), ([Status::Review; 2], 1));
+    }
+}
+
+#[tokio::test]
+async fn a_payment_in_a_finding_counts_without_a_search_unless_it_names_another_customer() {
+    let of_ben = format!("{BY_CARD}&metadata[customer_id]=ben");
+    for (how, outcome) in [
+        (BY_CARD, "charged earlier: PAID"),
+        (BY_DEBIT, "not handled"),
+        (&of_ben, "charged: PAID"),
+    ] {
+        let world = World::with_invoice().await;
+        let gate = world.gate(VISA);
+        let paid = pay(&world, GUEST, "inv-1", 1500, how).await;
+        report_finding(&world, &gate, "inv-1", &paid);
+        world.check(&gate, "inv-1", outcome).await;
+    }
+}
+
+#[tokio::test]
+async fn a_text_that_may_mean_the_invoice_asks_until_it_is_recorded_or_changed() {
+    for (is_guest, text) in [(false, "inv-1 later"), (true, "shop|inv-1")] {
+        for is_meant in [false, true] {
+            let (world, customer, gate) = invoiced(false).await;
+            let payer = if is_guest { GUEST } else { &customer };
+            let paid = pay(&world, payer, text, 400, BY_CARD).await;
+            if is_guest {
+                report_finding(&world, &gate, "inv-1", &paid);
+            }
+            world.check(&gate, "inv-1", "not handled").await;
+            world.assert_held("inv-1", &paid);
+            if is_meant {
+                world.transfer(&paid, 400);
+            } else {
+                let path = format!("/v1/payment_intents/{paid}");
+                world.create(&path, "metadata[invoice_id]=other").await;
+            }
+            world.check(&gate, "inv-1", "charged: PAID").await;
+            assert_eq!(world.amounts(), [if is_meant { 1100 } else { 1500 }]);
+        }
+    }
+}
