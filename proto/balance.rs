@@ -197,8 +197,14 @@ fn report_row(row: v1::Row, source: SourceId) -> Result<ReportRow, OutOfBounds> 
 /// before.
 ///
 /// Fails unless the invoice has an open row. The row must count the payment already, or the payment
-/// must be in review. In review, one of billingd's own payments must also be disputed.
+/// must be in review. In review, one of billingd's own payments must also be disputed. Also fails
+/// for an invoice that follows the readings of its row, because the ledger would ignore the report.
 pub fn row_counting(found: &v1::InvoiceBalance, entry_id: &str) -> Result<v1::Row, OutOfBounds> {
+    let mut books = found.journal.iter().flat_map(|journal| &journal.books);
+    if books.any(|books| books.reading.is_some()) {
+        let bound = "that of a row which neither has nor needs a total: state the total instead";
+        return Err(OutOfBounds::new("invoice_id", bound));
+    }
     if found.source.is_empty() || found.row_closed || found.row_open_minor == 0 {
         let bound = "that of an open row, in an upgraded cluster";
         return Err(OutOfBounds::new("invoice_id", bound));

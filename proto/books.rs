@@ -78,6 +78,7 @@ impl From<&BooksView> for v1::Books {
             overrides_row: books.overrides_row,
             awaits_reading: books.awaits_reading,
             changed_at: books.changed_at.map(timestamp),
+            highest_total_minor: books.highest_total.cast_signed(),
         }
     }
 }
@@ -98,6 +99,7 @@ impl From<&v1::Books> for BooksView {
         view.reading = books.reading.as_ref().and_then(|sent| sent.try_into().ok());
         view.needs_total = books.needs_total;
         view.differs = books.differs;
+        view.highest_total = books.highest_total_minor.unsigned_abs();
         view.overrides_row = books.overrides_row;
         view.awaits_reading = books.awaits_reading;
         view.changed_at = books
@@ -116,6 +118,20 @@ impl v1::StateTotalAction {
             invoice_id: invoice_id.to_owned(),
             total_minor,
             other_minor,
+        }
+    }
+}
+
+impl v1::ListMovementsResponse {
+    /// Adds to the sum of other money in this currency.
+    pub fn add_other_money(&mut self, currency: &str, amount_minor: i64) {
+        let sums = &mut self.other_money;
+        match sums.iter_mut().find(|sum| sum.currency == currency) {
+            Some(sum) => sum.amount_minor = sum.amount_minor.saturating_add(amount_minor),
+            None => sums.push(v1::OtherMoney {
+                currency: currency.to_owned(),
+                amount_minor,
+            }),
         }
     }
 }

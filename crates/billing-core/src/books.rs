@@ -90,6 +90,8 @@ pub struct BooksView {
     pub awaits_reading: bool,
     /// When the journal got its newest fact.
     pub changed_at: Option<WallTime>,
+    /// The highest amount that the row or the ledger has shown. A clerk may state no higher total.
+    pub highest_total: u64,
 }
 
 impl RowTotal {

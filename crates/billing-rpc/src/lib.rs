@@ -23,5 +23,5 @@ pub use connect::{Connector, channel};
 pub use connection::Connection;
 pub use health::Health;
 pub use operators::serve_operators;
-pub use permissions::{may_read_token_hashes, permit, stricter_name};
+pub use permissions::{RAISED_TOTAL, may_read_token_hashes, permit, stricter_name};
 pub use serve::{ClientServices, MESSAGE_BYTES_MAX, client_routes, serve_clients, serve_nodes};

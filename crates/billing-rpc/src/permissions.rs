@@ -32,6 +32,9 @@ const CLERK_METHODS: [&str; 17] = [
 /// fencing token of a worker's attempt.
 const NEW_PAYMENT: &str = "RecordEntry of a payment";
 const REPLACED_PAYMENT: &str = "Act that replaces a payment";
+/// The name to pass to [`permit`] for a row's total above every amount that its invoice has shown.
+/// A clerk may keep or lower a debt, and only an operator may raise it.
+pub const RAISED_TOTAL: &str = "Act that raises a total";
 
 /// The roles that may call a method. One of them is enough, except for [`Sender::WorkerAndGate`].
 /// Empty: every caller may. Method names are unique among the services of the client port.
@@ -67,6 +70,7 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
         // `billingd join` calls these.
         "AddLearner" | "PromoteMember" => &[Operator, Node],
         "RemoveMember" | "TransferLeader" | "TakeSnapshot" | REPLACED_PAYMENT => &[Operator],
+        RAISED_TOTAL => &[Operator],
         "PreviewChange" => &[Operator, Clerk],
         NEW_PAYMENT => &[Gate],
         "Backup" => &[Operator, Backup],

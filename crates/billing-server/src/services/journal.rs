@@ -1,14 +1,16 @@
 //! JournalService. `commands.rs` translates the calls that are one command of the ledger.
 
-use billing_core::{InvoiceMovements, Ledger, MovementFilter, ScanPage, SearchKey};
+use billing_core::{InvoiceId, InvoiceMovements, Ledger, MovementFilter, ScanPage, SearchKey};
 use billing_proto::journal::movements_to_wire;
 use billing_proto::v1;
+use billing_proto::v1::act_request::Action;
 use billing_proto::v1::journal_service_server::JournalService;
 use prost::Message;
 use tonic::{Request, Response, Status};
 
 use super::archived::{self, disk_failed};
 use super::backend::Read;
+use super::caller::Caller;
 use super::commands::command_calls;
 use super::failures::out_of_bounds;
 use super::page::{self, PAGE_BYTES_MAX, PageRequest};
@@ -17,9 +19,19 @@ use super::state::Services;
 #[tonic::async_trait]
 impl JournalService for Services {
     command_calls! {
-        act(ActRequest);
         report_on_payment(ReportOnPaymentRequest);
         report_lost_change(ReportLostChangeRequest);
+    }
+
+    async fn act(
+        &self,
+        request: Request<v1::ActRequest>,
+    ) -> Result<Response<v1::ActResponse>, Status> {
+        if let Some(Action::StateTotal(stated)) = &request.get_ref().action {
+            let caller = Caller::new(request.extensions());
+            self.permit_total(&caller, stated).await?;
+        }
+        self.backend.call(request).await
     }
 
     async fn list_movements(
@@ -32,11 +44,34 @@ impl JournalService for Services {
         let read = archived::list(&self.backend, &self.searches, wanted, filter).await?;
         let mut response = page_of_movements(read);
         response.omits_undated = request.period.is_some() && self.has_undated().await?;
+        let has_table = |ledger: &Ledger| !ledger.sources().is_empty();
+        response.omits_table_money = self.backend.read(true, has_table).await?.value;
         Ok(Response::new(response))
     }
 }
 
 impl Services {
+    /// Refuses a total above the highest amount that the invoice has shown, unless the caller may
+    /// raise it. An invoice that is unknown, or from no table, has shown none.
+    async fn permit_total(
+        &self,
+        caller: &Caller,
+        stated: &v1::StateTotalAction,
+    ) -> Result<(), Status> {
+        let Err(refusal) = caller.permit(billing_rpc::RAISED_TOTAL) else {
+            return Ok(());
+        };
+        let ids = [InvoiceId::new(&stated.invoice_id).map_err(out_of_bounds)?];
+        let read = archived::invoices(&self.backend, false, &ids).await?;
+        let journal = read.value.first().and_then(|view| view.journal.as_ref());
+        let books = journal.and_then(|journal| journal.books.as_ref());
+        let highest = books.map_or(0, |books| books.highest_total);
+        if stated.total_minor > highest.cast_signed() {
+            return Err(refusal);
+        }
+        Ok(())
+    }
+
     /// Whether any movement has no date. Such records are the oldest, so the archive's index has
     /// them first.
     async fn has_undated(&self) -> Result<bool, Status> {
@@ -64,6 +99,9 @@ fn page_of_movements(read: Read<ScanPage<InvoiceMovements>>) -> v1::ListMovement
         for movement in movements_to_wire(&found) {
             bytes += movement.encoded_len();
             response.movements.push(movement);
+        }
+        if let Some((currency, amount)) = found.other_money {
+            response.add_other_money(&currency.to_string(), amount);
         }
         if bytes >= PAGE_BYTES_MAX {
             more_after = Some(found.invoice);

@@ -261,6 +261,7 @@ impl Ledger {
         let books = invoice.books();
         let journal = invoice.extension.journal.as_ref();
         Some(BooksView {
+            highest_total: self.highest_total(invoice, account),
             total: account.book.stated_total().cloned(),
             reading: books.map(|books| books.reading.clone()),
             needs_total: self.needs_total(invoice, account),

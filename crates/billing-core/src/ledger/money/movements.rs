@@ -5,11 +5,13 @@
 //! - A strike, an undo or another amount counts on the day when it was made. If 30 EUR of
 //!   20 November are undone on 5 December, November keeps them, and December gets -30 EUR.
 //! - Another date is a late fact. It takes the entry out of the old day, and puts it into the new.
+//!
+//! A row's other money has no entries, so it is no movement. Its changes are listed apart.
 
 use super::book::{Book, Line, standing_facts};
 use crate::currency::Currency;
 use crate::entry::EntryKind;
-use crate::ids::Reference;
+use crate::ids::{Reference, WallTime};
 use crate::journal::{EntryDate, Fact, FactKind, Origin};
 use crate::journal_view::Movement;
 
@@ -37,6 +39,49 @@ pub(super) fn movements(journal: &[Fact], currency: Option<Currency>) -> Vec<Mov
         }
     }
     listed
+}
+
+/// A rise or fall of a row's other money.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct OtherMoneyChange {
+    pub at: WallTime,
+    /// In minor units. Positive: the merchant has more.
+    pub amount: i64,
+}
+
+/// Returns the changes that add up to the other money. Each counts when the ledger heard of it.
+///
+/// Other money that becomes an entry is taken back at the time of the last rise. For example, the row
+/// has 30 as `pi_1` on 30 November, and the webhook comes on 1 December. November then has the
+/// movement of 30, and no other money.
+pub(super) fn other_money_changes(
+    journal: &[Fact],
+    currency: Option<Currency>,
+) -> Vec<OtherMoneyChange> {
+    let has_other = |fact: &Fact| matches!(&fact.kind, FactKind::Total(total) if total.other > 0);
+    let Some(first) = journal.iter().position(has_other) else {
+        return Vec::new();
+    };
+    let mut changes: Vec<OtherMoneyChange> = Vec::new();
+    let mut listed = 0;
+    for (position, fact) in journal.iter().enumerate().skip(first) {
+        if !can_move_money(fact) && !matches!(fact.kind, FactKind::Total(_)) {
+            continue;
+        }
+        let facts = standing_facts(journal, |known| known <= position);
+        let other = Book::new(&facts, currency).other_money().cast_signed();
+        let last_rise = changes.iter().rfind(|change| change.amount > 0);
+        let at = match fact.kind {
+            FactKind::Entry(_) => last_rise.map(|rise| rise.at),
+            _ => fact.recorded_at,
+        };
+        if let Some(at) = at.filter(|_| other != listed) {
+            let amount = other - listed;
+            changes.push(OtherMoneyChange { at, amount });
+            listed = other;
+        }
+    }
+    changes
 }
 
 /// What the list says about one entry so far.

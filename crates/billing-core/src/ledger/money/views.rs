@@ -7,13 +7,13 @@ use std::borrow::Cow;
 
 use super::accepted::highest_accepted;
 use super::account::Account;
-use super::book::Line;
-use super::movements::movements;
+use super::book::{Line, standing_facts};
+use super::movements::{OtherMoneyChange, movements, other_money_changes};
 use crate::currency::Currency;
 use crate::debt::StopReason;
 use crate::entry::{EntryKind, EntryView};
 use crate::ids::AmountMinor;
-use crate::journal::{Fact, Origin};
+use crate::journal::{Fact, FactKind, Origin};
 use crate::journal_view::{JournalView, Movement};
 use crate::ledger::Ledger;
 use crate::ledger::record::state::Invoice;
@@ -99,6 +99,12 @@ impl Invoice {
         }
         movements(&self.journal(), self.currency())
     }
+
+    /// Returns the changes of the row's other money, which [`Invoice::movements`] leaves out.
+    pub(crate) fn other_money_changes(&self) -> Vec<OtherMoneyChange> {
+        let journal = self.extension.journal.as_deref().unwrap_or_default();
+        other_money_changes(journal, self.currency())
+    }
 }
 
 impl Line {
@@ -167,6 +173,31 @@ impl Account {
 }
 
 impl Ledger {
+    /// Returns the highest amount that the invoice's row or its journal has shown. The amount owed
+    /// counts only while it is no guess, and a total that was undone does not count.
+    pub(super) fn highest_total(&self, invoice: &Invoice, account: &Account) -> u64 {
+        let journal = invoice.journal();
+        let in_journal = standing_facts(&journal, |_| true)
+            .into_iter()
+            .filter_map(|(_, fact)| match &fact.kind {
+                FactKind::Debt { amount } => Some(amount.get()),
+                FactKind::RowReported(row) | FactKind::RowAssumed(row) => {
+                    row.open.map(AmountMinor::get)
+                }
+                FactKind::RiseAccepted(rise) => Some(rise.open.get()),
+                FactKind::Total(total) => Some(total.total),
+                _ => None,
+            });
+        let in_row = invoice.books().map(|books| {
+            let reading = &books.reading;
+            reading.sums.map_or(reading.open, |sums| sums.total)
+        });
+        let raised = invoice.extension.rise.as_ref().map(|rise| rise.open.get());
+        let owed = Some(account.balance.owed).filter(|_| !self.needs_total(invoice, account));
+        let amounts = in_journal.chain(in_row).chain(raised).chain(owed);
+        amounts.max().unwrap_or(0)
+    }
+
     /// Returns what clients see of the invoice's journal.
     pub(crate) fn journal_view(&self, invoice: &Invoice, account: &Account) -> JournalView {
         let grace_until = invoice.extension.grace_until;

@@ -81,7 +81,8 @@ pub enum SearchKey {
     /// The id of a recorded payment.
     Reference(Reference),
     Group(Currency, Group),
-    /// The month of a movement: that of its typed day, or else of its day in UTC.
+    /// The month of a movement: that of its typed day, or else of its day in UTC. Also a month in
+    /// which a row's other money has changed.
     Month(Month),
     /// A movement has no date.
     Undated,
@@ -176,6 +177,8 @@ pub struct Listing {
     /// None: the invoice was never submitted.
     due_at: Option<WallTime>,
     movements: Vec<DayAmount>,
+    /// The months in which the row's other money has changed.
+    other_money_months: Vec<Month>,
 }
 
 /// The part of a [`Movement`] that the keys and sums need.
@@ -232,6 +235,9 @@ impl Listing {
                 .as_ref()
                 .map(|submission| submission.due_at),
             movements: invoice.movements().iter().map(DayAmount::of).collect(),
+            other_money_months: (invoice.other_money_changes().iter())
+                .map(|change| Day::of(change.at).month())
+                .collect(),
         }
     }
 
@@ -242,7 +248,10 @@ impl Listing {
         let groups = self
             .groups()
             .map(|(currency, group, _)| SearchKey::Group(currency, group));
-        let months = self.movements.iter().map(DayAmount::key);
+        let other_months = self.other_money_months.iter().copied();
+        let months = (self.movements.iter())
+            .map(DayAmount::key)
+            .chain(other_months.map(SearchKey::Month));
         customer.chain(references).chain(groups).chain(months)
     }
 
@@ -283,6 +292,7 @@ impl Listing {
             SearchKey::Group(currency, group) => self
                 .amounts
                 .is_some_and(|(own, amounts)| own == *currency && amounts[*group as usize] > 0),
+            SearchKey::Month(month) if self.other_money_months.contains(month) => true,
             SearchKey::Month(_) | SearchKey::Undated => {
                 self.movements.iter().any(|movement| movement.key() == *key)
             }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};
 
 use super::listing::SearchKey;
+use crate::currency::Currency;
 use crate::day::Day;
 use crate::ids::{CustomerId, InvoiceId, WallTime};
 use crate::journal::EntryDate;
@@ -50,8 +51,11 @@ pub struct InvoiceMovements {
     pub invoice: InvoiceId,
     /// None: the invoice was never submitted.
     pub customer: Option<CustomerId>,
-    /// Never empty.
+    /// Empty only if there is other money.
     pub movements: Vec<Movement>,
+    /// The selected change of the row's other money, in minor units. The movements leave it out.
+    /// Never 0.
+    pub other_money: Option<(Currency, i64)>,
 }
 
 impl MovementFilter {
@@ -80,14 +84,19 @@ impl MovementFilter {
 
     fn select(&self, invoice: &Invoice) -> Option<InvoiceMovements> {
         let mut movements = invoice.movements();
+        let mut changes = invoice.other_money_changes();
         if let Some(period) = &self.period {
             movements.retain(|movement| movement.date.is_some_and(|date| period.contains(date)));
+            changes.retain(|change| period.times.contains(&change.at));
         }
+        let other: i64 = changes.iter().map(|change| change.amount).sum();
+        let other_money = invoice.currency().zip((other != 0).then_some(other));
         let submission = invoice.submission.as_ref();
-        (!movements.is_empty()).then(|| InvoiceMovements {
+        (!movements.is_empty() || other_money.is_some()).then(|| InvoiceMovements {
             invoice: invoice.id.clone(),
             customer: submission.map(|submission| submission.customer.clone()),
             movements,
+            other_money,
         })
     }
 }
