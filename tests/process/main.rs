@@ -55,6 +55,7 @@ mod sample;
 mod secrets;
 mod source;
 mod standby;
+mod stated_totals;
 mod stop_and_start;
 mod tls;
 mod traces;

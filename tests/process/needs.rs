@@ -233,7 +233,7 @@ async fn every_tool_shows_the_same_needs_and_their_steps_lead_to_payment() -> Re
     let both = "invoice list --needs-person --status failed --customer struck -o csv";
     let csv = ctl(&test, both).await?;
     assert_eq!(csv.lines().count(), 2, "{csv}");
-    assert!(csv.ends_with(",NEEDS_PERSON,MONEY_RETURNED\n"), "{csv}");
+    assert!(csv.ends_with(",NEEDS_PERSON,MONEY_RETURNED,,\n"), "{csv}");
     // A plain retry would send the card that the application has named.
     let offered = page(&test, "/invoice?id=called").await?;
     assert!(offered.contains("do=retry-default&") && !offered.contains("do=retry&"));

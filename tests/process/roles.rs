@@ -22,6 +22,7 @@ use v1::balance_service_client::BalanceServiceClient;
 use v1::lease_service_client::LeaseServiceClient;
 
 use crate::common::{self, billingctl, code_block, command, run_in, start_cluster};
+use crate::stated_totals::read_row;
 
 const ROLES: [&str; 6] = ["reader", "worker", "gate", "operator", "node", "clerk"];
 
@@ -226,6 +227,24 @@ async fn a_worker_records_a_transfer_and_only_an_operator_takes_it_back() -> Res
     }
     let operator = bed.client("operator", false)?;
     assert_eq!(operator.act(undo).await?, v1::InvoiceStatus::Pending);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_clerk_states_a_total_and_only_an_operator_raises_it() -> Result<()> {
+    let bed = TestBed::start(1).await?;
+    read_row(&bed.cluster.client, "row", 8_000, 0).await?;
+    for (name, total, code, words) in [
+        ("ben", "70.00", 2, "needs the role operator or clerk"),
+        ("clerk", "70.00", 0, "70.00 EUR are due"),
+        ("clerk", "80.00", 0, "80.00 EUR are due"),
+        ("clerk", "80.01", 2, "a total above 80.00 EUR"),
+        ("operator", "90.00", 0, "90.00 EUR are due"),
+    ] {
+        let line = format!("invoice answer row --total {total} --other-money 0");
+        bed.billingctl(&format!("{line} --token-file {name}"))?
+            .expect(code, &[words])?;
+    }
     Ok(())
 }
 

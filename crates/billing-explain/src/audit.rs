@@ -11,9 +11,12 @@ use crate::text::{customer_name, date, money, time};
 /// Returns the record's detail with amounts, names and dates as people write them. `currency` is
 /// the invoice's. Without it, an amount whose record names no currency is shown in minor units.
 pub fn description(record: &v1::AuditRecord, currency: Option<Currency>) -> String {
-    match event(record) {
-        Some(event) => describe(&event, currency),
-        None => record.detail.clone(),
+    let Ok(decoded) = AuditRecord::from_canonical(&record.canonical, CHAIN_START) else {
+        return record.detail.clone();
+    };
+    match decoded.total_stated() {
+        Some(words) => format!("a person stated the total: {words}"),
+        None => describe(&decoded.what, currency),
     }
 }
 

@@ -120,7 +120,7 @@ impl InvoiceFacts {
                     .credited
                     .cast_signed()
                     .saturating_add(sums.paid.cast_signed());
-                self.amount_minor().saturating_sub(settled).max(0)
+                self.total_minor().saturating_sub(settled).max(0)
             }
             open => open,
         }

@@ -65,7 +65,8 @@ fn words(reason: PersonReason) -> Words {
             sentence: "The charge has failed, and no further one is scheduled.",
             for_clerk: "Ask the customer for another payment method and retry, or for a transfer.",
             for_operator: "ask the customer for another payment method and retry the invoice, or \
-                           ask for a transfer and record it",
+                           ask for a transfer and record it, for a table's invoice only in your \
+                           application",
         },
         PersonReason::NoMethod => Words {
             label: "No payment method",
@@ -276,7 +277,7 @@ impl InvoiceFacts {
     pub fn is_on_schedule(&self) -> bool {
         let awaits_application = self.case() == CollectionCase::AwaitsApplication
             || (self.awaits_call() && self.open_attempt.is_none());
-        self.obstacle().is_none() && !awaits_application
+        self.obstacle().is_none() && !awaits_application && !self.awaits_total()
     }
 
     /// Whether workers try the invoice by themselves once its customer has another payment method.
@@ -349,7 +350,14 @@ pub fn invoice_step(audience: Audience, state: &InvoiceFacts) -> Option<String> 
         Audience::Clerk => clerk_step(state, reason).map(str::to_owned),
         Audience::Operator => operator_step(state, reason),
     });
-    let step = own.unwrap_or_else(|| reason_step(audience, reason).to_owned());
+    let mut step = own.unwrap_or_else(|| reason_step(audience, reason).to_owned());
+    // A retry would only wait for the total.
+    if state.awaits_total() && !concerns_payment(reason) {
+        step = match audience {
+            Audience::Clerk => format!("First answer the question about its total. {step}"),
+            Audience::Operator => format!("{}; after that, {step}", advice_for(state)),
+        };
+    }
     let is_in_doubt = state.open_attempt.is_some()
         && !concerns_payment(reason)
         && reason != PersonReason::Stalled;
@@ -415,7 +423,12 @@ fn clerk_step(state: &InvoiceFacts, reason: PersonReason) -> Option<&'static str
 fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
     let id = quoted(state.invoice_id());
     let retry = format!("billingctl invoice retry {id}");
-    let record = format!("billingctl invoice paid {id} --reference TEXT --amount AMOUNT");
+    // A transfer that stands in both books can count twice.
+    let record = if state.source.is_some() {
+        "book that only in your application, where a worker reads it".to_owned()
+    } else {
+        format!("billingctl invoice paid {id} --reference TEXT --amount AMOUNT")
+    };
     // A row that stays open would contradict a cancellation.
     let give_up = if state.source.is_some() && !state.row_closed {
         "close its row".to_owned()
@@ -462,6 +475,10 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
             (_, Some(Remedy::PayNow)) => format!(
                 "a retry of this card fails again, so ask the customer to pay on your site or by \
                  transfer; once a transfer has arrived: {record}"
+            ),
+            (_, Some(Remedy::OtherMethod)) if state.source.is_some() => format!(
+                "ask the customer for another payment method; {new_method}; if they pay another \
+                 way: {record}"
             ),
             (_, Some(Remedy::OtherMethod)) => {
                 format!("ask the customer for another payment method; {new_method}")

@@ -180,11 +180,14 @@ pub fn minor_units(text: &str, currency: &str) -> Result<i64, Mistake> {
     Ok(i64::try_from(minor).unwrap_or(i64::MAX))
 }
 
-/// As [`minor_units`], for the part of a payment that is for another invoice. It may be zero.
-pub fn share_minor(text: &str, currency: &str) -> Result<i64, Mistake> {
-    match text {
-        "0" | "0.00" | "0,00" => Ok(0),
-        text => minor_units(text, currency),
+/// As [`minor_units`], for an amount that may be zero, such as a share or a row's other money.
+pub fn minor_or_zero(text: &str, currency: &str) -> Result<i64, Mistake> {
+    let number = text.strip_suffix(currency).unwrap_or(text).trim();
+    let (whole, decimals) = number.split_once(['.', ',']).unwrap_or((number, ""));
+    if whole == "0" && decimals.bytes().all(|digit| digit == b'0') {
+        Ok(0)
+    } else {
+        minor_units(text, currency)
     }
 }
 

@@ -2,7 +2,7 @@
 //! `billingctl invoice get`, and the details in the web UI. A new field is shown by this file
 //! alone.
 
-use billing_core::{Balance, WallTime};
+use billing_core::{Balance, BooksView, RowReading, RowTotal, WallTime};
 use billing_proto::{
     convert::timestamp,
     v1::{self, GetInvoiceResponse, InvoiceStatus},
@@ -13,6 +13,7 @@ use prost_types::Timestamp;
 use crate::{
     attempt::{account, attempt_lines, lease_lines, mode},
     balance::{csv_remarks, entry_amount, entry_date, entry_remarks, kind_name},
+    books::origin,
     collection::{case_name, reason_label},
     decline::last_decline,
     facts::{ActionFacts, EntryFacts, InvoiceFacts},
@@ -21,6 +22,7 @@ use crate::{
     json::{self, Json, enum_name, object, status, time},
     prose::has_only_decline,
     prose::with_customer_names,
+    question::question,
     schedule::{next_attempt, next_attempt_in_ms},
     text::{customer_name, decimal, local},
 };
@@ -107,13 +109,43 @@ impl From<v1::RuleChange> for Json {
     }
 }
 
+impl From<&RowTotal> for Json {
+    fn from(total: &RowTotal) -> Json {
+        object! {
+            total_minor: total.total, other_money_minor: total.other, void: total.is_void,
+            by_person: total.is_by_person,
+        }
+    }
+}
+
+impl From<&RowReading> for Json {
+    fn from(reading: &RowReading) -> Json {
+        let sums = reading.sums;
+        object! {
+            open_minor: reading.open, total_minor: sums.map(|sums| sums.total),
+            paid_minor: sums.map(|sums| sums.paid), other_money_minor: sums.map(|sums| sums.other),
+            void: reading.is_void,
+        }
+    }
+}
+
+impl From<&BooksView> for Json {
+    fn from(books: &BooksView) -> Json {
+        object! {
+            total: books.total.as_ref(), reading: books.reading.as_ref(),
+            needs_total: books.needs_total, differs: books.differs,
+            overrides_row: books.overrides_row, highest_total_minor: books.highest_total,
+        }
+    }
+}
+
 /// The field `journal` of an invoice. None: the cluster keeps no journals.
 pub fn journal_json(state: &InvoiceFacts) -> Option<Json> {
     let journal = state.message().journal.clone()?;
     let undoable: Vec<_> = state.undoable().iter().collect();
     Some(object! {
         version: journal.version, undoable, open_disputes: journal.open_disputes,
-        grace_ms: journal.grace_ms, rule_change: journal.rule_change,
+        grace_ms: journal.grace_ms, rule_change: journal.rule_change, books: state.books(),
     })
 }
 
@@ -182,6 +214,16 @@ fn collection_cells(state: &InvoiceFacts) -> [(&'static str, String); 2] {
     .map(|(name, cell)| (name, cell.unwrap_or_default()))
 }
 
+/// The CSV columns of a row's total, with their names. Both are empty without one.
+fn total_cells(state: &InvoiceFacts) -> [(&'static str, String); 2] {
+    let total = state.row_total();
+    [
+        ("row_total_minor", total.map(|total| total.total)),
+        ("other_money_minor", total.map(|total| total.other)),
+    ]
+    .map(|(name, minor)| (name, minor.map(|sum| sum.to_string()).unwrap_or_default()))
+}
+
 impl From<InvoiceFacts> for Json {
     fn from(state: InvoiceFacts) -> Json {
         let balance = balance_json(&state, state.payment_date());
@@ -228,6 +270,9 @@ fn owner_line(state: &InvoiceFacts) -> String {
 
 /// A sum of a balance: its name for programs, its label for people, and its value.
 type Sum = (&'static str, &'static str, fn(&Balance) -> u64);
+
+/// The label of the part of `paid` for which the ledger has no entry.
+const OTHER_MONEY: &str = "other money";
 
 const SUMS: [Sum; 7] = [
     ("owed_minor", "owed", |balance| balance.owed),
@@ -294,6 +339,8 @@ impl InvoiceRow {
         "payment_day",
         "case",
         "person_reason",
+        "row_total_minor",
+        "other_money_minor",
     ];
 
     /// The columns of [`InvoiceRow::sheet`].
@@ -348,6 +395,7 @@ impl InvoiceRow {
         cells.push(customer_name(state.customer_id()));
         cells.push(payment_day(state));
         cells.extend(collection_cells(state).map(|(_, cell)| cell));
+        cells.extend(total_cells(state).map(|(_, cell)| cell));
         cells
     }
 
@@ -368,7 +416,7 @@ impl InvoiceRow {
             customer_name(state.customer_id()),
             status(state.invoice_message().status),
             state.currency_code().to_owned(),
-            major(state.amount_minor()),
+            major(state.total_minor()),
             major(state.sums().paid.cast_signed()),
             major(state.sums().refunded.cast_signed()),
             major(state.open_minor()),
@@ -471,6 +519,7 @@ pub fn lines(
             let line = entry_line(entry, entry_date(entry, zone), entry_remarks(entry));
             (kind_name(entry.kind), line)
         }));
+        lines.extend(total_lines(state));
         lines.extend(journal_lines(state, now_ms, zone));
     }
     let attempts = match reader {
@@ -508,6 +557,7 @@ pub fn lines(
         lines.push(("customer name", customer_name(state.customer_id())));
         lines.push(("payment day", payment_day(state)));
         lines.extend(collection_cells(state));
+        lines.extend(total_cells(state));
     }
     lines
 }
@@ -516,6 +566,24 @@ pub fn lines(
 fn payment_day(state: &InvoiceFacts) -> String {
     let day = state.payment_day();
     day.map(|day| day.to_string()).unwrap_or_default()
+}
+
+/// The other money, where a row's total comes from, and the question for it.
+fn total_lines(state: &InvoiceFacts) -> Vec<(&'static str, String)> {
+    let mut lines = Vec::new();
+    if let Some(total) = state.row_total() {
+        if total.other > 0 {
+            let other = state.sum_text(total.other);
+            lines.push((OTHER_MONEY, format!("{other}, a part of what is paid")));
+        }
+        let void = if total.is_void { ", void" } else { "" };
+        let line = format!("{}, {}{void}", state.total_text(), origin(total));
+        lines.push(("total", line));
+    }
+    if state.awaits_total() {
+        lines.push(("question", question(state)));
+    }
+    lines
 }
 
 /// The open disputes, why money is to be refunded, the wait after an undo, and the actions that can
@@ -559,13 +627,15 @@ pub fn customer_lines(state: &InvoiceFacts, reader: Reader) -> Vec<(&'static str
 /// Returns the amount and the sums of the balance as labelled texts. Leaves out the sums that are
 /// zero, and the sums that the others imply.
 pub fn sums(state: &InvoiceFacts) -> Vec<(&'static str, String)> {
-    let amount = state.amount_minor();
+    let amount = state.total_minor();
     let is_untouched = state.entries.is_empty();
     let says_more = |&(label, minor): &(&str, i64)| match label {
         "owed" => {
             minor != amount - state.sums().credited.cast_signed() && minor != state.open_minor()
         }
         "open" => minor != amount || !is_untouched,
+        // Readers show it with the entries.
+        OTHER_MONEY => false,
         _ => true,
     };
     [("amount", amount)]
@@ -577,11 +647,13 @@ pub fn sums(state: &InvoiceFacts) -> Vec<(&'static str, String)> {
 }
 
 /// Each sum of the balance with its label, in minor units. The order is always the same.
+/// The other money is a part of `paid`.
 pub fn all_sums(state: &InvoiceFacts) -> Vec<(&'static str, i64)> {
     let balance = state.sums();
     let sums = SUMS.map(|(_, label, sum)| (label, sum(&balance).cast_signed()));
     let gap = ("gap", balance.gap.cast_signed());
-    sums.into_iter().chain([gap]).collect()
+    let other = (OTHER_MONEY, state.other_money().cast_signed());
+    sums.into_iter().chain([gap, other]).collect()
 }
 
 /// The CSV columns of a balance, with their names: the sums in minor units, the payment date, and

@@ -6,6 +6,7 @@ use billing_proto::v1::{ActionKind, EntryKind, UndoWarning};
 use jiff::tz::TimeZone;
 
 use crate::balance::kind_name;
+use crate::books::origin;
 use crate::cause::Cause;
 use crate::facts::{ActionFacts, DisputeFacts, InvoiceFacts, RuleChangeFacts};
 use crate::text::{local, money, span};
@@ -42,6 +43,9 @@ pub fn action_name(state: &InvoiceFacts, action: &ActionFacts) -> String {
         ActionKind::Cancellation => "the cancellation".to_owned(),
         ActionKind::Correction => format!("the correction of {named}, now {sum}"),
         ActionKind::Answer if entry.is_some() => format!("the answer about {named}"),
+        ActionKind::Answer if is_stated_total(state, action) => {
+            format!("the statement of {sum} as the total")
+        }
         ActionKind::Answer => "the acceptance of the new sums".to_owned(),
         ActionKind::StillOwed => format!("the answer that {sum} is still owed"),
         ActionKind::Rise => format!("the acceptance of the higher amount{of_sum}"),
@@ -51,6 +55,12 @@ pub fn action_name(state: &InvoiceFacts, action: &ActionFacts) -> String {
         },
         _ => "an action that this version does not know".to_owned(),
     }
+}
+
+/// Whether an answer without an entry is a person's total. Only the newest total can be undone.
+fn is_stated_total(state: &InvoiceFacts, answer: &ActionFacts) -> bool {
+    let total = state.row_total();
+    total.is_some_and(|total| total.is_by_person && total.total == answer.amount)
 }
 
 /// Says why the undo of this action must be confirmed. `None`: it need not be.
@@ -121,8 +131,10 @@ pub fn refund_reason(state: &InvoiceFacts) -> Option<String> {
     }
     let sum = |minor: u64| money(minor.into(), state.currency_code());
     let mut paid = match state.receipts().count() {
-        0 | 1 => format!("{} were paid", sum(sums.paid)),
-        count => format!("{count} payments have brought {}", sum(sums.paid)),
+        count @ 2.. if state.other_money() == 0 => {
+            format!("{count} payments have brought {}", sum(sums.paid))
+        }
+        _ => format!("{} were paid", sum(sums.paid)),
     };
     if sums.refunded > 0 {
         paid += &format!(", of which {} were refunded", sum(sums.refunded));
@@ -136,10 +148,14 @@ pub fn refund_reason(state: &InvoiceFacts) -> Option<String> {
             .undoable()
             .iter()
             .any(|action| action.kind == ActionKind::Cancellation);
-    let cause = if state.row_closed {
+    // A row with a total is also closed once it is paid, which lowers no debt.
+    let is_closed = (state.row_total()).map_or(state.row_closed, |total| total.is_void);
+    let cause = if is_closed {
         ", because your database has closed the invoice".to_owned()
     } else if is_cancelled {
         ", because the invoice was cancelled".to_owned()
+    } else if let Some(total) = state.row_total() {
+        format!(" by the total that was {}", origin(total))
     } else if sums.credited > 0 {
         format!(" after credit notes of {}", sum(sums.credited))
     } else if state.revision > 1 {

@@ -6,6 +6,7 @@ pub mod attempt;
 pub mod audience;
 pub mod audit;
 pub mod balance;
+pub mod books;
 pub mod cause;
 pub mod choices;
 pub mod collection;

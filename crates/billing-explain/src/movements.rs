@@ -275,3 +275,52 @@ impl Totals {
         self.0.into_values().collect()
     }
 }
+
+/// The money of a period that only the user's database has. It is in no movement.
+#[derive(Clone, Debug, Default)]
+pub struct LeftOut {
+    /// Workers charge the rows of a table.
+    pub has_table: bool,
+    /// The other money in minor units, by currency.
+    sums: BTreeMap<String, i128>,
+}
+
+impl LeftOut {
+    /// Adds what one page of the list leaves out.
+    pub fn add(&mut self, page: &v1::ListMovementsResponse) {
+        self.has_table |= page.omits_table_money || !page.other_money.is_empty();
+        for other in &page.other_money {
+            *self.sums.entry(other.currency.clone()).or_default() += i128::from(other.amount_minor);
+        }
+    }
+
+    fn sums(&self) -> impl Iterator<Item = (&str, i128)> {
+        let sums = self.sums.iter().filter(|(_, minor)| **minor != 0);
+        sums.map(|(currency, minor)| (currency.as_str(), *minor))
+    }
+
+    /// Says what is left out, in lower case and without a full stop. None: there is no table.
+    pub fn note(&self) -> Option<String> {
+        let note =
+            "money that only your database has, such as transfers booked there, is not listed";
+        let sums: Vec<_> = self
+            .sums()
+            .map(|(currency, minor)| signed_money(minor, currency))
+            .collect();
+        self.has_table.then(|| match sums.as_slice() {
+            [] => note.to_owned(),
+            sums => format!(
+                "{note}; billingd has heard of {} of such other money in this period",
+                sums.join(" and ")
+            ),
+        })
+    }
+
+    /// Returns one object for each currency with other money.
+    pub fn json(&self) -> Vec<Json> {
+        let sum = |(currency, minor): (&str, i128)| {
+            object! { currency, amount_minor: i64::try_from(minor).ok() }
+        };
+        self.sums().map(sum).collect()
+    }
+}

@@ -5,12 +5,13 @@ use billing_proto::note::review_reason;
 use billing_proto::v1::EntryKind;
 
 use crate::audience::Audience;
+use crate::books::both_books;
 use crate::cause::Cause;
 use crate::facts::{InvoiceFacts, StepFacts};
 use crate::journal::rule_change_clause;
 use crate::text::{customer_name, in_quotes};
 
-/// Says why an invoice is in REVIEW, beginning in lower case and with a full stop.
+/// Says why an invoice is in REVIEW or needs its total, beginning in lower case and with a full stop.
 pub fn question(state: &InvoiceFacts) -> String {
     let Some((cause, step)) = state.question() else {
         return format!("{}.", review_clause(state));
@@ -56,6 +57,9 @@ pub fn question(state: &InvoiceFacts) -> String {
                 .to_owned()
         }
         Cause::BooksDiffer => "your database asks for another amount than is due here".to_owned(),
+        Cause::MayCountTwice if state.payments.is_empty() => {
+            "your database counts more as paid than is owed".to_owned()
+        }
         Cause::MayCountTwice => "it is not known whether its money really came twice".to_owned(),
         Cause::TotalUnread => {
             "it may be overpaid, and billingd has yet to read its total again".to_owned()
@@ -149,7 +153,7 @@ pub(crate) fn background(audience: Audience, state: &InvoiceFacts) -> Option<Str
             format!("{entry} took more than the debt, so a restore may have lost a correction")
         }
         Cause::RepeatsDiffer => repeats_clause(&step),
-        Cause::TotalNeeded | Cause::BooksDiffer | Cause::MayCountTwice => both_books(state),
+        Cause::TotalNeeded | Cause::BooksDiffer | Cause::MayCountTwice => both_books(state)?,
         Cause::Unanswered
         | Cause::TotalUnread
         | Cause::NothingLeft
@@ -174,38 +178,6 @@ pub(crate) fn background(audience: Audience, state: &InvoiceFacts) -> Option<Str
         | Cause::MayBeCopy
         | Cause::Unknown => return None,
     })
-}
-
-/// Says what the row shows, and beside it what the ledger has.
-fn both_books(state: &InvoiceFacts) -> String {
-    let sum = |minor: u64| state.amount_text(minor.cast_signed());
-    let reading = state.books().and_then(|books| books.reading.as_ref());
-    let open = match reading {
-        Some(reading) => reading.open,
-        None if state.row_closed => 0,
-        None => state.row_open,
-    };
-    let row = match reading.and_then(|reading| reading.sums) {
-        Some(sums) => format!(
-            "{} in all, {} paid and {} open",
-            sum(sums.total),
-            sum(sums.paid),
-            sum(open)
-        ),
-        None => format!("{} open", sum(open)),
-    };
-    let sums = state.sums();
-    let recorded = sum(sums.paid.saturating_sub(state.other_money()));
-    let ledger = match state.row_total() {
-        Some(total) => format!(
-            "{} in all, {recorded} of recorded payments, {} of other money and {} due",
-            sum(total.total),
-            sum(total.other),
-            sum(sums.due)
-        ),
-        None => format!("{recorded} of recorded payments"),
-    };
-    format!("your database has {row}; billingd has {ledger}")
 }
 
 fn repeats_clause(step: &StepFacts) -> String {

@@ -58,6 +58,8 @@ pub enum Slip {
     MayBeShare { payment: String, invoice: String },
     /// An entry of the same kind has the same amount, or a similar reference.
     Resembles { reference: String, amount: String },
+    /// The other money of the invoice's row is enough to be this very transfer.
+    MayBeOtherMoney { amount: String },
 }
 
 impl fmt::Display for Slip {
@@ -90,6 +92,10 @@ impl fmt::Display for Slip {
             Self::Resembles { reference, amount } => {
                 write!(f, "\"{reference}\" is recorded already, with {amount}")
             }
+            Self::MayBeOtherMoney { amount } => write!(
+                f,
+                "{amount} of other money count already, and may include this transfer"
+            ),
         }
     }
 }
@@ -140,6 +146,10 @@ pub fn slips(state: &InvoiceFacts, new: NewMoney<'_>) -> Vec<Slip> {
         0 => state.uncancelled_minor().unsigned_abs(),
         typed => typed,
     };
+    if new.kind == EntryKind::Transfer && (1..=state.other_money()).contains(&amount) {
+        let amount = state.sum_text(state.other_money());
+        found.push(Slip::MayBeOtherMoney { amount });
+    }
     let is_alike = |known: &&EntryFacts| {
         let is_same_kind = known.kind == new.kind || (known.is_receipt() && is_receipt);
         // Two clerks name one transfer differently, but not its amount.

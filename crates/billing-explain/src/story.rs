@@ -10,6 +10,7 @@ use jiff::tz::TimeZone;
 
 use crate::advice::advice_for;
 use crate::audience::Audience;
+use crate::books;
 use crate::cause::Cause;
 use crate::collection::{case_sentence, invoice_step};
 use crate::decline::{self, Remedy, last_decline};
@@ -106,7 +107,8 @@ fn undone(action: ActionKind, entry: Option<&Reference>) -> String {
     let what = match (action, entry) {
         (ActionKind::Cancellation, _) => "the cancellation".to_owned(),
         (ActionKind::Keep, None) => "the decision to keep what was paid".to_owned(),
-        (ActionKind::Answer, None) => "the acceptance of the new sums".to_owned(),
+        // The record does not say whether it was a total, or the sums of an upgrade.
+        (ActionKind::Answer, None) => "the answer about the invoice's sums".to_owned(),
         (_, None) | (ActionKind::Rise | ActionKind::VoidRow | ActionKind::StillOwed, _) => {
             format!("the {}", action.word())
         }
@@ -448,13 +450,14 @@ pub fn summary(state: &InvoiceFacts) -> Vec<String> {
             "Invoice {} asks customer {} for {}, due {}.",
             state.invoice_id(),
             customer_name(customer),
-            state.amount_text(state.amount_minor()),
+            state.total_text(),
             sent.map(due).unwrap_or_default()
         ),
     }];
     sentences.push(status_sentence(Audience::Operator, state));
     sentences.extend(refund_reason(state));
     sentences.extend(balance_sentences(state));
+    sentences.extend(books::sentences(state));
     let disputes = state.open_disputes().iter();
     sentences.extend(disputes.map(|dispute| dispute_sentence(state, dispute)));
     if state.receipts().any(|entry| entry.test) {
@@ -467,6 +470,15 @@ pub fn summary(state: &InvoiceFacts) -> Vec<String> {
 
 /// Says in a sentence or two where the invoice stands, and why.
 pub fn status_sentence(audience: Audience, state: &InvoiceFacts) -> String {
+    let standing = standing(audience, state);
+    if state.awaits_total() && state.api_status() != InvoiceStatus::Review {
+        format!("{standing} It needs a decision: {}", question(state))
+    } else {
+        standing
+    }
+}
+
+fn standing(audience: Audience, state: &InvoiceFacts) -> String {
     match state.api_status() {
         InvoiceStatus::Pending | InvoiceStatus::Processing | InvoiceStatus::Failed => {
             let unpaid = match state.sums().paid {
@@ -493,6 +505,7 @@ pub fn status_sentence(audience: Audience, state: &InvoiceFacts) -> String {
         }
         InvoiceStatus::Waiting => waits_for(state).into(),
         InvoiceStatus::Paid => match state.payment_ids().as_slice() {
+            [] if state.other_money() > 0 => "It is paid, without a payment in billingd.".into(),
             [] => "It is paid.".into(),
             [only] => citing("It is paid. The payment's reference is", Some(*only)),
             all => format!("It is paid. The payments are {}.", all.join(", ")),
@@ -522,7 +535,7 @@ fn balance_sentences(state: &InvoiceFacts) -> Vec<String> {
         return Vec::new();
     };
     let unless_all = |minor: u64| {
-        if minor.cast_signed() == state.amount_minor() {
+        if minor.cast_signed() == state.total_minor() {
             0
         } else {
             minor
@@ -590,9 +603,23 @@ pub fn next_step(audience: Audience, state: &InvoiceFacts, now_ms: u64, zone: &T
         decline_hint(state).map(str::to_owned),
         outlook(audience, state, now_ms, zone),
         need(audience, state, now_ms, zone),
+        transfer_hint(audience, state).map(str::to_owned),
     ];
     let sentences: Vec<_> = sentences.into_iter().flatten().collect();
     sentences.join(" ")
+}
+
+/// Says where a transfer for an unpaid row belongs. If it is typed into billingd as well, it can
+/// count twice. An operator's step has that in place of its command.
+fn transfer_hint(audience: Audience, state: &InvoiceFacts) -> Option<&'static str> {
+    let is_idle = matches!(
+        state.api_status(),
+        InvoiceStatus::Pending | InvoiceStatus::Failed
+    );
+    let has_step = audience == Audience::Operator && state.person_reason().is_some();
+    (is_idle && state.source.is_some() && state.named_step.is_none() && !has_step).then_some(
+        "If a transfer comes, book it only in your application, where billingd reads it.",
+    )
 }
 
 /// Says what the customer can do after the newest decline. An invoice that needs a person has that
@@ -641,6 +668,11 @@ fn outlook(
         }
         _ if state.obstacle().is_some() || state.is_withdrawn() => return None,
         InvoiceStatus::Review => return None,
+        InvoiceStatus::Pending | InvoiceStatus::Failed | InvoiceStatus::Cancelled
+            if state.awaits_total() =>
+        {
+            "No charge follows while this question is open.".into()
+        }
         InvoiceStatus::Waiting | InvoiceStatus::Paid if state.named_step.is_some() => return None,
         InvoiceStatus::Pending | InvoiceStatus::Failed if state.person_reason().is_none() => {
             case_sentence(audience, state, now_ms, zone)?
@@ -678,7 +710,8 @@ fn outlook(
 fn need(audience: Audience, state: &InvoiceFacts, now_ms: u64, zone: &TimeZone) -> Option<String> {
     let Some(step) = invoice_step(audience, state) else {
         // A PAID invoice from before the upgrade can have a gap, and has no case.
-        let has_step = state.named_step.is_some() && state.api_status() != InvoiceStatus::Cancelled;
+        let has_step = state.awaits_total()
+            || (state.named_step.is_some() && state.api_status() != InvoiceStatus::Cancelled);
         return has_step.then(|| format!("For the operator: {}", advice_for(state)));
     };
     let step = match audience {

@@ -49,6 +49,8 @@ pub enum Action {
     AcceptRepeats,
     /// Accepts the higher amount of the invoice's row.
     AcceptRise,
+    /// States the total and the other money of an invoice from a table.
+    StateTotal,
     /// Says that the amount in question after a restore is still owed.
     ConfirmDue,
     /// Moves the money of a void row to its copy. This and the next two fit both invoices.
@@ -67,7 +69,7 @@ pub enum Action {
 }
 
 impl Action {
-    pub const ALL: [Action; 32] = [
+    pub const ALL: [Action; 33] = [
         Action::Pause,
         Action::Resume,
         Action::Allow,
@@ -91,6 +93,7 @@ impl Action {
         Action::AcceptNewRules,
         Action::AcceptRepeats,
         Action::AcceptRise,
+        Action::StateTotal,
         Action::ConfirmDue,
         Action::MoveToCopy,
         Action::RefundVoidRow,
@@ -124,6 +127,7 @@ impl Action {
             Action::AcceptNewRules => "accept-sums",
             Action::AcceptRepeats => "accept-repeats",
             Action::AcceptRise => "accept-rise",
+            Action::StateTotal => "total",
             Action::ConfirmDue => "still-owed",
             Action::MoveToCopy => "move-money",
             Action::RefundVoidRow => "refund-void",
@@ -142,7 +146,7 @@ impl Action {
     }
 
     /// Whether the viewer's roles allow its call. `Counted` and `StateDebt` send an amount that is
-    /// owed, which a clerk may not do.
+    /// owed, which a clerk may not do. [`crate::preview`] checks the amount of `StateTotal`.
     pub fn is_allowed(self, visit: &Visit<'_>) -> bool {
         use Action::{Counted, ForceRelease, StateDebt};
         if self.has_invoice() && !matches!(self, Counted | ForceRelease | StateDebt) {
@@ -164,10 +168,13 @@ impl Action {
             )
     }
 
-    /// Whether it answers a question about a row that has risen or is void.
+    /// Whether it answers a question about a row that has risen, is void, or needs its total.
     fn is_about_row(self) -> bool {
-        use Action::{AcceptRise, KeepVoidRow, MoveToCopy, RefundVoidRow};
-        matches!(self, AcceptRise | MoveToCopy | RefundVoidRow | KeepVoidRow)
+        use Action::{AcceptRise, KeepVoidRow, MoveToCopy, RefundVoidRow, StateTotal};
+        matches!(
+            self,
+            AcceptRise | StateTotal | MoveToCopy | RefundVoidRow | KeepVoidRow
+        )
     }
 
     /// Whether it records an entry that only the operator knows of.
@@ -188,10 +195,10 @@ impl Action {
 
     /// Whether its form asks for one amount. A split has one for each invoice.
     pub fn has_amount(self) -> bool {
-        use Action::{Charged, Correct, Credit, Refund, StateDebt, Transfer};
+        use Action::{Charged, Correct, Credit, Refund, StateDebt, StateTotal, Transfer};
         matches!(
             self,
-            Charged | StateDebt | Transfer | Credit | Refund | Correct
+            Charged | StateDebt | StateTotal | Transfer | Credit | Refund | Correct
         )
     }
 
@@ -239,8 +246,7 @@ impl Action {
         let cause = state.cause();
         let asks_about_row = state.rise().is_some() || state.void_row_and_copy().is_some();
         let asks_about_debt = asks_about_row || cause == Some(Cause::LostChange);
-        let asks_about_money =
-            !state.payments.is_empty() || step.entry.is_some() || asks_about_debt;
+        let asks_about_money = state.has_money() || step.entry.is_some() || asks_about_debt;
         // A requeue, a cancellation or "paid" would end such a review without an answer.
         let owed = is_open && !(status == Review && asks_about_money);
         let may_retry =
@@ -285,6 +291,7 @@ impl Action {
             | Action::KeepVoidRow => is_next,
             // A cluster without journals takes no answer.
             Action::ConfirmDue => is_next && has_journal,
+            Action::StateTotal => state.books().is_some(),
             Action::MarkPaid => owed,
             Action::Transfer => state.is_submitted() || state.awaits_debt(),
             // A table lowers the amount of its row instead.
@@ -341,6 +348,8 @@ pub fn next_actions(state: &InvoiceFacts) -> Vec<Action> {
     if choices.is_empty() {
         return match decline::remedy(state) {
             Some(Remedy::Retry) => vec![Action::Retry, Action::RetryWithDefault],
+            // A table's transfers are booked in the application.
+            _ if state.source.is_some() => Vec::new(),
             Some(Remedy::OtherMethod | Remedy::PayNow) => vec![Action::Transfer],
             None if state.open_minor() == 0 || state.open_attempt.is_some() => Vec::new(),
             None => vec![Action::Transfer],
@@ -383,7 +392,7 @@ fn forms_of(action: &choices::Action) -> &'static [Action] {
         Chosen::ExplainRefund { .. } => &[Action::ExplainRefund],
         Chosen::ConfirmDue { .. } => &[Action::ConfirmDue],
         Chosen::AcceptRise { .. } => &[Action::AcceptRise],
-        Chosen::StateTotal { .. } | Chosen::RefundOtherMoney { .. } => &[],
+        Chosen::StateTotal { .. } | Chosen::RefundOtherMoney { .. } => &[Action::StateTotal],
         Chosen::AcceptNewSums { .. } => &[Action::AcceptNewRules],
         Chosen::AcceptRepeats { .. } => &[Action::AcceptRepeats],
         Chosen::CountPayment { .. } => &[Action::Counted],

@@ -32,6 +32,8 @@ pub struct Form {
     /// The id of a new entry.
     pub reference: String,
     pub amount: String,
+    /// Beside a row's total, which is in `amount`.
+    pub other_money: String,
     pub date: String,
     pub customer: String,
     /// The id of the invoice that gets a part of a payment, if the ledger suggests none.
@@ -87,6 +89,7 @@ impl Form {
             undone: query.get("action").to_owned(),
             reference: typed("reference"),
             amount: typed("amount"),
+            other_money: typed("other_money"),
             date: typed("date"),
             customer: typed("customer"),
             other_invoice,

@@ -101,6 +101,8 @@ fn recommended(choices: &[Choice], answers: &[Action]) -> Option<Action> {
         }
     );
     match answers {
+        // The refund is booked in the application, and the form is only for a table that takes none.
+        _ if matches!(choices[0].action, choices::Action::RefundOtherMoney { .. }) => None,
         [only] if choices.len() == 1 => Some(*only),
         [Action::Refund, ..] if is_exact_refund => Some(Action::Refund),
         _ => None,
@@ -143,6 +145,7 @@ fn is_futile(action: Action, state: &InvoiceFacts) -> bool {
     match action {
         // The bank asks for 3-D Secure again, and only the customer can complete it.
         Action::Retry if decline::remedy(state) == Some(Remedy::PayNow) => true,
+        _ if action.is_retry() && state.awaits_total() => true,
         // A retry lets the application's next `Begin` charge.
         _ if action.is_retry() && state.has_own_charges() => {
             attempt.is_some() || meets_obstacle(action, state)

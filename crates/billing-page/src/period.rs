@@ -1,7 +1,7 @@
 //! The period that the query of a URL selects, for the list of movements and for its download.
 
 use billing_core::limits::PAGE_MAX;
-use billing_explain::movements::{Days, MovementRow, Total, Totals};
+use billing_explain::movements::{Days, LeftOut, MovementRow, Total, Totals};
 use billing_explain::text::{TimeArg, year_month};
 use billing_proto::v1;
 use jiff::tz::TimeZone;
@@ -64,12 +64,7 @@ impl Period {
         page_token: &str,
         stale_ok: bool,
     ) -> Result<Page, Status> {
-        let mut request = v1::ListMovementsRequest::default();
-        request.period = self.days.period();
-        request.page_size = invoices;
-        page_token.clone_into(&mut request.page_token);
-        request.stale_ok = stale_ok;
-        let page = api.journals().list_movements(request).await?.into_inner();
+        let page = self.ask(api, invoices, page_token, stale_ok).await?;
         let row = |movement| MovementRow::new(movement, &self.zone);
         Ok(Page {
             rows: page.movements.into_iter().map(row).collect(),
@@ -78,18 +73,36 @@ impl Period {
         })
     }
 
-    /// Adds up all movements of the period, from the node's own copy.
-    pub async fn totals(&self, api: &Api) -> Result<Vec<Total>, Status> {
+    async fn ask(
+        &self,
+        api: &Api,
+        invoices: u32,
+        page_token: &str,
+        stale_ok: bool,
+    ) -> Result<v1::ListMovementsResponse, Status> {
+        let mut request = v1::ListMovementsRequest::default();
+        request.period = self.days.period();
+        request.page_size = invoices;
+        page_token.clone_into(&mut request.page_token);
+        request.stale_ok = stale_ok;
+        Ok(api.journals().list_movements(request).await?.into_inner())
+    }
+
+    /// Adds up all movements of the period, and the money that they leave out. Reads the node's own
+    /// copy.
+    pub async fn totals(&self, api: &Api) -> Result<(Vec<Total>, LeftOut), Status> {
         let mut totals = Totals::default();
+        let mut left_out = LeftOut::default();
         let mut token = String::new();
         loop {
-            let page = self.read(api, PAGE_MAX as u32, &token, true).await?;
-            for row in &page.rows {
-                totals.add(&row.movement);
+            let page = self.ask(api, PAGE_MAX as u32, &token, true).await?;
+            left_out.add(&page);
+            for movement in &page.movements {
+                totals.add(movement);
             }
-            token = page.next_token;
+            token = page.next_page_token;
             if token.is_empty() {
-                return Ok(totals.into_vec());
+                return Ok((totals.into_vec(), left_out));
             }
         }
     }

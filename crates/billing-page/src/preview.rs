@@ -3,12 +3,13 @@
 
 use billing_core::{Reference, Rejection};
 use billing_explain::balance::entry_amount;
+use billing_explain::books::needs_operator;
 use billing_explain::facts::{EntryFacts, InvoiceFacts};
 use billing_explain::fields::all_sums;
 use billing_proto::Failure;
 use billing_proto::v1::preview_change_request::Change;
 
-use crate::actions::invoice_version;
+use crate::actions::{Action, invoice_version};
 use crate::error::ActionError;
 use crate::request::Request;
 use crate::visit::{Fields, Visit, version_of};
@@ -27,6 +28,13 @@ pub type Preview = Vec<(InvoiceFacts, InvoiceFacts)>;
 /// them, and not the payment's own invoice.
 pub async fn preview(visit: &Visit<'_>, request: &Request<'_>) -> Result<Preview, ActionError> {
     let changes = request.changes()?;
+    // The node checks this role only when the call is made.
+    if request.action == Action::StateTotal
+        && !visit.is_operator()
+        && let Some(why) = needs_operator(request.state, request.total()?.total_minor)
+    {
+        return Err(ActionError::Invalid(why));
+    }
     let parts = request.parts()?;
     let mut preview = Preview::new();
     for (nth, change) in changes.into_iter().enumerate() {

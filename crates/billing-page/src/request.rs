@@ -6,8 +6,8 @@
 
 use billing_core::{Evidence, Reference};
 use billing_explain::entry::{
-    Mistake, TypedDate, TypedEntry, check_against_balance, correction, currency_of, minor_units,
-    share_minor, typed_date,
+    Mistake, TypedDate, TypedEntry, check_against_balance, correction, currency_of, minor_or_zero,
+    minor_units, typed_date,
 };
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::own_charge::stop_question;
@@ -95,7 +95,7 @@ impl Request<'_> {
         for (nth, other) in split.stopped.iter().enumerate() {
             let minor = match self.form.part(nth, &other.id) {
                 "" => continue,
-                typed => share_minor(typed, currency)?,
+                typed => minor_or_zero(typed, currency)?,
             };
             if minor > other.lacking {
                 let why = format!("Invoice {} lacks only {}", other.id, text(other.lacking));
@@ -110,7 +110,7 @@ impl Request<'_> {
             }
             parts.push(Part {
                 invoice_id: self.form.other_invoice.clone(),
-                minor: share_minor(&self.form.amount, currency)?,
+                minor: minor_or_zero(&self.form.amount, currency)?,
             });
         }
         if parts.is_empty() {
@@ -212,6 +212,7 @@ impl Request<'_> {
                 let accept = v1::AcceptRiseAction::new(&invoice_id, seen);
                 on_money(state, Act::AcceptRise(accept), false)
             }
+            Action::StateTotal => on_money(state, Act::StateTotal(self.total()?), false),
             Action::ConfirmDue => {
                 let seen = state.step().unwrap_or_default().amount.cast_signed();
                 let confirm = v1::ConfirmDueAction::new(&invoice_id, seen);
@@ -367,6 +368,17 @@ impl Request<'_> {
             amount_minor,
             ..Default::default()
         })
+    }
+
+    /// Returns the total and the other money of the form. Either may be zero, and neither empty.
+    pub fn total(&self) -> Result<v1::StateTotalAction, ActionError> {
+        let Request { form, state, .. } = *self;
+        if form.other_money.is_empty() {
+            return Err(ActionError::invalid("Give the other money, or 0"));
+        }
+        let total = minor_or_zero(&form.amount, state.currency_code())?;
+        let other = minor_or_zero(&form.other_money, state.currency_code())?;
+        Ok(v1::StateTotalAction::new(state.invoice_id(), total, other))
     }
 
     fn counted(&self) -> Result<Change, ActionError> {

@@ -42,9 +42,9 @@ impl<'a> Row<'a> {
     pub fn new(state: &'a InvoiceFacts, zone: &TimeZone) -> Row<'a> {
         let status = state.api_status();
         let open = state.open_minor();
-        let mut amount = state.amount_text(state.amount_minor());
+        let mut amount = state.total_text();
         let mut part_of = String::new();
-        if open > 0 && open != state.amount_minor() {
+        if open > 0 && open != state.total_minor() {
             part_of = format!("open of {amount}");
             amount = state.amount_text(open);
         }
@@ -86,6 +86,7 @@ fn why(state: &InvoiceFacts) -> String {
     let sums = state.sums();
     let text = |minor: u64| state.amount_text(minor.cast_signed());
     match state.api_status() {
+        _ if state.awaits_total() => capitalized(&question(state)),
         InvoiceStatus::Review => capitalized(&question(state)),
         InvoiceStatus::InDoubt if state.is_withdrawn() => "billingd cancels the payment.".into(),
         // `reason` may belong to an earlier attempt.
@@ -93,6 +94,9 @@ fn why(state: &InvoiceFacts) -> String {
         InvoiceStatus::Waiting => waits_for(state).into(),
         InvoiceStatus::Paid if sums.gap > 0 => {
             format!("Since a restore, no entry covers {}.", text(sums.gap))
+        }
+        InvoiceStatus::Paid if state.other_money() > 0 => {
+            format!("With {} of other money.", text(state.other_money()))
         }
         // The newest decline may be older than that payment.
         InvoiceStatus::Failed if sums.disputed > 0 => {

@@ -84,6 +84,9 @@ pub fn suspicion(slip: &Slip) -> String {
                 sentence(&slip.to_string())
             )
         }
+        Slip::MayBeOtherMoney { .. } => {
+            format!("{slip}. If your application has booked it, do not record it here.")
+        }
         Slip::OtherObject { .. } | Slip::DebitRunning | Slip::Resembles { .. } => {
             sentence(&slip.to_string())
         }

@@ -37,6 +37,7 @@ pub fn group_name(group: ReportGroup) -> &'static str {
 pub fn sum_name(label: &str) -> String {
     match label {
         "disputed" => "Charged back".to_owned(),
+        "other money" => "Paid by other money".to_owned(),
         "gap" => group_name(ReportGroup::Gap).to_owned(),
         label => capitalized(label),
     }

@@ -16,6 +16,7 @@ use billing_testkit::harness::{
 
 use crate::common::{TestBed, Worker, run_in};
 use crate::own_advice::{Application, Fate};
+use crate::stated_totals::{add_row_paid_twice, read_row};
 
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/page");
 
@@ -119,6 +120,19 @@ async fn a_clerk_answers_for_an_application_that_charges_by_itself() -> Result<(
     wait_until("a look-up counts", TIMEOUT, may_look_up).await?;
     browse(cluster, 1, "own.js", &[])?;
     cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the browser"]
+async fn a_clerk_compares_both_books_and_enters_the_total() -> Result<()> {
+    if !has_browser() {
+        return Ok(());
+    }
+    let mut test = TestBed::with_http(1, &[]).await?;
+    add_row_paid_twice(&test.cluster.client, "twice").await?;
+    read_row(&test.cluster.client, "open", 8_000, 3_000).await?;
+    browse(&test.cluster, 1, "total.js", &[])?;
+    test.cluster.stop().await
 }
 
 #[tokio::test(flavor = "multi_thread")]

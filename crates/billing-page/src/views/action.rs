@@ -16,6 +16,7 @@ use maud::{Markup, html};
 use tonic::Status;
 
 use super::balances::{balance, balances, rule_change};
+use super::books::{both_books, entries};
 use super::buttons::{effect_on, wording};
 use super::inputs::{inputs, reason_input};
 use super::parts::{banner, dispute_banners, fact, history};
@@ -273,6 +274,7 @@ fn amount(request: &Request<'_>, preview: &Preview) -> String {
             let step = request.state.step().unwrap_or_default();
             before.amount_text(step.amount.cast_signed())
         }
+        Action::StateTotal => after.total_text(),
         Cancel => before.amount_text(before.uncancelled_minor()),
         Counted | Requeue | Retry | RetryWithNewMethod | RetryWithDefault => {
             after.amount_text(after.open_minor())
@@ -306,7 +308,7 @@ fn subject(request: &Request<'_>) -> Markup {
     html! {
         dl.facts {
             (fact("Invoice", state.invoice_id()))
-            (fact("Invoiced", &state.amount_text(state.amount_minor())))
+            (fact("Invoiced", &state.total_text()))
             @if is_about_attempt { @for (label, value) in details(state) { (fact(label, &value)) } }
             @else { (fact("Customer", &customer_name(state.customer_id()))) }
             @if matches!(action, Action::Retry | Action::RetryWithNewMethod) {
@@ -325,6 +327,10 @@ fn subject(request: &Request<'_>) -> Markup {
         }
         (dispute_banners(state))
         @if action == Action::AcceptNewRules { (rule_change(state)) }
+        @if action == Action::StateTotal {
+            (both_books(state))
+            (entries(state, request.now.time_zone()))
+        }
         @if state.lost_a_payment() {
             (banner("warn", "A payment was voided or charged back.",
                 "Money may have gone back to the customer.", html! {}))

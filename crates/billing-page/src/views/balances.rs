@@ -1,6 +1,7 @@
 //! The part of a form that shows the balance before and after the action.
 
 use billing_core::limits::CORRECTION_GRACE_MS;
+use billing_explain::books::outcome;
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::fields::all_sums;
 use billing_explain::text::{clean, money};
@@ -29,6 +30,7 @@ pub fn balances(request: &Request<'_>, preview: Option<&Preview>) -> Markup {
             (banner("warn", &format!("This keeps another {}.", state.amount_text(-given_up)),
                 "billingd will not ask you to refund that.", html! {}))
         }
+        @if action == Action::StateTotal { p #outcome .previewed { strong { (outcome(own_after)) } } }
         @for (before, after) in invoices {
             (balance(before, Some(after)))
             @if begins_grace(before, after) {

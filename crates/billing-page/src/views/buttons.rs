@@ -122,6 +122,12 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
             "You confirm that the customer owes this amount, as after a late fee. The invoice goes \
              on as before, and billingd charges the open amount. A failed one is not retried.",
         ),
+        Action::StateTotal => (
+            "Enter the total",
+            "You say how much the customer must pay for this invoice in all, and how much has come \
+             without an entry here. That stands until your database gives other sums. This moves \
+             no money, and you can undo it.",
+        ),
         Action::ConfirmDue => (
             "Confirm that it is still owed",
             "You confirm that your books show this amount as unpaid, and that no transfer, credit \
@@ -173,6 +179,12 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
 /// application that charges by itself.
 pub fn effect_on(action: Action, state: &InvoiceFacts) -> &'static str {
     match action {
+        Action::MarkPaid | Action::Transfer if state.source.is_some() => {
+            "This invoice comes from your database, so book a transfer in your application, where \
+             billingd reads it. Record it here only if your application cannot book it. billingd \
+             then charges only what stays open. It cancels an open payment at the provider, whose \
+             money may move before that."
+        }
         _ if !state.has_own_charges() => wording(action).1,
         Action::Retry | Action::Requeue => {
             "Your application may charge what is open when it next asks. After a final decline, \

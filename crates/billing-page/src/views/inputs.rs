@@ -47,6 +47,17 @@ pub fn inputs(visit: &Visit<'_>, request: &Request<'_>) -> Markup {
         }
         @if let Some(split) = request.split { (part_inputs(visit, split, form)) }
         @if action.has_amount() { (amount_input(action, state, form)) }
+        @if action == Action::StateTotal {
+            label {
+                "Other money in " (state.currency_code())
+                small {
+                    "What you have got and kept for it, and is none of the entries above, such as "
+                    "a transfer that only your database has. Type 0 if there is none."
+                }
+                input name="other_money" value=(form.other_money) required inputmode="decimal"
+                    autocomplete="off" data-previewed;
+            }
+        }
         @if action.has_reference() { (reference_input(action, form)) }
         @if action.has_date() {
             label {
@@ -197,6 +208,10 @@ fn amount_input(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
     let (label, hint) = match action {
         Action::Charged => ("Amount", "Only if it is not that of the charge."),
         Action::StateDebt => ("Whole invoice amount", "Including what is paid already."),
+        Action::StateTotal => (
+            "Total",
+            "After credit notes, and including what is paid already.",
+        ),
         _ => ("Amount", DECIMALS_HINT),
     };
     let currency = match (action, form.picked_entry(state)) {

@@ -3,17 +3,16 @@
 
 use axum::response::Response;
 use billing_explain::audience::Audience;
-use billing_explain::balance::{entry_amount, entry_date, entry_remarks};
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::fields::{details, sums};
 use billing_explain::invoice::due;
 use billing_explain::journal::refund_reason;
 use billing_explain::story;
 use billing_explain::text::{clean, customer_name};
-use billing_proto::v1::EntryKind;
 use maud::{Markup, html};
 use tonic::Status;
 
+use super::books::{both_books, entries, other_money};
 use super::parts::{
     badge, banner, costly, customer_url, dispute_banners, empty, fact, history, pager,
 };
@@ -22,7 +21,7 @@ use super::{advice::advice, buttons::button, changes::changes, layout};
 use crate::actions::invoice_version;
 use crate::offers::Offers;
 use crate::visit::{Fields, Visit, url, version_of};
-use crate::words::{entry_name, sum_name};
+use crate::words::sum_name;
 
 /// The next page has older audit records.
 const RECORDS_PER_PAGE: u32 = 200;
@@ -54,7 +53,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         (dispute_banners(&state))
         div.heading {
             h1 { (id) " " span aria-live="polite" { (badge(state.api_status())) } (test_badge(visit, &state)) }
-            p.amount { (state.amount_text(state.amount_minor())) }
+            p.amount { (state.total_text()) }
         }
         div.columns.top {
             div {
@@ -70,7 +69,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
                         (advice(visit, &state, &offers))
                     }
                 }
-                @if !state.entries.is_empty() || sums(&state).len() > 1 {
+                @if !state.entries.is_empty() || sums(&state).len() > 1 || state.awaits_total() {
                     (balance(visit, &state))
                 }
                 (changes(visit, &state))
@@ -146,27 +145,10 @@ fn balance(visit: &Visit<'_>, state: &InvoiceFacts) -> Markup {
                     div data-key=(label) { dt { (sum_name(label)) } dd { strong { (value) } } }
                 }
             }
-            @if !state.entries.is_empty() {
-                table {
-                    thead { tr { th { "Entry" } th { "Date" } th.number { "Amount" } } }
-                    tbody {
-                        @for entry in &state.entries {
-                            tr data-key=(entry.id.as_str()) {
-                                td {
-                                    @if entry.kind == EntryKind::Payment {
-                                        (payment_link(state, entry.id.as_str()))
-                                    } @else { bdi { (clean(entry.id.as_str())) } }
-                                    small {
-                                        (entry_name(entry.kind))
-                                        @for remark in entry_remarks(entry) { ", " (clean(&remark)) }
-                                    }
-                                }
-                                td { (entry_date(entry, &visit.zone)) }
-                                td.number.outdated[entry.struck] { (entry_amount(entry)) }
-                            }
-                        }
-                    }
-                }
+            (other_money(state))
+            (entries(state, &visit.zone))
+            @if state.awaits_total() || (state.rise().is_some() && state.row_total().is_some()) {
+                (both_books(state))
             }
         }
     }

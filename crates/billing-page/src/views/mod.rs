@@ -5,6 +5,7 @@ pub mod action;
 mod advice;
 mod balances;
 mod banners;
+mod books;
 mod buttons;
 mod changes;
 pub mod cluster;

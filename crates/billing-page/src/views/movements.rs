@@ -27,10 +27,10 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let period = Period::parse(visit)?;
     let token = visit.query.get("page");
     let page = read_page(visit, &period, token).await?;
-    let totals = if token.is_empty() && !page.rows.is_empty() {
+    let (totals, left_out) = if token.is_empty() {
         period.totals(&visit.api).await?
     } else {
-        Vec::new()
+        Default::default()
     };
     let title = title(&period.days);
     let fields = fields(&period.days);
@@ -45,6 +45,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         }
         (chooser(&period.days))
         @if !totals.is_empty() { (totals_card(&totals)) }
+        @if let Some(note) = left_out.note() { p #left-out .card { (sentence(&note)) } }
         div.card {
             p.note {
                 "By invoice. Days are in the time zone " (zone_name(&visit.now()))
@@ -56,6 +57,9 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
             }
             @if !page.rows.is_empty() {
                 (table(&page.rows))
+            } @else if left_out.has_table {
+                (empty("billingd has recorded no movement in this period.",
+                    "Choose another month above."))
             } @else if token.is_empty() {
                 (empty("No money has moved in this period.", "Choose another month above."))
             } @else {

@@ -84,6 +84,10 @@ Example:
   billingctl invoice correct inv-7 --reference \"bank transfer 4711\" \\
       --amount 593.81";
 
+const ANSWER_EXAMPLES: &str = "\
+Example:
+  billingctl invoice answer inv-7 --total 80.00 --other-money 30.00";
+
 const CANCEL_EXAMPLES: &str = "\
 Examples:
   billingctl invoice cancel inv-7 --reason \"wrong amount\"
@@ -132,7 +136,8 @@ pub enum Invoice {
     /// changes only by late facts. A date that a person has typed stays that day in every time
     /// zone. Money in test mode has totals of its own.
     ///
-    /// Without a period, this lists all movements. With CSV, the totals go to stderr.
+    /// Without a period, this lists all movements. With CSV, the totals go to stderr. Money that
+    /// only your database has is no movement: a note on stderr says how much of it billingd knows.
     #[command(after_help = movements::EXAMPLES)]
     Movements(Movements),
     /// Tell in plain sentences what happened to an invoice, and what happens next.
@@ -161,6 +166,8 @@ pub enum Invoice {
     #[command(after_help = RETRY_EXAMPLES, override_usage = RETRY_USAGE)]
     Retry(Retry),
     /// Record a payment that was not made through billingd, such as a bank transfer.
+    ///
+    /// For the invoice of a table, book the transfer in your application instead.
     ///
     /// Without --amount it pays all that is open, and the invoice is PAID. After a part payment
     /// workers charge only the rest. If the customer has paid too much, the invoice is in REVIEW
@@ -233,7 +240,15 @@ pub enum Invoice {
     ///
     /// Also ends the questions about a restore, and about a job's calls with other metadata.
     /// `invoice explain` shows each question. `invoice undo` takes the answer to a REVIEW back.
-    #[command(group = clap::ArgGroup::new("word").required(true))]
+    ///
+    /// --total and --other-money state the sums of any invoice from a table, also unasked. They
+    /// stand until the row gives other sums, and can be undone. If they make more due, nothing is
+    /// charged for an hour. Only an operator may state a total above the highest amount that the row
+    /// or the ledger has shown.
+    #[command(
+        group = clap::ArgGroup::new("word").required(true),
+        after_help = ANSWER_EXAMPLES
+    )]
     Answer(Answer),
     /// Cancel an invoice. It is not charged unless it is requeued. A part payment is kept.
     ///
@@ -505,6 +520,21 @@ pub struct Answer {
     /// The void row is only archived. Its invoice stays paid, and other rows are charged in full.
     #[arg(long, group = "word")]
     pub archived: bool,
+    /// What the customer must pay for this row in all, after credit notes: 80.00. It may be 0.
+    #[arg(long, value_name = "AMOUNT", group = "word", requires = "other_money")]
+    pub total: Option<String>,
+    /// With --total: the money that you have got and kept for this row, and for which `invoice get`
+    /// shows no entry. It may be 0.
+    #[arg(
+        long,
+        value_name = "AMOUNT",
+        requires = "total",
+        conflicts_with_all = [
+            "gift", "overpayment", "new_sums", "repeats_checked", "amount", "still_owed", "move_to",
+            "refund", "archived",
+        ]
+    )]
+    pub other_money: Option<String>,
 }
 
 // A credit note or a refund.

@@ -284,11 +284,13 @@ pub async fn print_result(
 
 /// Tells the operator the next step for an invoice. Says nothing if it is closed for good.
 pub fn say_next(context: &mut Context<'_, '_>, state: &InvoiceFacts) {
-    let next = match state.api_status() {
-        InvoiceStatus::Review => {
-            context.say(&format!("note: {}", question(state)));
-            Some(advice_for(state))
-        }
+    let status = state.api_status();
+    if status == InvoiceStatus::Review || state.awaits_total() {
+        context.say(&format!("note: {}", question(state)));
+    }
+    let next = match status {
+        InvoiceStatus::Review => Some(advice_for(state)),
+        InvoiceStatus::Cancelled if state.awaits_total() => Some(advice_for(state)),
         InvoiceStatus::Waiting | InvoiceStatus::Paid if state.named_step.is_some() => {
             Some(advice_for(state))
         }

@@ -118,7 +118,7 @@ fn verdict(invoice_id: &str, state: &InvoiceFacts) -> Result<Exit, Problem> {
                 "see whether it ends CANCELLED, or the money has moved: billingctl invoice get {id}; or repeat this with --wait 2m"
             ),
         )),
-        InvoiceStatus::Review if state.open_attempt.is_none() && !state.payments.is_empty() => {
+        InvoiceStatus::Review if state.open_attempt.is_none() && state.has_money() => {
             Err(Problem::refused(
                 format!(
                     "the money moved before the payment of invoice {invoice_id} could be cancelled: {}",

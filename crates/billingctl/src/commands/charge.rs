@@ -123,9 +123,17 @@ async fn undo_note(cluster: &Cluster, invoice_id: &str, reference: &str) -> Opti
 async fn next_decision(cluster: &Cluster, invoice_id: &str, now: InvoiceStatus) -> Option<String> {
     let id = quoted(invoice_id);
     match now {
-        InvoiceStatus::Failed => Some(format!(
-            "to charge it again: billingctl invoice retry {id}; to close it for good: billingctl invoice cancel {id} --reason TEXT"
-        )),
+        InvoiceStatus::Failed => {
+            let decision = format!(
+                "to charge it again: billingctl invoice retry {id}; to close it for good: billingctl invoice cancel {id} --reason TEXT"
+            );
+            Some(match cluster.invoice(invoice_id).await {
+                Ok(state) if state.awaits_total() => {
+                    format!("{}; after that, {decision}", advice_for(&state))
+                }
+                Ok(_) | Err(_) => decision,
+            })
+        }
         InvoiceStatus::Review => match cluster.invoice(invoice_id).await {
             Ok(state) => Some(advice_for(&state)).filter(|next| !next.is_empty()),
             // The decision is recorded: a failed read must not look as if it were not.
@@ -133,8 +141,15 @@ async fn next_decision(cluster: &Cluster, invoice_id: &str, now: InvoiceStatus) 
                 "see what it waits for: billingctl invoice get {id}"
             )),
         },
+        InvoiceStatus::Paid | InvoiceStatus::Cancelled => {
+            let state = cluster.invoice(invoice_id).await.ok()?;
+            state.awaits_total().then(|| advice_for(&state))
+        }
         InvoiceStatus::Pending => {
             let state = cluster.invoice(invoice_id).await.ok()?;
+            if state.awaits_total() {
+                return Some(advice_for(&state));
+            }
             let next = "its application charges it at its next Begin, and needs no retry";
             state.has_own_charges().then(|| next.to_owned())
         }

@@ -3,7 +3,7 @@
 
 use billing_client::{Failure, Rejection};
 use billing_core::release::DEBTS;
-use billing_explain::entry::{Mistake, TypedEntry, check_against_balance, share_minor};
+use billing_explain::entry::{Mistake, TypedEntry, check_against_balance, minor_or_zero};
 use billing_explain::slips::slips;
 use billing_proto::v1::{
     ActionKind, EntryKind, GetInvoiceResponse, InvoiceStatus, RecordAction, SplitAction,
@@ -96,7 +96,7 @@ pub async fn split(mut context: Context<'_, '_>, split: Split) -> Result<Exit, P
     let from = &split.invoice_id;
     let to = &split.to;
     let before = context.cluster.invoice(from).await?;
-    let minor = share_minor(&split.amount, before.currency_code())
+    let minor = minor_or_zero(&split.amount, before.currency_code())
         .map_err(|mistake| refused(&mistake, &before))?;
     let mut action = SplitAction::new(from, &split.payment, to, minor);
     action.even_if_unknown = split.even_if_unknown;
@@ -154,6 +154,12 @@ pub async fn refunded(mut context: Context<'_, '_>, refunded: Refunded) -> Resul
     let see = format!("billingctl invoice get {}", quoted(invoice_id));
     let payment = match (refunded.payment.as_deref(), state.payment_ids().as_slice()) {
         (Some(payment), _) | (None, &[payment]) => payment,
+        (None, []) if state.other_money() > 0 => {
+            let what = format!("invoice {invoice_id} has only other money, and no payment");
+            let next = "book the refund in your application; if its table takes no refunds, \
+                        read billingctl invoice answer --help about --other-money";
+            return Err(Problem::refused(what, next));
+        }
         (None, []) => {
             let what = format!("invoice {invoice_id} has no payment");
             return Err(Problem::refused(what, format!("see its balance: {see}")));

@@ -1,6 +1,6 @@
 //! `billingctl invoice movements`: the money that has come and gone in a period, with its totals.
 
-use billing_explain::movements::{Days, MovementRow, Totals, UNDATED_NOTE};
+use billing_explain::movements::{Days, LeftOut, MovementRow, Totals, UNDATED_NOTE};
 use billing_proto::v1;
 
 use super::context::{Context, PAGE_ROWS, zone_note};
@@ -28,11 +28,13 @@ pub async fn run(mut context: Context<'_, '_>, args: Movements) -> Result<Exit, 
     request.page_size = PAGE_ROWS;
     request.stale_ok = args.read.stale;
     let mut totals = Totals::default();
+    let mut left_out = LeftOut::default();
     let mut more = false;
     let mut printer = context.printer();
     let mut listing = printer.listing("movements");
     let omits_undated = loop {
         let page = client.list_movements(request.clone()).await?;
+        left_out.add(&page);
         for movement in page.movements {
             totals.add(&movement);
             more = limit > 0 && listing.rows() == limit;
@@ -50,8 +52,15 @@ pub async fn run(mut context: Context<'_, '_>, args: Movements) -> Result<Exit, 
 
     let totals = totals.into_vec();
     let lines: Vec<_> = totals.iter().map(total_line).collect();
-    let summary = object! { totals, omits_undated };
-    listing.end_with(more, "no money has moved in this period.", summary)?;
+    let summary = object! {
+        totals, omits_undated, other_money: left_out.json(), omits_table_money: left_out.has_table,
+    };
+    let empty = if left_out.has_table {
+        "billingd has recorded no movement in this period."
+    } else {
+        "no money has moved in this period."
+    };
+    listing.end_with(more, empty, summary)?;
     printer.below(&lines)?;
     if !matches!(context.options.output, Format::Table | Format::Json) {
         for (label, text) in &lines {
@@ -65,6 +74,9 @@ pub async fn run(mut context: Context<'_, '_>, args: Movements) -> Result<Exit, 
     }
     if omits_undated {
         context.say(&format!("{UNDATED_NOTE}; a list without a period has them"));
+    }
+    if let Some(note) = left_out.note() {
+        context.say(&format!("note: {note}"));
     }
     Ok(Exit::Done)
 }

@@ -22,7 +22,7 @@ use crate::{
         json::{object, status},
     },
     refusal::explained,
-    text::{counted, counted_was},
+    text::{counted, counted_was, quoted},
 };
 
 /// One of several invoices.
@@ -137,7 +137,8 @@ async fn retry_one(
     }
 }
 
-/// Says which payment method the retry of each open invoice uses.
+/// Says which payment method the retry of each open invoice uses, and which invoices wait for their
+/// total.
 async fn say_methods(
     context: &mut Context<'_, '_>,
     client: &Client,
@@ -160,6 +161,14 @@ async fn say_methods(
         .map(InvoiceFacts::from)
         .filter(|state| state.open_minor() > 0)
     {
+        if state.awaits_total() {
+            context.say(&format!(
+                "note: invoice {} is not charged until the question about its total is answered: \
+                 billingctl invoice explain {}",
+                state.invoice_id(),
+                quoted(state.invoice_id())
+            ));
+        }
         let method = match state
             .named_method()
             .filter(|_| state.open_attempt.is_none())

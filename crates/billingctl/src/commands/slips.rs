@@ -82,6 +82,10 @@ fn reaction(slip: &Slip, overrides: Overrides) -> Reaction {
             "if it is, take this entry back with billingctl invoice undo, and split that payment"
                 .to_owned(),
         ),
+        Slip::MayBeOtherMoney { .. } => Reaction::Warn(
+            "if your application has booked it, take this entry back with billingctl invoice undo"
+                .to_owned(),
+        ),
         Slip::Resembles { .. } => Reaction::Warn(
             "if this is the same money, take one of the two back with billingctl invoice undo"
                 .to_owned(),

@@ -1,15 +1,17 @@
 //! `billingctl invoice undo`, `correct` and `answer`: an operator takes an action back, corrects an
 //! entry, or answers a question of the journal.
 
+use billing_client::is_denied;
 use billing_explain::{
     balance::{entry_amount, kind_name},
-    entry::{correction, minor_units},
+    books::{needs_operator, outcome},
+    entry::{correction, minor_or_zero, minor_units},
     facts::EntryFacts,
     journal::{action_name, undo_warning},
 };
 use billing_proto::v1::{
     AcceptNewRulesAction, AcceptRepeatsAction, AcceptRiseAction, ActRequest, ConfirmDueAction,
-    DecideVoidRowAction, ExplainRefundAction, VoidRowAnswer, act_request::Action,
+    DecideVoidRowAction, ExplainRefundAction, StateTotalAction, VoidRowAnswer, act_request::Action,
 };
 
 use super::{
@@ -20,7 +22,7 @@ use super::{
 use crate::{
     args::{Answer, Correct, Undo},
     failure::{Exit, Problem},
-    output::{InvoiceFacts, undoable::UndoableRow},
+    output::{InvoiceFacts, invoice::with_entry, undoable::UndoableRow},
     text::quoted,
 };
 
@@ -116,12 +118,16 @@ fn typed_entry<'a>(state: &'a InvoiceFacts, reference: &str) -> Result<&'a Entry
     Ok(entry)
 }
 
-/// Answers a question that keeps an invoice in REVIEW, or the question about a job's repeats.
+/// Answers a question that keeps an invoice in REVIEW, or the question about a job's repeats. Also
+/// states the total of a row.
 pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit, Problem> {
     let id = &answer.invoice_id;
     let state = context.cluster.invoice(id).await?;
     require_journal(&state, "invoice answer")?;
     // clap accepts exactly one answer.
+    if let Some((total, other)) = answer.total.as_ref().zip(answer.other_money.as_ref()) {
+        return state_total(context, &state, total, other).await;
+    }
     let action = if let Some(refund) = answer.gift.as_ref().or(answer.overpayment.as_ref()) {
         Action::ExplainRefund(ExplainRefundAction::new(id, refund, answer.gift.is_some()))
     } else if let Some(amount) = &answer.still_owed {
@@ -146,6 +152,52 @@ pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit
     let now = client.act(request).await;
     let now = now.map_err(|failure| act::problem(&state, failure).if_unknown(&see))?;
     act::print_result(&mut context, id, now).await
+}
+
+/// States the total and the other money of an invoice from a table, and says what follows. The ledger
+/// refuses them if the invoice has changed since `state` was read.
+async fn state_total(
+    mut context: Context<'_, '_>,
+    state: &InvoiceFacts,
+    total: &str,
+    other: &str,
+) -> Result<Exit, Problem> {
+    let id = state.invoice_id();
+    if state.source.is_none() {
+        return Err(Problem::refused(
+            format!("invoice {id} comes from no table"),
+            "correct its amount in its file or its application, and record other money with \
+             billingctl invoice paid",
+        ));
+    }
+    if state.books().is_none() {
+        let what = "--total works once the upgrade of the cluster is finished";
+        return Err(Problem::failed(what, "nothing changed"));
+    }
+    let minor = |flag: &str, text: &str| {
+        minor_or_zero(text, state.currency_code())
+            .map_err(|mistake| Problem::refused(format!("{flag}: {mistake}"), ""))
+    };
+    let total = minor("--total", total)?;
+    let stated = StateTotalAction::new(id, total, minor("--other-money", other)?);
+    let mut request = ActRequest::new(Action::StateTotal(stated));
+    request.version = state.journal.as_ref().map(|journal| journal.version);
+    let client = context.cluster.client().await?;
+    let now = client.act(request).await.map_err(|failure| {
+        match needs_operator(state, total).filter(|_| is_denied(&failure)) {
+            Some(why) => Problem::failed(why, "nothing changed; ask an operator"),
+            None => act::problem(state, failure),
+        }
+    })?;
+    // The total is recorded, whether or not the invoice can be read now.
+    let after = context.cluster.invoice(id).await.ok();
+    let format = context.options.output;
+    context.print(with_entry(id.to_owned(), now, after.as_ref(), format))?;
+    if let Some(after) = after {
+        context.say(&outcome(&after));
+        act::say_next(&mut context, &after);
+    }
+    Ok(Exit::Done)
 }
 
 /// Returns the action for an answer about a row that has risen or is void. None: it is another answer.

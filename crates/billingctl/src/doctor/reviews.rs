@@ -99,7 +99,7 @@ pub fn checks(status: &GetStatusResponse, reviews: &Reviews) -> [Check; 2] {
         .iter()
         .filter(|invoice| has_check(invoice) && invoice.cause() != Some(Cause::SumsChanged))
         .partition(|invoice| {
-            !invoice.payments.is_empty() || invoice.step().is_some_and(|step| step.entry.is_some())
+            invoice.has_money() || invoice.step().is_some_and(|step| step.entry.is_some())
         });
     let unread = invoices_in(InvoiceStatus::Review, status).saturating_sub(invoices.len() as u64);
     let alarms = match paid.as_slice() {

@@ -69,9 +69,7 @@ impl Row for ChargeRow {
     ];
     fn cells(&self) -> Vec<String> {
         let ChargeRow(state) = self;
-        self.cells_with(
-            [state.amount_minor(), state.open_minor()].map(|sum| state.amount_text(sum)),
-        )
+        self.cells_with([state.total_text(), state.amount_text(state.open_minor())])
     }
     fn csv_cells(&self) -> Vec<String> {
         let ChargeRow(state) = self;

@@ -3,7 +3,7 @@
 use billing_explain::prose::with_customer_names;
 use billing_explain::{
     collection::case_name, decline::last_decline, fields::InvoiceRow, invoice::due,
-    schedule::next_attempt_in_ms,
+    question::question, schedule::next_attempt_in_ms,
 };
 
 use super::{
@@ -38,11 +38,16 @@ impl Row for InvoiceRow {
         let sent = state.invoice_message();
         let invoice = sent.invoice.clone().unwrap_or_default();
         let lease = sent.lease.as_ref();
+        let reason = if state.awaits_total() {
+            question(state)
+        } else {
+            with_customer_names(self.reason())
+        };
         vec![
             state.invoice_id().to_owned(),
             status(sent.status),
             self.mode(),
-            state.amount_text(invoice.amount_minor),
+            state.total_text(),
             state.amount_text(state.open_minor()),
             customer_name(&invoice.customer_id),
             due(&invoice),
@@ -58,7 +63,7 @@ impl Row for InvoiceRow {
                 _ => date(&self.next_attempt_at().unwrap_or_default()),
             },
             lease.map(|lease| lease.holder.clone()).unwrap_or_default(),
-            short(&with_customer_names(self.reason()), REASON_CHARS_LISTED),
+            short(&reason, REASON_CHARS_LISTED),
         ]
     }
 

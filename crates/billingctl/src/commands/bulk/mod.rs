@@ -265,7 +265,10 @@ async fn apply(
             change.accepted(action, state.api_status());
         }
 
-        if state.sums().to_refund > 0 && state.open_attempt.is_none() {
+        // An overpaid row may have no sum to refund.
+        let is_overpaid = state.sums().to_refund > 0
+            || (state.awaits_total() && state.api_status() == InvoiceStatus::Review);
+        if is_overpaid && state.open_attempt.is_none() {
             change.outcome =
                 ChangeOutcome::Refused(format!("{MOVED_FIRST}: {}", advice_for(&state)));
         } else if state.closing_object && !wait.is_zero() {

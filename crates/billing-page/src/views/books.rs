@@ -1,0 +1,77 @@
+//! The money of an invoice as tables: its entries, and for a row of the user's database both books.
+
+use billing_explain::balance::{entry_amount, entry_date, entry_remarks};
+use billing_explain::books::{origin, side_by_side};
+use billing_explain::facts::InvoiceFacts;
+use billing_explain::text::clean;
+use billing_proto::v1::EntryKind;
+use jiff::tz::TimeZone;
+use maud::{Markup, html};
+
+use super::table::payment_link;
+use crate::words::{capitalized, entry_name};
+
+/// Renders the row's sums beside the ledger's.
+pub fn both_books(state: &InvoiceFacts) -> Markup {
+    html! {
+        table #books .preview {
+            thead { tr {
+                th { "Sums" } th.number { "Your database, as last read" } th.number { "billingd" }
+            } }
+            tbody {
+                @for line in side_by_side(state) {
+                    @let differs = line.in_row.zip(line.in_ledger).is_some_and(|(a, b)| a != b);
+                    tr {
+                        th scope="row" { (capitalized(line.label)) }
+                        @for sum in [line.in_row, line.in_ledger] {
+                            td.number.changed[differs] {
+                                @if let Some(minor) = sum { (state.sum_text(minor)) }
+                                @else { span.soft { "Not known" } }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Renders the entries, the oldest first. Renders nothing if there are none.
+pub fn entries(state: &InvoiceFacts, zone: &TimeZone) -> Markup {
+    html! {
+        @if !state.entries.is_empty() {
+            table {
+                thead { tr { th { "Entry" } th { "Date" } th.number { "Amount" } } }
+                tbody {
+                    @for entry in &state.entries {
+                        tr data-key=(entry.id.as_str()) {
+                            td {
+                                @if entry.kind == EntryKind::Payment {
+                                    (payment_link(state, entry.id.as_str()))
+                                } @else { bdi { (clean(entry.id.as_str())) } }
+                                small {
+                                    (entry_name(entry.kind))
+                                    @for remark in entry_remarks(entry) { ", " (clean(&remark)) }
+                                }
+                            }
+                            td { (entry_date(entry, zone)) }
+                            td.number.outdated[entry.struck] { (entry_amount(entry)) }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Says how much of what is paid has no entry. Renders nothing without other money.
+pub fn other_money(state: &InvoiceFacts) -> Markup {
+    html! {
+        @if let Some(total) = state.row_total().filter(|total| total.other > 0) {
+            p #other-money .note {
+                "Paid includes " (state.sum_text(total.other)) " of other money, " (origin(total))
+                ". billingd has no entry for it."
+            }
+        }
+    }
+}
