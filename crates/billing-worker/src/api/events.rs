@@ -66,7 +66,8 @@ pub struct Event {
     pub reference: Option<String>,
     /// As the debt names it. Null, like `amount_minor` and `currency`, if no debt is stated.
     pub customer: Option<String>,
-    /// The invoice's total as it was last stated, also after a part payment.
+    /// The invoice's total as it was last stated, also after a part payment. A table's row changes it
+    /// only before the first attempt or entry: see `current.owed_minor`.
     pub amount_minor: Option<u64>,
     pub currency: Option<String>,
     /// The amount of the entry or the dispute that the event records or corrects.
@@ -103,8 +104,12 @@ pub struct CurrentInvoice {
     pub currency: String,
     /// What the customer still owes.
     pub due_minor: i64,
-    /// Payments and transfers, less what banks took back.
+    /// Payments, transfers and other money, less what banks took back.
     pub paid_minor: i64,
+    /// What the customer must pay in all.
+    pub owed_minor: i64,
+    /// The part of `paid_minor` that only your database has. No event tells of it.
+    pub other_money_minor: i64,
     /// When a worker tries it. Null: no attempt is scheduled, or the cluster is not upgraded yet.
     #[cfg_attr(feature = "program", schema(format = DateTime))]
     pub next_attempt_at: Option<String>,
@@ -255,6 +260,7 @@ fn history_changed() -> ApiError {
 
 /// Returns the invoice's id and its present state, or `None` if it has no debt.
 fn current(read: v1::InvoiceBalance) -> Option<(String, CurrentInvoice)> {
+    let total = read.journal.and_then(|journal| journal.books?.total);
     let debt = read.invoice?.invoice.filter(|debt| debt.amount_minor > 0)?;
     let balance = read.balance?;
     let next_attempt_at = read
@@ -266,6 +272,8 @@ fn current(read: v1::InvoiceBalance) -> Option<(String, CurrentInvoice)> {
         currency: debt.currency,
         due_minor: balance.due_minor,
         paid_minor: balance.paid_minor,
+        owed_minor: balance.owed_minor,
+        other_money_minor: total.map_or(0, |total| total.other_minor),
         next_attempt_at,
     };
     Some((debt.invoice_id, invoice))

@@ -5,6 +5,7 @@ use billing_client::{Failure, LeaseGuard, Rejection, v1};
 use billing_core::{Bill, InvoiceId, InvoiceStatus, Owner};
 use billing_env::within;
 use billing_explain::facts::InvoiceFacts;
+use billing_explain::question::question;
 use billing_gate::{Attempt, ChargeOutcome, Closed, PaymentForm, bill_of, is_customer_attempt};
 
 use super::call::{RunningCall, due_invoice};
@@ -66,6 +67,10 @@ impl RunningCall {
         check_grace_is_over(invoice)?;
         if invoice.status == Some(InvoiceStatus::Paid) {
             return Err(already_paid());
+        }
+        if invoice.awaits_total() {
+            let why = format!("the invoice waits for a person: {}", question(invoice));
+            return Err(ApiError::new(Reason::InReview, why));
         }
         let Some(due) = due_invoice(invoice) else {
             return Err(ApiError::new(Reason::NotFound, "this id has no debt yet"));

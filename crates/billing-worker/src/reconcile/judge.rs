@@ -309,10 +309,20 @@ fn missing_payments(case: &InvoiceCase) -> impl Iterator<Item = Finding> {
 }
 
 /// Returns a finding if several payments add up to more than is owed. Payments of 80 and 30 for a
-/// debt of 80 are 30 too much. Two payments of 40 are no finding.
+/// debt of 80 are 30 too much. Two payments of 40 are no finding. It has no sum while the ledger
+/// asks for the total of the invoice's row.
 fn paid_twice(case: &InvoiceCase) -> Option<Finding> {
-    let payments: Vec<_> = case.kept_payments().into_iter().map(|(id, _)| id).collect();
-    let excess = case.excess().filter(|_| payments.len() > 1)?;
+    let ledger = &case.ledger;
+    let (payments, amounts): (Vec<_>, Vec<_>) = case.kept_payments().into_iter().unzip();
+    if payments.len() < 2 {
+        return None;
+    }
+    let paid = amounts.into_iter().fold(0, u64::saturating_add);
+    if ledger.awaits_total() && paid > ledger.owed() {
+        let detail = format!("{} payments, which may be too much", payments.len());
+        return Some(case.finding(FindingKind::Twice, &payments, detail));
+    }
+    let excess = case.excess()?;
     let detail = format!("{} payments, {excess} too much", payments.len());
     Some(
         case.finding(FindingKind::Twice, &payments, detail)
@@ -342,7 +352,8 @@ fn paid_by_nothing(case: &InvoiceCase) -> Option<Finding> {
         .flat_map(|journal| &journal.undoable)
         .any(|action| action.kind() == v1::ActionKind::Answer);
     let is_paid = ledger.status == Some(InvoiceStatus::Paid);
-    if !is_paid || !was_lost_later || is_answered || !case.kept_payments().is_empty() {
+    let holds_money = !case.kept_payments().is_empty() || ledger.other_money() > 0;
+    if !is_paid || !was_lost_later || is_answered || holds_money {
         return None;
     }
     let payments: Vec<_> = case
@@ -476,7 +487,7 @@ fn payment_differs(
     if has_finding || case.is_in_flight() {
         return None;
     }
-    let is_above_debt = charge.amount_minor > bill.amount.get();
+    let is_above_debt = charge.amount_minor > ledger.total_minor().unsigned_abs();
     if let Some(excess) = case
         .excess()
         .filter(|_| is_kept && (is_recorded || is_above_debt))

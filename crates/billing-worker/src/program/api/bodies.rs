@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use billing_client::v1::{self, InvoiceStatus};
+use billing_explain::question::question;
 use billing_gate::{RefusalKind, refusal_kind};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -141,20 +142,22 @@ pub struct Invoice {
     invoice_id: String,
     pub status: Status,
     customer: String,
-    /// As it was last stated.
+    /// As it was last stated. A table's row changes it only before the first attempt or entry: see
+    /// `balance.owed_minor`.
     amount_minor: i64,
     currency: String,
     /// 1 for the first statement of the debt, and one more for each correction. 0: none is stated.
     revision: u32,
     /// The number of the newest attempt. 0: there was none.
     attempt: u32,
-    /// Stripe's id of the newest payment, or the id of the newest transfer.
+    /// Stripe's id of the newest payment, or the id of the newest transfer. Null also if only other
+    /// money has paid the invoice.
     payment: Option<String>,
     /// The PaymentIntent that can still be paid.
     pub payment_intent: Option<String>,
     /// Stripe's code, if the last attempt of the API was declined.
     decline_code: Option<String>,
-    /// Why the invoice is not paid, for people.
+    /// Why the invoice is not paid, or why a person must state its total. For people.
     reason: Option<String>,
     /// When a worker tries again, or ends the customer's attempt.
     #[schema(format = DateTime)]
@@ -183,12 +186,15 @@ pub struct OpenDispute {
 pub struct Balance {
     /// After credit notes and a cancellation.
     owed_minor: i64,
-    /// Payments and transfers, less what banks took back.
+    /// Payments, transfers and other money, less what banks took back.
     paid_minor: i64,
+    /// The part of `paid_minor` that only your database has. It has no entry.
+    other_money_minor: i64,
     refunded_minor: i64,
     /// What remains to be charged.
     due_minor: i64,
-    /// What the customer has paid too much. 0 while a dispute is open.
+    /// What the customer has paid too much. 0 while a dispute is open, or while a person must say
+    /// how much a table's row is for.
     to_refund_minor: i64,
     /// The part of the debt that no entry covers since a restore. Only an operator makes it due.
     gap_minor: i64,
@@ -212,6 +218,9 @@ impl Invoice {
     /// Converts the ledger's answer into the API's JSON. `now_ms` is the Unix time of the read,
     /// which turns waits into dates.
     pub fn new(state: v1::InvoiceBalance, now_ms: u64) -> Invoice {
+        let asks_total = (state.next_step.as_ref())
+            .is_some_and(|step| step.kind() == v1::NextStepKind::StateTotal);
+        let total_question = asks_total.then(|| question(&state.clone().into()));
         let read = state.invoice.unwrap_or_default();
         let sums = state.balance.unwrap_or_default();
         let (status, next_in_ms) = match read.status() {
@@ -224,6 +233,7 @@ impl Invoice {
                 (Status::AwaitingCustomer, state.customer_wait_ms)
             }
             InvoiceStatus::Waiting => (Status::Processing, 0),
+            InvoiceStatus::Pending if asks_total => (Status::Pending, 0),
             InvoiceStatus::Pending => (Status::Pending, read.next_attempt_in_ms),
             InvoiceStatus::Processing
             | InvoiceStatus::Charging
@@ -234,7 +244,9 @@ impl Invoice {
         let decline = state.order.and_then(|mut order| order.declines.pop());
         let entries = sums.entries.iter().filter(|entry| !entry.struck);
         let invoice = read.invoice.unwrap_or_default();
-        let disputes = state.journal.unwrap_or_default().open_disputes;
+        let journal = state.journal.unwrap_or_default();
+        let disputes = journal.open_disputes;
+        let total = journal.books.and_then(|books| books.total);
         Invoice {
             invoice_id: invoice.invoice_id,
             status,
@@ -248,15 +260,16 @@ impl Invoice {
             decline_code: decline
                 .filter(|decline| refusal_kind(&decline.code, decline.counted) == RefusalKind::Bank)
                 .map(|decline| decline.code),
-            reason: text(if status == Status::Review {
+            reason: total_question.or(text(if status == Status::Review {
                 read.note
             } else {
                 read.reason
-            }),
+            })),
             next_attempt_at: (next_in_ms > 0).then(|| time(now_ms + next_in_ms)),
             balance: Balance {
                 owed_minor: sums.owed_minor,
                 paid_minor: sums.paid_minor,
+                other_money_minor: total.map_or(0, |total| total.other_minor),
                 refunded_minor: sums.refunded_minor,
                 due_minor: sums.due_minor,
                 to_refund_minor: sums.to_refund_minor,
