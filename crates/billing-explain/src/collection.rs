@@ -45,8 +45,8 @@ fn words(reason: PersonReason) -> Words {
         },
         PersonReason::RepeatDiffers => Words {
             label: "Repeated call differs",
-            sentence: "A call with other metadata got the payment of an earlier call, so a second \
-                       debt may be unpaid.",
+            sentence: "A call got an earlier payment with other metadata or another description, so \
+                       a second debt may be unpaid.",
             for_clerk: "Find out whether both calls were for the same debt. A second debt needs \
                         an invoice id of its own.",
             for_operator: "find out whether both calls were for the same debt, and charge a \
@@ -65,7 +65,8 @@ fn words(reason: PersonReason) -> Words {
             sentence: "The charge has failed, and no further one is scheduled.",
             for_clerk: "Ask the customer for another payment method and retry, or for a transfer.",
             for_operator: "ask the customer for another payment method and retry the invoice, or \
-                           ask for a transfer and record it",
+                           ask for a transfer and record it, for a table's invoice only in your \
+                           application",
         },
         PersonReason::NoMethod => Words {
             label: "No payment method",
@@ -148,8 +149,9 @@ fn words(reason: PersonReason) -> Words {
                        billingd's records.",
             for_clerk: "Ask your operator to clear up the difference. Until then, refund nothing \
                         and do not ask the customer to pay.",
-            for_operator: "run billing-worker reconcile --since 7d with the workers' settings, \
-                           take the steps that it prints, and run it again",
+            for_operator: "a row that no worker charges is named with its cause, so remove that; \
+                           for any other difference, run billing-worker reconcile --since 7d with \
+                           the workers' settings, take the steps that it prints, and run it again",
         },
         _ => Words {
             label: "Other reason",
@@ -275,7 +277,7 @@ impl InvoiceFacts {
     pub fn is_on_schedule(&self) -> bool {
         let awaits_application = self.case() == CollectionCase::AwaitsApplication
             || (self.awaits_call() && self.open_attempt.is_none());
-        self.obstacle().is_none() && !awaits_application
+        self.obstacle().is_none() && !awaits_application && !self.awaits_total()
     }
 
     /// Whether workers try the invoice by themselves once its customer has another payment method.
@@ -348,7 +350,14 @@ pub fn invoice_step(audience: Audience, state: &InvoiceFacts) -> Option<String> 
         Audience::Clerk => clerk_step(state, reason).map(str::to_owned),
         Audience::Operator => operator_step(state, reason),
     });
-    let step = own.unwrap_or_else(|| reason_step(audience, reason).to_owned());
+    let mut step = own.unwrap_or_else(|| reason_step(audience, reason).to_owned());
+    // A retry would only wait for the total.
+    if state.awaits_total() && !concerns_payment(reason) {
+        step = match audience {
+            Audience::Clerk => format!("First answer the question about its total. {step}"),
+            Audience::Operator => format!("{}; after that, {step}", advice_for(state)),
+        };
+    }
     let is_in_doubt = state.open_attempt.is_some()
         && !concerns_payment(reason)
         && reason != PersonReason::Stalled;
@@ -388,6 +397,10 @@ fn clerk_step(state: &InvoiceFacts, reason: PersonReason) -> Option<&'static str
             (_, Some(Remedy::Retry)) => "Retry when the customer can pay, or ask for a transfer.",
             (_, None) => "Retry when the cause is corrected.",
         },
+        PersonReason::NoMethod if state.awaits_call() => {
+            "Get a payment method from the customer, and have the application ask for the charge \
+             again."
+        }
         PersonReason::UnknownCustomer if state.order.is_some() => {
             "Have the application correct the invoice's customer, and ask for the charge again. \
              Or ask the customer for a transfer."
@@ -410,7 +423,12 @@ fn clerk_step(state: &InvoiceFacts, reason: PersonReason) -> Option<&'static str
 fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
     let id = quoted(state.invoice_id());
     let retry = format!("billingctl invoice retry {id}");
-    let record = format!("billingctl invoice paid {id} --reference TEXT --amount AMOUNT");
+    // A transfer that stands in both books can count twice.
+    let record = if state.source.is_some() {
+        "book that only in your application, where a worker reads it".to_owned()
+    } else {
+        format!("billingctl invoice paid {id} --reference TEXT --amount AMOUNT")
+    };
     // A row that stays open would contradict a cancellation.
     let give_up = if state.source.is_some() && !state.row_closed {
         "close its row".to_owned()
@@ -457,6 +475,10 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
             (_, Some(Remedy::PayNow)) => format!(
                 "a retry of this card fails again, so ask the customer to pay on your site or by \
                  transfer; once a transfer has arrived: {record}"
+            ),
+            (_, Some(Remedy::OtherMethod)) if state.source.is_some() => format!(
+                "ask the customer for another payment method; {new_method}; if they pay another \
+                 way: {record}"
             ),
             (_, Some(Remedy::OtherMethod)) => {
                 format!("ask the customer for another payment method; {new_method}")
@@ -556,6 +578,11 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
 
 /// Says how the invoice gets another payment method, which depends on who names the method.
 fn new_method_step(state: &InvoiceFacts, retry: &str) -> String {
+    if state.awaits_call() {
+        return "get a payment method from the customer, and let the application repeat its charge \
+                call"
+            .to_owned();
+    }
     if state.order.is_none() {
         return format!(
             "name the customer's payment method in {}, or set the default at the provider if \

@@ -17,4 +17,5 @@ mod scans;
 pub mod shop;
 mod totals;
 mod trial;
+mod uncharged;
 mod void_signs;

@@ -399,6 +399,8 @@ impl Ledger {
             Command::SplitPayment(split) => self.split_payment(split, false),
             Command::RegisterSource(register) => self.register_source(register),
             Command::StateDebt(debt) => self.state_debt(debt),
+            Command::StateOpenAmount(debt) => self.state_open_amount(debt),
+            Command::ReportMissingMethod(submit) => self.report_missing_method(submit),
             Command::SubmitInvoice(submit) => self.submit(submit),
             Command::SubmitOrCorrect(submit) => {
                 self.state_debt(&StateDebt::new(submit.clone(), Owner::Operator))
@@ -423,6 +425,9 @@ impl Ledger {
             }
             Command::StrikePayment(strike) => self.strike(strike),
             Command::Act(act) => self.act(act),
+            Command::LowerDispute(lower) => {
+                self.on_invoice(&lower.invoice, &**lower, Self::lower_dispute)
+            }
             Command::ReportOnPayment(report) => {
                 self.on_invoice(&report.invoice, &**report, Self::report_on_payment)
             }

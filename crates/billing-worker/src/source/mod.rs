@@ -4,7 +4,7 @@
 //! ledger. It is called by `scan.rs` for all rows, by `row_check.rs` before a charge, and by
 //! `write_back.rs` before a result is written. `lost.rs` notices a restore of the database, and
 //! `void_rows.rs` a paid row that another one may replace. `start.rs` waits for a database that is
-//! away at the start.
+//! away at the start. `uncharged.rs` tells a person of the due rows that no worker charges.
 //!
 //! A *scan* reads the due rows and submits them. The *write-back* writes each invoice's *result*,
 //! such as its payment, to the database. The *mapping* is the database's identity and the part of
@@ -23,9 +23,11 @@ pub(crate) mod rows;
 mod scan;
 pub(crate) mod start;
 mod state;
+mod uncharged;
 mod void_rows;
 mod write_back;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,9 +35,10 @@ use std::time::Duration;
 
 use anyhow::bail;
 use billing_client::{Client, is_denied};
-use billing_core::{InvoiceId, LedgerId};
+use billing_core::{InvoiceId, LedgerId, Reference};
 use billing_gate::Gate;
 use billing_source::{Config, Debt, Row, Survey};
+use parking_lot::Mutex;
 
 use crate::admission::{Barred, barred, other_ledger};
 use crate::run::{Ending, Run, RunOptions};
@@ -119,6 +122,8 @@ pub(crate) struct Source {
     has_changed: AtomicBool,
     /// At the last scan, the cluster knew rows with a total.
     takes_totals: AtomicBool,
+    /// The payments in question whose customers this worker has compared with their rows.
+    compared_payments: Mutex<BTreeSet<Reference>>,
 }
 
 impl Source {
@@ -158,6 +163,7 @@ impl Source {
             health,
             has_changed: AtomicBool::new(false),
             takes_totals: AtomicBool::new(false),
+            compared_payments: Mutex::default(),
         };
         source.log_missing_indexes().await;
         source.confirm(options.confirm).await?;

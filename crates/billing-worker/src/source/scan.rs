@@ -12,6 +12,7 @@ use billing_core::money::grouped;
 use billing_core::release::TOTALS;
 use billing_core::rule;
 use billing_env::MonoTime;
+use billing_gate::EventError;
 use billing_source::{BATCH_ROWS, RowState};
 use futures::TryStreamExt;
 use futures::future::join;
@@ -22,6 +23,7 @@ use super::lost::LostPayments;
 use super::plan::RowStep;
 use super::registration::register;
 use super::rows::{RowPlan, UNFINISHED};
+use super::uncharged::UnchargedRows;
 use super::write_back::WriteBack;
 
 /// The pause after a scan is this many times as long as its work took, up to [`PAUSE_MAX`].
@@ -33,6 +35,8 @@ const REST_MAX: Duration = Duration::from_secs(1);
 /// A table may outgrow its indexes while the worker runs. After a rescan whose work took this long,
 /// the worker looks for missing ones again.
 const SLOW_SCAN: Duration = Duration::from_secs(30);
+/// The compared payments that a worker remembers. Beyond that it forgets all of them.
+const COMPARED_PAYMENTS_MAX: usize = 10_000;
 
 /// What runs beside a scan.
 #[derive(Clone, Copy)]
@@ -85,6 +89,16 @@ struct ScanCounts {
     submitted: u64,
     /// The rows whose attempts are used up.
     failed: u64,
+    /// `None`: this scan stores no findings.
+    uncharged: Option<UnchargedRows>,
+}
+
+impl ScanCounts {
+    fn note_uncharged(&mut self, planned: &RowPlan) {
+        if let Some(uncharged) = &mut self.uncharged {
+            uncharged.note(planned);
+        }
+    }
 }
 
 impl Source {
@@ -97,7 +111,8 @@ impl Source {
     ///    need a person.
     /// 3. Submits the new due rows, and with the query `total` also the later ones. It cancels a row that may repeat a paid one which the database
     ///    has lost, and checks each due row whose invoice is PAID or CANCELLED.
-    /// 4. Lets the write-back try its unwritten rows again.
+    /// 4. Stores a finding for each due row that it leaves uncharged, and ends the other ones.
+    /// 5. Lets the write-back try its unwritten rows again.
     ///
     /// It logs the rows that need an operator, and passes the rows that lack their result to the
     /// write-back. The first scan also writes results between its batches.
@@ -141,6 +156,7 @@ impl Source {
             let mut pages = pin!(reader.plan_listed(status));
             while let Some(plans) = pages.try_next().await? {
                 let rows = plans.len();
+                self.compare_payers(&plans).await;
                 self.act(plans, write_back).await?;
                 breaks.after(rows).await;
             }
@@ -155,6 +171,11 @@ impl Source {
                 self.act(reader.plan_ids(ids).await?, write_back).await?;
                 breaks.after(ids.len()).await;
             }
+        }
+        let mut uncharged = None;
+        if takes_totals && self.only_row.is_none() {
+            let begun = UnchargedRows::begin(&self.client, self.database.source_name()).await;
+            uncharged = begun.map_err(log_unlisted).ok();
         }
         // A trial with `--limit` leaves the later rows out of the ledger.
         let submits_early =
@@ -171,6 +192,7 @@ impl Source {
             wanted: self.options.limit.unwrap_or(u64::MAX),
             submitted: 0,
             failed: 0,
+            uncharged,
         };
         let mut plans = None;
         while counts.wanted > 0 {
@@ -195,6 +217,13 @@ impl Source {
             if plans.is_none() {
                 break;
             }
+        }
+        if let Some(uncharged) = &counts.uncharged {
+            self.check_admitted().await?;
+            // At its limit, the scan leaves a batch that it has read.
+            let has_read_all = plans.is_none() && self.options.limit != Some(0);
+            let stored = uncharged.store(&self.client, has_read_all).await;
+            stored.unwrap_or_else(log_unlisted);
         }
         if counts.submitted > 0 {
             tracing::info!(rows = counts.submitted, "submitted");
@@ -269,6 +298,8 @@ impl Source {
             }
             if is_wanted && known.is_none() {
                 new.push(planned);
+            } else {
+                counts.note_uncharged(&planned);
             }
         }
         self.rows().carry_out(&mut new).await?;
@@ -276,11 +307,45 @@ impl Source {
             if planned.step.changes_ledger() {
                 counts.submitted += 1;
             }
-            if let RowStep::Ask(question) = &planned.step {
+            if let RowStep::Ask(question) = &planned.step
+                && !planned.row.due_later
+            {
                 self.health.ask(&planned.row.id, question);
             }
+            counts.note_uncharged(&planned);
         }
         Ok(())
+    }
+
+    /// Compares the customer of each payment in question with its row, once. Its webhook may have
+    /// reached a worker without this source, which could not tell who the payer is.
+    async fn compare_payers(&self, plans: &[RowPlan]) {
+        let asked: Vec<_> = (plans.iter())
+            .filter(|planned| planned.row.provider_customer.is_some())
+            .filter_map(|planned| planned.ledger.stated())
+            .filter(|invoice| invoice.source_name() == self.database.source_name())
+            .flat_map(|invoice| &invoice.facts.entries)
+            .filter(|entry| entry.is_of_other_customer() && entry.doubtful)
+            .map(|entry| entry.id.clone())
+            .collect();
+        for payment in asked {
+            if self.compared_payments.lock().contains(&payment) {
+                continue;
+            }
+            let record = self
+                .gate
+                .record_payment_with(&self.client, payment.as_str(), Some(self));
+            if let Err(EventError::TryLater(why)) = Box::pin(record).await {
+                // The next scan tries again. A provider that is away must not hold up this one.
+                tracing::warn!(%payment, why, "cannot compare the payment's customer with its row");
+                return;
+            }
+            let mut compared = self.compared_payments.lock();
+            if compared.len() >= COMPARED_PAYMENTS_MAX {
+                compared.clear();
+            }
+            compared.insert(payment);
+        }
     }
 
     /// Takes the steps for invoices that the ledger has: changes the ledger, logs the due rows that
@@ -307,4 +372,9 @@ impl Source {
         }
         Ok(plans)
     }
+}
+
+/// A finding that cannot be stored stops no charge. The next scan tries again.
+fn log_unlisted(error: anyhow::Error) {
+    tracing::warn!("cannot list the rows that need a person: {error:#}");
 }
