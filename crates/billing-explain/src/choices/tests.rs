@@ -250,6 +250,12 @@ const TABLE: &[(NextStepKind, &str, &str, &[&str])] = {
             "MoneyGoesBack: RefundVoidRow",
             "Always: ArchiveVoidRow",
         ]),
+        (StateTotal, "", "closed row", &["Always: StateTotal"]),
+        (StateTotal, "", "open row, ours pi_1 80, transfer t1 30", &[
+            "LossUnrecorded: RecordLoss",
+            "EntryNotForInvoice: Strike t1, RecordElsewhere",
+            "Always: StateTotal",
+        ]),
         (Unspecified, "", "", &["Always: UseNewerVersion"]),
     ]
 };

@@ -325,7 +325,10 @@ impl Invoice {
             && !self.overrides_row(account);
         let due = account.balance.due;
         let differs = |open| open < due || (open > due && self.unresolved_attempt().is_none());
-        is_compared && self.books().is_some_and(|books| differs(books.reading.open))
+        is_compared
+            && self
+                .books()
+                .is_some_and(|books| differs(books.reading.open))
     }
 
     /// Whether a person has stated the total, and neither the row nor the money has changed since.

@@ -42,9 +42,12 @@ impl Ending<'_> {
             .filter(|step| doubts_entry.contains(&step.kind())))
         .map_or(0, |step| self.entry_amount(&step.entry_id));
         // While it asks for the total, the amount due is itself in question, and no worker charges it.
-        // Nor does a worker charge a bad row, whose changes it cannot read.
+        // Nor does one charge a row that differs from the ledger, or that it cannot read.
         let asks_total = (self.step()).is_some_and(|step| step.kind() == NextStepKind::StateTotal);
-        let due_max = if asks_total || self.debt.has_bad_row {
+        let differs = (self.in_ledger.as_ref())
+            .and_then(|read| read.journal.as_ref()?.books.as_ref())
+            .is_some_and(|books| books.differs);
+        let due_max = if asks_total || differs || self.debt.has_bad_row {
             self.highest_price() + self.truth.refunded
         } else {
             self.truth.unpaid_most() + in_question
