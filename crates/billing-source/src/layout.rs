@@ -103,6 +103,10 @@ pub(crate) trait Layout: Send + Sync {
 
     fn marks_failures(&self) -> bool;
 
+    fn lists_bookings(&self) -> bool {
+        false
+    }
+
     /// Returns the query for the owed rows, in the order of their ids. `read_due` reads its result.
     fn owed_query(&self, only_due: bool) -> Sql;
 

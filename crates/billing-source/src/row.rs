@@ -7,8 +7,7 @@ use billing_core::{AmountMinor, Bill, Currency, CustomerId, FencingToken, Invoic
 use billing_sheets::{customer_id, customer_name};
 use serde::{Deserialize, Serialize};
 
-use crate::database::{Dialect, IdType};
-use crate::sums::RawSums;
+use crate::database::{Cells, Dialect, IdType};
 
 /// Characters of a bad value that a message shows.
 const SHOWN_CHARS_MAX: usize = 40;
@@ -83,6 +82,19 @@ pub(crate) struct RawCells {
     pub payments: Option<Vec<String>>,
     /// The result of the query `total`, if it was read.
     pub sums: Option<RawSums>,
+}
+
+/// The cells from which a row's sums follow, once the currency is known.
+#[derive(Clone, Debug)]
+pub(crate) struct RawSums {
+    pub unit: Unit,
+    /// The result of `total`.
+    pub totals: Vec<Cells>,
+    /// The result of `payments`.
+    pub lines: Vec<Cells>,
+    pub has_line_amounts: bool,
+    /// The reference and the amount of each event whose statements have run. A return is negative.
+    pub bookings: Vec<(String, String)>,
 }
 
 /// The meaning of a row's status.

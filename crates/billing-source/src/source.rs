@@ -142,6 +142,12 @@ impl Source {
         self.layout.marks_failures()
     }
 
+    /// Whether the query `payments` lists billingd's own payments: `on_paid` inserts each with its
+    /// reference into a table that `payments` reads.
+    pub fn lists_bookings(&self) -> bool {
+        self.layout.lists_bookings()
+    }
+
     /// Returns what the user should know before the first charge, such as a missing `on_paid`.
     /// Includes [`Source::warnings`].
     pub async fn notes(&self) -> Result<Vec<String>, Error> {

@@ -21,19 +21,6 @@ pub struct RowSums {
     pub bookings: BTreeMap<String, i64>,
 }
 
-/// The cells from which [`RowSums`] follow, once the currency is known.
-#[derive(Clone, Debug)]
-pub(crate) struct RawSums {
-    pub unit: Unit,
-    /// The result of `total`.
-    pub totals: Vec<Cells>,
-    /// The result of `payments`.
-    pub lines: Vec<Cells>,
-    pub has_line_amounts: bool,
-    /// The reference and the amount of each event whose statements have run. A return is negative.
-    pub bookings: Vec<(String, String)>,
-}
-
 impl Row {
     /// Returns the row's sums in this currency. `None`: the file has no query `total`, the row was
     /// not read by `Source::read_books`, or it is gone. The error says why they cannot be used.
@@ -78,6 +65,21 @@ impl Row {
             *sums.bookings.entry(reference.clone()).or_default() += minor;
         }
         Ok(Some(sums))
+    }
+
+    /// Whether the row's total is negative, as that of a credit note among the invoices.
+    pub(crate) fn has_negative_total(&self) -> bool {
+        let results = self.raw.sums.iter().flat_map(|raw| &raw.totals);
+        let mut totals = results.filter_map(|cells| cells.first()?.as_ref());
+        totals.any(|total| total.starts_with('-'))
+    }
+
+    /// Returns the sum of all lines of `payments`, also of those without a reference. `None`: the
+    /// row has no sums, or its lines have no valid amounts.
+    pub(crate) fn sum_of_lines(&self, currency: Currency) -> Option<i64> {
+        let raw = self.raw.sums.as_ref().filter(|raw| raw.has_line_amounts)?;
+        let amount = |line: &Cells| signed_amount(line.get(1)?.as_ref()?, raw.unit, currency).ok();
+        raw.lines.iter().map(amount).sum()
     }
 
     /// Gives a listed payment another id, as when the table names a PaymentIntent by its charge.

@@ -8,6 +8,7 @@ use super::shop::{Billing, Shop, on_all_databases};
 on_all_databases!(
     each_missing_index_is_named_until_it_is_created,
     an_index_that_does_not_fit_is_no_excuse,
+    the_total_needs_its_index_too,
 );
 
 /// Only the column `id` of each table has an index.
@@ -57,6 +58,18 @@ async fn advice(shop: &Shop) -> Result<(String, Vec<String>)> {
     lines.sort();
     let creates = missing.into_iter().filter_map(|index| index.create);
     Ok((lines.join(", "), creates.collect()))
+}
+
+async fn the_total_needs_its_index_too(shop: Shop) -> Result<()> {
+    shop.admin(TABLES).await?;
+    fill(&shop, "id >= 0").await?;
+    shop.write_queries(&format!(
+        r#"{OWED}total = """SELECT 100 AS total,
+            (SELECT count(*) FROM payments p WHERE p.invoice_id = i.id) AS paid
+            FROM invoices i WHERE id = :id""""#
+    ))?;
+    assert_eq!(advice(&shop).await?.0, "payments(invoice_id): total");
+    Ok(())
 }
 
 async fn each_missing_index_is_named_until_it_is_created(shop: Shop) -> Result<()> {

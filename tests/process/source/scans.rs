@@ -87,7 +87,7 @@ const QUERIES: &str = r#"
     apart  | SELECT max(reference) || max(:id::text) AS reference FROM payments WHERE invoice_id = :id"#;
 
 /// Returns whether a join has read the payments of all owed rows, after comparing them with those
-/// of each row alone.
+/// of each row alone, and with those from a snapshot.
 async fn is_joined(shop: &Shop, query: &str) -> Result<bool> {
     shop.write_queries(&format!(
         "{OWED}row_security = true\npayments = '''{query} '''"
@@ -105,6 +105,11 @@ async fn is_joined(shop: &Shop, query: &str) -> Result<bool> {
         together.sort();
         alone.sort();
         assert_eq!(together, alone, "{}: {query}", row.id);
+    }
+    let mut in_snapshot = rows.clone();
+    source.read_books(in_snapshot.iter_mut().collect()).await?;
+    for (row, again) in rows.iter().zip(&in_snapshot) {
+        assert_eq!(row.counted, again.counted, "{}: {query}", row.id);
     }
     assert!(all.contains("pi_") && !all.contains("hidden"), "{query}");
     Ok(all.contains('*'))

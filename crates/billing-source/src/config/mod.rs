@@ -132,16 +132,6 @@ impl Config {
         matches!(self, Config::Queries(config) if config.payments.is_some())
     }
 
-    /// Whether the file has the query `payments`, and `on_paid` inserts a line for each payment.
-    pub fn lists_bookings(&self) -> bool {
-        let inserts = |statement: &String| {
-            let verb = statement.split_whitespace().next().unwrap_or_default();
-            verb.eq_ignore_ascii_case("insert") && statement.contains(":reference")
-        };
-        self.lists_payments()
-            && matches!(self, Config::Queries(config) if config.on_paid.iter().any(inserts))
-    }
-
     /// Whether the file has the query `total`.
     pub fn has_total(&self) -> bool {
         matches!(self, Config::Queries(config) if config.total.is_some())

@@ -129,17 +129,6 @@ impl Dialect {
         }
     }
 
-    /// Returns the SQL that begins a transaction whose statements all see one state.
-    pub fn begin_snapshot(self) -> &'static str {
-        match self {
-            Dialect::Postgres => "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY",
-            Dialect::MySql => {
-                "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY"
-            }
-            Dialect::Sqlite => "BEGIN",
-        }
-    }
-
     /// Returns the SQL that begins a read-only transaction. A server's session stays writable,
     /// because a pooler may hand it to the application next.
     pub fn begin_read_only(self) -> &'static str {

@@ -38,6 +38,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same for a query that returns all due rows.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+/// Applies to one transaction, so a pooler hands the session on unchanged.
+const REPEATABLE_READ: &str = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ";
 
 /// A database. After a lost connection, the next statement opens a new one.
 pub struct Database {
@@ -241,10 +243,10 @@ impl Session<'_> {
         let mut connection = self.take()?;
         let answer = within(limit, connection.query(sql, sink)).await;
         match self.put_back(connection, answer) {
-            answer if begin.is_none() => answer,
             Err(Error::ReadOnly(why)) if is_read_only => Err(setup_error!(
                 "a query in the file writes or locks, and this command only reads: {why}"
             )),
+            answer if begin.is_none() => answer,
             answer => self.end(answer).await,
         }
     }
@@ -272,8 +274,18 @@ impl Session<'_> {
     }
 
     /// Returns the quoted names of the types that PostgreSQL infers for a statement's parameters.
-    /// Does not run it. The session must not be in a transaction.
+    /// Does not run it.
     pub async fn parameter_types(&mut self, sql: &Sql) -> Result<Vec<String>, Error> {
+        if self.in_transaction {
+            return self.prepare_for_types(sql).await;
+        }
+        // Behind PgBouncer, a prepared statement must be closed in the transaction that made it.
+        self.begin_with("BEGIN").await?;
+        let types = self.prepare_for_types(sql).await;
+        self.end(types).await
+    }
+
+    async fn prepare_for_types(&mut self, sql: &Sql) -> Result<Vec<String>, Error> {
         let mut connection = self.take()?;
         let answer = within(STATEMENT_TIMEOUT, connection.parameter_types(&sql.text)).await;
         self.put_back(connection, answer)
@@ -298,9 +310,28 @@ impl Session<'_> {
         self.begin_with(self.dialect().begin()).await
     }
 
-    /// Begins a transaction that only reads, and in which all statements see one state.
+    /// Begins a transaction in which all statements see the database as the first one does. It is
+    /// read-only only if all queries are, because a user's query may lock rows or call a function
+    /// that writes.
     pub async fn begin_snapshot(&mut self) -> Result<(), Error> {
-        self.begin_with(self.dialect().begin_snapshot()).await
+        let dialect = self.dialect();
+        let begin = if self.database.is_read_only.load(Ordering::Relaxed) {
+            dialect.begin_read_only()
+        } else {
+            "BEGIN"
+        };
+        match dialect {
+            Dialect::Postgres => {
+                let script = format!("{begin}; {REPEATABLE_READ}");
+                self.begin_with(&script).await
+            }
+            // The level is for the next transaction. A proxy may refuse two statements in one text.
+            Dialect::MySql => {
+                self.begin_with(REPEATABLE_READ).await?;
+                self.script(begin).await
+            }
+            Dialect::Sqlite => self.begin_with(begin).await,
+        }
     }
 
     pub fn is_in_transaction(&self) -> bool {

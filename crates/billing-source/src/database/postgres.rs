@@ -278,16 +278,9 @@ impl Connection for PostgresConnection {
     }
 
     async fn parameter_types(&mut self, sql: &str) -> Result<Vec<String>, Error> {
-        // As in `describe`, the statement is closed before the transaction ends.
-        self.script("BEGIN").await?;
         let name = |of: &Type| Dialect::Postgres.table(Some(of.schema()), of.name());
-        let types = self
-            .client
-            .prepare(sql)
-            .await
-            .map(|statement| statement.params().iter().map(name).collect());
-        self.script("ROLLBACK").await?;
-        Ok(types?)
+        let statement = self.client.prepare(sql).await?;
+        Ok(statement.params().iter().map(name).collect())
     }
 
     /// Only EXPLAIN checks privileges. It accepts no CALL.

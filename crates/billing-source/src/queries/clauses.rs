@@ -229,6 +229,36 @@ impl Insert {
             columns,
         })
     }
+
+    /// Whether `query` names this table in a list of tables, also in a subquery. It does not see
+    /// behind a view.
+    pub fn is_read_by(&self, query: &Template) -> bool {
+        const LIST_ENDS: [&str; 5] = ["select", "where", "group", "having", "order"];
+        let tokens = tokens(query);
+        // For each open parenthesis, whether the tokens before it were in a FROM clause.
+        let mut outer = Vec::new();
+        let mut is_in_from = false;
+        for (at, token) in tokens.iter().enumerate() {
+            let word = token.text.to_lowercase();
+            match word.as_str() {
+                _ if token.follows_dot => continue,
+                "(" => outer.push(std::mem::take(&mut is_in_from)),
+                ")" => is_in_from = outer.pop().unwrap_or_default(),
+                "from" | "join" => is_in_from = true,
+                word if LIST_ENDS.contains(&word) => is_in_from = false,
+                _ => {}
+            }
+            if is_in_from
+                && matches!(word.as_str(), "from" | "join" | ",")
+                && let Some((schema, table, _)) = table_name(&tokens[at + 1..])
+                && table == self.table
+                && (schema.is_none() || self.schema.is_none() || schema == self.schema)
+            {
+                return true;
+            }
+        }
+        false
+    }
 }
 
 fn tokens(statement: &Template) -> Vec<Token> {

@@ -7,7 +7,7 @@ use crate::database::{Cells, Dialect, Session, Sql};
 use crate::error::Error;
 
 /// For fewer ids, the join does not pay for the round trips that prepare it.
-const IDS_MIN: usize = 10;
+pub const IDS_MIN: usize = 10;
 /// To plan a simple query takes about as long as to run a plan of this cost.
 const PLANNING_COST: f64 = 100.0;
 /// A costlier join gets only [`COSTLY_IDS_MAX`] ids at a time, so that it does not time out. By
@@ -25,12 +25,21 @@ pub async fn rows_by_id(
     query: &Template,
     ids: &[Option<&str>],
 ) -> Result<Option<Vec<Vec<Cells>>>, Error> {
-    if session.dialect() != Dialect::Postgres || ids.len() < IDS_MIN || session.is_in_transaction()
-    {
+    if session.dialect() != Dialect::Postgres || ids.len() < IDS_MIN {
         return Ok(None);
     }
+    // A refusal would abort the caller's transaction, and so end its snapshot.
+    let has_savepoint = session.is_in_transaction();
+    if has_savepoint {
+        session.script("SAVEPOINT billingd_join").await?;
+    }
     match run(session, query, ids).await {
-        Err(Error::Refused(_) | Error::Denied(_)) => Ok(None),
+        Err(Error::Refused(_) | Error::Denied(_)) => {
+            if has_savepoint {
+                session.script("ROLLBACK TO billingd_join").await?;
+            }
+            Ok(None)
+        }
         rows => rows,
     }
 }

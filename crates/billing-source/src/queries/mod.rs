@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use async_trait::async_trait;
 use billing_core::FencingToken;
 
+use self::clauses::Insert;
 use self::own_tables::Event;
 pub(crate) use self::own_tables::OwnTables;
 pub(crate) use self::payer_names::PayerNames;
@@ -162,8 +163,14 @@ impl Queries {
         Ok(())
     }
 
-    /// Adds the payments that the application lists, and what workers have booked.
-    async fn add_bookings(&self, session: &mut Session<'_>, row: &mut Row) -> Result<(), Error> {
+    /// Adds the payments that the application lists, and what workers have booked. `events` are the
+    /// row's.
+    async fn add_bookings(
+        &self,
+        session: &mut Session<'_>,
+        row: &mut Row,
+        events: &[Event],
+    ) -> Result<(), Error> {
         row.is_remainder = true;
         row.counted = match row.raw.payments.take() {
             Some(prefetched) => prefetched,
@@ -174,18 +181,14 @@ impl Queries {
         if row.fence.is_none() {
             return Ok(());
         }
-        let events = self.tables.events(session, &row.id).await?;
-        row.booked = standing_payments(&events)
+        row.booked = standing_payments(events)
             .filter(|paid| paid.applied)
             .map(|paid| paid.reference.clone())
             .collect();
         let paid = events.iter().filter(|event| event.kind == EventKind::Paid);
         row.handled = paid.map(|event| event.reference.clone()).collect();
-        if let Some(sums) = row
-            .raw
-            .sums
-            .as_mut()
-            .filter(|_| !self.config.on_paid.is_empty())
+        if let Some(sums) = &mut row.raw.sums
+            && !self.config.on_paid.is_empty()
         {
             sums.bookings = events.iter().filter_map(Event::booking).collect();
         }
@@ -231,8 +234,12 @@ impl Queries {
         let mut rows = self.reader().rows(session, ids).await?;
         self.complete(session, &mut rows).await?;
         self.reader().add_sums(session, &mut rows).await?;
+        let written = rows.iter().filter(|row| row.fence.is_some());
+        let written: Vec<_> = written.map(|row| row.id.as_str()).collect();
+        let mut events = self.tables.events_by_id(session, &written).await?;
         for row in &mut rows {
-            self.add_bookings(session, row).await?;
+            let events = events.remove(&row.id).unwrap_or_default();
+            self.add_bookings(session, row, &events).await?;
         }
         Ok(rows)
     }
@@ -342,6 +349,17 @@ impl Layout for Queries {
 
     fn marks_failures(&self) -> bool {
         true
+    }
+
+    fn lists_bookings(&self) -> bool {
+        let Some(payments) = &self.statements.payments else {
+            return false;
+        };
+        let on_paid = self.statements.on(EventKind::Paid).iter();
+        on_paid
+            .filter(|statement| statement.parameters().any(|name| name == "reference"))
+            .filter_map(Insert::of)
+            .any(|insert| insert.is_read_by(payments))
     }
 
     fn owed_query(&self, only_due: bool) -> Sql {
@@ -507,8 +525,12 @@ impl Layout for Queries {
     }
 
     async fn add_counted(&self, row: &mut Row) -> Result<(), Error> {
-        self.add_bookings(&mut self.database.session().await?, row)
-            .await
+        let mut session = self.database.session().await?;
+        let events = match row.fence {
+            Some(_) => self.tables.events(&mut session, &row.id).await?,
+            None => Vec::new(),
+        };
+        self.add_bookings(&mut session, row, &events).await
     }
 
     async fn read_books(&self, rows: &mut [&mut Row]) -> Result<(), Error> {

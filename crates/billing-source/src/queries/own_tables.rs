@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::statements::EventKind;
 use super::template::{Template, Value};
-use crate::database::{Database, Dialect, IdType, Session, Sql};
+use crate::database::{Cells, Database, Dialect, IdType, Session, Sql};
 use crate::error::Error;
 use crate::row::{RowState, filled, take};
 
@@ -62,6 +62,19 @@ pub struct OwnTables {
 }
 
 impl Event {
+    /// Returns `None` for a kind that a later release has written.
+    fn read(cells: Cells) -> Option<Event> {
+        let [kind, reference, applied, customer, amount, currency] = take(&mut cells.into_iter());
+        Some(Event {
+            kind: *EventKind::ALL.iter().find(|known| known.name() == kind)?,
+            reference,
+            applied: applied == "1",
+            customer,
+            amount,
+            currency,
+        })
+    }
+
     /// Returns the reference and the signed amount by which its statements have changed the row.
     pub fn booking(&self) -> Option<(String, String)> {
         let sign = match self.kind {
@@ -214,13 +227,7 @@ impl OwnTables {
         ids: &[&str],
     ) -> Result<BTreeMap<String, StoredResult>, Error> {
         let mut sql = Sql::default();
-        let ids = ids.iter().copied();
-        // PostgreSQL parses the statement each time, and one array faster than 500 parameters.
-        let has_id = if self.dialect == Dialect::Postgres && ids.len() > 1 {
-            format!("= ANY ({})", sql.bind_array(ids.map(Some)))
-        } else if let Some(list) = sql.bind_ids(self.dialect, IdType::Text, ids) {
-            format!("IN {list}")
-        } else {
+        let Some(has_id) = self.has_any_id(&mut sql, ids) else {
             return Ok(BTreeMap::new());
         };
         let source = self
@@ -232,7 +239,7 @@ impl OwnTables {
             ["fence", "booked", "closed", source].map(|n| self.dialect.text(n));
         sql.text = format!(
             "SELECT invoice_id, {fence}, status, reference, reason, {booked}, {closed}, {source}
-            FROM {} WHERE invoice_id {has_id}",
+            FROM {} WHERE {has_id}",
             self.results
         );
         Ok(session
@@ -260,6 +267,19 @@ impl OwnTables {
             .collect())
     }
 
+    /// Binds the ids, and returns the condition that `invoice_id` is one of them. `None`: there is
+    /// no id.
+    fn has_any_id(&self, sql: &mut Sql, ids: &[&str]) -> Option<String> {
+        let ids = ids.iter().copied();
+        // PostgreSQL parses the statement each time, and one array faster than 500 parameters.
+        if self.dialect == Dialect::Postgres && ids.len() > 1 {
+            let array = sql.bind_array(ids.map(Some));
+            return Some(format!("invoice_id = ANY ({array})"));
+        }
+        let list = sql.bind_ids(self.dialect, IdType::Text, ids)?;
+        Some(format!("invoice_id IN {list}"))
+    }
+
     /// Returns a query that only a table of results accepts.
     pub fn select_results(&self) -> Sql {
         let results = &self.results;
@@ -269,32 +289,42 @@ impl OwnTables {
     /// Reads the events that workers have handled for one invoice.
     pub async fn events(&self, session: &mut Session<'_>, id: &str) -> Result<Vec<Event>, Error> {
         let rows = session.rows(&self.select_events(id)).await?;
-        Ok(rows
-            .into_iter()
-            .filter_map(|cells| {
-                let [kind, reference, applied, customer, amount, currency] =
-                    take(&mut cells.into_iter());
-                Some(Event {
-                    kind: *EventKind::ALL.iter().find(|known| known.name() == kind)?,
-                    reference,
-                    applied: applied == "1",
-                    customer,
-                    amount,
-                    currency,
-                })
-            })
-            .collect())
+        Ok(rows.into_iter().filter_map(Event::read).collect())
+    }
+
+    /// Reads the events of these invoices with one query, by id.
+    pub async fn events_by_id(
+        &self,
+        session: &mut Session<'_>,
+        ids: &[&str],
+    ) -> Result<BTreeMap<String, Vec<Event>>, Error> {
+        let mut events: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut sql = Sql::default();
+        let Some(has_id) = self.has_any_id(&mut sql, ids) else {
+            return Ok(events);
+        };
+        sql.text = self.events_where(&has_id);
+        for mut cells in session.rows(&sql).await? {
+            let id = cells.pop().flatten().unwrap_or_default();
+            events.entry(id).or_default().extend(Event::read(cells));
+        }
+        Ok(events)
     }
 
     /// Returns the query for the events of one invoice.
     pub fn select_events(&self, id: &str) -> Sql {
+        let text = self.events_where("invoice_id = :id");
+        self.bind(&text, &[("id", Value::Text(Some(id)))])
+    }
+
+    /// Returns the query for the cells of [`Event::read`], followed by the invoice's id.
+    fn events_where(&self, condition: &str) -> String {
         let applied = self.dialect.text("applied");
         let events = &self.events;
-        let text = format!(
-            "SELECT kind, reference, {applied}, customer, amount, currency FROM {events}
-            WHERE invoice_id = :id"
-        );
-        self.bind(&text, &[("id", Value::Text(Some(id)))])
+        format!(
+            "SELECT kind, reference, {applied}, customer, amount, currency, invoice_id FROM {events}
+            WHERE {condition}"
+        )
     }
 
     /// Returns the query for the ids of the paid invoices. It includes the invoices with a returned

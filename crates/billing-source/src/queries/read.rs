@@ -4,17 +4,16 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::lateral::{by_position, rows_by_id};
+use super::lateral::{IDS_MIN, by_position, rows_by_id};
 use super::own_tables::StoredResult;
 use super::statements::Statements;
 use super::template::{Template, Value};
-use crate::database::{Cells, Session, Sql};
+use crate::database::{Cells, Dialect, Session, Sql};
 use crate::error::Error;
-use crate::row::{Row, RowState, Unit, filled, take};
-use crate::sums::RawSums;
+use crate::row::{RawSums, Row, RowState, Unit, filled, take};
 
-/// Copies of the query `payments` in one union. SQLite allows 500.
-const PAYMENT_QUERIES_MAX: usize = 50;
+/// Copies of a query in one union. SQLite allows 500.
+const UNION_COPIES_MAX: usize = 50;
 
 /// Reads the user's tables.
 pub struct Reader<'a> {
@@ -133,21 +132,22 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Runs `total` and `payments` for each of these rows, and stores their cells in `raw`. Does
-    /// nothing if the file has no `total`.
+    /// Runs `total` and `payments` for each of these rows, as far as the file has them, and stores
+    /// their results in `raw`.
     pub async fn add_sums(&self, session: &mut Session<'_>, rows: &mut [Row]) -> Result<(), Error> {
-        let Some(total) = &self.statements.total else {
-            return Ok(());
-        };
         let ids: Vec<_> = rows.iter().map(|row| self.usable_id(row)).collect();
-        let totals = rows_for_each(session, "total", total, &ids).await?;
+        let totals = match &self.statements.total {
+            Some(query) => rows_for_each(session, "total", query, &ids).await?,
+            None => Vec::new(),
+        };
         let lines = match &self.statements.payments {
             Some(query) => rows_for_each(session, "payments", query, &ids).await?,
             None => vec![Vec::new(); ids.len()],
         };
-        for ((row, totals), lines) in rows.iter_mut().zip(totals).zip(lines) {
+        let mut totals = totals.into_iter();
+        for (row, lines) in rows.iter_mut().zip(lines) {
             row.raw.payments = Some(references(lines.clone()));
-            row.raw.sums = Some(RawSums {
+            row.raw.sums = totals.next().map(|totals| RawSums {
                 unit: self.unit,
                 totals,
                 lines,
@@ -202,6 +202,12 @@ impl Reader<'_> {
         let rows: Vec<_> = rows.iter_mut().filter(|row| !row.owed).collect();
         let ids: Vec<_> = rows.iter().map(|row| self.usable_id(row)).collect();
         let answers = match self.status_query(false) {
+            // Each query would cost a round trip to the server.
+            Some(("state", query))
+                if session.dialect() == Dialect::MySql && ids.len() >= IDS_MIN =>
+            {
+                Some(rows_for_each(session, "state", &query, &ids).await?)
+            }
             Some((_, query)) => rows_by_id(session, &query, &ids).await?,
             None => None,
         };
@@ -285,7 +291,7 @@ async fn rows_by_union(
     ids: &[Option<&str>],
 ) -> Result<Vec<Vec<Cells>>, Error> {
     let mut all = Vec::new();
-    for ids in ids.chunks(PAYMENT_QUERIES_MAX) {
+    for ids in ids.chunks(UNION_COPIES_MAX) {
         let mut sql = Sql::default();
         for (id, position) in ids.iter().zip(1..) {
             let union = if position == 1 { "" } else { " UNION ALL " };

@@ -401,16 +401,23 @@ pub fn required<'a>(
     find(columns, name).ok_or_else(|| setup_error!("{query} must return a column {name:?}"))
 }
 
+/// Fails if an amount is a float of 32 bits, which the database would print as 12345.7 for 12,345.67.
+fn refuse_short_float(query: &str, amount: &ResultColumn) -> Result<(), Error> {
+    if amount.sql_type == "real" {
+        return Err(setup_error!(
+            "{query}: {} is a float with only six exact digits; convert it with CAST(... AS decimal(15, 2))",
+            amount.name
+        ));
+    }
+    Ok(())
+}
+
 fn invoice_columns(columns: &[ResultColumn], dialect: Dialect) -> Result<InvoiceColumns, Error> {
     let cell = |column: &ResultColumn| format!("o.{}", dialect.quoted(&column.name));
     let required = |name| required("owed", columns, name);
     let amount = required("amount")?;
     let due = find(columns, "due");
-    if amount.sql_type == "real" {
-        return Err(setup_error!(
-            "owed: amount is a float with only six exact digits; convert it with CAST(... AS decimal(15, 2))"
-        ));
-    }
+    refuse_short_float("owed", amount)?;
     // MySQL would compare a number or a string with the time, and find it due.
     let is_time = |name: &str| name == "date" || name.starts_with("timestamp");
     if dialect != Dialect::Sqlite && due.is_some_and(|due| !is_time(&due.sql_type)) {
@@ -448,6 +455,9 @@ async fn text_query(
     let columns = result_columns(name, &query, names, session).await?;
     for column in &names[..required_count] {
         required(name, &columns, column)?;
+    }
+    for amount in AMOUNT_COLUMNS.iter().filter_map(|own| find(&columns, own)) {
+        refuse_short_float(name, amount)?;
     }
     let cell = |column: &ResultColumn| format!("s.{}", dialect.quoted(&column.name));
     let cells = names

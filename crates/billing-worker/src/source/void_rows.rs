@@ -186,7 +186,7 @@ async fn lookalike(
     let is_twin = |row: &VoidRow| {
         copy.due_s.is_some() && row.bill.as_ref().map(terms) == Some(terms(&copy.bill))
     };
-    let lists_bookings = source.database.config().lists_bookings();
+    let lists_bookings = source.database.lists_bookings();
     let ids: Vec<_> = closed
         .iter()
         .filter(|row| !row.is_running && row.is_booking_gone && (lists_bookings || is_twin(row)))
