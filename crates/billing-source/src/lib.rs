@@ -22,6 +22,7 @@ mod source;
 mod spool;
 mod summary;
 mod sums;
+mod total_check;
 mod trial;
 
 pub use config::{ColumnConfig, Config, Location, Unit};
@@ -41,4 +42,5 @@ pub use source::{Batches, Source};
 pub use spool::BATCH_ROWS;
 pub use summary::{Charge, Named, Summary, Survey};
 pub use sums::RowSums;
+pub use total_check::TotalCheck;
 pub use trial::{Difference, DifferenceKind, RowRole, Trial, TrialTable};

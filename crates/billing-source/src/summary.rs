@@ -16,6 +16,7 @@ use crate::error::Error;
 use crate::probe::RowProbe;
 use crate::row::{Debt, Row, RowState};
 use crate::source::{Batches, Source};
+use crate::total_check::TotalCheck;
 
 /// Further customers without a payment method are not counted.
 const CUSTOMERS_MAX: usize = 10_000;
@@ -119,6 +120,8 @@ pub struct Summary {
 pub struct Survey<'a> {
     source: &'a Source,
     probe: Option<RowProbe<'a>>,
+    /// The rows whose sums keep a worker from charging them, by id.
+    held_by_sums: BTreeMap<String, String>,
     batches: Batches<'a>,
     doubt_finder: Option<DoubtFinder<'a>>,
     pub summary: Summary,
@@ -130,6 +133,7 @@ impl<'a> Survey<'a> {
         Ok(Survey {
             source,
             probe: None,
+            held_by_sums: BTreeMap::new(),
             batches: source.due_rows(folder).await?,
             doubt_finder: source.doubt_finder(),
             summary: Summary::default(),
@@ -140,6 +144,11 @@ impl<'a> Survey<'a> {
     /// booking. `clock` limits the time for that.
     pub fn try_rows(&mut self, clock: Arc<dyn Clock>) {
         self.probe = Some(RowProbe::new(self.source, clock));
+    }
+
+    /// Counts the further rows as held whose sums `check` has found wrong.
+    pub fn hold_rows_of(&mut self, check: &TotalCheck) {
+        self.held_by_sums.clone_from(&check.held);
     }
 
     /// Returns what [`Survey::try_rows`] has left out, and its warnings.
@@ -156,6 +165,9 @@ impl<'a> Survey<'a> {
         let Some(mut rows) = self.batches.next().await? else {
             return Ok(None);
         };
+        for row in rows.iter_mut().filter(|row| row.hold.is_none()) {
+            row.hold = self.held_by_sums.remove(&row.id);
+        }
         let unbookable = match &mut self.probe {
             Some(probe) => probe.try_rows(&mut rows).await?,
             None => BTreeMap::new(),

@@ -65,10 +65,12 @@ impl Queries {
     }
 
     /// Reads a row as the transaction of `session` sees it. [`Row::counted`] has the references
-    /// that the query `payments` lists.
+    /// that the query `payments` lists, and [`Row::sums`] lacks the bookings.
     pub async fn uncommitted_row(&self, session: &mut Session<'_>, id: &str) -> Result<Row, Error> {
         let mut row = self.reader().row(session, id).await?;
-        row.counted = self.reader().payments(session, id).await?;
+        let rows = std::slice::from_mut(&mut row);
+        self.reader().add_sums(session, rows).await?;
+        row.counted = row.raw.payments.take().unwrap_or_default();
         Ok(row)
     }
 }

@@ -14,6 +14,8 @@ mod values;
 
 use std::path::Path;
 
+use billing_core::Money;
+
 use self::changes::{TableChange, WatchedTable};
 use self::comparison::{Comparison, Sample};
 pub use self::report::{Difference, DifferenceKind, RowRole, Trial, TrialTable};
@@ -307,6 +309,7 @@ impl TrialRunner<'_> {
         result: &InvoiceResult,
         watched: &[WatchedTable<'_>],
     ) -> Result<Outcome, Error> {
+        let before = self.queries.uncommitted_row(session, &row.id).await?;
         let written = match self.queries.write_obstacle(&row.id).await? {
             Some(why) => Ok(Written::Refused(why.to_owned())),
             None => self.queries.write_uncommitted(session, row, result).await,
@@ -329,6 +332,10 @@ impl TrialRunner<'_> {
         }
         let after = self.queries.uncommitted_row(session, &row.id).await?;
         outcome.differences = self.ask_the_file(&after);
+        if !self.config.on_paid.is_empty() {
+            let found = difference_in_sums(&before, &after, &result.debt);
+            outcome.differences.extend(found);
+        }
         for table in watched {
             outcome.tables.push(table.changed_rows(session).await?);
         }
@@ -367,6 +374,48 @@ impl TrialRunner<'_> {
             }
         }
         differences
+    }
+}
+
+/// Returns how the queries `total` and `payments` fail to show the payment of `debt`. It must raise
+/// `paid` by its amount, leave the total as it is, and have that amount in its lines.
+fn difference_in_sums(before: &Row, after: &Row, debt: &Debt) -> Option<Difference> {
+    let wrong = |text| Some(Difference::new(DifferenceKind::Amount, text));
+    let (before, after) = match (before.sums(debt.currency), after.sums(debt.currency)) {
+        (Ok(None), _) => return None,
+        (Err(why), _) => return wrong(format!("the row has no valid sums: {why}")),
+        (_, Err(why)) => return wrong(format!("the paid row has no valid sums: {why}")),
+        (_, Ok(None)) => return wrong("`total` does not return the paid row".to_owned()),
+        (Ok(Some(before)), Ok(Some(after))) => (before, after),
+    };
+    let money = |minor| Money::new(minor, debt.currency);
+    let payment = debt.amount.get();
+    if after.paid != before.paid + payment {
+        let kind = if after.paid == before.paid + 2 * payment {
+            DifferenceKind::BookedTwice
+        } else {
+            DifferenceKind::Amount
+        };
+        let text = format!(
+            "`paid` of the query `total` is {} before the payment of {}, and {} after it",
+            money(before.paid),
+            money(payment),
+            money(after.paid)
+        );
+        return Some(Difference::new(kind, text));
+    }
+    if after.total != before.total {
+        let [before, after] = [before.total, after.total].map(money);
+        return wrong(format!(
+            "the payment changes the total from {before} to {after}"
+        ));
+    }
+    match after.lines.get(REFERENCE) {
+        Some(listed) if *listed != debt.minor() => wrong(format!(
+            "`payments` lists the new payment with another amount than {}",
+            money(payment)
+        )),
+        Some(_) | None => None,
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use billing_core::{CustomerId, Money};
 use billing_source::{
     Charge, Config, Debt, Error, MissingIndex, Named, PayerCheck, Row, Sample, SampleRow, Source,
-    Summary, Survey, Unread,
+    Summary, Survey, TotalCheck, Unread,
 };
 
 use super::print;
@@ -22,7 +22,8 @@ use crate::{
 
 /// Prints a summary of the rows that are due, or with `rows` each of them, and compares their sum
 /// with `expected`. Exits with 1 if a worker could not run the file, would refuse a row or could
-/// not book its payment, if the sums differ, or if the file still has a question of `source init`.
+/// not book its payment, if the query `total` contradicts the others, if the sums differ, or if the
+/// file still has a question of `source init`.
 pub async fn run(
     context: &mut Context<'_, '_>,
     file: &Path,
@@ -39,7 +40,9 @@ pub async fn run(
         context.say(&index.to_string());
     }
     let unread = Unread::find(&source, &std::env::temp_dir()).await?;
+    let totals = TotalCheck::run(&source, &std::env::temp_dir(), &*context.env.clock).await?;
     let mut survey = Survey::begin(&source, &std::env::temp_dir()).await?;
+    survey.hold_rows_of(&totals);
     survey.try_rows(context.env.clock.clone());
     let mut printer = context.printer();
     let mut listing = rows.then(|| printer.listing("rows"));
@@ -71,10 +74,10 @@ pub async fn run(
         context.say(&note);
     }
     let preflight = source.preflight().await?;
-    for line in [survey.notes(), preflight.lines()].concat() {
+    for line in [totals.lines(), survey.notes(), preflight.lines()].concat() {
         context.say(&line);
     }
-    let can_run = preflight.passes() && summary.unbookable.count == 0;
+    let can_run = preflight.passes() && totals.passes() && summary.unbookable.count == 0;
     let agrees = compare(context, expected, summary, &unread);
     let needs_user =
         !agrees || summary.bad.count + summary.held.count > 0 || !config.questions().is_empty();
