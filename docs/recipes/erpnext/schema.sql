@@ -3,7 +3,9 @@
 CREATE TABLE `tabSales Invoice` (name varchar(140) PRIMARY KEY, customer varchar(140),
   docstatus smallint, status varchar(140), total decimal(21,9), grand_total decimal(21,9),
   outstanding_amount decimal(21,9), company varchar(140), currency varchar(140) DEFAULT 'EUR',
-  party_account_currency varchar(140) DEFAULT 'EUR', due_date date DEFAULT '2024-01-01');
+  party_account_currency varchar(140) DEFAULT 'EUR', due_date date DEFAULT '2024-01-01',
+  rounded_total decimal(21,9) DEFAULT 0, base_grand_total decimal(21,9) DEFAULT 0,
+  base_rounded_total decimal(21,9) DEFAULT 0);
 
 INSERT INTO `tabSales Invoice`
   (name, customer, docstatus, status, total, grand_total, outstanding_amount, company)
@@ -19,7 +21,9 @@ VALUES
 CREATE TABLE `tabPayment Entry` (name varchar(140) PRIMARY KEY, docstatus smallint,
   reference_no varchar(140));
 CREATE TABLE `tabPayment Entry Reference` (parent varchar(140), reference_doctype varchar(140),
-  reference_name varchar(140));
-INSERT INTO `tabPayment Entry` VALUES ('P-1', 1, 'pi_deposit'), ('P-2', 2, 'pi_cancelled');
+  reference_name varchar(140), allocated_amount decimal(21,9));
+INSERT INTO `tabPayment Entry` VALUES ('P-1', 1, 'pi_deposit'), ('P-2', 2, 'pi_cancelled'),
+  ('P-3', 1, '');
 INSERT INTO `tabPayment Entry Reference` VALUES
-  ('P-1', 'Sales Invoice', 'S-2'), ('P-2', 'Sales Invoice', 'S-2');
+  ('P-1', 'Sales Invoice', 'S-2', 150), ('P-2', 'Sales Invoice', 'S-2', 50),
+  ('P-3', 'Sales Invoice', 'S-4', 400);

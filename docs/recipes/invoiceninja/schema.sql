@@ -23,7 +23,8 @@ CREATE TABLE payments (id int unsigned AUTO_INCREMENT PRIMARY KEY, company_id in
   deleted_at timestamp(6) NULL);
 CREATE TABLE paymentables (id int unsigned AUTO_INCREMENT PRIMARY KEY,
   payment_id int unsigned NOT NULL, paymentable_type varchar(191) NOT NULL,
-  paymentable_id int unsigned NOT NULL, amount decimal(16,4) NOT NULL);
+  paymentable_id int unsigned NOT NULL, amount decimal(16,4) NOT NULL,
+  refunded decimal(16,4) NOT NULL DEFAULT 0);
 CREATE TABLE company_ledgers (id int unsigned AUTO_INCREMENT PRIMARY KEY,
   company_id int unsigned NOT NULL, client_id int unsigned, adjustment decimal(20,6),
   balance decimal(20,6), company_ledgerable_type varchar(191) NOT NULL,
@@ -58,4 +59,4 @@ UPDATE invoices SET partial = 90 WHERE id = 9;
 UPDATE invoices SET auto_bill_enabled = 1 WHERE id = 10;
 INSERT INTO payments (id, company_id, client_id, status_id, amount, applied, currency_id) VALUES
   (1, 1, 1, 4, 650, 650, 3);
-INSERT INTO paymentables VALUES (1, 1, 'invoices', 2, 150), (2, 1, 'invoices', 5, 500);
+INSERT INTO paymentables VALUES (1, 1, 'invoices', 2, 150, 0), (2, 1, 'invoices', 5, 500, 0);

@@ -20,13 +20,15 @@ INSERT INTO account_move VALUES
   (8, 'out_invoice', 'posted', 'not_paid', 800, 800, 2, 1),
   (9, 'out_invoice', 'posted', 'not_paid', 900, 900, 1, 2);
 
--- Entry 10 is the payment of 150.00 on invoice 2.
+-- Entry 10 is the payment of 150.00 on invoice 2, and entry 11 that of invoice 5.
 CREATE TABLE account_move_line (id int PRIMARY KEY, move_id int);
-CREATE TABLE account_partial_reconcile (debit_move_id int, credit_move_id int);
+CREATE TABLE account_partial_reconcile (debit_move_id int, credit_move_id int,
+  debit_amount_currency numeric);
 CREATE TABLE account_payment (id int PRIMARY KEY, move_id int);
 CREATE TABLE payment_transaction (payment_id int, provider_reference varchar);
-INSERT INTO account_move VALUES (10, 'entry', 'posted', 'not_paid', 150, 0, 1, 1);
-INSERT INTO account_move_line VALUES (21, 2), (101, 10);
-INSERT INTO account_partial_reconcile VALUES (21, 101);
+INSERT INTO account_move VALUES (10, 'entry', 'posted', 'not_paid', 150, 0, 1, 1),
+  (11, 'entry', 'posted', 'not_paid', 500, 0, 1, 1);
+INSERT INTO account_move_line VALUES (21, 2), (101, 10), (51, 5), (111, 11);
+INSERT INTO account_partial_reconcile VALUES (21, 101, 150), (51, 111, 500);
 INSERT INTO account_payment VALUES (1, 10);
 INSERT INTO payment_transaction VALUES (1, 'pi_deposit');

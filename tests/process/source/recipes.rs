@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use anyhow::Result;
+use billing_client::v1::EntryKind;
 
 use super::shop::{Billing, Shop};
 
@@ -56,6 +57,7 @@ async fn check(name: &str, shop: &Shop, recipe: &Recipe) -> Result<()> {
     shop.admin(&read("schema.sql")?).await?;
     shop.write_config(&read("billing.toml")?)?;
     assert_eq!(shop.owed()?, recipe.owed);
+    expect_sums_agree(shop)?;
 
     // The provider has taken the money for one invoice, and the worker never learns of it.
     let billing = Billing::start(shop).await?;
@@ -81,7 +83,36 @@ async fn check(name: &str, shop: &Shop, recipe: &Recipe) -> Result<()> {
     assert_eq!(charged(&billing).await?, recipe.owed);
     let listed = shop.table().await?.counted_payments(recipe.struck).await?;
     assert_eq!(listed.unwrap_or_default().join(" "), recipe.listed);
-    Ok(())
+    expect_sums_agree(shop)
+}
+
+/// Expects that `source check` finds no fault in the totals and lines of open and paid rows.
+fn expect_sums_agree(shop: &Shop) -> Result<()> {
+    let check = shop.source(&["check"])?;
+    assert!(!check.stderr.contains("warning"), "{}", check.stderr);
+    check.expect(0, &[]).map(drop)
+}
+
+#[tokio::test]
+#[ignore = "needs a database server"]
+async fn lago_books_the_dispute_of_a_part_as_a_line() -> Result<()> {
+    let Some(shop) = Shop::postgres(None).await? else {
+        return Ok(());
+    };
+    let read = |file| std::fs::read_to_string(Path::new(RECIPES).join("lago").join(file));
+    shop.admin(&read("schema.sql")?).await?;
+    shop.write_config(&read("billing.toml")?)?;
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["charged=2 "]).await?;
+    billing
+        .record("2", EntryKind::Dispute, "du_2", 1000)
+        .await?;
+    billing.charge_all(0, &["charged=0 "]).await?;
+    expect_sums_agree(&shop)?;
+    billing.operator("invoice retry 2").await?;
+    billing.charge_all(0, &["charged=1 "]).await?;
+    assert_eq!(billing.charges().await?, "1:10000 2:5000 2:1000");
+    expect_sums_agree(&shop)
 }
 
 /// The provider's successful charges, in the form of [`Recipe::owed`].
