@@ -145,7 +145,7 @@ async fn an_interrupted_dialogue_leaves_the_file_as_it_was() -> Result<()> {
 async fn a_new_run_offers_the_stored_answers() -> Result<()> {
     let shop = Shop::sqlite()?;
     shop.sql(PLAIN).await?;
-    shop.source(&["init", "--currency=CHF", "--only=customer_id=2"])?
+    shop.source(&["init", "--currency=CHF", "--skip=customer_id=2"])?
         .expect(0, &[])?;
     // The command's own answer replaces the stored one.
     let Some(mut terminal) = Terminal::start(&shop, "--force --only customer_id=1")? else {

@@ -231,7 +231,10 @@ async fn names_and_values_stay_text(mut shop: Shop) -> Result<()> {
     let value = r#""x\"\"\"\nversion = 1""#;
     init(&shop, &flags, &[value, "means paid?"])?;
     flags.extend(["--open=o'pen :amount", "--paid=p\\'\n\"\"\""]);
+    init(&shop, &flags, &["void or archived?"])?;
+    flags.push("--archived=x\"\"\"\nversion = 1");
     init_with_grants(&mut shop, &flags).await?;
+    assert!(!shop.table().await?.rows(&["2"]).await?[0].is_voided);
     let billing = Billing::start(&shop).await?;
     billing.charge_all(0, &[]).await?;
     assert_eq!(billing.charges().await?, "1:100");

@@ -19,6 +19,17 @@ use crate::signs::{ColumnSign, folded};
 const ROUNDED_PLACES: u32 = 4;
 const NO_PROOF: &str = "no paid row shows that it falls";
 
+/// The terms from which the draft computes what a row owes.
+pub struct AmountParts<'a> {
+    /// The column whose type decides about rounding.
+    pub amount: &'a Column,
+    /// SQL: the first term, which is a total or a balance.
+    pub first: String,
+    pub is_balance: bool,
+    /// SQL: the terms of `--add` and `--deduct`, each with its sign.
+    pub terms: Vec<String>,
+}
+
 impl<'a> Drafter<'a> {
     /// Finds the SQL for what a row still owes, the amount's unit, and how a payment changes the
     /// row's amounts. Applies `--add`, `--deduct` and `--payments`. Adds a question for the
@@ -92,6 +103,7 @@ impl<'a> Drafter<'a> {
                 .examined
                 .extend(self.totals().first().map(|total| &*total.name));
         }
+        self.begin_parts(amount, &number, is_balance);
         let rest = if is_balance {
             self.findings.total = self.totals().first().copied();
             let booked = self.rounded(amount, &format!("{number} - :amount"));
@@ -113,10 +125,24 @@ impl<'a> Drafter<'a> {
         self.deduct_from(amount, rest).await
     }
 
+    /// Notes the first term of the amount, for the query `total`.
+    fn begin_parts(&mut self, amount: &'a Column, first: &str, is_balance: bool) {
+        self.findings.amount_parts = Some(AmountParts {
+            amount,
+            first: first.to_owned(),
+            is_balance,
+            terms: Vec::new(),
+        });
+    }
+
     /// Applies `--add` and `--deduct` to the SQL `rest`, and makes the result the amount of `owed`.
     async fn deduct_from(&mut self, amount: &Column, rest: String) -> Result<(), Error> {
         let additions = self.additions().await?;
         let terms = self.deductions().await?;
+        if let Some(parts) = &mut self.findings.amount_parts {
+            let all = additions.iter().chain(&terms);
+            parts.terms = all.map(|(term, _)| term.clone()).collect();
+        }
         if additions.is_empty() && terms.is_empty() && !self.findings.amount_is_open {
             // SQLite would round the text "12,50" to 12.
             let rounded = self.rounded(amount, &rest);
@@ -199,7 +225,7 @@ impl<'a> Drafter<'a> {
         Ok(())
     }
 
-    fn totals(&self) -> Vec<&'a Column> {
+    pub(super) fn totals(&self) -> Vec<&'a Column> {
         let mut totals = if self.is_chosen("amount_open") {
             self.candidates("amount").unwrap_or_default()
         } else {
@@ -459,6 +485,7 @@ impl<'a> Drafter<'a> {
             rest = format!("coalesce({rest}, 0)");
         }
         self.findings.computed_total = Some(rest.clone());
+        self.begin_parts(amount, &rest, false);
         let paid = self.candidates("amount_paid")?;
         if let Some(paid) = self.take("amount_paid", &paid) {
             rest += &format!(" - coalesce({}, 0)", self.inspector.number(paid));
@@ -575,7 +602,7 @@ impl<'a> Drafter<'a> {
     }
 
     /// Rounds `sql` if the database computes with `column` in floating point.
-    fn rounded(&self, column: &Column, sql: &str) -> String {
+    pub(super) fn rounded(&self, column: &Column, sql: &str) -> String {
         let is_float = self.inspector.table.dialect == Dialect::Sqlite
             && (!column.is_integer() || self.findings.unit == Some(Unit::Decimal));
         if is_float && self.findings.unit != Some(Unit::Minor) {
@@ -588,7 +615,7 @@ impl<'a> Drafter<'a> {
 
 /// SQL: `amount`, or NULL if one of the `conditions` holds. The worker reports a row whose amount is
 /// NULL, and does not charge it.
-fn null_if_any(conditions: &[String], amount: &str) -> String {
+pub fn null_if_any(conditions: &[String], amount: &str) -> String {
     if conditions.is_empty() {
         return amount.to_owned();
     }

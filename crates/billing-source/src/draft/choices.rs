@@ -28,6 +28,8 @@ pub struct Choices {
     pub currency: Option<String>,
     pub open: Vec<String>,
     pub paid: Option<String>,
+    /// The status values of paid rows that are only put away.
+    pub archived: Vec<String>,
     /// SQL that every owed row must satisfy. It answers the questions about the columns in it.
     pub conditions: Vec<String>,
     /// Selections, as `NAME [BY COLUMN][=VALUE,...]`: the rows to charge, the rows to leave out,
@@ -85,6 +87,7 @@ impl Choices {
             ("currency", self.currency.as_slice()),
             ("open", &self.open),
             ("paid", self.paid.as_slice()),
+            ("archived", &self.archived),
             ("add", &self.add),
             ("deduct", &self.deduct),
             ("payments", self.payments.as_slice()),

@@ -43,6 +43,8 @@ impl Drafter<'_> {
                 .get(field)
                 .map(|column| column.name.clone())
         };
+        let is_answered =
+            !self.choices.archived.is_empty() || self.is_confirmed(&status.column.name);
         Some(ColumnConfig {
             version: 1,
             name: None,
@@ -55,7 +57,7 @@ impl Drafter<'_> {
             currency: self.choices.currency.clone(),
             payers: self.choices.payers.clone(),
             ignore: self.ignored(),
-            archived: None,
+            archived: is_answered.then(|| self.choices.archived.clone()),
             accept_rise_up_to: Vec::new(),
             database: location,
             columns: Columns {

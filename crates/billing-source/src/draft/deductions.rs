@@ -70,6 +70,16 @@ impl<'a> Drafter<'a> {
         sum.reference.subquery(&self.inspector, &value, condition)
     }
 
+    /// Returns the term with which `owed` deducts the sum, and the SQL for that sum as a positive
+    /// number. `None`: `owed` does not deduct it.
+    pub(super) fn deducted_sum(&self, sum: &TableSum<'a>) -> Option<(String, String)> {
+        let subquery = self.subquery(sum);
+        let sign = if sum.is_negative { "-" } else { "" };
+        let paid = format!("{sign}coalesce({subquery}, 0)");
+        sum.is_deducted
+            .then(|| (term(&subquery, sum.is_negative), paid))
+    }
+
     /// Applies `--deduct` and `--payments`: adds each sum over another table to the findings.
     /// Returns the SQL terms to append to the amount, such as ` - coalesce(credit, 0)`, each with
     /// its column. A column whose numbers are all negative is added. Fails for a column that is
@@ -348,7 +358,7 @@ impl<'a> Drafter<'a> {
             {
                 continue;
             }
-            let finding = format!("{subject:?} has a sum for {}", sums.nonzero);
+            let finding = format!("{subject:?} has a sum for {}", sums.values());
             let topic = "Does it change the amount to charge?";
             let mut question = Question::new(QuestionRank::Payments, topic, finding)
                 .or_ignore("no, or the amount includes it", &subject);

@@ -13,6 +13,7 @@ mod columns_file;
 pub(crate) mod constraints;
 mod data_questions;
 mod deductions;
+mod empty_selection;
 mod evidence;
 mod fields;
 mod hints;
@@ -34,6 +35,7 @@ mod question;
 pub(crate) mod references;
 mod selection;
 mod status;
+mod total;
 mod unread;
 mod unread_columns;
 mod unread_tables;
@@ -47,6 +49,7 @@ use crate::database::{Database, Dialect};
 use crate::error::{Error, setup_error};
 use crate::sample::Sample;
 use crate::schema::{Column, TableSchema};
+use amount::AmountParts;
 pub use choices::{Choices, FileVersion};
 use inspector::{Link, TableInspector};
 use payment_statements::PaymentStatements;
@@ -107,6 +110,11 @@ impl ConfigDraft {
         drafter.find_relations().await?;
         drafter.select_by_tables().await?;
         drafter.find_status().await?;
+        if drafter.findings.status.is_none() && !choices.archived.is_empty() {
+            return Err(setup_error!(
+                "--archived needs a status: name its column with --columns status=NAME"
+            ));
+        }
         drafter.find_amount().await?;
         drafter.check_counts()?;
         drafter.finish_status();
@@ -116,6 +124,7 @@ impl ConfigDraft {
         drafter.examine_columns().await?;
         drafter.examine_customers();
         drafter.examine_data().await?;
+        drafter.examine_selection().await?;
         drafter.finish_questions();
         match drafter.version {
             FileVersion::Columns => drafter.columns_file(location).await,
@@ -234,6 +243,8 @@ struct Findings<'a> {
     stays_partly_paid: Option<String>,
     /// The amount is what remains after earlier payments.
     amount_is_open: bool,
+    /// What the query `total` is made of.
+    amount_parts: Option<AmountParts<'a>>,
     changes: Vec<ColumnChange<'a>>,
     /// The invoice's generated columns, which no statement may set.
     generated: BTreeSet<String>,
@@ -429,7 +440,8 @@ impl<'a> Drafter<'a> {
             parts.any(|part| part == name)
         };
         for name in &self.choices.confirm {
-            if !tables.iter().any(|table| has_column(table, name)) {
+            if name != empty_selection::OWED && !tables.iter().any(|table| has_column(table, name))
+            {
                 invoices.column(name)?;
             }
         }

@@ -30,6 +30,13 @@ pub struct PaymentStatements<'a> {
     pub tables: Vec<&'a TableSchema>,
     /// `None`: no table has a column for a reference.
     pub payments: Option<String>,
+    /// The same with each line's amount. `None`: that may have another unit than the invoice's.
+    pub payments_with_amounts: Option<String>,
+    /// The result of [`Drafter::deducted_sum`] for the table.
+    pub deducted_sum: Option<(String, String)>,
+    /// SQL: the invoice has a line with `:reference`, which `on_returned` deletes. Its UPDATE must
+    /// not run without one, as for the dispute of a part, or the lines would exceed what is paid.
+    pub has_line: Option<String>,
     pub on_paid: Vec<String>,
     pub on_returned: Vec<String>,
     /// False: the operator must complete or approve the statements.
@@ -132,12 +139,16 @@ impl<'a> Drafter<'a> {
             let name = &rows.first().table.name;
             notes.push(format!("found no column of {name:?} for a payment's id, so the file has no `payments`: name one with --columns payment_reference=NAME"));
         }
+        let is_complete = obstacle.is_none() && unknown.is_empty();
         let statements = PaymentStatements {
             tables,
-            payments: draft.payments(),
+            payments: draft.payments(""),
+            payments_with_amounts: draft.payments_with_amounts(),
+            deducted_sum: self.deducted_sum(sum),
+            has_line: draft.has_line().filter(|_| is_complete),
             on_paid: draft.inserts(false),
             on_returned: draft.deletes().unwrap_or_else(|| draft.inserts(true)),
-            is_complete: obstacle.is_none() && unknown.is_empty(),
+            is_complete,
             sequences: draft.sequences(),
         };
         self.findings.booking = Some(statements);
@@ -363,13 +374,35 @@ impl<'d, 'a> PaymentDraft<'d, 'a> {
         })
     }
 
-    fn payments(&self) -> Option<String> {
+    /// Returns the query `payments`. `further` follows its column `reference`.
+    fn payments(&self, further: &str) -> Option<String> {
         Some(format!(
-            "SELECT coalesce({}, 'unnamed') AS reference {}{}",
+            "SELECT coalesce({}, 'unnamed') AS reference{further} {}{}",
             self.entry_reference()?,
             self.entries(),
             and(self.sum.condition.as_deref())
         ))
+    }
+
+    fn payments_with_amounts(&self) -> Option<String> {
+        let drafter = self.drafter;
+        let amount = self.sum.amount;
+        let is_converted = drafter
+            .chosen_payment_value(&self.rows.entry, amount)
+            .is_some();
+        if !self.sum.is_deducted && (is_converted || self.row_in_other_unit().is_some()) {
+            return None;
+        }
+        let sign = if self.rows.entry.is_negative { "-" } else { "" };
+        let number = format!("{sign}coalesce({}, 0)", drafter.inspector.number(amount));
+        self.payments(&format!(", {} AS amount", drafter.rounded(amount, &number)))
+    }
+
+    fn has_line(&self) -> Option<String> {
+        let is_named = format!("{} = :reference", self.entry_reference()?);
+        let inspector = &self.drafter.inspector;
+        let lines = self.sum.reference.subquery(inspector, "1", Some(&is_named));
+        Some(format!("EXISTS {lines}"))
     }
 
     /// Returns the statements that delete the payment's entries, and then its header unless that

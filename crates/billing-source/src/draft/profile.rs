@@ -18,6 +18,8 @@ const LIST_VALUES_MAX: usize = 30;
 pub const CODE_MAX: f64 = 12.0;
 /// Fewer rows show a pattern by chance.
 const ENOUGH_ROWS: u64 = 10;
+/// The distinct numbers of a column that a question shows.
+const EXAMPLES_MAX: usize = 4;
 /// Two amounts that differ by less are equal.
 pub const NOISE: f64 = 0.0005;
 
@@ -103,6 +105,12 @@ impl InvoiceGroup {
         }
     }
 
+    /// Returns the count of the open invoices without their sum, as `3 open rows`.
+    pub fn open_rows(&self) -> String {
+        let rows = if self.open == 1 { "row" } else { "rows" };
+        format!("{} open {rows}", grouped(self.open))
+    }
+
     /// Returns the size of all sums together, regardless of currency. It only orders questions.
     pub fn weight(&self) -> f64 {
         self.sums.values().map(|sum| sum.abs()).sum()
@@ -125,8 +133,7 @@ impl InvoiceGroup {
 
 impl fmt::Display for InvoiceGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let rows = if self.open == 1 { "row" } else { "rows" };
-        write!(f, "{} open {rows}", grouped(self.open))?;
+        f.write_str(&self.open_rows())?;
         for (currency, sum) in self.sums.iter().filter(|(_, sum)| **sum != 0.0) {
             let sign = if *sum < 0.0 { "-" } else { "" };
             let Some((currency, scale)) = currency else {
@@ -157,6 +164,8 @@ pub struct AmountComparison {
     converts: InvoiceGroup,
     /// The number is not 1. Its sums are the amounts that the file charges.
     pub not_one: InvoiceGroup,
+    /// The first distinct numbers of open invoices, apart from 0. One more than is shown.
+    examples: Vec<f64>,
 }
 
 impl AmountComparison {
@@ -166,6 +175,14 @@ impl AmountComparison {
         let total = invoice.total.abs();
         if number != 1.0 {
             self.not_one.add(invoice, invoice.owed);
+        }
+        let is_new = |known: &f64| (known - number).abs() > NOISE;
+        if invoice.is_open()
+            && size > NOISE
+            && self.examples.len() <= EXAMPLES_MAX
+            && self.examples.iter().all(is_new)
+        {
+            self.examples.push(number);
         }
         let is_owed = |amount: f64| (amount - invoice.owed).abs() < 0.01;
         for (group, applies) in [
@@ -189,6 +206,21 @@ impl AmountComparison {
                 group.add(invoice, number);
             }
         }
+    }
+
+    /// Returns the open invoices that have a number, with some of those numbers, as
+    /// `4 open rows (7; 23)`. It shows no sum and no currency, because 23 may be a percentage.
+    pub fn values(&self) -> String {
+        let rows = self.nonzero.open_rows();
+        if self.examples.is_empty() {
+            return rows;
+        }
+        // A sum of floats has noise in its last digits.
+        let shown = |number: &f64| ((number * 1e4).round() / 1e4).to_string();
+        let more = (self.examples.len() > EXAMPLES_MAX).then(|| "...".to_owned());
+        let numbers = self.examples.iter().take(EXAMPLES_MAX).map(shown);
+        let numbers: Vec<_> = numbers.chain(more).collect();
+        format!("{rows} ({})", numbers.join("; "))
     }
 
     /// Whether the number behaves like the paid amount: it equals the total in at least half of the

@@ -24,7 +24,10 @@ const IGNORE: &str = "# These do not change what is owed, so `billingctl source 
 const PAYER_NAME: &str = "# Shows who pays. No charge depends on it.";
 const AMOUNTS: &str = "# \"minor\": an amount of 1250 is 12.50. \"decimal\": 12.50 is 12.50.";
 const OWED: &str = "# The rows to charge. The worker reads a row again just before it charges it.";
-const STATE: &str = "# What the application says about one invoice: open, paid, failed or other.";
+const STATE: &str =
+    "# Whether one invoice is open, paid, failed or archived. Any other word means void.";
+const TOTAL: &str =
+    "# The total of any invoice, and what is paid of it. Their difference is the amount of owed.";
 const OWN_TABLES: &str = "# billingd's own tables.";
 const PAYMENTS: &str = "# The PaymentIntents that the amount counts, such as deposits. Any other holds the charge back.";
 const ON_PAID: &str = "# Runs once for each payment, while the row still owes that amount.";
@@ -76,8 +79,22 @@ impl<'a> Drafter<'a> {
             self.state()
                 .map(|sql| format!("{STATE}\nstate = {}", string(&sql))),
         );
+        let total = self.total_query().await?;
+        match &total {
+            Some(sql) => parts.push(format!("{TOTAL}\ntotal = {}", string(sql))),
+            None if self.findings.amount_is_open => parts.push(format!(
+                "{TOTAL}\n# total = \"SELECT ... AS total, ... AS paid FROM ... WHERE ... = :id\""
+            )),
+            None => {}
+        }
         let booking = self.findings.booking.as_ref();
-        match booking.and_then(|booking| booking.payments.as_ref()) {
+        let payments = booking.and_then(|booking| {
+            let with_amounts = booking.payments_with_amounts.as_ref();
+            with_amounts
+                .filter(|_| total.is_some())
+                .or(booking.payments.as_ref())
+        });
+        match payments {
             Some(sql) => parts.push(format!("{PAYMENTS}\npayments = {}", string(sql))),
             None if self.findings.amount_is_open => parts.push(format!(
                 "{PAYMENTS}\n# payments = \"SELECT ... AS reference FROM ... WHERE ... = :id\""
@@ -105,6 +122,10 @@ impl<'a> Drafter<'a> {
                 .map(|change| (change.column, value(change).clone()))
                 .collect()
         };
+        // The application may have voided or refunded the invoice since.
+        let has_line = booking.and_then(|booking| booking.has_line.clone());
+        let guards: Vec<_> = self.has_paid_status().into_iter().chain(has_line).collect();
+        let may_return = (!guards.is_empty()).then(|| guards.join("\n  AND "));
         for (comment, key, values, guard, payment) in [
             (
                 ON_PAID,
@@ -114,12 +135,11 @@ impl<'a> Drafter<'a> {
                 booking.map(|booking| &booking.on_paid),
             ),
             (ON_FAILED, "on_failed", self.failure_values(), None, None),
-            // The application may have voided or refunded the invoice since.
             (
                 ON_RETURNED,
                 "on_returned",
                 changes(|change| &change.on_returned),
-                self.has_paid_status(),
+                may_return,
                 booking.map(|booking| &booking.on_returned),
             ),
         ] {
@@ -205,22 +225,26 @@ impl<'a> Drafter<'a> {
         self.findings.expressions.get(field).cloned().or(name)
     }
 
-    /// The conditions of `owed`. While no open status is known, no row satisfies them.
-    fn safe_conditions(&self) -> Vec<String> {
-        let mut conditions = self.conditions();
+    /// Returns a condition that no row satisfies while the draft does not know which rows are open.
+    pub(super) fn unknown_open_rows(&self) -> Option<String> {
         let has_rivals = self.candidates("status").is_ok_and(|found| found.len() > 1);
         match &self.findings.status {
             Some(status) if status.is_open.is_none() => {
-                conditions.insert(
-                    0,
-                    format!("{} IN (NULL)", self.inspector.name(&status.column.name)),
-                );
+                let name = self.inspector.name(&status.column.name);
+                Some(format!("{name} IN (NULL)"))
             }
-            None if has_rivals || self.findings.lacks_status => {
-                conditions.insert(0, "1 = 0".to_owned())
-            }
-            None if conditions.is_empty() => conditions.push("1 = 1".to_owned()),
-            Some(_) | None => {}
+            None if has_rivals || self.findings.lacks_status => Some("1 = 0".to_owned()),
+            Some(_) | None => None,
+        }
+    }
+
+    /// The conditions of `owed`. While no open status is known, no row satisfies them.
+    fn safe_conditions(&self) -> Vec<String> {
+        let mut conditions = Vec::new();
+        conditions.extend(self.unknown_open_rows());
+        conditions.extend(self.conditions());
+        if conditions.is_empty() {
+            conditions.push("1 = 1".to_owned());
         }
         conditions
     }
@@ -283,6 +307,11 @@ impl<'a> Drafter<'a> {
                 let mut conditions = vec![self.has_paid_status()?];
                 conditions.extend_from_slice(&findings.is_kept);
                 cases.push((conditions.join(AND), "paid"));
+                let archived = &self.choices.archived;
+                if !archived.is_empty() {
+                    conditions[0] = self.inspector.is_one_of(status.column, archived);
+                    cases.push((conditions.join(AND), "archived"));
+                }
                 let failed = status
                     .failed
                     .clone()

@@ -20,6 +20,9 @@ pub const PAID: &str = "paid payed fully_paid settled succeeded";
 const FAILED: &str = "failed payment_failed";
 pub const NOT_OWED: &str = "draft void voided cancel cancelled canceled deleted refunded reversed \
     return credited uncollectible written_off disputed processing in_payment";
+/// Those of `NOT_OWED` that say by themselves that the invoice does not stand.
+pub const VOID: &str =
+    "draft void voided cancel cancelled canceled deleted reversed return credited";
 
 /// Stands for NULL in `--open`.
 const NULL: &str = "NULL";
@@ -210,7 +213,10 @@ impl<'a> Drafter<'a> {
         if status.paid.is_none() && unclear.0.is_empty() {
             status.paid = self.assumed_paid(&status);
         }
-        let questions = self.status_questions(&status, &unclear);
+        let mut questions = self.status_questions(&status, &unclear);
+        if questions.is_empty() {
+            questions.extend(self.archived_question(&status, &others));
+        }
         self.findings.questions.extend(questions);
         if !others.0.is_empty() && !status.open.is_empty() {
             let note = format!("rows whose {name:?} is {others} are not charged");
@@ -256,7 +262,7 @@ impl<'a> Drafter<'a> {
         } = status;
         let name = &status.column.name;
         let mut chosen = self.choices.settings();
-        chosen.retain(|setting| setting.flag == "open" || setting.flag == "paid");
+        chosen.retain(|setting| matches!(&*setting.flag, "open" | "paid" | "archived"));
         let is_allowed = |setting: &Setting| {
             self.is_null(&setting.value) || values.texts().any(|text| *text == setting.value)
         };
@@ -319,6 +325,46 @@ impl<'a> Drafter<'a> {
             );
         }
         questions
+    }
+
+    /// Asks what it means if a paid row gets one of the `others`, the values that are neither open
+    /// nor paid. The money of a void row needs a decision, and that of an archived one does not.
+    fn archived_question(
+        &self,
+        status: &StatusColumn<'_>,
+        others: &DistinctValues,
+    ) -> Option<Question> {
+        let name = &status.column.name;
+        let archived = &self.choices.archived;
+        let is_taken =
+            |value: &&String| status.open.contains(value) || status.paid.as_ref() == Some(*value);
+        if let Some(value) = archived.iter().find(is_taken) {
+            let finding = format!("{value:?} is open or paid, so it cannot mean archived");
+            let chosen = archived.iter().map(|value| Setting::new("archived", value));
+            let again = Answer::withdraw("choose them again", chosen.collect());
+            return Some(Question::missing_part("Which values are right?", finding).answer(again));
+        }
+        let mut offers = status.offers.clone();
+        offers.retain(|offer| {
+            others.texts().any(|value| *value == offer.value)
+                && !is_among(&offer.value, VOID)
+                && status.failed.as_ref() != Some(&offer.value)
+        });
+        if offers.is_empty() || !archived.is_empty() || self.is_confirmed(name) {
+            return None;
+        }
+        let labels: Vec<_> = offers.iter().map(|offer| &*offer.label).collect();
+        let finding = format!(
+            "{name:?} is neither open nor paid if it is {}",
+            labels.join("; ")
+        );
+        let topic = "If a paid row gets such a value, is it void or archived?";
+        let some = Answer::new("these mean archived: the payment stands", "archived", "");
+        let none = "all mean void: ask what becomes of the payment";
+        let question = Question::new(QuestionRank::Booking, topic, finding)
+            .answer(some.some_of(offers))
+            .answer(Answer::new(none, "confirm", name));
+        Some(question)
     }
 
     /// Asks about partly paid rows that would be charged in full. The question comes after those

@@ -119,7 +119,7 @@ impl<'a> Evidence<'_, 'a> {
                 .answer(Answer::edit("no: I will convert it in owed"));
             return Some(question);
         }
-        let mut finding = format!("has an amount in {}", amounts.nonzero);
+        let mut finding = format!("has a number in {}", amounts.values());
         let is_known = ColumnSign::of(column).or(ColumnSign::of_text(column));
         let totals = usual_columns(self.inspector.table, "amount");
         let is_total = totals.iter().any(|total| total.name == *name);
@@ -474,8 +474,9 @@ pub fn merge_unused(questions: Vec<Question>) -> Vec<Question> {
 /// Returns the question about a column that seems to be the total in another currency.
 fn conversion_question(name: &str, amounts: &AmountComparison) -> Question {
     let finding = format!(
-        "{name:?} seems to be the total in another currency. It has an amount in {}, and equals the total only in {}",
-        amounts.nonzero, amounts.equals_total
+        "{name:?} seems to be the total in another currency. It has a number in {}, and equals the total only in {}",
+        amounts.values(),
+        amounts.equals_total.open_rows()
     );
     Question::missing_part("Which amount is in the invoice's currency?", finding)
         .or_ignore("the draft's amount", name)

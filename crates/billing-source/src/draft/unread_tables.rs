@@ -261,7 +261,7 @@ impl<'a> Evidence<'_, 'a> {
             affected.join(", and to ")
         );
         let sums = rows.sums.first().map(|(amount, sums)| {
-            finding += &format!(". {:?} has a sum for {}", amount.name, sums.nonzero);
+            finding += &format!(". {:?} has a sum for {}", amount.name, sums.values());
             finding += &self.equals_total(sums);
             sums
         });
@@ -351,7 +351,7 @@ impl<'a> Evidence<'_, 'a> {
     pub fn sum_offers(&self, reference: Reference<'a>, rows: &ReferringRows<'a>) -> Vec<Offer> {
         let offer = |(amount, sums): &(&Column, AmountComparison)| {
             let value = self.relations.selector(reference, Some(amount));
-            let label = format!("{value:?} ({})", sums.nonzero);
+            let label = format!("{value:?} for {}", sums.values());
             Offer { value, label }
         };
         let is_used = |(at, (_, sums)): &(usize, &(&Column, AmountComparison))| {

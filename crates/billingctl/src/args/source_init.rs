@@ -53,6 +53,9 @@ pub struct SourceInit {
     /// The status value of a paid row.
     #[arg(long, value_name = "VALUE")]
     pub paid: Option<String>,
+    /// The status values of paid rows that are only put away. Any further value means void.
+    #[arg(long, value_name = "VALUE,...", value_delimiter = ',')]
+    pub archived: Vec<String>,
     /// Charge only the rows that have one of these values, or in which the column is set. NAME is a
     /// column, TABLE.COLUMN in a related row, or a TABLE with a row for the invoice. May be
     /// repeated.
@@ -88,7 +91,8 @@ pub struct SourceInit {
     /// Columns, tables and TABLE.COLUMN that do not change what is owed.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub ignore: Vec<String>,
-    /// Columns that the draft reads correctly, although it asks about them.
+    /// Columns that the draft reads correctly, although it asks about them. The word `owed`
+    /// confirms a draft that selects no row today.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub confirm: Vec<String>,
     /// How customers pay whose rows do not say it, as for `billing-worker --payers`.

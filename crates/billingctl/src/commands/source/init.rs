@@ -23,7 +23,7 @@ use crate::{
 /// Release 0.4 printed its guesses with this mark before the value. Such an option answers nothing.
 const GUESS_MARK: char = '?';
 /// The options that take a list with commas.
-const LIST_FLAGS: [&str; 4] = ["columns", "open", "confirm", "ignore"];
+const LIST_FLAGS: [&str; 5] = ["columns", "open", "archived", "confirm", "ignore"];
 /// The last line of a draft with questions. A checksum of the lines before it follows.
 const SEAL: &str = "# Until you edit this draft, `billingctl source init` may replace it: ";
 
@@ -400,6 +400,7 @@ fn choices(args: &SourceInit) -> Choices {
         currency: args.currency.clone().filter(is_decided),
         open: decided(&args.open),
         paid: args.paid.clone().filter(is_decided),
+        archived: args.archived.clone(),
         conditions: decided(&args.conditions),
         only: args.only.clone(),
         skip: args.skip.clone(),
