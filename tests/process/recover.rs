@@ -579,6 +579,8 @@ async fn a_wrong_booking_of_a_known_invoice_is_not_given_up() -> Result<()> {
     )
     .await?;
     ctl(&test, "invoice answer 1 --still-owed 80.00", 0, &[])?;
+    let total = "invoice answer 1 --total 80.00 --other-money 0";
+    ctl(&test, total, 0, &[])?;
     ctl(&test, "invoice retry --status PENDING --yes", 0, &[])?;
     test.worker(&work)?.expect(0, &["charged=1"])?;
     assert_eq!(shop.sql("SELECT sum(cents) FROM journal").await?, "8000");

@@ -253,10 +253,6 @@ mod switch {
         WorkerWaitsForAllowCharges,
         /// After a restore, the payments of invoices that the backup lacks are recorded too.
         RestoreAdoptsUnknownInvoices,
-        /// A paid row that still counts money which has gone back does not cancel the debt.
-        StaleRowKeepsDebt,
-        /// No sum to refund includes a payment that may be what closed the row.
-        NoRefundByGuess,
         /// Of an excess on a row with a total, only the provider's payments are named for a refund.
         OnlySureExcessRefunded,
         /// A higher total, or less other money, waits for an operator.

@@ -220,9 +220,8 @@ async fn a_dispute_that_the_operator_has_booked_as_advised_is_not_booked_again()
     )
     .await?;
     billing.state_total("1", 8000, 0).await?;
-    billing.charge_all(1, &["has taken nothing back"]).await?;
     billing.operator("invoice retry 1").await?;
-    billing.charge_all(1, &["charged=1 "]).await?;
+    billing.charge_all(0, &["charged=1 "]).await?;
     assert_eq!(billing.charges().await?, "1:6000");
     assert_eq!(shop.sql(JOURNAL).await?, "1:-1000 1:3000 1:6000");
     Ok(())

@@ -167,6 +167,7 @@ async fn later_rows_and_later_results_are_followed(shop: Shop) -> Result<()> {
         "status = 'paid' AND billing_reference = 'o''transfer' AND billing_next_attempt IS NULL",
     )
     .await?;
+    billing.state_total("1", 1999, 0).await?;
     billing.operator("invoice retry 1").await?;
     shop.wait_for_row(&format!("id = 1 AND {PAID}")).await?;
     // This id is lower than all that the worker has seen.

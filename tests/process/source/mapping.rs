@@ -306,6 +306,7 @@ async fn postgres_with_quoted_names_its_own_types_and_tls() -> Result<()> {
         "--currency=USD",
         "--paid=DRAFT",
         "--ignore=paidOn",
+        "--confirm=State",
     ];
     shop.source(&init)?.expect(0, &["export it as SHOP_URL"])?;
     assert!(!shop.read("other.toml")?.contains("hunter2"));

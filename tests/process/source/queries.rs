@@ -272,6 +272,7 @@ async fn each_event_runs_once_through_kills_and_a_lost_state_file(shop: Shop) ->
     shop.admin("UPDATE customers SET card = 'pm_card_visa' WHERE id = 'cy'")
         .await?;
     two_workers().await?;
+    billing.state_total("2", 1999, 0).await?;
     billing.operator("invoice retry 2").await?;
     billing.operator("invoice retry 20").await?;
     two_workers().await?;

@@ -301,11 +301,14 @@ async fn without_state_equal_rows_are_charged_while_the_table_lists_their_paymen
 async fn without_state_daily_invoices_are_charged_although_no_payment_is_listed() -> Result<()> {
     let shop = Shop::sqlite()?;
     open_shop_without_state(&shop).await?;
+    shop.sql("CREATE TABLE cheques (id integer, reference varchar(60))")
+        .await?;
+    shop.edit_mapping("reference FROM journal", "reference FROM cheques")?;
     let billing = Billing::start(&shop).await?;
     billing.charge_all(0, &["charged=2 "]).await?;
     for (id, due) in [(3, "2020-01-02"), (4, "2020-01-03")] {
         shop.sql(&format!(
-            "DELETE FROM journal;\nINSERT INTO invoices (id, due) VALUES ({id}, '{due}')"
+            "INSERT INTO invoices (id, due) VALUES ({id}, '{due}')"
         ))
         .await?;
         billing.charge_all(0, &["charged=1 "]).await?;

@@ -142,7 +142,7 @@ async fn a_row_is_charged_what_its_deposit_and_its_transfer_leave(shop: Shop) ->
     book(&shop, "4711", 1000).await?;
     billing.charge_all(0, &["charged=1 "]).await?;
     assert_eq!(billing.charges().await?, "1:4000");
-    assert_eq!(shop.sql("SELECT paid FROM invoices").await?, "8000");
+    assert_eq!(shop.count("paid = 8000").await?, 1);
     assert_eq!(billing.statuses("1").await?, "Paid");
     Ok(())
 }
@@ -159,9 +159,23 @@ async fn a_typed_transfer_pays_and_is_booked_in_either_form() -> Result<()> {
                 .await?;
             billing.charge_all(0, &[]).await?;
             assert_eq!(billing.statuses("1").await?, "Paid");
-            assert_eq!(shop.sql("SELECT paid FROM invoices").await?, "8000");
+            assert_eq!(shop.count("paid = 8000").await?, 1);
         }
     }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_typed_transfer_is_not_taken_for_the_money_that_has_closed_the_row() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    let billing = declined(&shop, File::WithTotal).await?;
+    book(&shop, "4711", 8000).await?;
+    billing.operator("invoice paid 1 --reference T1").await?;
+    billing.charge_all(0, &[]).await?;
+    billing.run(&format!("{RECONCILE} --fix"), 1, &[]).await?;
+    assert_eq!(billing.statuses("1").await?, "Review");
+    assert_eq!(billing.question().await?, ASKS_FOR_TOTAL);
     Ok(())
 }
 
@@ -181,7 +195,7 @@ async fn a_transfer_under_two_texts_is_not_advised_for_a_refund() -> Result<()> 
     billing.state_total("1", 8000, 0).await?;
     billing.charge_all(0, &[]).await?;
     assert_eq!(billing.statuses("1").await?, "Paid");
-    assert_eq!(shop.sql("SELECT paid FROM invoices").await?, "8000");
+    assert_eq!(shop.count("paid = 8000").await?, 1);
     Ok(())
 }
 

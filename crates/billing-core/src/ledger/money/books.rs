@@ -99,7 +99,11 @@ impl Ledger {
         is_free: bool,
     ) -> Result<Reply, Rejection> {
         let Some(known) = invoice.submission.as_ref().filter(|_| !is_free) else {
-            return self.apply_statement(invoice, &StateDebt::new(submit.clone(), Owner::Source));
+            let mut debt = StateDebt::new(submit.clone(), Owner::Source);
+            debt.former_customer = (invoice.submission.as_ref())
+                .filter(|_| invoice.owner() == Some(Owner::Source))
+                .map(|known| known.customer.clone());
+            return self.apply_statement(invoice, &debt);
         };
         let submit = SubmitInvoice {
             amount: known.amount,

@@ -117,15 +117,11 @@ impl Ledger {
         self.takes_totals() && invoice.guesses_excess(account) && rule!(NoRefundWithoutTotal)
     }
 
-    /// Returns the balance that readers see. It has no guessed sum to refund, and a guessed
-    /// amount due is no more than the row has ever asked for.
+    /// Returns the balance that readers see. It has no guessed sum to refund.
     pub(crate) fn shown_balance(&self, invoice: &Invoice, account: &Account) -> Balance {
         let mut balance = account.balance;
         if self.hides_excess(invoice, account) {
             balance.to_refund = 0;
-        }
-        if self.needs_total(invoice, account) {
-            balance.due = balance.due.min(self.highest_total(invoice, account));
         }
         balance
     }

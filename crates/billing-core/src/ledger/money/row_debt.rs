@@ -365,8 +365,7 @@ impl RowHistory {
             is_loss && !self.booked_losses.contains(line.id())
         };
         let is_stale = self.row.closing.is_none_or(|closing| !closing.is_void)
-            && book.lines.iter().any(is_unknown_loss)
-            && rule!(StaleRowKeepsDebt);
+            && book.lines.iter().any(is_unknown_loss);
         self.row.closed_by.is_some() && !is_stale
     }
 
@@ -511,7 +510,7 @@ impl RowHistory {
         };
         // Providers date payments by the second.
         let is_earlier = payment.at().map(WallTime::second) <= Some(closing.at.second());
-        may_be_unlisted && (is_earlier || !closing.is_void) && rule!(NoRefundByGuess)
+        may_be_unlisted && (is_earlier || !closing.is_void)
     }
 }
 

@@ -11,8 +11,10 @@ use std::time::Duration;
 use anyhow::Result;
 use billing_client::v1::{self, CollectionCase, InvoiceStatus, PersonReason};
 use billing_client::{Client, Failure};
+use billing_explain::facts::InvoiceFacts;
 use billing_worker::reconcile::Finding;
 
+use super::advice::InvoiceReview;
 use super::debt::{Debt, Way};
 use super::judge::Ending;
 use super::methods::Method;
@@ -384,7 +386,11 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
             .flat_map(|payment| &payment.charges)
             .any(|charge| charge.blocks_method && debt.methods.contains(&charge.method)),
         PersonReason::NoWorker => shop.lacks_worker(nth),
-        PersonReason::Held | PersonReason::ReconcileFinding => debt.has_bad_row,
+        PersonReason::ReconcileFinding => debt.has_bad_row,
+        // Without a total, the gate's ceiling may count a deposit that the row has deducted.
+        PersonReason::Held => {
+            debt.has_bad_row || (shop.lacks_total(nth) && payments().any(|payment| !payment.ours))
+        }
         PersonReason::ApplicationSilent => debt.way == Way::Api,
         // The other reasons end with the faults.
         _ => false,
@@ -403,6 +409,13 @@ fn take_step(shop: &mut Shop, nth: usize, reason: PersonReason) -> Result<()> {
         PersonReason::OpenDispute,
     ];
     if waits.contains(&reason) {
+        return Ok(());
+    }
+    if reason == PersonReason::Held && !debt.has_bad_row {
+        let invoice = InvoiceFacts::from(shop.read_invoices()?[nth].take().unwrap_or_default());
+        let entries = invoice.standing_entries();
+        let recorded: Vec<_> = entries.map(|entry| entry.id.to_string()).collect();
+        InvoiceReview { shop, debt: nth }.state_total(&recorded);
         return Ok(());
     }
     if [PersonReason::Held, PersonReason::ReconcileFinding].contains(&reason) {

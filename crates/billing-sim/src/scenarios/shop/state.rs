@@ -206,6 +206,11 @@ impl<'w> Shop<'w> {
             .filter(|_| self.debts[debt].way == Way::Row)
     }
 
+    /// Whether the debt is a row, and `billing.toml` has no query `total`.
+    pub fn lacks_total(&self, debt: usize) -> bool {
+        self.table_of(debt).is_some_and(|table| !table.has_total())
+    }
+
     /// The open amount of the debt's row in the shop's table. `None`: the debt is not from the
     /// table.
     pub fn row_open(&self, debt: usize) -> Result<Option<u64>> {

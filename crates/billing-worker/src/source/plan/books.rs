@@ -68,8 +68,9 @@ fn with_other_money(row: &Row, sums: &RowSums, entries: &[EntryFacts]) -> billin
         .filter_map(|receipt| amount_in_row(sums, receipt, entries))
         .sum();
     let is_only_listed = |receipt: &&EntryFacts| {
+        // A worker's own result also names a payment that the row has not taken.
         let is_named = row.reference.as_deref() == Some(receipt.id.as_str())
-            && !has_id(&row.booked, &receipt.id);
+            && !has_id(&row.handled, &receipt.id);
         amount_in_row(sums, receipt, entries).is_none()
             && (has_id(&sums.references, &receipt.id) || is_named)
     };

@@ -98,8 +98,7 @@ impl Invoice {
             EntryKind::CreditNote | EntryKind::Refund { .. } => false,
         };
         let is_stale = self.closing_v4().is_none_or(|closing| !closing.is_void)
-            && self.entries_v4().iter().any(is_uncounted_loss)
-            && rule!(StaleRowKeepsDebt);
+            && self.entries_v4().iter().any(is_uncounted_loss);
         (!is_stale).then_some(ids)
     }
 
@@ -133,7 +132,6 @@ impl Invoice {
             && self
                 .closing_v4()
                 .is_some_and(|closing| is_before(closing) || is_paid(closing))
-            && rule!(NoRefundByGuess)
     }
 
     /// Whether the table counts this payment.

@@ -60,11 +60,6 @@ pub struct OutsideActors {
     mistakes: BTreeMap<usize, OpenMistake>,
 }
 
-/// Whether the debt is a row, and `billing.toml` has no query `total`.
-fn lacks_total(shop: &Shop, debt: usize) -> bool {
-    shop.table_of(debt).is_some_and(|table| !table.has_total())
-}
-
 impl OutsideActors {
     /// Performs the act on the debt, traces and counts it, and reads the provider's payments again.
     /// An operator's request is only queued. Returns false if the act is impossible now.
@@ -88,7 +83,7 @@ impl OutsideActors {
         let voids_money =
             matches!(act, Act::Void | Act::Cancel) && before.paid + before.running > 0;
         // Without a total, a row's first amount may have a recorded transfer deducted already.
-        let precedes_row = act == Act::MarkPaid && lacks_total(shop, debt) && !shop.is_stated(debt);
+        let precedes_row = act == Act::MarkPaid && shop.lacks_total(debt) && !shop.is_stated(debt);
         shop.customers[customer].is_ordinary &= act.is_ordinary() && !voids_money && !precedes_row;
         (shop.world).note(format_args!("act {act:?} {}", shop.debts[debt].id));
         shop.count(&format!("{act:?}"), 1);
@@ -146,7 +141,7 @@ impl OutsideActors {
                 Ok(())
             }
             // Without a total, a closed row does not show what else it has taken.
-            Act::TransferAfterCharge if lacks_total(shop, debt) => return None,
+            Act::TransferAfterCharge if shop.lacks_total(debt) => return None,
             Act::TransferAfterCharge => {
                 let charged = payment(|payment| payment.ours && payment.kept() > 0)?;
                 let reference = self.transfer(shop, debt, charged.amount);

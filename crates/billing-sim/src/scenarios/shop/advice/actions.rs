@@ -193,7 +193,7 @@ impl InvoiceReview<'_, '_> {
     }
 
     /// States the total and the other money as the books have them.
-    fn state_total(&mut self, recorded: &[String]) {
+    pub fn state_total(&mut self, recorded: &[String]) {
         let debt = &self.shop.debts[self.debt];
         let total = match debt.closed_with {
             Some(_) => self.shop.standing(self.debt).price,

@@ -29,8 +29,6 @@ pub const CHOICES: &[&str] = &[
     "MoveMoney",
     "Refund",
     "RefundVoidRow",
-    "ReopenRow",
-    "Requeue",
     "Split",
     "StateTotal",
     "Submit",

@@ -365,6 +365,8 @@ impl Ending<'_> {
                 "its row is open, and reconcile does not say so"
             }
             InvoiceStatus::Paid => return None,
+            // `collection.rs` checks that a bad row is listed, and then has it mended and paid.
+            InvoiceStatus::Unspecified if self.debt.has_bad_row => return None,
             InvoiceStatus::Unspecified | InvoiceStatus::Cancelled if truth.unpaid() > 0 => {
                 "no worker and no person will collect it"
             }
