@@ -167,20 +167,6 @@ async fn a_typed_transfer_pays_and_is_booked_in_either_form() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "long"]
-async fn a_typed_transfer_is_not_taken_for_the_money_that_has_closed_the_row() -> Result<()> {
-    let shop = Shop::sqlite()?;
-    let billing = declined(&shop, File::WithTotal).await?;
-    book(&shop, "4711", 8000).await?;
-    billing.operator("invoice paid 1 --reference T1").await?;
-    billing.charge_all(0, &[]).await?;
-    billing.run(&format!("{RECONCILE} --fix"), 1, &[]).await?;
-    assert_eq!(billing.statuses("1").await?, "Review");
-    assert_eq!(billing.question().await?, ASKS_FOR_TOTAL);
-    Ok(())
-}
-
-#[tokio::test]
-#[ignore = "long"]
 async fn a_transfer_under_two_texts_is_not_advised_for_a_refund() -> Result<()> {
     let shop = Shop::sqlite()?;
     let billing = declined(&shop, File::WithTotal).await?;

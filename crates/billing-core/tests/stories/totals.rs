@@ -277,7 +277,7 @@ fn a_row_that_may_have_refunded_by_itself_names_no_refund() {
          1s  db reads inv of 60 paid 60 listing pi_1 short  => corrected
              alarm: inv pi_1: charged with another sum than invoiced
          1s  balance of inv                                 => REVIEW, owed 60, paid 80
-         1s  step of inv                                    => StateTotal
+         1s  step of inv                                    => StateTotal 0
     ",
     );
 }
