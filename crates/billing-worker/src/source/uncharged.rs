@@ -14,7 +14,7 @@ use billing_core::money::grouped;
 use billing_core::{Detail, InvoiceId, SourceId, WallTime};
 
 use super::ledger::InLedger;
-use super::plan::{Listing, RowQuestion, RowStep};
+use super::plan::{ListedBy, RowQuestion, RowStep};
 use super::rows::RowPlan;
 use crate::detail::fit_detail;
 
@@ -152,12 +152,12 @@ fn unlisted_question(planned: &RowPlan, now: WallTime) -> Option<&RowQuestion> {
         return None;
     }
     let needs_finding = match (question.listing(), ledger) {
-        (Listing::ByLedger | Listing::ByReconcile, _) => false,
-        (Listing::ByWorker, _) | (Listing::ByLedgerIfUnfinished, InLedger::Nothing) => true,
+        (ListedBy::Ledger | ListedBy::Reconcile, _) => false,
+        (ListedBy::Worker, _) | (ListedBy::LedgerIfUnfinished, InLedger::Nothing) => true,
         // The ledger asks for the debt, unless an operator has cancelled the id.
-        (Listing::ByLedgerIfUnfinished, InLedger::Awaiting(..)) => false,
+        (ListedBy::LedgerIfUnfinished, InLedger::Awaiting(..)) => false,
         // No worker takes the lease before the invoice's own due date.
-        (Listing::ByLedgerIfUnfinished, InLedger::Stated(invoice)) => {
+        (ListedBy::LedgerIfUnfinished, InLedger::Stated(invoice)) => {
             invoice.is_settled() || invoice.bill.due_at > now
         }
     };

@@ -35,7 +35,7 @@ use billing_source::{Debt, Row, RowState};
 use jiff::Timestamp;
 
 pub use self::question::{
-    Listing, RowQuestion, VOID_ROW_ADVICE, lowered_row_advice, paid_void_row_advice,
+    ListedBy, RowQuestion, VOID_ROW_ADVICE, lowered_row_advice, paid_void_row_advice,
 };
 use super::ledger::{InLedger, StatedInvoice, unix_second};
 

@@ -118,21 +118,21 @@ pub enum RowQuestion {
 
 /// How a person hears of a [`RowQuestion`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Listing {
+pub enum ListedBy {
     /// The invoice needs a person already: it is in REVIEW or FAILED, the ledger asks about it, or
     /// its lease holder reports that it is held back.
-    ByLedger,
-    /// As `ByLedger` while the row has an unfinished invoice. Otherwise as `ByWorker`.
-    ByLedgerIfUnfinished,
+    Ledger,
+    /// As `Ledger` while the row has an unfinished invoice. Otherwise as `Worker`.
+    LedgerIfUnfinished,
     /// The ledger sees nothing wrong, so the worker stores a finding.
-    ByWorker,
+    Worker,
     /// The row asks for no money, so no charge is missing. `reconcile` stores the difference.
-    ByReconcile,
+    Reconcile,
 }
 
 impl RowQuestion {
     /// Returns who puts the row among the things that need a person.
-    pub fn listing(&self) -> Listing {
+    pub fn listing(&self) -> ListedBy {
         match self {
             Self::MayReplace(_)
             | Self::LooksLike(_)
@@ -144,7 +144,7 @@ impl RowQuestion {
             | Self::AsksLess(_)
             | Self::MayCount(_)
             | Self::Overpaid { .. }
-            | Self::ReopenedAfterFailure => Listing::ByLedger,
+            | Self::ReopenedAfterFailure => ListedBy::Ledger,
             Self::Unusable(_)
             | Self::Rehearsal
             | Self::OtherDueDate { .. }
@@ -152,13 +152,13 @@ impl RowQuestion {
             | Self::OtherPaidDebt(..)
             | Self::Raised(_)
             | Self::PaymentLost(_)
-            | Self::LedgerLacksPayment => Listing::ByLedgerIfUnfinished,
+            | Self::LedgerLacksPayment => ListedBy::LedgerIfUnfinished,
             Self::OtherOwner
             | Self::OtherSource(_)
             | Self::MayRepeat(_)
             | Self::FailedElsewhere
             | Self::ClosedAfterFailure
-            | Self::ReopenedAfterPayment => Listing::ByWorker,
+            | Self::ReopenedAfterPayment => ListedBy::Worker,
             Self::MayBeSubmitted(_)
             | Self::VoidWithPayment(_)
             | Self::SumsChanged
@@ -167,7 +167,7 @@ impl RowQuestion {
             | Self::CorrectionNotInRow(..)
             | Self::LossNotInRow
             | Self::RowGone
-            | Self::PaidRowGone(_) => Listing::ByReconcile,
+            | Self::PaidRowGone(_) => ListedBy::Reconcile,
         }
     }
 
