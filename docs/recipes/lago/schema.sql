@@ -7,7 +7,8 @@ CREATE TABLE invoices (id int PRIMARY KEY, organization_id int, customer_id int,
 CREATE TABLE payments (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), organization_id int,
   payable_type varchar DEFAULT 'Invoice', payable_id int, amount_cents bigint,
   amount_currency varchar, payment_type varchar, reference varchar, status varchar,
-  payable_payment_status varchar, provider_payment_id varchar, created_at timestamp);
+  payable_payment_status varchar, provider_payment_id varchar, created_at timestamp,
+  updated_at timestamp NOT NULL, customer_id int CHECK (customer_id IS NOT NULL));
 
 INSERT INTO invoices VALUES
   (1, 1, 1, 1, 0, 10000, 0, false, NULL),
@@ -18,7 +19,8 @@ INSERT INTO invoices VALUES
   (6, 2, 2, 1, 0, 60000, 0, false, NULL),
   (7, 1, 1, 1, 0, 70000, 0, true, NULL);
 INSERT INTO payments
-  (organization_id, payable_id, amount_cents, payable_payment_status, provider_payment_id)
+  (organization_id, payable_id, amount_cents, payable_payment_status, provider_payment_id,
+   updated_at, customer_id)
 VALUES
-  (1, 2, 15000, 'succeeded', 'pi_deposit'),
-  (1, 5, 50000, 'succeeded', 'pi_whole');
+  (1, 2, 15000, 'succeeded', 'pi_deposit', now(), 1),
+  (1, 5, 50000, 'succeeded', 'pi_whole', now(), 1);
