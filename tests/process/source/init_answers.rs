@@ -118,7 +118,7 @@ async fn a_draft_has_a_total_where_on_paid_raises_a_paid_amount(shop: Shop) -> R
         amount_paid 100 30.5 | --payments=payments.amount               | 11999 10000 10000
         amount_paid 100 30.5 | --ignore=payments                        | 11999 10000 0
         balance 19.99 0      | --payments=payments.amount               | 11999 10000 10000
-        credit 5 0           | --deduct=credit --deduct=payments.amount | 11499 10000 10000
+        credit 5 0           | --deduct=credit --deduct=payments.amount | none
         freight 5 0          | --add=freight --deduct=payments.amount   | 12499 10000 10000
         credit 5 0           | --deduct=credit --ignore=payments        | none";
     for case in CASES.lines().skip(1) {

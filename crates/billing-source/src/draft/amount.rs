@@ -26,8 +26,10 @@ pub struct AmountParts<'a> {
     /// SQL: the first term, which is a total or a balance.
     pub first: String,
     pub is_balance: bool,
-    /// SQL: the terms of `--add` and `--deduct`, each with its sign.
-    pub terms: Vec<String>,
+    /// SQL: the terms of `--add`, each with its sign.
+    pub additions: Vec<String>,
+    /// The same for `--deduct`.
+    pub deductions: Vec<String>,
 }
 
 impl<'a> Drafter<'a> {
@@ -131,7 +133,8 @@ impl<'a> Drafter<'a> {
             amount,
             first: first.to_owned(),
             is_balance,
-            terms: Vec::new(),
+            additions: Vec::new(),
+            deductions: Vec::new(),
         });
     }
 
@@ -140,8 +143,8 @@ impl<'a> Drafter<'a> {
         let additions = self.additions().await?;
         let terms = self.deductions().await?;
         if let Some(parts) = &mut self.findings.amount_parts {
-            let all = additions.iter().chain(&terms);
-            parts.terms = all.map(|(term, _)| term.clone()).collect();
+            parts.additions = additions.iter().map(|(term, _)| term.clone()).collect();
+            parts.deductions = terms.iter().map(|(term, _)| term.clone()).collect();
         }
         if additions.is_empty() && terms.is_empty() && !self.findings.amount_is_open {
             // SQLite would round the text "12,50" to 12.

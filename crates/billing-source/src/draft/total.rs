@@ -14,7 +14,7 @@ impl Drafter<'_> {
             return Ok(None);
         };
         let mut total = parts.first.clone();
-        let mut terms = parts.terms.clone();
+        let mut deductions = parts.deductions.clone();
         let mut paid = Vec::new();
         if let Some(column) = findings.columns.get("amount_paid") {
             let number = format!("coalesce({}, 0)", self.inspector.number(column));
@@ -32,18 +32,19 @@ impl Drafter<'_> {
             paid.push(format!("{whole} - {total}"));
             total = whole;
         }
-        // Any other deduction, such as a credit note, lowers the total.
         let booking = findings.booking.as_ref();
         if let Some(booking) = booking.filter(|booking| booking.is_complete)
             && let Some((deducted, sum)) = &booking.deducted_sum
         {
-            terms.retain(|term| term != deducted);
+            deductions.retain(|term| term != deducted);
             paid.push(sum.clone());
         }
-        if paid.is_empty() {
+        // Any other deduction may be a credit note or a payment. If a deposit of 30 lowered the
+        // total, billingd would advise its refund.
+        if paid.is_empty() || !deductions.is_empty() {
             return Ok(None);
         }
-        let total = self.rounded(parts.amount, &(total + &terms.concat()));
+        let total = self.rounded(parts.amount, &(total + &parts.additions.concat()));
         Ok(Some(format!(
             "SELECT {} AS total,\n       {} AS paid\nFROM {}\nWHERE {has_id}",
             null_if_any(&findings.lacks_number, &total),
