@@ -49,3 +49,21 @@ async fn an_open_amount_waits_for_its_total_if_an_older_payment_exists() -> Resu
     }
     Ok(())
 }
+
+#[tokio::test]
+#[ignore = "long"]
+async fn an_amount_that_is_called_partly_paid_is_an_open_amount() -> Result<()> {
+    let test = TestBed::start(&["--create-payers", "all"]).await?;
+    let payers = test.write_payers(&["ana,cus_ana,pm_card_visa"])?;
+    let form = "amount=3000&currency=eur&customer=cus_ana&payment_method=pm_card_visa&confirm=true&metadata[invoice_id]=inv";
+    test.provider.call("POST /v1/payment_intents", form).await?;
+    let export = test.write(
+        "export.csv",
+        "Invoice,Customer,Amount,Balance,Status,Currency\ninv,ana,50.00,50.00,Partially paid,EUR\n",
+    )?;
+    let columns = "invoice_id=Invoice,customer_id=Customer,amount=Balance";
+    let submit = format!("invoice submit {export} --amounts decimal --columns {columns}");
+    billingctl(&test.cluster, &submit, 0, &[]).await?;
+    test.worker(&format!("--until-empty --patience 30s --payers {payers}"))?;
+    test.expect_balances(&["inv REVIEW due=2000"]).await
+}

@@ -40,7 +40,11 @@ pub(super) fn unstated(state: &InvoiceFacts) -> Vec<Choice> {
 /// If the confirmed entry is too much, its refund is the next question.
 pub(super) fn maybe_subtracted(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     if matches!(statement(state), Statement::Submit { .. }) {
-        return vec![Choice::otherwise(state_debt(state))];
+        // An open amount may have money deducted that the ledger lacks. The total would charge it.
+        return vec![
+            record_if_missing(state, None),
+            Choice::otherwise(state_debt(state)),
+        ];
     }
     vec![
         state_debt_if_other(state),

@@ -197,6 +197,10 @@ const TABLE: &[(NextStepKind, &str, &str, &[&str])] = {
             "DebtDiffers: StateDebt Put",
             "Always: Confirm Belongs",
         ]),
+        (StateDebt, "pi_1 30", "outside pi_1 30", &[
+            "EntriesMissing: RecordEntries",
+            "Always: StateDebt Submit",
+        ]),
         (StateDebt, "pi_1 85", "ours pi_1 85", &["Always: StateDebt Submit"]),
         (StateDebt, "pi_1 85", "application, ours pi_1 85", &[
             "DebtDiffers: StateDebt Put",

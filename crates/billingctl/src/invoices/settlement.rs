@@ -460,6 +460,9 @@ impl Settlement {
         }
         let whole = (evidence.total.or(evidence.plain_amount))
             .or((!self.amount_is_open()).then_some(amount));
+        let shows_money = !evidence.deductions.is_empty()
+            || evidence.payment.is_some()
+            || is_one_of(PARTLY_PAID, status);
         Ok(if self.per_item {
             Owed {
                 is_currency_assumed,
@@ -470,8 +473,7 @@ impl Settlement {
         } else {
             Owed {
                 is_currency_assumed,
-                is_open_amount: open.is_some()
-                    && (open != whole || !evidence.deductions.is_empty()),
+                is_open_amount: open.is_some() && (open != whole || shows_money),
                 amount: open.unwrap_or(amount),
                 invoice_amount: None,
             }
