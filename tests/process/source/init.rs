@@ -233,8 +233,8 @@ async fn names_and_values_stay_text(mut shop: Shop) -> Result<()> {
     flags.extend(["--open=o'pen :amount", "--paid=p\\'\n\"\"\""]);
     init(&shop, &flags, &["void or archived?"])?;
     flags.push("--archived=x\"\"\"\nversion = 1");
+    let owner_url = shop.url.clone();
     init_with_grants(&mut shop, &flags).await?;
-    assert!(!shop.table().await?.rows(&["2"]).await?[0].is_voided);
     let billing = Billing::start(&shop).await?;
     billing.charge_all(0, &[]).await?;
     assert_eq!(billing.charges().await?, "1:100");
@@ -242,6 +242,10 @@ async fn names_and_values_stay_text(mut shop: Shop) -> Result<()> {
         .sql(&format!("SELECT status FROM {table} WHERE id = 1"))
         .await?;
     assert_eq!(status, "p\\'\n\"\"\"");
+    // `Shop::table` takes no password, and the worker has one in MariaDB.
+    drop(billing);
+    shop.url = owner_url;
+    assert!(!shop.table().await?.rows(&["2"]).await?[0].is_voided);
     Ok(())
 }
 

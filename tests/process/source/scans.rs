@@ -37,7 +37,8 @@ async fn a_scan_of_several_batches_submits_each_row_once(shop: Shop) -> Result<(
         .operator("cluster pause-charges --reason test")
         .await?;
     // The scan has read the last batch by the time it reaches the limit, and must not submit it.
-    let flags = "--source billing.toml --yes --until-empty --limit 600";
+    // A second scan would submit further rows in place of the leased ones.
+    let flags = "--source billing.toml --yes --until-empty --limit 600 --source-poll 1h";
     billing.run(flags, 1, &["submitted rows=600"]).await?;
     billing.charge_all(1, &["submitted rows=500"]).await
 }
