@@ -161,6 +161,10 @@ pub fn outcome(state: &InvoiceFacts) -> String {
         _ if state.open_in_row() == 0 => {
             format!("{due} are due, which billingd charges only once your database asks for them")
         }
+        _ if sums.due > state.open_in_row() => format!(
+            "{due} are due, and the next charge takes them although your database asks for only {}",
+            state.sum_text(state.open_in_row())
+        ),
         Some(InvoiceStatus::Failed) => {
             format!("{due} are due, which billingd charges only after a retry")
         }

@@ -80,6 +80,8 @@ pub(crate) struct RawCells {
     pub version: String,
     /// The result of the query `payments`, if it was prefetched.
     pub payments: Option<Vec<String>>,
+    /// The payment that the query `state` names. A worker's result may replace [`Row::reference`].
+    pub named_payment: Option<String>,
     /// The result of the query `total`, if it was read.
     pub sums: Option<RawSums>,
 }

@@ -14,7 +14,7 @@ pub struct RowSums {
     pub total: u64,
     /// What the table counts as paid.
     pub paid: u64,
-    /// The references that the query `payments` returns.
+    /// The references that the queries `payments` and `state` return.
     pub references: Vec<String>,
     /// The net amount under each reference. Empty unless `payments` gives amounts.
     pub lines: BTreeMap<String, i64>,
@@ -56,6 +56,7 @@ impl Row {
             paid: sum("paid", 1)?,
             references: (raw.lines.iter())
                 .filter_map(|line| line.first()?.clone())
+                .chain(self.raw.named_payment.clone())
                 .collect(),
             ..RowSums::default()
         };
@@ -91,7 +92,10 @@ impl Row {
     pub fn rename_payment(&mut self, from: &str, to: &str) {
         let lines = self.raw.sums.iter_mut().flat_map(|sums| &mut sums.lines);
         let in_lines = lines.filter_map(|cells| cells.first_mut()?.as_mut());
-        for id in in_lines.chain(&mut self.counted).filter(|id| *id == from) {
+        let ids = in_lines
+            .chain(&mut self.raw.named_payment)
+            .chain(&mut self.counted);
+        for id in ids.filter(|id| *id == from) {
             to.clone_into(id);
         }
     }

@@ -34,7 +34,8 @@ test("an unasked total shows the charge that follows", async (t) => {
   const page = await open(t, "/invoice?id=open");
   assert.deepEqual(await page.locator("#next-actions a").allTextContents(), []);
   await follow(page, "Enter the total");
-  await previewTotal(page, "80.00", "10.00", "70.00 EUR are due, which billingd charges");
+  await previewTotal(page, "80.00", "10.00", "70.00 EUR are due");
+  await sees(page, "although your database asks for only 50.00 EUR");
   await sees(page, "Nothing is charged for an hour");
   await confirm(page);
   assert.equal(get("open").balance.due_minor, 7000);

@@ -319,22 +319,64 @@ async fn a_source_switches_to_the_total_and_leaves_finished_invoices_alone() -> 
 
 #[tokio::test]
 #[ignore = "long"]
-async fn a_copy_waits_while_its_void_row_has_other_money() -> Result<()> {
+async fn a_copy_waits_if_its_void_row_has_had_other_money() -> Result<()> {
+    // Some applications empty the row that they void.
+    for paid in [3000, 0] {
+        let shop = Shop::sqlite()?;
+        let billing = declined(&shop, File::WithTotal).await?;
+        book(&shop, "4711", 3000).await?;
+        billing.charge_all(0, &[]).await?;
+        shop.sql(&format!(
+            "UPDATE invoices SET status = 'void', paid = {paid};
+            INSERT INTO invoices (id, card) VALUES (2, '{VISA}')"
+        ))
+        .await?;
+        billing.charge_all(1, &["has counted 30.00 EUR"]).await?;
+        shop.sql("UPDATE invoices SET paid = CASE id WHEN 1 THEN 0 ELSE 3000 END")
+            .await?;
+        billing.operator("invoice answer 1 --archived").await?;
+        billing.operator("invoice retry 2").await?;
+        billing.charge_all(0, &["charged=1 "]).await?;
+        assert_eq!(billing.charges().await?, "2:5000");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_transfer_that_is_typed_before_the_closed_row_is_read_asks() -> Result<()> {
+    for amount in ["", "--amount 80.00"] {
+        let shop = Shop::sqlite()?;
+        let billing = declined(&shop, File::WithTotal).await?;
+        book(&shop, "4711", 8000).await?;
+        billing
+            .operator(&format!("invoice paid 1 --reference T1 {amount}"))
+            .await?;
+        billing.charge_all(0, &[]).await?;
+        assert_eq!(billing.statuses("1").await?, "Review");
+        assert_eq!(billing.question().await?, ASKS_FOR_TOTAL);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_payment_that_only_the_state_names_counts_once() -> Result<()> {
     let shop = Shop::sqlite()?;
     let billing = declined(&shop, File::WithTotal).await?;
-    book(&shop, "4711", 3000).await?;
-    billing.charge_all(0, &[]).await?;
-    shop.sql(&format!(
-        "UPDATE invoices SET status = 'void';
-        INSERT INTO invoices (id, card) VALUES (2, '{VISA}')"
-    ))
-    .await?;
-    billing.charge_all(1, &["still counts 30.00 EUR"]).await?;
-    shop.sql("UPDATE invoices SET paid = CASE id WHEN 1 THEN 0 ELSE 3000 END")
+    shop.edit_mapping("payments = ", "# payments = ")?;
+    shop.edit_mapping(
+        "END AS state",
+        "END AS state, (SELECT max(reference) FROM payments WHERE id = :id) AS reference",
+    )?;
+    let (payment, _) = billing.pay_in_shop(8000).await?;
+    book(&shop, &payment, 8000).await?;
+    billing
+        .record("1", EntryKind::Payment, &payment, 8000)
         .await?;
-    billing.operator("invoice retry 2").await?;
-    billing.charge_all(0, &["charged=1 "]).await?;
-    assert_eq!(billing.charges().await?, "2:5000");
+    billing.charge_all(0, &[]).await?;
+    billing.run(RECONCILE, 0, &[]).await?;
+    assert_eq!(billing.statuses("1").await?, "Paid");
     Ok(())
 }
 

@@ -294,3 +294,24 @@ fn a_payment_before_the_first_reading_counts_once() {
     ",
     );
 }
+
+#[test]
+fn another_customer_does_not_get_the_other_money_that_a_person_has_stated() {
+    submitted("
+         0s  clerk accepts total 80 other 30 on inv  => PENDING
+         1s  db reads inv of 80 to ben               => refused: invoice inv was submitted with customer_id cus-1, not ben; only its owner can correct it, under the same id
+    ");
+}
+
+#[test]
+fn a_row_that_lacks_its_total_is_not_marked_as_paid_with_a_guessed_amount() {
+    check("
+        from release 6
+         0s  db reports inv of 80 remainder counting pi_a      => submitted
+         1s  hook records payment pi_a of 30 on inv            => PENDING
+         2s  hook records dispute du_1 of 30 from pi_a on inv  => REVIEW
+         3s  db reads inv open 80                              => corrected
+         3s  balance of inv                                    => REVIEW, owed 80, disputed 30, due 80
+         4s  op records transfer t1 on inv                     => refused: amount_minor must be set: it is not clear how much is due
+    ");
+}

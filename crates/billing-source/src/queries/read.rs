@@ -245,6 +245,7 @@ impl Reader<'_> {
         if self.statements.state.is_some() {
             let [status, reference] = take(&mut found.into_iter().flatten()).map(filled);
             row.status = status.map(|status| status.to_lowercase());
+            row.raw.named_payment.clone_from(&reference);
             row.reference = reference;
         }
         exists

@@ -309,8 +309,8 @@ fn missing_payments(case: &InvoiceCase) -> impl Iterator<Item = Finding> {
 }
 
 /// Returns a finding if several payments add up to more than is owed. Payments of 80 and 30 for a
-/// debt of 80 are 30 too much. Two payments of 40 are no finding. It has no sum while the ledger
-/// asks for the total of the invoice's row.
+/// debt of 80 are 30 too much. Two payments of 40 are no finding. It has no sum while the total of
+/// the invoice's row is unknown or in question.
 fn paid_twice(case: &InvoiceCase) -> Option<Finding> {
     let ledger = &case.ledger;
     let (payments, amounts): (Vec<_>, Vec<_>) = case.kept_payments().into_iter().unzip();
@@ -318,7 +318,8 @@ fn paid_twice(case: &InvoiceCase) -> Option<Finding> {
         return None;
     }
     let paid = amounts.into_iter().fold(0, u64::saturating_add);
-    if ledger.awaits_total() && paid > ledger.owed() {
+    let lacks_total = ledger.books().is_some_and(|books| books.total.is_none());
+    if (lacks_total || ledger.awaits_total()) && paid > ledger.owed() {
         let detail = format!("{} payments, which may be too much", payments.len());
         return Some(case.finding(FindingKind::Twice, &payments, detail));
     }

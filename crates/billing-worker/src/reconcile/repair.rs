@@ -16,7 +16,7 @@ use super::case::{ChargeWithReturns, InvoiceCase};
 use super::judge::{HOLD_FOR, InvoiceJudge, RepairAction};
 use super::ledger::ComparedInvoice;
 use crate::source::error::SourceError;
-use crate::source::ledger::history;
+use crate::source::objects::close_recorded_object;
 use crate::source::rows;
 
 const HOLDER: &str = "reconcile";
@@ -244,18 +244,8 @@ impl Repairer<'_> {
             number: AttemptNumber::new(ledger.attempts.max(1).into())?,
             invoice: invoice.clone(),
         };
-        // The last number may be that of another program's payment.
-        let attached = history(self.client, invoice.as_str())
-            .await?
-            .into_iter()
-            .rfind(|record| record.what == "object attached" && record.detail == recorded);
-        let mut object = v1::ObjectToClose::default();
-        object.invoice_id = invoice.to_string();
-        object.provider_object = recorded.to_owned();
-        object.idempotency_key =
-            attached.map_or(last_key.to_string(), |record| record.idempotency_key);
-        object.account = Some(self.gate.provider_account());
-        if let Closed::NotYet(why) = self.gate.close_object(self.client, &object).await? {
+        let closed = close_recorded_object(self.client, self.gate, &last_key, recorded).await?;
+        if let Closed::NotYet(why) = closed {
             tracing::warn!(%invoice, "not fixed: {why}");
         }
         Ok(())

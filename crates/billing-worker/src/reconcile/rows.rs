@@ -253,7 +253,7 @@ fn finding(planned: &RowPlan, gate: &Gate) -> Option<Finding> {
             }
             return Some(finding);
         }
-        RowQuestion::BooksDiffer if is_paid => (NotBooked, OperatorStep::BookPayment),
+        RowQuestion::OpenAlthoughPaid => (NotBooked, OperatorStep::BookPayment),
         RowQuestion::SumsChanged => (OtherAmount, OperatorStep::Fix),
         RowQuestion::LossNotInRow => (BookedOnly, OperatorStep::ReopenRow),
         RowQuestion::CorrectionNotInRow(..) => {

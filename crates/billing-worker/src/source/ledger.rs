@@ -104,7 +104,11 @@ impl StatedInvoice {
     pub fn is_freely_corrected(&self) -> bool {
         let is_paid =
             self.has_status(InvoiceStatus::Paid) || self.has_status(InvoiceStatus::Review);
-        !is_paid && !self.has_attempt_or_entry()
+        let is_by_person = self
+            .facts
+            .row_total()
+            .is_some_and(|total| total.is_by_person);
+        !is_paid && !is_by_person && !self.has_attempt_or_entry()
     }
 
     /// Returns the money that the row lacks, and that `on_paid` could still book.

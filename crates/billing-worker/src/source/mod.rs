@@ -15,6 +15,7 @@ pub(crate) mod error;
 mod health;
 pub(crate) mod ledger;
 mod lost;
+pub(crate) mod objects;
 pub(crate) mod plan;
 pub(crate) mod registration;
 mod released;

@@ -157,7 +157,8 @@ impl Source {
             while let Some(plans) = pages.try_next().await? {
                 let rows = plans.len();
                 self.compare_payers(&plans).await;
-                self.act(plans, write_back).await?;
+                let plans = self.act(plans, write_back).await?;
+                self.close_objects_of_bad_rows(&plans).await;
                 breaks.after(rows).await;
             }
         }

@@ -1,5 +1,6 @@
-//! Keeps a finding in the ledger for each due row that no worker charges, unless its invoice needs a
-//! person already. A scan stores and ends only these findings, and `reconcile` only the others.
+//! Keeps a finding in the ledger for each due row that no worker charges, unless the row is valid
+//! and its invoice needs a person already. A scan stores and ends only these findings, and
+//! `reconcile` only the others.
 //!
 //! The findings follow from the rows alone, so all workers of a source want the same ones. A scan
 //! that finds them in the ledger writes nothing.
@@ -153,6 +154,8 @@ fn unlisted_question(planned: &RowPlan, now: WallTime) -> Option<&RowQuestion> {
     }
     let needs_finding = match (question.listing(), ledger) {
         (ListedBy::Ledger | ListedBy::Reconcile, _) => false,
+        // No answer about the invoice helps until the row is mended.
+        _ if row.debt.is_err() => true,
         (ListedBy::Worker, _) | (ListedBy::LedgerIfUnfinished, InLedger::Nothing) => true,
         // The ledger asks for the debt, unless an operator has cancelled the id.
         (ListedBy::LedgerIfUnfinished, InLedger::Awaiting(..)) => false,

@@ -58,7 +58,7 @@ pub struct VoidRow {
     /// A payment or transfer that an operator has struck. The ledger no longer counts it, but the
     /// customer may have paid it.
     struck_payment: Option<String>,
-    /// What the row still counts as paid, if the ledger has only other money for it.
+    /// The money that the row has counted as paid, and that the ledger has no entry for.
     other_money: Option<Money>,
     /// A worker has booked a payment that the query `payments` no longer lists.
     is_booking_gone: bool,
@@ -263,17 +263,9 @@ async fn void_rows_among(
     recent.retain(|(_, facts)| rows.iter().any(|row| row.id == facts.invoice_id()));
     let closed: Vec<_> = recent.iter().map(|(_, facts)| facts.invoice_id()).collect();
     // Only a row that may be void is worth the further queries.
-    let needs_books = |row: &&mut Row| {
-        let has_other_money = |(_, facts): &(u64, &InvoiceFacts)| {
-            facts.invoice_id() == row.id && facts.other_money() > 0
-        };
-        let may_lose_booking =
-            !database.config().tells_void_rows() && database.config().lists_payments();
-        may_lose_booking || (row.is_voided && recent.iter().any(has_other_money))
-    };
-    database
-        .read_books(rows.iter_mut().filter(needs_books).collect())
-        .await?;
+    if !database.config().tells_void_rows() && database.config().lists_payments() {
+        database.read_books(rows.iter_mut().collect()).await?;
+    }
     let row_of = |facts: &InvoiceFacts| rows.iter().find(|row| row.id == facts.invoice_id());
     let signs = database.void_signs(&closed, copy.invoice_id()).await?;
     let void_row = |(money_at_ms, facts): (u64, &InvoiceFacts)| VoidRow {
@@ -292,11 +284,11 @@ async fn void_rows_among(
     Ok(recent.into_iter().map(void_row).collect())
 }
 
-/// Returns the other money that a void row still has. The application may have moved it to the copy.
+/// Returns the other money of a void row. The ledger's sum counts, because an application may empty
+/// the row and keep the money.
 fn other_money(facts: &InvoiceFacts, row: &Row) -> Option<Money> {
     let currency = facts.currency?;
-    let sums = row.sums(currency).ok()??;
-    let minor = sums.paid.min(facts.other_money());
+    let minor = facts.other_money();
     (row.is_voided && minor > 0).then(|| Money::new(minor, currency))
 }
 

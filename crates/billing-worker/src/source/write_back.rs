@@ -363,8 +363,9 @@ impl<'a> WriteBack<'a> {
         Ok(missed)
     }
 
-    /// Marks the outside payments as counted if the row asks for exactly ours. The row then has them
-    /// under other texts. For example, it has a transfer of 30 as "4711", and asks for our 50.
+    /// If the row asks for exactly our payments, or for those and the typed transfers, marks the rest
+    /// as counted. The row then has it under other texts. For example, it has a transfer of 30 as
+    /// "4711", and asks for our 50.
     async fn skip_payments_in_row(
         &self,
         invoice: &StatedInvoice,
@@ -376,10 +377,15 @@ impl<'a> WriteBack<'a> {
         };
         let mut listing = row.clone();
         self.source.database.add_counted(&mut listing).await?;
-        if debt.amount.get() == invoice.unbooked_in(&listing).ours {
-            for payment in &mut result.payments {
-                payment.is_counted |= payment.made_by != MadeBy::Billingd;
-            }
+        let unbooked = invoice.unbooked_in(&listing);
+        let lacks_only_ours = debt.amount.get() == unbooked.ours;
+        let lacks_typed_too = debt.amount.get() == unbooked.ours + unbooked.typed;
+        for payment in &mut result.payments {
+            payment.is_counted |= match payment.made_by {
+                MadeBy::Billingd => false,
+                MadeBy::Operator => lacks_only_ours,
+                MadeBy::OtherProgram => lacks_only_ours || lacks_typed_too,
+            };
         }
         Ok(())
     }

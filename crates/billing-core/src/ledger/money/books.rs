@@ -295,6 +295,31 @@ impl Invoice {
         self.extension.books.as_deref()
     }
 
+    /// Whether a worker has asked for the total, and the ledger has none yet.
+    pub(super) fn lacks_total(&self, account: &Account) -> bool {
+        self.books().is_some() && account.book.total.is_none()
+    }
+
+    /// While the total is lacking, no more is due than the row has last asked for.
+    ///
+    /// For example, a row of 80 lists a payment of 80 whose loss it has booked. Its remainder alone
+    /// would make 160 due.
+    pub(super) fn cap_guessed_debt(&self, account: &mut Account) {
+        if self.lacks_total(account)
+            && let Some(books) = self.books()
+            && let Some(asked) = AmountMinor::new(books.reading.open)
+                .ok()
+                .or(self.row_open())
+        {
+            let guessed = account.balance.due.saturating_sub(asked.get());
+            account.sums.whole = account.sums.whole.saturating_sub(guessed);
+            for balance in [&mut account.balance, &mut account.sums.balance] {
+                balance.due = balance.due.saturating_sub(guessed);
+                balance.owed = balance.owed.saturating_sub(guessed);
+            }
+        }
+    }
+
     /// Whether the newest reading has the answer of the query `total`.
     pub(super) fn has_read_sums(&self) -> bool {
         self.books()
@@ -439,10 +464,15 @@ impl Invoice {
         reading
     }
 
-    /// Whether the row may still replace the bill without a question.
+    /// Whether the row may still replace the bill without a question. A person's total ends that,
+    /// because its other money is that of the bill's customer.
     fn is_freely_corrected(&self) -> bool {
         let is_paid = matches!(self.phase, Phase::Paid | Phase::Review(_));
-        self.submission.is_none() || (self.is_untouched() && !is_paid)
+        let is_by_person = || {
+            let book = self.account().book;
+            book.stated_total().is_some_and(|total| total.is_by_person)
+        };
+        self.submission.is_none() || (self.is_untouched() && !is_paid && !is_by_person())
     }
 
     /// Stores the reading, and the row's name and open amount where older rules read them.

@@ -455,6 +455,7 @@ impl Ledger {
             let owed = invoice.account_after([self.fact(invoice, FactKind::Requeued)]);
             let is_amount_unknown = owed.rule_change.is_some()
                 || owed.rise.is_some()
+                || invoice.lacks_total(&owed)
                 || owed.asked(Question::RefundPurpose).next().is_some();
             if (owed.rest() == 0 && !invoice.awaits_debt()) || is_amount_unknown {
                 Self::check_not_charged(invoice)?;

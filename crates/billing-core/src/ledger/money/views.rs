@@ -58,6 +58,7 @@ impl Invoice {
         if account.asks_about_row() {
             account.hold_refund();
         }
+        self.cap_guessed_debt(&mut account);
         account
     }
 

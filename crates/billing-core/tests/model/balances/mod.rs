@@ -19,7 +19,8 @@ use story::Story;
 const TIMES_MIN: u64 = 10;
 
 /// The verbs and answers that every full run must reach.
-const EXPECTED: [(&str, &str); 23] = [
+const EXPECTED: [(&str, &str); 24] = [
+    ("accepts total", "=> REVIEW"),
     ("undoes", "=> PENDING"),
     ("undoes", "=> PAID"),
     ("amends", "=> REVIEW"),

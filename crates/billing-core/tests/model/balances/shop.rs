@@ -276,6 +276,16 @@ impl Shop<'_> {
         }
     }
 
+    /// A row's excess has a sum only after this answer. All payments must be reported by now.
+    fn state_total_if_asked(&mut self) {
+        let step = self.view().next_step;
+        if step.is_some_and(|step| step.kind == NextStepKind::StateTotal) {
+            let total = self.books.debt;
+            self.story
+                .tell(&format!("clerk accepts total {total} other 0 on inv"));
+        }
+    }
+
     /// The bank takes money back, or an operator strikes a payment of which nothing is left.
     fn take_back(&mut self, nth: usize) {
         let id = self.id("du");
@@ -414,6 +424,7 @@ impl Shop<'_> {
                             return;
                         }
                     }
+                    self.state_total_if_asked();
                     for nth in 0..self.books.payments.len() {
                         self.refund(nth, self.view().balance.to_refund);
                     }

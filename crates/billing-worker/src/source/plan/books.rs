@@ -28,7 +28,7 @@ pub(super) fn first_report(
     };
     let reading = RowReading {
         open: debt.amount.get(),
-        sums: Some(with_other_money(row, &sums, &[])),
+        sums: Some(with_other_money(&sums, &[])),
         is_void: false,
         listed: references(counted_ids(row, &[], |_| false)),
         accepted_rise_max: setup.accepted_rise(debt.currency),
@@ -62,17 +62,13 @@ fn references(ids: Vec<String>) -> Vec<Reference> {
 ///
 /// A line without an amount counts as the whole payment, even after a loss. That can only make the
 /// other money too low, and the row then asks for less than is due, which stops the charge.
-fn with_other_money(row: &Row, sums: &RowSums, entries: &[EntryFacts]) -> billing_core::RowSums {
+fn with_other_money(sums: &RowSums, entries: &[EntryFacts]) -> billing_core::RowSums {
     let receipts = || entries.iter().filter(|entry| entry.is_receipt());
     let known: i64 = receipts()
         .filter_map(|receipt| amount_in_row(sums, receipt, entries))
         .sum();
     let is_only_listed = |receipt: &&EntryFacts| {
-        // A worker's own result also names a payment that the row has not taken.
-        let is_named = row.reference.as_deref() == Some(receipt.id.as_str())
-            && !has_id(&row.handled, &receipt.id);
-        amount_in_row(sums, receipt, entries).is_none()
-            && (has_id(&sums.references, &receipt.id) || is_named)
+        amount_in_row(sums, receipt, entries).is_none() && has_id(&sums.references, &receipt.id)
     };
     let for_entries = known + total(receipts().filter(is_only_listed));
     billing_core::RowSums {
@@ -173,8 +169,10 @@ impl InvoiceAndRow<'_> {
         let sums = row.sums(currency).map_err(RowQuestion::Unusable)?;
         let is_covered = sums.as_ref().is_some_and(|sums| sums.paid >= sums.total);
         // A file without `on_paid` still returns the rows that a worker has marked as paid.
-        let is_marked_paid =
-            row.state == RowState::Paid && !row.reopened && invoice.has_status(InvoiceStatus::Paid);
+        let is_marked_paid = row.state == RowState::Paid
+            && !row.booked.is_empty()
+            && !row.reopened
+            && invoice.has_status(InvoiceStatus::Paid);
         let has_nothing_left = row.has_nothing_left() || (row.debt.is_err() && is_covered);
         let open = if row.owed && !has_nothing_left && !is_marked_paid {
             let debt = usable_debt(row)?;
@@ -187,10 +185,9 @@ impl InvoiceAndRow<'_> {
         };
         let is_void = self.has_given_up(books, is_covered);
         let entries = &invoice.facts.entries;
-        let mut sums = sums.map(|sums| with_other_money(row, &sums, entries));
-        // An application may empty a void row. Its money stays until an operator has decided.
-        if let (Some(sums), Some(known), true) = (&mut sums, &books.total, is_void) {
-            sums.total = sums.total.max(known.total);
+        let mut sums = sums.map(|sums| with_other_money(&sums, entries));
+        if let Some(sums) = sums.as_mut().filter(|_| is_void) {
+            self.keep_sums_of_void_row(books, sums);
         }
         let has_taken = |entry: &EntryFacts| {
             is_listed(row, entry)
@@ -206,6 +203,22 @@ impl InvoiceAndRow<'_> {
             })),
             accepted_rise_max: setup.accepted_rise(currency),
         })
+    }
+
+    /// An application may empty the row that it voids. So its total does not fall, and its other
+    /// money stays until an operator has decided about it. A person's sums are not the row's.
+    fn keep_sums_of_void_row(self, books: &BooksView, sums: &mut billing_core::RowSums) {
+        let facts = &self.invoice.facts;
+        let last_read = books.reading.as_ref().and_then(|reading| reading.sums);
+        let (total, other) = match (&books.total, last_read) {
+            (Some(known), _) if !known.is_by_person => (known.total, facts.other_money()),
+            (Some(_), Some(read)) => (read.total, read.other),
+            _ => return,
+        };
+        sums.total = sums.total.max(total);
+        if !facts.is_void_row_decided() {
+            sums.other = sums.other.max(other);
+        }
     }
 
     /// Whether the application has closed the row without calling it paid. After a loss only a void
@@ -355,7 +368,7 @@ impl InvoiceAndRow<'_> {
             Some(InvoiceStatus::Paid) if !agrees && !facts.payments.is_empty() => Ok(RowStep::Book),
             // A person's total does not close the row.
             Some(InvoiceStatus::Paid) if books.overrides_row && reading.open > 0 => {
-                Err(RowQuestion::BooksDiffer)
+                Err(RowQuestion::OpenAlthoughPaid)
             }
             Some(InvoiceStatus::Cancelled)
                 if facts.stop_reason == Some(StopReason::RowRepeated) && row.owed =>

@@ -159,7 +159,10 @@ impl InvoiceAndRow<'_> {
         }
         let is_as_charged =
             debt.minor() == invoice.expected_in_row() || invoice.is_partly_disputed();
-        if !debt.is_like(&invoice.debt) || !is_as_charged {
+        let is_as_reported = *debt == invoice.debt_with_amount(invoice.row_open);
+        if !is_as_charged && is_as_reported && is_unbooked && self.is_charged_row() {
+            Err(RowQuestion::OpenAlthoughPaid)
+        } else if !debt.is_like(&invoice.debt) || !is_as_charged {
             Err(self.other_debt(debt))
         } else if is_unbooked || !invoice.is_payment_named_in(row) {
             Ok(RowStep::Book)

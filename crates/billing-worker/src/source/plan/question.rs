@@ -68,7 +68,7 @@ pub enum RowQuestion {
     #[error("paid as an invoice of {0}, but the row is void")]
     VoidWithPayment(Debt),
     #[error(
-        "it may replace the void row {0:?}, which still counts {1} that billingd has no entry for"
+        "it may replace the void row {0:?}, which has counted {1} that billingd has no entry for"
     )]
     MayReplaceOtherMoney(String, Money),
     #[error(
@@ -77,6 +77,8 @@ pub enum RowQuestion {
     TotalNeeded,
     #[error("it has asked for another amount than is due, for an hour")]
     BooksDiffer,
+    #[error("it still asks for money, but its invoice is paid")]
+    OpenAlthoughPaid,
     #[error("its total or its paid amount has changed since its invoice was finished")]
     SumsChanged,
     #[error("its row does not ask for {0}")]
@@ -158,6 +160,7 @@ impl RowQuestion {
             | Self::MayRepeat(_)
             | Self::FailedElsewhere
             | Self::ClosedAfterFailure
+            | Self::OpenAlthoughPaid
             | Self::ReopenedAfterPayment => ListedBy::Worker,
             Self::MayBeSubmitted(_)
             | Self::VoidWithPayment(_)
@@ -234,13 +237,16 @@ impl RowQuestion {
                 "`billingctl invoice answer` says what becomes of its money"
             }
             Self::MayReplaceOtherMoney(void, _) => &format!(
-                "if it does, move that money to this row in the application. If both rows are owed, run billingctl invoice answer {} --archived",
+                "if it does and you have that money, first book it on this row, unless it is there already. In any case, then run billingctl invoice answer {} --archived",
                 quoted(void)
             ),
             Self::TotalNeeded => {
                 "add the query `total` to the file, or run `billingctl invoice answer` with --total and --other-money"
             }
             Self::BooksDiffer => "`billingctl invoice explain` shows both books, and what to do",
+            Self::OpenAlthoughPaid => {
+                "`billingctl invoice explain` shows what has paid it. If that money has come, book it in the application. If not, undo its entry or total"
+            }
             Self::SumsChanged => "run `billing-worker reconcile --fix`",
             Self::AsksLess(_) => "correct the row, or cancel the invoice",
             Self::MayCount(_) => {
