@@ -17,7 +17,7 @@ RUN_TESTS = $(CARGO) $(TEST_RUNNER) --locked --workspace --no-fail-fast
 # which tests a user's program.
 UPGRADE_TESTS := a_cluster_is_upgraded_node_by_node a_worker_of_0_4_cancels the_money_of_version_0_4_gets_journals
 STRIPE_TYPES_TESTS := every_request_fits_stripes_types
-EVENT_TESTS := every_kind_of_event_occurs_in_ every_expected_failure_of_the_shop a_failed_story_of_the_shop
+EVENT_TESTS := every_kind_of_event_occurs_in_ a_failed_story_of_the_shop
 SKIP_SEPARATE_TESTS := $(addprefix --skip ,$(UPGRADE_TESTS) $(STRIPE_TYPES_TESTS) $(EVENT_TESTS) your_program_charges_nothing_twice)
 # The Python files that `make check` checks.
 PYTHON_FILES := tests/stalls.py tests/releases/python_api.py proto/python crates/billing-bench/src/failover/callers.py \
@@ -55,7 +55,7 @@ SIM_BUILD := $(CARGO) build --quiet --locked --profile sim $(SIM_PACKAGE)
 # Tests that compute for minutes share that build.
 RUN_OPTIMIZED_TESTS = $(CARGO) $(TEST_RUNNER) --locked --no-fail-fast $(if $(NEXTEST),--cargo-profile,--profile) sim $(SIM_PACKAGE) -p billing-core
 
-.PHONY: help example test cluster dev build check test-all sim debug quick fix demo pictures clean test-rest test-packages \
+.PHONY: help example test cluster dev build check test-all sim debug quick fix demo pictures clean test-rest test-money test-packages \
 	test-programs test-stalls test-journal test-switches test-release test-stripe-types test-upgrade test-faults \
 	test-install sim-one sim-twice sim-events sim-canary sim-binary model bench bench-pace bench-peers bench-crowd \
 	bench-failover bench-join bench-binary peers profiled deb dist wheel wheel-version image image-files release-check \
@@ -143,10 +143,10 @@ clean: ## remove build output; data folders stay
 ##@ More tests
 
 # The ignored tests, and those that call `by_size`. The models and the simulation take too long without the optimizer.
-test-rest: export TEST_SIZE := full
+test-rest test-money: export TEST_SIZE := full
 test-rest: export SKIPPED_TESTS := $(CURDIR)/target/skipped-tests
-test-rest: export PYTHON := $(CURDIR)/target/tools/python/bin/python
-test-rest: export NODE_PATH := $(CURDIR)/target/tools/page/node_modules:$(CURDIR)/target/tools/verdict/node_modules
+test-rest test-money: export PYTHON := $(CURDIR)/target/tools/python/bin/python
+test-rest test-money: export NODE_PATH := $(CURDIR)/target/tools/page/node_modules:$(CURDIR)/target/tools/verdict/node_modules
 test-rest: test-packages debug ## the part of test-all that `make test` leaves out
 	@: > "$$SKIPPED_TESTS"
 	@status=0; $(RUN_TESTS) -- --ignored $(SKIP_SEPARATE_TESTS) || status=$$?; \
@@ -154,6 +154,10 @@ test-rest: test-packages debug ## the part of test-all that `make test` leaves o
 	$(RUN_OPTIMIZED_TESTS) --test model --test journal --test smoke || status=$$?; \
 	if [ -s "$$SKIPPED_TESTS" ]; then sort -u "$$SKIPPED_TESTS"; else echo 'No test was skipped.'; fi; \
 	if [ $$status != 0 ]; then echo 'Some tests FAILED: see above.'; fi; exit $$status
+
+test-money: test-packages debug ## the part of test-rest that CI always runs: released data, kills, own charges, and the money of rows
+	$(RUN_TESTS) --test old_logs --test releases -- --ignored $(SKIP_SEPARATE_TESTS)
+	$(RUN_TESTS) --test process -- --ignored $(SKIP_SEPARATE_TESTS) kills:: own_charge:: open_amounts:: source::totals:: source::balances::
 
 test-packages: test-programs target/tools/python/installed target/tools/page/installed target/tools/verdict/installed
 
@@ -214,7 +218,7 @@ endif
 sim-twice: sim-binary ## run each seed in two processes and compare the traces
 	@target/sim/billing-sim twice --scenario '$(SCENARIO)' --seeds '$(or $(SEEDS),4)' --first-seed '$(FIRST_SEED)'
 
-sim-events: ## checks that every kind of event occurs in the simulated shop and in own charges, and that the shop's expected failures fail
+sim-events: ## checks that every kind of event occurs in the simulated shop and in own charges
 	$(RUN_OPTIMIZED_TESTS) --test smoke -- --ignored $(EVENT_TESTS)
 
 sim-canary: sim-binary ## switches off each safety rule in turn and checks that the recorded seed fails (SEARCH=20 looks for a seed where none is recorded)

@@ -115,29 +115,15 @@ fn a_failed_story_of_the_shop_is_shrunk() -> Result<()> {
     Ok(())
 }
 
-/// Fails if one of them passes, so a fix must move its story to the fixed ones.
-#[test]
-#[ignore = "takes minutes without the optimizer: make sim-events"]
-fn every_expected_failure_of_the_shop_fails() -> Result<()> {
-    let output = Command::new(env!("CARGO_BIN_EXE_billing-sim"))
-        .args(["sweep", "--scenario", "shop_failures"])
-        .output()?;
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{stderr}");
-    Ok(())
-}
-
 /// A scenario in which nothing happens would keep every property. So this test also counts events.
 #[test]
 #[ignore = "takes minutes without the optimizer: make sim-events"]
 fn every_kind_of_event_occurs_in_the_shop() -> Result<()> {
-    let count = |file| ron::from_str::<Vec<IgnoredAny>>(file).map(|all| all.len() as u64);
-    let fixed = count(include_str!("../stories/fixed.ron"))?;
-    let failures = count(include_str!("../stories/expected_failures.ron"))?;
+    let fixed: Vec<IgnoredAny> = ron::from_str(include_str!("../stories/fixed.ron"))?;
     // `.ci/run` sweeps these seeds.
-    let runs = ((1..=failures).map(|seed| ("shop_failures", seed)))
-        .chain((1..=fixed).map(|seed| ("shop_stories", seed)))
-        .chain((1..=20).map(|seed| ("fast_shop_checked", seed)));
+    let runs = (1..=fixed.len() as u64)
+        .map(|seed| ("shop_stories", seed))
+        .chain((1..=20).map(|seed| ("fast_shop", seed)));
     check_events(runs.collect(), "ends Paid")
 }
 

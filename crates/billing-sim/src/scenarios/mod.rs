@@ -93,15 +93,13 @@ const fn in_fast_shop(name: &'static str, run: fn(&mut World) -> Result<()>) -> 
     }
 }
 
-pub const ALL: [Scenario; 46] = [
+pub const ALL: [Scenario; 44] = [
     scenario!(swarm),
     scenario!(swarm_changes),
     scenario!(swarm_restores),
     scenario!(shop),
     in_fast_shop("fast_shop", shop::run_fast),
-    in_fast_shop("fast_shop_checked", shop::run_fast_checked),
     in_fast_shop("shop_stories", shop::run_fixed),
-    in_fast_shop("shop_failures", shop::run_expected_failure),
     scenario!(smoke, |_| callers(0)),
     scenario!(broken_disk, |_| callers(0)),
     scenario!(unreadable_disk, snapshot_install::settings),

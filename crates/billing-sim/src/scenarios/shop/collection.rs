@@ -288,14 +288,16 @@ impl Collector {
         let mut steps = Vec::new();
         let mut verdicts = Vec::new();
         for ending in shop.endings_of(&overview.invoices, findings)? {
+            // The ledger cannot follow a bad row, so the checks come in the round after its repair.
+            if ending.debt.has_bad_row && overview.lists_row(&ending.debt.id) {
+                steps.push((ending.nth, PersonReason::ReconcileFinding));
+                continue;
+            }
             let key = |(case, reason)| (ending.nth, ending.debt.wanted, case, reason);
             let is_retried_first = ending.debt.way == Way::Api && ending.has_loss();
             let steps_max = if is_retried_first { 2 } else { 1 };
             let times_taken = |key| self.taken.iter().filter(|taken| **taken == key).count();
-            let of_row = (CollectionCase::NeedsPerson, PersonReason::ReconcileFinding);
-            let case = summary(&ending.in_ledger)
-                .map(|(case, _)| case)
-                .or(overview.lists_row(&ending.debt.id).then_some(of_row));
+            let case = summary(&ending.in_ledger).map(|(case, _)| case);
             let wrong = match case {
                 Some(case) if times_taken(key(case)) < steps_max => {
                     self.taken.push(key(case));
@@ -386,7 +388,7 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
             .flat_map(|payment| &payment.charges)
             .any(|charge| charge.blocks_method && debt.methods.contains(&charge.method)),
         PersonReason::NoWorker => shop.lacks_worker(nth),
-        PersonReason::ReconcileFinding => debt.has_bad_row,
+        PersonReason::ReconcileFinding => debt.has_bad_row || ending.is_paid_row_open(),
         // Without a total, the gate's ceiling may count a deposit that the row has deducted.
         PersonReason::Held => {
             debt.has_bad_row || (shop.lacks_total(nth) && payments().any(|payment| !payment.ours))

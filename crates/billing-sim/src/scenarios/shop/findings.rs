@@ -38,8 +38,16 @@ impl InvoiceReview<'_, '_> {
                 let payment = own_payments.next().context("no payment")?;
                 self.refund(payment, excess, RefundRoute::AtStripe)?;
             }
+            // The finding lists all payments and transfers of the invoice.
+            OperatorStep::BookPayment => {
+                let mut payments = self.missing_bookings()?;
+                payments.retain(|id| standing.clone().any(|entry| entry.entry_id == *id));
+                for payment in own_payments.chain(&payments) {
+                    self.shop.book(debt, payment)?;
+                }
+            }
             // The shop takes no discount back. It compares the payments with its books instead.
-            OperatorStep::BookPayment | OperatorStep::CheckVoidRow | OperatorStep::CorrectRow => {
+            OperatorStep::CheckVoidRow | OperatorStep::CorrectRow => {
                 for payment in own_payments {
                     self.shop.book(debt, payment)?;
                 }

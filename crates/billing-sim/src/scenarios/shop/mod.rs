@@ -42,14 +42,13 @@ use anyhow::Result;
 pub use self::advice::CHOICES;
 use self::generate::Upsets;
 pub use self::play::FailedStories;
-use self::play::{Impossible, play, property_of};
+use self::play::{Impossible, play};
 pub use self::shrink::print_shrunk;
 pub use self::story::FailedStory;
 use self::story::Story;
 use self::time::LONG_BEAT;
 use crate::faults::Kind;
 use crate::machines::node::NodeSettings;
-use crate::properties::broken;
 use crate::random::SeededRandom;
 use crate::world::{World, WorldSettings};
 
@@ -88,28 +87,20 @@ pub fn fast_settings() -> WorldSettings {
     }
 }
 
-/// `shop`: a few stories under faults, without the acts of the expected failures.
+/// `shop`: a few stories under faults.
 pub fn run(world: &mut World) -> Result<()> {
     let random = SeededRandom::new(world.seed, "faults of the shop");
     let sixths = random.one_of(&[1, 1, 3]);
     let mut faults = Kind::ALL.to_vec();
     faults.retain(|_| random.below(6) < sixths);
     let upsets = random.one_of(&[Upsets::None, Upsets::Restore]);
-    let mut stories = generate::stories(world.seed, CUSTOMERS, upsets);
-    leave_out_failing_acts(&mut stories)?;
+    let stories = generate::stories(world.seed, CUSTOMERS, upsets);
     play(world, &stories, Impossible::Skipped, &faults)
 }
 
-/// `fast_shop`: the search, with all acts.
+/// `fast_shop`: the search.
 pub fn run_fast(world: &mut World) -> Result<()> {
     let stories = fast_stories(world.seed);
-    play(world, &stories, Impossible::Skipped, &[])
-}
-
-/// `fast_shop_checked`: the same stories without the acts of the expected failures.
-pub fn run_fast_checked(world: &mut World) -> Result<()> {
-    let mut stories = fast_stories(world.seed);
-    leave_out_failing_acts(&mut stories)?;
     play(world, &stories, Impossible::Skipped, &[])
 }
 
@@ -119,27 +110,10 @@ pub fn run_fixed(world: &mut World) -> Result<()> {
     play(world, &[story], Impossible::Fails, &[])
 }
 
-/// `shop_failures`: the expected failure whose number is the seed. Fails unless its story breaks
-/// the named property.
-pub fn run_expected_failure(world: &mut World) -> Result<()> {
-    let FailedStory { breaks, story, .. } =
-        stored::by_seed(stored::expected_failures()?, world.seed)?;
-    let what = match play(world, &[story], Impossible::Fails, &[]) {
-        Err(error) if property_of(&error) == breaks => {
-            world.note(format_args!("as expected: {error:#}"));
-            return Ok(());
-        }
-        Err(error) => format!("the story breaks another property than {breaks}: {error:#}"),
-        Ok(()) => "the story passes: move it to fixed.ron".to_owned(),
-    };
-    Err(broken("failure_is_expected", None, what))
-}
-
 /// The number of stored stories, if the scenario plays the one whose number is the seed.
 pub fn story_count(scenario: &str) -> Result<Option<u64>> {
     Ok(match scenario {
         "shop_stories" => Some(stored::fixed()?.len() as u64),
-        "shop_failures" => Some(stored::expected_failures()?.len() as u64),
         _ => None,
     })
 }
@@ -151,13 +125,4 @@ fn fast_stories(seed: u64) -> Vec<Story> {
     } else {
         generate::stories(seed, FAST_CUSTOMERS, Upsets::None)
     }
-}
-
-fn leave_out_failing_acts(stories: &mut [Story]) -> Result<()> {
-    for failure in stored::expected_failures()? {
-        for story in &mut *stories {
-            failure.leave_out.apply_to(story);
-        }
-    }
-    Ok(())
 }

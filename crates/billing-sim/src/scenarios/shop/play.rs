@@ -13,7 +13,7 @@ use super::customer::{Customer, NextBill};
 use super::debt::DOLLAR;
 use super::methods::Method;
 use super::state::Shop;
-use super::story::{FailedStory, LeaveOut, Step, Story};
+use super::story::{FailedStory, Step, Story};
 use super::worker_setup::SecondWorker;
 use crate::faults::Kind;
 use crate::machines::worker_name;
@@ -96,7 +96,6 @@ pub fn play(
             failed.push(FailedStory {
                 breaks: property_of(&error).to_owned(),
                 story: story.clone(),
-                leave_out: LeaveOut::default(),
             });
             errors.push(error);
         }

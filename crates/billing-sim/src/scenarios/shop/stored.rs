@@ -5,16 +5,11 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde::de::DeserializeOwned;
 
-use super::story::{FailedStory, Story};
+use super::story::Story;
 
 /// The stories that must pass: regressions, and those of the canaries.
 pub fn fixed() -> Result<Vec<Story>> {
     read("fixed.ron")
-}
-
-/// The stories that fail because of a known fault.
-pub fn expected_failures() -> Result<Vec<FailedStory>> {
-    read("expected_failures.ron")
 }
 
 /// Returns the item whose number is the seed. Seed 1 is the first, and the numbers wrap around.

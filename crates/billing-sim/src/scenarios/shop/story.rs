@@ -212,37 +212,9 @@ impl fmt::Display for Story {
 pub struct FailedStory {
     pub breaks: String,
     pub story: Story,
-    /// Only an expected failure has it.
-    #[serde(default)]
-    pub leave_out: LeaveOut,
 }
 
-/// The acts that the checked seeds leave out because of an expected failure.
-#[derive(Debug, Clone, Default, PartialEq, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct LeaveOut {
-    acts: Vec<Act>,
-    /// They are left out only of the stories with one of these. Empty: with any table.
-    storages: Vec<InvoiceStorage>,
-    /// They are left out only of the stories with one of these steps. Empty: with any steps.
-    beside: Vec<Step>,
-}
-
-impl LeaveOut {
-    pub fn apply_to(&self, story: &mut Story) {
-        let has_storage = if self.storages.is_empty() {
-            story.storage.has_table()
-        } else {
-            self.storages.contains(&story.storage)
-        };
-        let has_step = self.beside.is_empty() || self.beside.iter().any(|step| story.has(*step));
-        if has_storage && has_step {
-            (story.steps).retain(|step| step.act().is_none_or(|act| !self.acts.contains(&act)));
-        }
-    }
-}
-
-/// One line of RON, without `leave_out`.
+/// One line of RON.
 impl fmt::Display for FailedStory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "(breaks: {:?}, story: {})", self.breaks, self.story)

@@ -94,6 +94,11 @@ impl Table {
         self.mapping == Mapping::QueriesWithPayments || self.has_total()
     }
 
+    /// Whether a worker only writes the id of one payment into the row, without an amount.
+    pub fn names_one_payment(&self) -> bool {
+        self.mapping == Mapping::Columns
+    }
+
     /// Whether `billing.toml` has the query `total`.
     pub fn has_total(&self) -> bool {
         self.mapping.has_total()

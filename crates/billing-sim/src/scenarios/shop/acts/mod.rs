@@ -82,9 +82,9 @@ impl OutsideActors {
         }
         let voids_money =
             matches!(act, Act::Void | Act::Cancel) && before.paid + before.running > 0;
-        // Without a total, a row's first amount may have a recorded transfer deducted already.
-        let precedes_row = act == Act::MarkPaid && shop.lacks_total(debt) && !shop.is_stated(debt);
-        shop.customers[customer].is_ordinary &= act.is_ordinary() && !voids_money && !precedes_row;
+        let may_count_twice = act == Act::MarkPaid && rows::may_have_transfer(shop, debt)?;
+        shop.customers[customer].is_ordinary &=
+            act.is_ordinary() && !voids_money && !may_count_twice;
         (shop.world).note(format_args!("act {act:?} {}", shop.debts[debt].id));
         shop.count(&format!("{act:?}"), 1);
         shop.observer.has_new_guest_payment |= shop.customers[customer].is_guest;

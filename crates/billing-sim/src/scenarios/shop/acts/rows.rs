@@ -74,3 +74,14 @@ pub fn close_row(shop: &mut Shop, debt: usize, deletes: bool) -> Result<()> {
         shop.publish(debt)
     }
 }
+
+/// Whether the row looks the same if it has a typed transfer already, under another text. For example,
+/// a row of 80 has a transfer of 40, and the operator types 40. Without a total, a discount looks
+/// like that too, and so does a row that no worker has read.
+pub fn may_have_transfer(shop: &Shop, nth: usize) -> Result<bool> {
+    let debt = &shop.debts[nth];
+    if shop.lacks_total(nth) {
+        return Ok(!shop.is_stated(nth) || shop.row_open(nth)? != Some(debt.statements[0].amount));
+    }
+    Ok(debt.transfers.keys().any(|id| debt.booked.contains(id)))
+}

@@ -82,7 +82,10 @@ impl Ending<'_> {
     /// The most that the step's amount may be. The other amounts of its choices repeat it.
     fn most_of(&self, step: &v1::NextStep) -> u64 {
         let other = self.shop.debt_of(&step.other_invoice_id);
-        let other = other.map(|other| self.shop.standing(other));
+        let price_or_void_total = |nth: usize| match self.shop.debts[nth].closed_with {
+            Some(_) => self.shop.debts[nth].total,
+            None => self.shop.standing(nth).price,
+        };
         match step.kind() {
             NextStepKind::Refund | NextStepKind::KeepOrRefund | NextStepKind::AwaitDispute => {
                 self.excess_most()
@@ -94,11 +97,11 @@ impl Ending<'_> {
             | NextStepKind::StateDebt
             | NextStepKind::ExplainRefund
             | NextStepKind::CheckRepeats => self.entry_amount(&step.entry_id),
-            // These ask how much the customer has meant for an invoice.
-            NextStepKind::SplitPayment => other.map_or(0, |other| other.price),
-            NextStepKind::TakeShare => self.truth.price,
+            // These ask how much the customer has meant for an invoice, which may be void by now.
+            NextStepKind::SplitPayment => other.map_or(0, price_or_void_total),
+            NextStepKind::TakeShare => price_or_void_total(self.nth),
             NextStepKind::DecideVoidRow => self.truth.paid,
-            NextStepKind::AwaitVoidRow => other.map_or(0, |other| other.paid),
+            NextStepKind::AwaitVoidRow => other.map_or(0, |other| self.shop.standing(other).paid),
             // These ask whether the amount is owed. It must be one that the shop has asked for.
             NextStepKind::AcceptRise
             | NextStepKind::RecordLostEntries

@@ -235,6 +235,11 @@ impl Ending<'_> {
         self.payments().any(|payment| payment.lost > 0)
     }
 
+    /// Whether the shop has all its money, and the row still asks for some.
+    pub fn is_paid_row_open(&self) -> bool {
+        self.truth.missing() == 0 && self.row_open > Some(0)
+    }
+
     /// Whether `reconcile` names its row.
     fn is_row_named(&self) -> bool {
         let about_rows = [RowLost, ReusedId, NotBooked, BookedOnly];
@@ -312,8 +317,22 @@ impl Ending<'_> {
         for (id, amount) in bookings {
             *booked.entry(id).or_default() += amount;
         }
-        let (id, amount) = (booked.into_iter())
-            .find(|(id, amount)| *amount > self.debt.net_amount_of(id, &self.shop.payments))?;
+        // A column names one payment, also if recorded transfers have paid a part of the row.
+        let names_one = self.table().is_some_and(Table::names_one_payment);
+        let unnamed: u64 = (self.debt.transfers.iter())
+            .filter(|(id, _)| {
+                names_one && self.debt.reported.contains(*id) && !booked.contains_key(id.as_str())
+            })
+            .map(|(_, amount)| amount)
+            .sum();
+        let (id, amount) = booked.into_iter().find(|(id, amount)| {
+            let beside = if self.debt.booked.contains(*id) {
+                0
+            } else {
+                unnamed
+            };
+            *amount > self.debt.net_amount_of(id, &self.shop.payments) + beside
+        })?;
         Some(format!("its row counts {amount} for {id}"))
     }
 
@@ -365,8 +384,6 @@ impl Ending<'_> {
                 "its row is open, and reconcile does not say so"
             }
             InvoiceStatus::Paid => return None,
-            // `collection.rs` checks that a bad row is listed, and then has it mended and paid.
-            InvoiceStatus::Unspecified if self.debt.has_bad_row => return None,
             InvoiceStatus::Unspecified | InvoiceStatus::Cancelled if truth.unpaid() > 0 => {
                 "no worker and no person will collect it"
             }
