@@ -437,3 +437,19 @@ async fn a_copy_waits_if_the_share_of_its_void_row_was_struck_elsewhere() -> Res
     assert_eq!(billing.charges().await?, "1:13000");
     Ok(())
 }
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_copy_waits_if_a_person_has_stated_other_money_for_its_void_row() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    let billing = declined(&shop, File::WithTotal).await?;
+    billing.state_total("1", 8000, 3000).await?;
+    shop.sql(&format!(
+        "UPDATE invoices SET status = 'void';
+        INSERT INTO invoices (id, card) VALUES (2, '{VISA}')"
+    ))
+    .await?;
+    billing.charge_all(1, &["has counted 30.00 EUR"]).await?;
+    assert_eq!(billing.charges().await?, "");
+    Ok(())
+}

@@ -206,12 +206,15 @@ impl InvoiceAndRow<'_> {
     }
 
     /// An application may empty the row that it voids. So its total does not fall, and its other
-    /// money stays until an operator has decided about it. A person's sums are not the row's.
+    /// money stays until an operator has decided about it. Sums that a person has stated since the
+    /// void stay out of the reading, because a changed reading would replace them.
     fn keep_sums_of_void_row(self, books: &BooksView, sums: &mut billing_core::RowSums) {
         let facts = &self.invoice.facts;
         let last_read = books.reading.as_ref().and_then(|reading| reading.sums);
         let (total, other) = match (&books.total, last_read) {
-            (Some(known), _) if !known.is_by_person => (known.total, facts.other_money()),
+            (Some(known), _) if !(known.is_by_person && known.is_void) => {
+                (known.total, facts.other_money())
+            }
             (Some(_), Some(read)) => (read.total, read.other),
             _ => return,
         };
