@@ -132,7 +132,7 @@ async fn each_invoice_of_a_guests_list_has_a_finding_and_none_is_charged() -> Re
     test.reconcile(LONG_AGO, &[])?;
     assert_eq!(stored(&test.cluster).await?.len(), 2);
 
-    test.charge_all(&[], &["charged=0"]).await?;
+    test.charge_all(&["--skip-search"], &["charged=0"]).await?;
     for id in ["a", "b"] {
         assert_eq!(need(&test.cluster, id).await?, Some(PersonReason::Question));
     }

@@ -52,6 +52,9 @@ pub struct LookSettings {
     pub skip_search: bool,
     /// Skips the charges that have no PaymentIntent.
     pub skip_charges_api: bool,
+    /// Also reads the account's newest payments, unless `skip_search` is set. Only they show a
+    /// guest's payment that lists several invoices. `billing-worker` sets it.
+    pub read_newest_payments: bool,
 }
 
 /// Why the configuration was refused.

@@ -30,7 +30,7 @@ pub(crate) enum ObstacleKind {
     OtherPaymentUnrecorded,
     /// A payment under another id may have paid the invoice: its whole invoice, or an instalment.
     PaymentUnassigned,
-    /// The charge would bring more money than the debt's total.
+    /// The charge would bring more money than the debt's total, or that total is in question.
     AboveTotal,
     /// A lost dispute has given money back, or exceeds its payment.
     DisputeUnclear,

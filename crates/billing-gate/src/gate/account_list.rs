@@ -1,6 +1,6 @@
-//! Reads the list of all payments of the provider account, to make up for a search that lags or is
-//! refused. Remembers only the time and the invoice of other programs' payments, and changes
-//! nothing. A direct charge is one without a PaymentIntent.
+//! Reads the list of all payments of the provider account, to make up for a search that lags, is
+//! refused, or misses an id within a list. Remembers only the time and the invoice of other
+//! programs' payments, and changes nothing. A direct charge is one without a PaymentIntent.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use super::Gate;
 use super::lists::{LOOK_BACK_S, NotListed, PaymentKind, first_page};
+use crate::id_list::listed_ids;
 use crate::instalment_id::whole_invoice;
 use crate::provider::{Payment, PaymentsQuery};
 
@@ -26,6 +27,12 @@ const READING_AGE_MAX: Duration = Duration::from_secs(8);
 const PAGES_PER_CHARGE_MAX: usize = 4;
 /// The most pages of a reading that replaces a search. The reading misses older payments.
 const PAGES_FOR_SEARCH_MAX: usize = 100;
+/// How often a busy gate looks for new payments that list several invoices.
+const LISTS_READ_EVERY: Duration = Duration::from_secs(15);
+/// A charge waits for a new look if the last one began longer ago. The search lags about as much.
+const LISTS_AGE_MAX: Duration = Duration::from_secs(30);
+/// The most pages of one such look. It misses older payments, which `reconcile` finds.
+const PAGES_FOR_LISTS_MAX: usize = 10;
 /// Each reading overlaps the one before, because a payment is listed a moment after its creation.
 const OVERLAP_S: u64 = 5;
 /// The most payments that one list remembers. Beyond this it forgets the oldest.
@@ -41,12 +48,18 @@ pub(super) struct AccountLists {
     seen_direct: Mutex<Option<(BootTime, u64)>>,
     /// The lists that replace a search, one for each [`PaymentKind`].
     for_search: [tokio::sync::Mutex<AccountList>; 2],
+    /// The payments that may list several invoices.
+    with_lists: tokio::sync::Mutex<AccountList>,
+    /// A copy of `with_lists` after its last reading, so that charges go on during the next one.
+    seen_lists: Mutex<AccountList>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct AccountList {
     /// When the last complete reading began.
     read_at: Option<BootTime>,
+    /// When a look for lists last failed.
+    failed_at: Option<BootTime>,
     /// The next page of an unfinished reading, and when that began.
     unfinished: Option<(PaymentsQuery, BootTime)>,
     /// The Unix second of the newest payment that was read.
@@ -128,7 +141,72 @@ impl Gate {
             .map(|(created, _)| *created)
             .collect();
         drop(list);
-        // A payment may have succeeded or failed since it was read.
+        self.payments_created_in(kind, seconds).await
+    }
+
+    /// Finds the account's newest payments that list the invoice among other ids, as `a,b` does.
+    /// The search matches only whole values, and a guest's payment is in no customer's list.
+    pub(super) async fn find_in_lists(
+        &self,
+        invoice: &InvoiceId,
+    ) -> Result<Vec<Payment>, NotListed> {
+        self.read_lists().await?;
+        let lists_it =
+            |text: &str| text.contains(invoice.as_str()) && listed_ids(text).contains(invoice);
+        let seconds = (self.account_lists.seen_lists.lock().named.iter())
+            .filter(|(_, text)| lists_it(text))
+            .map(|(created, _)| *created)
+            .collect();
+        let mut found = self
+            .payments_created_in(PaymentKind::Usual, seconds)
+            .await?;
+        found.retain(|payment| !payment.by_billingd && lists_it(&payment.invoice));
+        Ok(found)
+    }
+
+    /// Brings `seen_lists` up to date. Waits for another charge's reading only if the last one is
+    /// too old.
+    async fn read_lists(&self) -> Result<(), NotListed> {
+        let lists = &self.account_lists;
+        let now = self.env.clock.boottime();
+        let is_within = |age| (lists.seen_lists.lock().read_at).is_some_and(|at| now < at + age);
+        let mut list = match lists.with_lists.try_lock() {
+            Ok(list) => list,
+            Err(_) if is_within(LISTS_AGE_MAX) => return Ok(()),
+            Err(_) => lists.with_lists.lock().await,
+        };
+        while !is_within(LISTS_READ_EVERY) {
+            // The charges that have waited for a reading share its failure.
+            if list.failed_at.is_some_and(|at| at > now) {
+                let why = "the account's newest payments cannot be listed";
+                return Err(NotListed::Unreadable(why.to_owned()));
+            }
+            let kind = PaymentKind::Usual;
+            let reading = self.continue_reading(&mut list, kind, LOOK_BACK_S, PAGES_FOR_LISTS_MAX);
+            if let Err(error) = reading.await {
+                list.failed_at = Some(self.env.clock.boottime());
+                return Err(error);
+            }
+            if let Some((unread, began_at)) = list.unfinished.take() {
+                tracing::info!(
+                    after = unread.after,
+                    "of the payments before this one, only a webhook or reconcile finds a guest's payment for several invoices"
+                );
+                list.read_at = Some(began_at);
+            }
+            list.named.retain(|(_, text)| !listed_ids(text).is_empty());
+            *lists.seen_lists.lock() = list.clone();
+        }
+        Ok(())
+    }
+
+    /// Lists the payments of these Unix seconds again, because one may have succeeded or failed
+    /// since it was read.
+    async fn payments_created_in(
+        &self,
+        kind: PaymentKind,
+        seconds: BTreeSet<u64>,
+    ) -> Result<Vec<Payment>, NotListed> {
         let mut found = Vec::new();
         for created in seconds {
             let mut query = first_page("", created);

@@ -41,6 +41,12 @@ impl Gate {
         if let Some(why) = why_above_total(job.bill, &recorded, &shown) {
             return Err(self.ask_person(job, ObstacleKind::AboveTotal, why).await);
         }
+        // The search may have recorded a dispute after the worker had compared the row.
+        let mut books = recorded.journal.iter().flat_map(|journal| &journal.books);
+        if books.any(|books| books.needs_total) {
+            let why = "its row does not say what is owed, so it needs a total".to_owned();
+            return Err(self.ask_person(job, ObstacleKind::AboveTotal, why).await);
+        }
         Box::pin(self.check_disputes(job, &recorded, &shown)).await
     }
 

@@ -67,6 +67,10 @@ impl KnownInvoices {
         Ok(Self(known))
     }
 
+    pub fn has_several(&self) -> bool {
+        self.0.len() > 1
+    }
+
     /// Chooses the invoice for the payment with the id `payment` and the `metadata[invoice_id]`
     /// `named`. None: `named` is neither a known id nor a list with one.
     ///

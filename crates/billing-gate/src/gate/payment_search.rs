@@ -10,11 +10,11 @@ use std::slice;
 
 use billing_core::{Bill, InvoiceId};
 use billing_proto::v1;
-use futures::future::{try_join, try_join_all};
+use futures::future::{try_join, try_join_all, try_join3};
 
 use super::Gate;
 use super::instalments::charged_as_whole;
-use super::invoice_matching::named_by_both;
+use super::invoice_matching::{KnownInvoices, named_by_both};
 use super::lists::{LOOK_BACK_S, ListedPayments, NotListed, PAGE_SIZES, PaymentKind, first_page};
 use crate::instalment_id::whole_invoice;
 use crate::port::{LedgerPort, read_or_empty};
@@ -98,21 +98,40 @@ impl Gate {
             }
             Ok((self.payer_ids(&recorded), listed))
         };
-        let requests = try_join(
+        let requests = try_join3(
             self.search_and_list_direct(bill, customer),
             of_former_payers,
+            self.find_lists_with(ledger, bill),
         );
-        let ((mut found, direct), (mut payer_ids, former)) = Box::pin(requests).await?;
+        let ((mut found, direct), (mut payer_ids, former), with_lists) = Box::pin(requests).await?;
         payer_ids.extend([bill.customer.to_string(), customer.to_owned()]);
         // A search ignores case, and may be for other invoices too.
         let whole = whole_invoice(bill.invoice.as_str());
         let is_bill = |id: String| id == bill.invoice.as_str() || Some(&id) == whole.as_ref();
+        found.retain(|payment| payment.named_ids().any(is_bill));
+        found.extend(with_lists);
         found.retain(|payment| {
-            payment.named_ids().any(is_bill)
-                && payment.paid_by.is_among(&payer_ids)
-                && payment.created >= self.search_from(bill)
+            payment.paid_by.is_among(&payer_ids) && payment.created >= self.search_from(bill)
         });
         Ok([direct, former, found].concat())
+    }
+
+    /// Returns the account's newest payments that list the bill with another invoice of the ledger.
+    /// With only one known id, the text may be another program's id, such as `shop|17`.
+    async fn find_lists_with(&self, ledger: &impl LedgerPort, bill: &Bill) -> ListedPayments {
+        let settings = &self.search_settings;
+        let mut found = Vec::new();
+        if settings.read_newest_payments && !settings.skip_search {
+            for payment in self.find_in_lists(&bill.invoice).await? {
+                if KnownInvoices::read(ledger, &[&payment.invoice])
+                    .await?
+                    .has_several()
+                {
+                    found.push(payment);
+                }
+            }
+        }
+        Ok(found)
     }
 
     /// Returns the results of the search for the bill, and the customer's direct charges.

@@ -3,7 +3,7 @@
 
 use billing_core::finding::{ComparedSide, Finding, FindingKey, FindingSubject};
 use billing_core::{Command, Detail, InvoiceStatus as Status, Reference, WallTime};
-use billing_gate::Gate;
+use billing_gate::{Gate, LookSettings, Payer, Payers};
 
 use crate::earlier::{BY_CARD, invoiced};
 use crate::several::{BY_DEBIT, GUEST, pay};
@@ -73,5 +73,30 @@ async fn a_text_that_may_mean_the_invoice_asks_until_it_is_recorded_or_changed()
             world.check(&gate, "inv-1", "charged: PAID").await;
             assert_eq!(world.amounts(), [if is_meant { 1100 } else { 1500 }]);
         }
+    }
+}
+
+#[tokio::test]
+async fn the_newest_payments_show_a_guests_list_of_two_known_invoices() {
+    for (text, status, charges) in [
+        ("inv-2,inv-1", Status::Review, 1),
+        ("shop|inv-1", Status::Paid, 2),
+    ] {
+        let (world, customer, _) = invoiced(false).await;
+        world.submit("inv-2");
+        let mut config = world.config(VISA);
+        config.payers = Payers::Everyone(Payer {
+            provider_customer: Some(customer),
+            payment_method: VISA.to_owned(),
+        });
+        let mut looks = LookSettings::default();
+        looks.read_newest_payments = true;
+        let gate = Gate::with_looks(world.env.clone(), config, looks).expect("a gate");
+        pay(&world, GUEST, text, 3000, BY_CARD).await;
+        world.run(&gate, "inv-1").await;
+        assert_eq!(
+            (world.status("inv-1"), world.total("charges")),
+            (status, charges)
+        );
     }
 }

@@ -352,6 +352,7 @@ impl ProviderArgs {
             looks.instalment_keys.clone_from(&keys.instalment);
         }
         looks.skip_search = self.skip_search;
+        looks.read_newest_payments = true;
         looks.skip_charges_api = self.skip_charges_api;
         looks
     }
