@@ -143,7 +143,7 @@ impl Source {
     }
 
     /// Whether the query `payments` lists billingd's own payments: `on_paid` inserts each with its
-    /// reference into a table that `payments` reads.
+    /// reference into a table that `payments` may read.
     pub fn lists_bookings(&self) -> bool {
         self.layout.lists_bookings()
     }

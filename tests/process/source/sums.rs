@@ -270,11 +270,16 @@ async fn payments_lists_the_bookings_only_if_it_reads_the_table_of_an_insert() -
         yes | SELECT (SELECT max(reference) FROM payments WHERE invoice_id = :id) AS reference
         no  | SELECT reference FROM deposits WHERE invoice_id = :id
         no  | SELECT reference FROM deposits payments WHERE invoice_id = :id
+        yes | SELECT reference FROM receipts WHERE invoice_id = :id
         no  | SELECT coalesce(reference, payments) AS reference FROM deposits WHERE invoice_id = :id"#;
     let shop = Shop::sqlite()?;
     shop.sql(SCHEMA).await?;
     shop.sql("CREATE TABLE deposits (invoice_id integer, reference text, payments text)")
         .await?;
+    shop.sql("CREATE VIEW receipts AS SELECT * FROM payments")
+        .await?;
+    write_edited(&shop, "INSERT INTO", "INSERT OR IGNORE INTO")?;
+    assert!(shop.table().await?.lists_bookings());
     let listed = r#""SELECT reference, amount FROM payments WHERE invoice_id = :id""#;
     for (answer, query) in CASES.lines().filter_map(|line| line.split_once(" | ")) {
         write_edited(&shop, listed, &format!("'{query}'"))?;

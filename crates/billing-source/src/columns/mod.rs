@@ -21,8 +21,7 @@ use crate::error::{Error, setup_error};
 use crate::layout::{Layout, Preflight, Written, json};
 use crate::result::InvoiceResult;
 use crate::row::{InvoiceColumns, Row, RowState, filled, take};
-use crate::schema::TableSchema;
-use crate::signs::ColumnSign;
+use crate::schema::{Column, TableSchema};
 
 /// `$1`: a table. Returns no row unless row-level security applies to the role. Then it returns
 /// the commands for which the role has a policy, such as `r` for SELECT and `w` for UPDATE.
@@ -39,9 +38,20 @@ pub(crate) struct ResultColumns {
     /// The table's name for statements.
     table: String,
     statements: Statements,
-    /// The amount column's name says that it is what remains after payments.
+    /// The amount column may hold what remains after payments.
     amount_is_open: bool,
     doubts: Option<DoubtColumns>,
+}
+
+/// Whether the column's name says that it holds the whole debt. Any other may be a remainder: a
+/// `rest` of 40 is not paid by the deposit of 40 that has left it.
+fn is_total(column: &Column) -> bool {
+    const PARTS: &str = "total amount price gross grand invoice cents minor _in_ _";
+    let name = column.name.to_lowercase();
+    let rest = PARTS
+        .split(' ')
+        .fold(name, |rest, part| rest.replace(part, ""));
+    rest.trim().is_empty()
 }
 
 impl ResultColumns {
@@ -75,8 +85,7 @@ impl ResultColumns {
             config: config.clone(),
             database,
             table: schema.quoted(),
-            amount_is_open: ColumnSign::of(schema.column(&config.columns.amount)?)
-                == Some(ColumnSign::OpenAmount),
+            amount_is_open: !is_total(schema.column(&config.columns.amount)?),
             doubts: DoubtColumns::new(schema, id, is_ignored),
             statements,
         };

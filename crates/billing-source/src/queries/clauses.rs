@@ -229,12 +229,28 @@ impl Insert {
             columns,
         })
     }
+}
 
-    /// Whether `query` names this table in a list of tables, also in a subquery. It does not see
-    /// behind a view.
-    pub fn is_read_by(&self, query: &Template) -> bool {
+/// A table or view as a statement names it, in lower case.
+pub struct Relation {
+    pub schema: Option<String>,
+    pub name: String,
+}
+
+impl Relation {
+    /// Returns the target of any form of `INSERT`, `REPLACE` or `MERGE`.
+    pub fn filled_by(statement: &Template) -> Option<Relation> {
+        let tokens = tokens(statement);
+        let into = (tokens.iter()).position(|token| token.text.eq_ignore_ascii_case("into"))?;
+        let (schema, name, _) = table_name(&tokens[into + 1..])?;
+        Some(Relation { schema, name })
+    }
+
+    /// Returns the names in each list of tables, also in a subquery.
+    pub fn read_by(query: &Template) -> Vec<Relation> {
         const LIST_ENDS: [&str; 5] = ["select", "where", "group", "having", "order"];
         let tokens = tokens(query);
+        let mut relations = Vec::new();
         // For each open parenthesis, whether the tokens before it were in a FROM clause.
         let mut outer = Vec::new();
         let mut is_in_from = false;
@@ -250,14 +266,18 @@ impl Insert {
             }
             if is_in_from
                 && matches!(word.as_str(), "from" | "join" | ",")
-                && let Some((schema, table, _)) = table_name(&tokens[at + 1..])
-                && table == self.table
-                && (schema.is_none() || self.schema.is_none() || schema == self.schema)
+                && let Some((schema, name, _)) = table_name(&tokens[at + 1..])
             {
-                return true;
+                relations.push(Relation { schema, name });
             }
         }
-        false
+        relations
+    }
+
+    /// Whether both may be the same. A name without a schema may be in any.
+    pub fn may_be(&self, other: &Relation) -> bool {
+        self.name == other.name
+            && (self.schema.is_none() || other.schema.is_none() || self.schema == other.schema)
     }
 }
 

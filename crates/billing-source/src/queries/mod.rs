@@ -1,6 +1,7 @@
 //! Version 2 of `billing.toml`: the user's query says what is owed, results go into billingd's own
 //! tables, and the user's statements book them in the application.
 
+mod bookings;
 mod checks;
 mod clauses;
 mod lateral;
@@ -21,7 +22,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use async_trait::async_trait;
 use billing_core::FencingToken;
 
-use self::clauses::Insert;
 use self::own_tables::Event;
 pub(crate) use self::own_tables::OwnTables;
 pub(crate) use self::payer_names::PayerNames;
@@ -51,6 +51,7 @@ pub(crate) struct Queries {
     doubts: Option<DoubtColumns>,
     /// `None`: the file has the query `state`.
     void_signs: Option<VoidSigns>,
+    lists_bookings: bool,
 }
 
 impl Queries {
@@ -76,6 +77,7 @@ impl Queries {
             config: config.clone(),
             doubts: doubt_columns(&database, &statements, &config.ignore).await?,
             void_signs,
+            lists_bookings: bookings::may_be_listed(&database, &statements).await?,
             tables,
             has_tables: AtomicBool::new(false),
             database,
@@ -352,14 +354,7 @@ impl Layout for Queries {
     }
 
     fn lists_bookings(&self) -> bool {
-        let Some(payments) = &self.statements.payments else {
-            return false;
-        };
-        let on_paid = self.statements.on(EventKind::Paid).iter();
-        on_paid
-            .filter(|statement| statement.parameters().any(|name| name == "reference"))
-            .filter_map(Insert::of)
-            .any(|insert| insert.is_read_by(payments))
+        self.lists_bookings
     }
 
     fn owed_query(&self, only_due: bool) -> Sql {

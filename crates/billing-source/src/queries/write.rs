@@ -97,6 +97,7 @@ impl ResultTransaction<'_, '_> {
     async fn apply(&mut self, event: &Event, run: StatementRule, row: &Row) -> Result<bool, Error> {
         match run {
             StatementRule::No => Ok(false),
+            StatementRule::Deducted => Ok(true),
             StatementRule::Yes => self.run_statements(event, row).await.map(|_| true),
             StatementRule::MayChange => self.run_statements(event, row).await,
             StatementRule::MustChange => {

@@ -37,6 +37,8 @@ impl BookingPhase {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum StatementRule {
     No,
+    /// They do not run, because the payment was booked without this disputed part.
+    Deducted,
     /// They need not change a row.
     Yes,
     /// The result is refused unless they change a row.
@@ -159,14 +161,13 @@ impl<'a> EventPlanner<'a> {
         let result = self.result;
         let mut events = Vec::new();
         for paid in self.returned() {
-            let is_undone = |id: &String| {
-                self.returns()
-                    .any(|event| event.applied && event.reference == *id)
+            let is_part = |event: &&Event| {
+                let mut parts = result.disputes_of(&paid.reference);
+                event.applied && parts.any(|dispute| dispute.id == event.reference)
             };
-            let parts = result.disputes_of(&paid.reference);
-            let undone: u64 = parts
-                .filter(|dispute| is_undone(&dispute.id))
-                .map(|dispute| dispute.amount)
+            let undone: u64 = (self.returns().filter(is_part))
+                .filter_map(|part| exact_amount(&part.amount, self.unit, result.debt.currency).ok())
+                .map(|amount| amount.get())
                 .sum();
             let mut event = paid.clone();
             event.kind = Returned;
@@ -218,8 +219,24 @@ impl<'a> EventPlanner<'a> {
         if let Some(payment) = outside.filter(|_| row.owed) {
             self.unbooked = Some(result.unbooked(payment, MAY_BE_DEPOSIT));
         } else if result.is_asked_by(row, &lacking) {
-            for (nth, paid) in lacking.into_iter().map(event).enumerate() {
-                let disputes = self.disputes(&paid, self.can_undo());
+            let mut open = row.debt.as_ref().map_or(0, |debt| debt.amount.get());
+            for (nth, payment) in lacking.into_iter().enumerate() {
+                let mut paid = event(payment);
+                let mut disputes = self.disputes(&paid, self.can_undo());
+                let lost = result
+                    .disputes_of(&payment.reference)
+                    .map(|part| part.amount);
+                let kept = payment.amount.saturating_sub(lost.sum());
+                // A row takes no more than it asks for. Of 80 with a dispute of 30, a row of 50
+                // gets 50.
+                if payment.amount > open {
+                    paid.amount = self.amount(kept);
+                    for (dispute, rule) in &mut disputes {
+                        dispute.amount = self.amount(0);
+                        *rule = StatementRule::Deducted;
+                    }
+                }
+                open = open.saturating_sub(kept);
                 // Statements that only set a status find no row for a second payment.
                 events.push((
                     paid,
