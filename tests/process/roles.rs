@@ -245,6 +245,12 @@ async fn a_clerk_states_a_total_and_only_an_operator_raises_it() -> Result<()> {
         bed.billingctl(&format!("{line} --token-file {name}"))?
             .expect(code, &[words])?;
     }
+    read_row(&bed.cluster.client, "deposit", 8_000, 3_000).await?;
+    let line = "invoice answer deposit --total 80.00 --other-money 29.99";
+    bed.billingctl(&format!("{line} --token-file clerk"))?
+        .expect(2, &["more due than the 50.00 EUR"])?;
+    bed.billingctl(&format!("{line} --token-file operator"))?
+        .expect(0, &["50.01 EUR are due"])?;
     Ok(())
 }
 

@@ -97,6 +97,21 @@ pub struct BooksView {
     pub highest_total: u64,
 }
 
+impl BooksView {
+    /// Whether this total and other money would have a worker charge more than the open row asks
+    /// for. `held` is what was paid and not refunded. `remainder` is the row's open amount where no
+    /// reading has it.
+    ///
+    /// For example, a row of 80 has 30 of other money, and asks for 50. Without those 30, 80 are
+    /// due.
+    #[must_use]
+    pub fn exceeds_row(&self, stated: &RowTotal, held: u64, remainder: u64) -> bool {
+        let open = (self.reading.as_ref()).map_or(remainder, |reading| reading.open);
+        let recorded = held.saturating_sub(self.total.as_ref().map_or(0, |known| known.other));
+        open > 0 && stated.total.saturating_sub(stated.other) > recorded + open
+    }
+}
+
 impl RowTotal {
     /// Builds the total that a reader has received.
     #[must_use]

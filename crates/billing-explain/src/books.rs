@@ -2,7 +2,7 @@
 //! has, and what follows from a total. See docs/internals/totals.md.
 
 use billing_core::{InvoiceStatus, RowTotal};
-use billing_proto::v1::NextStepKind;
+use billing_proto::v1::{NextStepKind, StateTotalAction};
 
 use crate::facts::InvoiceFacts;
 use crate::text::money;
@@ -47,7 +47,7 @@ impl InvoiceFacts {
     }
 
     /// Returns what the row asked for when a worker last reported it.
-    fn open_in_row(&self) -> u64 {
+    pub(crate) fn open_in_row(&self) -> u64 {
         match self.books().and_then(|books| books.reading.as_ref()) {
             Some(reading) => reading.open,
             None if self.row_closed => 0,
@@ -177,13 +177,25 @@ pub fn outcome(state: &InvoiceFacts) -> String {
 }
 
 /// Says why only an operator may state this total. `None`: a clerk may state it too.
-pub fn needs_operator(state: &InvoiceFacts, total_minor: i64) -> Option<String> {
-    let highest = state.books()?.highest_total;
-    (total_minor > highest.cast_signed()).then(|| {
-        format!(
+pub fn needs_operator(state: &InvoiceFacts, stated: &StateTotalAction) -> Option<String> {
+    let books = state.books()?;
+    let total = RowTotal::new(
+        stated.total_minor.unsigned_abs(),
+        stated.other_minor.unsigned_abs(),
+    );
+    if total.total > books.highest_total {
+        return Some(format!(
             "only an operator may state a total above {}, the highest amount that this invoice \
              has had",
-            state.sum_text(highest)
+            state.sum_text(books.highest_total)
+        ));
+    }
+    let open = state.open_in_row();
+    let held = state.sums().paid.saturating_sub(state.sums().refunded);
+    books.exceeds_row(&total, held, open).then(|| {
+        format!(
+            "only an operator may make more due than the {} that your database asks for",
+            state.sum_text(open)
         )
     })
 }

@@ -54,7 +54,8 @@ fn words(reason: PersonReason) -> Words {
         },
         PersonReason::MoneyReturned => Words {
             label: "Money returned",
-            sentence: "A payment has gone back or was voided, and no charge follows by itself.",
+            sentence: "A payment has gone back or was voided, or the debt has risen since. No \
+                       charge follows by itself.",
             for_clerk: "Ask the customer why the money went back. Retry only if it is still owed, \
                         and the customer agrees.",
             for_operator: "find out why the money went back; retry the invoice only if it is \

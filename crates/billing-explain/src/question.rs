@@ -56,6 +56,10 @@ pub fn question(state: &InvoiceFacts) -> String {
             "your database gives only the open amount, which does not say what is owed here"
                 .to_owned()
         }
+        Cause::BooksDiffer if state.open_in_row() == state.sums().due => {
+            "your database may have counted other money than the payment that is recorded here"
+                .to_owned()
+        }
         Cause::BooksDiffer => "your database asks for another amount than is due here".to_owned(),
         Cause::MayCountTwice if state.payments.is_empty() => {
             "your database counts more as paid than is owed".to_owned()

@@ -31,7 +31,7 @@ pub async fn preview(visit: &Visit<'_>, request: &Request<'_>) -> Result<Preview
     // The node checks this role only when the call is made.
     if request.action == Action::StateTotal
         && !visit.is_operator()
-        && let Some(why) = needs_operator(request.state, request.total()?.total_minor)
+        && let Some(why) = needs_operator(request.state, &request.total()?)
     {
         return Err(ActionError::Invalid(why));
     }

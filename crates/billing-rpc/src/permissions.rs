@@ -32,8 +32,8 @@ const CLERK_METHODS: [&str; 17] = [
 /// fencing token of a worker's attempt.
 const NEW_PAYMENT: &str = "RecordEntry of a payment";
 const REPLACED_PAYMENT: &str = "Act that replaces a payment";
-/// The name to pass to [`permit`] for a row's total above every amount that its invoice has shown.
-/// A clerk may keep or lower a debt, and only an operator may raise it.
+/// The name to pass to [`permit`] for a row's total above every amount that its invoice has shown,
+/// or one that leaves more due than the row asks for. Only an operator may raise a debt.
 pub const RAISED_TOTAL: &str = "Act that raises a total";
 
 /// The roles that may call a method. One of them is enough, except for [`Sender::WorkerAndGate`].

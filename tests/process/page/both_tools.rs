@@ -40,7 +40,7 @@ async fn both_tools_show_every_choice() -> Result<()> {
         ("february", "split"),
         ("other-sum", "strike transfer credit refund charged"),
         ("dollars", "strike refund charged"),
-        ("half", "strike counted"),
+        ("half", "strike total counted"),
         ("short", "transfer credit state-debt still-owed"),
         ("above", "state-debt"),
         ("unknown", "state-debt"),

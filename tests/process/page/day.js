@@ -104,7 +104,7 @@ test("no step is offered that would guess a sum or charge it again", async (t) =
   const page = await open(t, "/");
   for (const [id, steps] of [
     // The row's 50 may be what the payment of 50 has left.
-    ["half", ["Void an entry", "The payment is already deducted"]],
+    ["half", ["Void an entry", "Enter the total", "The payment is already deducted"]],
     ["unknown", ["Enter the invoice amount"]],
   ]) {
     await page.goto(`/invoice?id=${id}`);

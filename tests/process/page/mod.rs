@@ -124,7 +124,7 @@ async fn a_clerk_answers_for_an_application_that_charges_by_itself() -> Result<(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the browser"]
-async fn a_clerk_compares_both_books_and_enters_the_total() -> Result<()> {
+async fn a_person_compares_both_books_and_enters_the_total() -> Result<()> {
     if !has_browser() {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-// A clerk states the total of an invoice from a table.
+// A person states the total of an invoice from a table.
 
 const assert = require("node:assert/strict");
 const { test } = require("node:test");

@@ -61,13 +61,9 @@ async fn a_bad_row_needs_a_person_until_it_is_mended_or_void() -> Result<()> {
         .await?;
     billing.charge_all(1, &[]).await?;
     assert_eq!(listed_ids(&billing).await?, ["inexact", "nobody", "taken"]);
-    billingctl(
-        cluster,
-        "doctor",
-        0,
-        &["inexact: no worker charges its row"],
-    )
-    .await?;
+    for line in ["doctor", "invoice list --needs-person"] {
+        billingctl(cluster, line, 0, &["inexact: no worker charges its row"]).await?;
+    }
     let taken = cluster.client.get_balance("taken", false).await?;
     assert_eq!(taken.person_reason(), Some(PersonReason::ReconcileFinding));
 

@@ -315,3 +315,17 @@ fn a_row_that_lacks_its_total_is_not_marked_as_paid_with_a_guessed_amount() {
          4s  op records transfer t1 on inv                     => refused: amount_minor must be set: it is not clear how much is due
     ");
 }
+
+#[test]
+fn a_first_total_above_every_remainder_is_a_rise() {
+    check(
+        "
+        from release 6
+         0s  db reports inv of 80 remainder counting pi_a      => submitted
+         1s  hook records payment pi_a of 30 on inv            => PENDING
+         2s  hook records dispute du_1 of 30 from pi_a on inv  => REVIEW
+         3s  db reads inv of 100                               => corrected
+         3s  step of inv                                       => AcceptRise 100
+    ",
+    );
+}

@@ -21,6 +21,24 @@ fn book_if_lacking(state: &InvoiceFacts, entry: &str) -> Choice {
     Choice::new(Condition::RowLacks { entry }, book)
 }
 
+fn state_total(state: &InvoiceFacts) -> Action {
+    Action::StateTotal {
+        invoice: id(state),
+        recorded: recorded(state),
+    }
+}
+
+/// Without the query `total`, a booking can hide an overpayment of which the ledger does not know.
+/// For example, a row has fallen from 80 to 50, and a payment of 80 then closes it.
+fn state_total_if_overpaid(state: &InvoiceFacts) -> Option<Choice> {
+    let mut reading = state.books()?.reading.iter();
+    let sums = state.sums();
+    let may_be_hidden = reading.all(|reading| reading.sums.is_none())
+        && state.has_money()
+        && sums.paid <= sums.owed + sums.refunded;
+    may_be_hidden.then(|| Choice::new(Condition::PaidTooMuch, state_total(state)))
+}
+
 pub(super) fn payment_on_closed_row(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     let payment = step.entry_id();
     let mut choices = vec![strike_if_misplaced(state, payment)];
@@ -35,10 +53,9 @@ pub(super) fn payment_on_closed_row(state: &InvoiceFacts, step: &StepFacts) -> V
 
 pub(super) fn payment_may_be_counted(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     let payment = step.entry_id();
-    let mut choices = vec![
-        strike_if_misplaced(state, payment),
-        book_if_lacking(state, payment),
-    ];
+    let mut choices = vec![strike_if_misplaced(state, payment)];
+    choices.extend(state_total_if_overpaid(state));
+    choices.push(book_if_lacking(state, payment));
     if row_counting(state.message(), payment).is_ok() {
         let counts = Condition::RowCounts {
             payment: payment.to_owned(),
@@ -110,13 +127,11 @@ pub(super) fn total(state: &InvoiceFacts) -> Vec<Choice> {
     choices.extend(typed.map(|entry| strike_if_misplaced(state, entry.id.as_str())));
     // During a review no worker books our payment, so the row may rightly lack it.
     if state.status != Some(InvoiceStatus::Review) {
+        choices.extend(state_total_if_overpaid(state));
         let correct = Action::CorrectRow { invoice: id(state) };
         choices.push(Choice::new(Condition::RowIsWrong, correct));
     }
-    choices.push(Choice::otherwise(Action::StateTotal {
-        invoice: id(state),
-        recorded: recorded(state),
-    }));
+    choices.push(Choice::otherwise(state_total(state)));
     choices
 }
 

@@ -1,6 +1,8 @@
 //! JournalService. `commands.rs` translates the calls that are one command of the ledger.
 
-use billing_core::{InvoiceId, InvoiceMovements, Ledger, MovementFilter, ScanPage, SearchKey};
+use billing_core::{
+    InvoiceId, InvoiceMovements, Ledger, MovementFilter, RowTotal, ScanPage, SearchKey,
+};
 use billing_proto::journal::movements_to_wire;
 use billing_proto::v1;
 use billing_proto::v1::act_request::Action;
@@ -51,8 +53,9 @@ impl JournalService for Services {
 }
 
 impl Services {
-    /// Refuses a total above the highest amount that the invoice has shown, unless the caller may
-    /// raise it. An invoice that is unknown, or from no table, has shown none.
+    /// Refuses a total above the highest amount that the invoice has shown, and one that leaves
+    /// more due than the row asks for, unless the caller may raise a debt. An invoice that is
+    /// unknown, or from no table, has shown no amount.
     async fn permit_total(
         &self,
         caller: &Caller,
@@ -63,10 +66,18 @@ impl Services {
         };
         let ids = [InvoiceId::new(&stated.invoice_id).map_err(out_of_bounds)?];
         let read = archived::invoices(&self.backend, false, &ids).await?;
-        let journal = read.value.first().and_then(|view| view.journal.as_ref());
-        let books = journal.and_then(|journal| journal.books.as_ref());
-        let highest = books.map_or(0, |books| books.highest_total);
-        if stated.total_minor > highest.cast_signed() {
+        let view = read.value.first();
+        let books = view.and_then(|view| view.journal.as_ref()?.books.as_ref());
+        let total = RowTotal::new(
+            stated.total_minor.unsigned_abs(),
+            stated.other_minor.unsigned_abs(),
+        );
+        let exceeds_row = view.zip(books).is_some_and(|(view, books)| {
+            let open = view.row_open.filter(|_| !view.row_closed);
+            let held = view.balance.paid.saturating_sub(view.balance.refunded);
+            books.exceeds_row(&total, held, open.map_or(0, |open| open.get()))
+        });
+        if exceeds_row || total.total > books.map_or(0, |books| books.highest_total) {
             return Err(refusal);
         }
         Ok(())

@@ -256,6 +256,7 @@ fn finding(planned: &RowPlan, gate: &Gate) -> Option<Finding> {
         RowQuestion::OpenAlthoughPaid => (NotBooked, OperatorStep::BookPayment),
         RowQuestion::SumsChanged => (OtherAmount, OperatorStep::Fix),
         RowQuestion::LossNotInRow => (BookedOnly, OperatorStep::ReopenRow),
+        RowQuestion::UpgradeNeeded if !row.owed => (BookedOnly, OperatorStep::RunWorker),
         RowQuestion::CorrectionNotInRow(..) => {
             let facts = &invoice?.facts;
             let step = OperatorStep::AskForRest {

@@ -188,16 +188,13 @@ impl StatedInvoice {
         (self.facts.sums().owed.cast_signed() - counted).max(0)
     }
 
-    /// Returns the sum of the struck outside payments that the row's last report has counted,
-    /// without what a bank has taken back of them.
-    pub fn struck_and_counted(&self) -> i64 {
-        self.facts
-            .entries
-            .iter()
-            .filter(|entry| entry.is_receipt() && !entry.own && !entry.is_of_other_customer())
-            .filter(|payment| payment.struck && payment.counted_by_source)
-            .map(|payment| (total([payment]) - self.taken_from(payment, EntryKind::Dispute)).max(0))
-            .sum()
+    /// Whether a bank has taken back a part of a payment, or money from outside has gone. A row's
+    /// remainder does not say whether it includes such a loss.
+    pub fn has_partial_or_outside_loss(&self) -> bool {
+        let is_outside_loss = |entry: &EntryFacts| {
+            entry.is_receipt() && entry.struck && !entry.own && !entry.is_of_other_customer()
+        };
+        self.is_partly_disputed() || self.facts.entries.iter().any(is_outside_loss)
     }
 
     /// Whether a payment that is not struck has a dispute that is not struck. Compares no amounts.

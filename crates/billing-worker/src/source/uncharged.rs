@@ -143,13 +143,15 @@ impl UnchargedRows {
     }
 }
 
-/// Returns why a due row is not charged, unless a person hears of that in another way.
+/// Returns why an open row is not charged, unless a person hears of that in another way.
 fn unlisted_question(planned: &RowPlan, now: WallTime) -> Option<&RowQuestion> {
     let RowPlan { ledger, row, step } = planned;
     let RowStep::Ask(question) = step else {
         return None;
     };
-    if !row.owed || row.due_later || row.has_nothing_left() {
+    // A finished invoice looks paid, so its open row must not wait for the due date.
+    let is_finished = ledger.stated().is_some_and(|invoice| invoice.is_settled());
+    if !row.owed || (row.due_later && !is_finished) || row.has_nothing_left() {
         return None;
     }
     let needs_finding = match (question.listing(), ledger) {

@@ -244,7 +244,7 @@ pub enum Invoice {
     /// --total and --other-money state the sums of any invoice from a table, also unasked. They
     /// stand until the row gives other sums, and can be undone. If they make more due, nothing is
     /// charged for an hour. Only an operator may state a total above the highest amount that the row
-    /// or the ledger has shown.
+    /// or the ledger has shown, or make more due than the row asks for.
     #[command(
         group = clap::ArgGroup::new("word").required(true),
         after_help = ANSWER_EXAMPLES

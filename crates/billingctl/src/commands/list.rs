@@ -3,6 +3,7 @@
 use std::{future::ready, ops::Range};
 
 use billing_client::Client;
+use billing_explain::collection::findings_without_invoice;
 use billing_proto::convert::timestamp;
 use billing_proto::v1::{self, InvoiceStatus, PersonReason};
 use billing_sheets::TimeArg;
@@ -89,9 +90,21 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
     let rows = dated.try_flatten().try_filter(|row| {
         ready(paid.contains(row.paid_at) && made.contains(payment_time(row, &now)))
     });
-    context
+    let exit = context
         .list("invoices", "no such invoice.", limit, rows)
-        .await
+        .await?;
+    if filter.customer.is_none()
+        && matches!(
+            needs_person,
+            Some(None | Some(PersonReason::ReconcileFinding))
+        )
+    {
+        let report = client.collection_report(read.stale).await?;
+        for finding in findings_without_invoice(&report.unwrap_or_default()) {
+            context.say(&format!("Also needs a person: {finding}"));
+        }
+    }
+    Ok(exit)
 }
 
 /// Returns the time by which a filter finds the newest payment. A typed day is that day in every

@@ -180,11 +180,11 @@ async fn state_total(
     };
     let total = minor("--total", total)?;
     let stated = StateTotalAction::new(id, total, minor("--other-money", other)?);
-    let mut request = ActRequest::new(Action::StateTotal(stated));
+    let mut request = ActRequest::new(Action::StateTotal(stated.clone()));
     request.version = state.journal.as_ref().map(|journal| journal.version);
     let client = context.cluster.client().await?;
     let now = client.act(request).await.map_err(|failure| {
-        match needs_operator(state, total).filter(|_| is_denied(&failure)) {
+        match needs_operator(state, &stated).filter(|_| is_denied(&failure)) {
             Some(why) => Problem::failed(why, "nothing changed; ask an operator"),
             None => act::problem(state, failure),
         }

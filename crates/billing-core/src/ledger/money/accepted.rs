@@ -1,5 +1,5 @@
-//! Finds the amount that stands in for the total of a row without one, in the gate's ceiling. Reads
-//! only facts, and no conclusion of the account. No rule in `apply` uses it.
+//! Finds the amount that stands in for the total of a row without one, in the gate's ceiling and
+//! against the row's first total. Reads only facts, and no conclusion of the account.
 
 use super::book::standing_facts;
 use crate::ids::{AmountMinor, Reference};

@@ -4,6 +4,7 @@
 //! The journal has the total that counts. The newest reading stands beside it. Where that reading
 //! would make more owed, it is a *rise*, and waits for an operator.
 
+use super::accepted::highest_accepted;
 use super::account::Account;
 use super::status::MoneyChangeCause;
 use crate::books::{Books, BooksView, RowReading, RowTotal};
@@ -355,9 +356,9 @@ impl Invoice {
         let due = account.balance.due;
         let differs = |open| open < due || (open > due && self.unresolved_attempt().is_none());
         is_compared
-            && self
-                .books()
-                .is_some_and(|books| differs(books.reading.open))
+            && self.books().is_some_and(|books| {
+                differs(books.reading.open) || may_agree_by_chance(&books.reading, account)
+            })
     }
 
     /// Whether a person has stated the total, and neither the row nor the money has changed since.
@@ -405,7 +406,8 @@ impl Invoice {
     }
 
     /// Returns the rise in the newest reading: a higher total that makes more owed, or less other
-    /// money that makes more due. A first total is a rise if it makes more due than the remainder did.
+    /// money that makes more due. A first total is a rise if it makes more due than the remainder
+    /// did, or than [`highest_accepted`].
     pub(super) fn rise_of_reading(&self, journal: &[Fact], account: &Account) -> Option<Rise> {
         let reading = &self.books()?.reading;
         let total = self.total_of_reading(account)?;
@@ -426,7 +428,11 @@ impl Invoice {
             status: self.status(),
         });
         let after = Account::new(&journal, self.currency()).balance;
-        let before = account.balance;
+        let mut before = account.balance;
+        // After a loss, the remainder may have made more due than the row has asked for.
+        if let Some(highest) = highest_accepted(&journal).filter(|_| standing.is_none()) {
+            before.due = before.due.min(highest.amount.get());
+        }
         let is_rise =
             (is_higher && after.owed > before.owed) || (has_less_money && after.due > before.due);
         is_rise.then(|| Rise {
@@ -523,4 +529,19 @@ impl Invoice {
             *journal = debt.into_iter().chain(total).cloned().collect();
         }
     }
+}
+
+/// Whether a row without sums may have fallen by other money than the ledger has recorded since a
+/// person's total. For example, it has taken a transfer of 30, and the ledger a payment of 30.
+fn may_agree_by_chance(reading: &RowReading, account: &Account) -> bool {
+    let stated_at = (account.book.total.as_ref())
+        .filter(|total| total.stated.is_by_person)
+        .map(|total| total.position);
+    reading.sums.is_none()
+        && account.balance.due > 0
+        && account.book.payments().any(|line| {
+            line.is_from_outside()
+                && Some(line.position) > stated_at
+                && !reading.listed.contains(line.id())
+        })
 }

@@ -1,7 +1,7 @@
 //! Says when a row without a total needs one, and hides what the ledger would have to guess. Only
 //! readers use this file. No rule in `apply` does, so it may change without a new release.
 
-use super::account::Account;
+use super::account::{Account, Question};
 use super::book::{Book, Line};
 use super::totals::keeps_nothing;
 use crate::debt::{InvoiceNextStep, NextStepKind};
@@ -16,7 +16,8 @@ use crate::rule;
 ///
 /// For example, a row of 50 counts a deposit of 30, which the bank then takes. If the row next asks
 /// for 70, it has booked the loss and a transfer of 10, or only a fee of 20.
-fn is_plain(journal: &[Fact], book: &Book) -> bool {
+fn is_plain(journal: &[Fact], account: &Account) -> bool {
+    let book = &account.book;
     let is_plain_fact = |(position, fact): (usize, &Fact)| match &fact.kind {
         FactKind::Entry(posting) => match &posting.kind {
             EntryKind::Dispute { payment } => book.line(payment).is_some_and(|payment| {
@@ -27,9 +28,15 @@ fn is_plain(journal: &[Fact], book: &Book) -> bool {
             | EntryKind::CreditNote
             | EntryKind::Refund { .. } => true,
         },
-        // The win of a dispute that was never lost moves no money.
+        // The ledger may hear only of the win, while the table has booked the loss before it. After
+        // our own payment, that shows as a rise.
         FactKind::Reversed { entry, .. } => {
-            book.line(entry).is_none_or(|line| line.position > position)
+            let is_disputable = |line: &Line| {
+                line.position < position && line.is_from_outside() && !line.is_typed_transfer()
+            };
+            let may_be_in_row = account.rise.is_some()
+                || (account.balance.due > 0 && book.payments().any(is_disputable));
+            !may_be_in_row && book.line(entry).is_none_or(|line| line.position > position)
         }
         // Another customer's payment has never counted.
         FactKind::Struck { entry } => book
@@ -68,7 +75,11 @@ fn is_plain(journal: &[Fact], book: &Book) -> bool {
         | FactKind::OtherCustomerAccepted { .. }
         | FactKind::LostChangeFound(_) => true,
     };
-    journal.iter().enumerate().all(is_plain_fact)
+    // A row that has risen and closed again after a loss may only have booked another loss and its
+    // win.
+    let is_closed = account.row().is_some_and(|row| row.closed_by.is_some());
+    let is_rise_unclear = is_closed && account.rise.is_some() && account.has_lost_money();
+    !is_rise_unclear && journal.iter().enumerate().all(is_plain_fact)
 }
 
 /// Whether all money before the dispute at this position was ours, and is lost in full. A returned
@@ -106,10 +117,12 @@ impl Ledger {
         };
         let journal = invoice.journal();
         let changed_at = journal.last().and_then(Fact::recorded_at);
+        // Once a worker has asked for the total, the ledger no longer follows the remainder.
+        let was_asked = invoice.lacks_total(account) && !invoice.has_read_sums();
         account.row.is_some()
             && !keeps_nothing(&account.book)
             && (!invoice.is_settled() || changed_at >= Some(since))
-            && !is_plain(&journal, &account.book)
+            && (was_asked || !is_plain(&journal, account))
             && rule!(OnlyPlainHistoryRuns)
     }
 
@@ -140,8 +153,13 @@ impl Ledger {
             Some(
                 NextStepKind::Refund | NextStepKind::KeepOrRefund | NextStepKind::AwaitDispute,
             ) => self.hides_excess(invoice, account),
-            Some(NextStepKind::ListPayment | NextStepKind::CheckDispute) => needs_total,
-            Some(NextStepKind::ExplainRefund) => needs_total,
+            // The answer about a closed row is a confirmation, which a refund in question prevents.
+            Some(NextStepKind::ListPayment) => {
+                let is_refund_unclear = account.asked(Question::RefundPurpose).next().is_some();
+                needs_total
+                    || (self.takes_totals() && invoice.has_closed_row() && is_refund_unclear)
+            }
+            Some(NextStepKind::CheckDispute | NextStepKind::ExplainRefund) => needs_total,
             // A rise from the query `total` is no guess.
             Some(NextStepKind::AcceptRise) => needs_total && !invoice.has_read_sums(),
             Some(_) => false,

@@ -164,6 +164,7 @@ impl<'a> Past<'a> {
         total.stated.other = newest.stated.other;
         let mut book = past.book.clone();
         book.total = Some(total);
+        book.cancellation.take_if(|cancelled| cancelled.by_row);
         Some(Reading { book, row: None })
     }
 

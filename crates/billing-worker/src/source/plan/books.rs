@@ -28,7 +28,7 @@ pub(super) fn first_report(
     };
     let reading = RowReading {
         open: debt.amount.get(),
-        sums: Some(with_other_money(&sums, &[])),
+        sums: Some(with_other_money(&sums, &[], 0)),
         is_void: false,
         listed: references(counted_ids(row, &[], |_| false)),
         accepted_rise_max: setup.accepted_rise(debt.currency),
@@ -61,8 +61,10 @@ fn references(ids: Vec<String>) -> Vec<Reference> {
 /// For example, the row has 50 paid, and lists the ledger's deposit of 30. Then 20 are other money.
 ///
 /// A line without an amount counts as the whole payment, even after a loss. That can only make the
-/// other money too low, and the row then asks for less than is due, which stops the charge.
-fn with_other_money(sums: &RowSums, entries: &[EntryFacts]) -> billing_core::RowSums {
+/// other money too low, and the row then asks for less than is due, which stops the charge. If
+/// the entries, of which `held` is left, cover the debt anyway, too low a sum would hide an excess.
+/// The line then counts without its loss.
+fn with_other_money(sums: &RowSums, entries: &[EntryFacts], held: u64) -> billing_core::RowSums {
     let receipts = || entries.iter().filter(|entry| entry.is_receipt());
     let known: i64 = receipts()
         .filter_map(|receipt| amount_in_row(sums, receipt, entries))
@@ -71,10 +73,21 @@ fn with_other_money(sums: &RowSums, entries: &[EntryFacts]) -> billing_core::Row
         amount_in_row(sums, receipt, entries).is_none() && has_id(&sums.references, &receipt.id)
     };
     let for_entries = known + total(receipts().filter(is_only_listed));
+    let beside = |in_row: i64| sums.paid.saturating_sub(in_row.max(0).cast_unsigned());
+    let mut other = beside(for_entries);
+    if sums.paid > sums.total && held + other >= sums.total {
+        let is_loss_of_line = |entry: &&EntryFacts| {
+            let mut listed = receipts().filter(is_only_listed);
+            entry.kind == v1::EntryKind::Dispute
+                && !entry.struck
+                && listed.any(|payment| entry.takes_from(payment.id.as_str()))
+        };
+        other = beside(for_entries - total(entries.iter().filter(is_loss_of_line)));
+    }
     billing_core::RowSums {
         total: sums.total,
         paid: sums.paid,
-        other: sums.paid.saturating_sub(for_entries.max(0).cast_unsigned()),
+        other,
         is_short: sums.paid.cast_signed() < known,
     }
 }
@@ -185,7 +198,11 @@ impl InvoiceAndRow<'_> {
         };
         let is_void = self.has_given_up(books, is_covered);
         let entries = &invoice.facts.entries;
-        let mut sums = sums.map(|sums| with_other_money(&sums, entries));
+        let balance = invoice.facts.sums();
+        let held = balance
+            .paid
+            .saturating_sub(balance.refunded + invoice.facts.other_money());
+        let mut sums = sums.map(|sums| with_other_money(&sums, entries, held));
         if let Some(sums) = sums.as_mut().filter(|_| is_void) {
             self.keep_sums_of_void_row(books, sums);
         }
@@ -225,14 +242,20 @@ impl InvoiceAndRow<'_> {
     }
 
     /// Whether the application has closed the row without calling it paid. After a loss only a void
-    /// status says that, because an application may archive or delete paid rows.
+    /// status says that, because an application may archive or delete paid rows. A row that has
+    /// gone without any money stays given up.
     fn has_given_up(self, books: &BooksView, is_covered: bool) -> bool {
         let InvoiceAndRow { invoice, row, .. } = self;
         if row.is_hidden() {
             let was_void = books.total.as_ref().is_some_and(|total| total.is_void);
             return was_void || self.must_stop_for_hidden_row();
         }
-        let may_be_paid = row.state == RowState::Paid || is_covered || invoice.has_loss();
+        let was_given_up = (books.total.iter()).any(|total| {
+            total.is_void && total.other == 0 && !(total.is_by_person && total.total > 0)
+        }) && !(invoice.facts.entries.iter())
+            .any(|entry| entry.counted_by_source);
+        let may_be_paid =
+            row.state == RowState::Paid || is_covered || (invoice.has_loss() && !was_given_up);
         !row.owed && (row.is_voided || !may_be_paid)
     }
 
@@ -386,6 +409,7 @@ impl InvoiceAndRow<'_> {
             ) => Ok(RowStep::Nothing),
             _ if books.total.is_none() => Err(RowQuestion::TotalNeeded),
             _ if facts.names_step(NextStepKind::StateTotal) => Err(RowQuestion::BooksDiffer),
+            _ if books.differs && rule!(BooksMustAgree) => Ok(RowStep::Wait),
             _ if is_unreported || !agrees || facts.rise().is_some() => Ok(RowStep::Wait),
             // Only an open row has a payer, and takes a booking.
             _ if reading.open == 0 => Err(RowQuestion::AsksLess(

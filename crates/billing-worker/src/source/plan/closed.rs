@@ -46,6 +46,11 @@ impl<'a> InvoiceAndRow<'a> {
         if !self.is_void() && self.has_unbooked_return() {
             return RowStep::Book;
         }
+        // It was settled before the upgrade, or by the answer about its void row, and stays as it
+        // is.
+        if invoice.is_settled() && invoice.has_partial_or_outside_loss() {
+            return self.step_for_closed_row();
+        }
         if let Some(transfer) = self.lowered_booking() {
             let due = Money::new(invoice.facts.sums().due, invoice.debt.currency);
             return RowStep::Ask(RowQuestion::CorrectionNotInRow(
@@ -270,12 +275,7 @@ impl<'a> InvoiceAndRow<'a> {
             EntryKind::Payment | EntryKind::Transfer if entry.struck => self.may_still_count(entry),
             EntryKind::Payment | EntryKind::Transfer if entry.own => self.shows_our_payment(entry),
             EntryKind::Payment | EntryKind::Transfer => {
-                // A missing row counts a disputed payment, so that its debt stands. A payment in
-                // question is left to the operator.
-                let is_lost = self.is_gone()
-                    && !entry.doubtful
-                    && invoice.taken_from(entry, EntryKind::Dispute) > 0;
-                is_listed(row, entry) || entry.counted_by_source || counts_outside || is_lost
+                is_listed(row, entry) || entry.counted_by_source || counts_outside
             }
             // billingd's tables show a booked return only until the row's next result.
             _ if invoice.facts.row_closed => {
@@ -310,18 +310,13 @@ impl<'a> InvoiceAndRow<'a> {
     /// Whether the row may be closed only because it still counts this struck payment. If it is
     /// closed by 80 that has gone back, the customer still owes the 80.
     fn may_still_count(self, struck: &EntryFacts) -> bool {
-        let InvoiceAndRow {
-            setup,
-            invoice,
-            row,
-        } = self;
+        let InvoiceAndRow { invoice, row, .. } = self;
         let was_closed = invoice.facts.row_closed;
         let is_known = is_listed(row, struck) || struck.counted_by_source;
         match row.returns.get(struck.id.as_str()) {
             Some(is_undone) if !was_closed => !is_undone,
-            _ if struck.own && was_closed => struck.counted_by_source,
-            _ if struck.own => is_known || row.has_no_trace(),
-            _ => is_known || self.is_gone() || !(self.is_void() || setup.lists_payments),
+            _ if was_closed => struck.counted_by_source,
+            _ => is_known || row.has_no_trace(),
         }
     }
 

@@ -317,13 +317,9 @@ impl InvoiceAndRow<'_> {
             row,
         } = self;
         let facts = &invoice.facts;
-        // A row that still says paid is open if its payment has gone back, unless other money has
-        // replaced that. For example, the bank took back 30 of our 80, so the row owes 30.
-        let is_replaced = invoice.has_status(InvoiceStatus::Review)
-            && invoice.is_partly_disputed()
-            && facts.sums().due == 0;
+        // A row that still says paid is open if its payment has gone back.
         let is_open = (row.owed && !row.has_nothing_left())
-            || (row.debt.is_ok() && invoice.is_returned_in(row) && !is_replaced);
+            || (row.debt.is_ok() && invoice.is_returned_in(row));
         let is_due_from_file = facts.owner == Some(Owner::Operator) && facts.sums().due > 0;
         if !self.is_ours(is_open) {
             return RowStep::Ask(match facts.owner {
@@ -338,9 +334,18 @@ impl InvoiceAndRow<'_> {
             });
         }
         let books = facts.books().filter(|_| follows_readings(setup, invoice));
+        // The ledger takes a total only once all nodes are upgraded.
+        let awaits_upgrade = facts.owner == Some(Owner::Source)
+            && facts.books().is_none()
+            && !invoice.is_settled()
+            && invoice.has_partial_or_outside_loss();
         let step = match (self.doubt_about_outcome(), books) {
             (Some(question), _) => RowStep::Ask(question),
             (None, Some(books)) => self.plan_books(books).unwrap_or_else(RowStep::Ask),
+            (None, None) if awaits_upgrade => {
+                let reopened = self.check_not_reopened_after_failure().err();
+                RowStep::Ask(reopened.unwrap_or(RowQuestion::UpgradeNeeded))
+            }
             (None, None) if is_open => self.plan_open().unwrap_or_else(RowStep::Ask),
             (None, None) => self.plan_closed(),
         };

@@ -136,8 +136,8 @@ impl InvoiceAndRow<'_> {
         // refund of 50, a row of 50 may only be asking for the refunded money.
         let has_fallen =
             debt.minor() < invoice.expected_in_row() && debt.amount.get() != facts.sums().refunded;
-        // The ledger must also hear of a row that has opened after a dispute. For example, the row
-        // had counted a deposit of 30. The bank took it back, and the row asks for it.
+        // The ledger must also hear of a row that has opened after a dispute. For example, the bank
+        // took our 80 back, and a transfer came before the row asked for them again.
         let has_opened = match row.state {
             RowState::Paid => row.reopened,
             _ => !is_unbooked || facts.receipts().all(|payment| !payment.own),
@@ -183,7 +183,6 @@ impl InvoiceAndRow<'_> {
             row,
         } = self;
         let amount = debt.minor();
-        let sums = invoice.facts.sums();
         let is_fixed = invoice.has_attempt_or_entry();
         if debt.customer != invoice.debt.customer || (is_fixed && !debt.is_like(&invoice.debt)) {
             return Err(self.other_debt(debt));
@@ -193,8 +192,6 @@ impl InvoiceAndRow<'_> {
         // An ordinary report ends the question about a rise that is gone again.
         let had_risen = invoice.facts.rise().is_some();
         let mut is_news = amount != invoice.row_open || !self.ledger_has(&report) || had_risen;
-        let is_total = [sums.owed, invoice.debt.amount.get()].contains(&debt.amount.get())
-            && debt.amount.get() > sums.due;
         if !is_fixed {
             // Until the first attempt the row corrects the invoice, also from 80 to 90.
             let bill = report.invoice.get_or_insert_default();
@@ -204,13 +201,6 @@ impl InvoiceAndRow<'_> {
                 bill.due_at = of_row.and_then(|of_row| of_row.due_at);
             }
             is_news |= *debt != invoice.debt || bill.due_at.is_some();
-        } else if invoice.is_partly_disputed() && is_total && amount >= invoice.expected_in_row() {
-            // A table without part payments asks for its total again after a dispute, and the
-            // ledger then only needs to hear that the row is open. For example, the bank took back
-            // 30 of 80. The row asks for 80, but only 30 is due.
-            let rest = amount - invoice.received(counts);
-            report = self.report(rest, counts);
-            is_news = (invoice.facts.row_closed || had_risen) && rest > 0;
         } else if amount > self.amount_max() || (had_risen && self.hides_rise(amount)) {
             return self.plan_rise(debt, report);
         }
@@ -236,15 +226,7 @@ impl InvoiceAndRow<'_> {
             // The row's list is complete, or the ledger's marks are those of the closed row.
             _ if setup.lists_payments || invoice.facts.row_closed => false,
             // An operator has said so, with `billingctl source counted`.
-            _ if !entry.own => was_counted && !entry.struck,
-            // An unlisted payment of ours stays counted only after a dispute, until the row rises.
-            // For example, the bank took back 30 of our 80, and the shop has booked the other 50 by
-            // hand.
-            _ => {
-                let has_risen = row.debt.iter().any(|debt| debt.minor() > invoice.row_open);
-                let is_disputed = invoice.taken_from(entry, EntryKind::Dispute) > 0;
-                was_counted && !entry.struck && is_disputed && !has_risen
-            }
+            _ => !entry.own && was_counted && !entry.struck,
         }
     }
 
@@ -252,21 +234,13 @@ impl InvoiceAndRow<'_> {
     /// is a rise: see `rise.rs`.
     ///
     /// For example, a row that fell from 80 to 50 may ask for 80 again only if its 50 counted a
-    /// payment of 30, and that payment has gone back or the row no longer counts it.
+    /// payment of 30, and the row no longer counts it.
     pub(super) fn amount_max(self) -> i64 {
         let invoice = self.invoice;
-        let entries = &invoice.facts.entries;
         let counts = |entry: &EntryFacts| self.open_amount_counts(entry);
         let dropped = invoice.received(|payment| payment.counted_by_source && !counts(payment));
-        // The row may rise above the stated debt by what the bank took back of outside payments.
-        // The stated 50 may already have been 80 less a deposit of 30.
-        let lost: i64 = entries
-            .iter()
-            .filter(|entry| !entry.own)
-            .map(|entry| invoice.taken_from(entry, EntryKind::Dispute))
-            .sum();
-        let whole = invoice.debt.minor().max(invoice.row_open) + lost;
-        let explained = (invoice.row_open + invoice.struck_and_counted() + dropped)
+        let whole = invoice.debt.minor().max(invoice.row_open);
+        let explained = (invoice.row_open + dropped)
             .min(whole - invoice.received(|payment| payment.own && counts(payment)));
         // The expected amount includes each dispute that the row has yet to add. But a row that has
         // just begun to count our 80 must have fallen by those 80.

@@ -75,7 +75,9 @@ pub enum RowQuestion {
         "its open amount does not say what is owed, because money has gone back or was corrected"
     )]
     TotalNeeded,
-    #[error("it has asked for another amount than is due, for an hour")]
+    #[error("money has gone back, so it needs a total, which the cluster cannot take yet")]
+    UpgradeNeeded,
+    #[error("it has differed from the ledger for an hour")]
     BooksDiffer,
     #[error("it still asks for money, but its invoice is paid")]
     OpenAlthoughPaid,
@@ -142,6 +144,7 @@ impl RowQuestion {
             | Self::MayReplaceStruck(..)
             | Self::MayReplaceOtherMoney(..)
             | Self::TotalNeeded
+            | Self::UpgradeNeeded
             | Self::BooksDiffer
             | Self::AsksLess(_)
             | Self::MayCount(_)
@@ -243,6 +246,7 @@ impl RowQuestion {
             Self::TotalNeeded => {
                 "add the query `total` to the file, or run `billingctl invoice answer` with --total and --other-money"
             }
+            Self::UpgradeNeeded => "upgrade every node",
             Self::BooksDiffer => "`billingctl invoice explain` shows both books, and what to do",
             Self::OpenAlthoughPaid => {
                 "`billingctl invoice explain` shows what has paid it. If that money has come, book it in the application. If not, undo its entry or total"

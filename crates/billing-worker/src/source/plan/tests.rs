@@ -107,34 +107,26 @@ const TABLE: &str = "
     pending 80 row=50, page 30 counted      | open 80 lists=                 | open 80
 
     # Money goes back.
-    failed 80, ours 80, lost 30             | paid names=ours                | Book
+    failed 80, ours 80 struck               | paid names=ours                | Book
     failed 80 row=40 owed=40, ours 80 struck counted | open 80 lists=ours undone=ours | raised 80 ours
     failed 80 row=40 owed=40, ours 80 struck counted, lost 80 counted | open 80 lists=ours undone=lost | raised 80 ours lost
-    failed 80 row=50 owed=50, page 30 counted struck | open 80               | open 80
-    failed 80 row=50, page 30 counted, lost 10 | open 60 lists=page          | open 60 page
-    failed 20 owed=80, page 60 counted struck, lost 60, ours 20 | open 60 lists=page names=ours | open 60 page ours
-    failed 80 row=60, page 30 counted, lost 10 | open 70 lists=page          | raised 70 page
-    failed 80 row=50 owed=50, page 30 struck | open 80                       | raised 80
-    failed 80, ours 80, lost 30             | open 30 lists=ours undone=lost | open 30 ours lost
-    failed 80, ours 80, lost 30             | open 40 lists=ours undone=lost | raised 40 ours lost
-    pending 80, ours 80, lost 30            | open 80 total                  | Charge(30)
-    pending 80 row=30, ours 80 counted, lost 30 | open 30                    | Charge(30)
-    review 80, ours 80, lost 30, wire 80    | paid 80 total names=ours unowed | paid ours wire
-    failed 80, page 80 struck               | paid                           | paid page
-    failed 80, page 80 struck               | gone                           | paid page
-    failed 80, page 80, lost 30             | gone                           | paid page
-    review 80, page 60 asked, lost 30       | gone                           | paid
     failed 80, ours 80 struck               | paid undone=ours               | paid
     paid 80, ours 80                        | paid undone=ours               | ClosedWithoutPayment
     paid 80, ours 80                        | gone undone=ours               | PaidRowGone
     paid 80, ours 80                        | void lists= undone=ours        | VoidWithoutPayment
     paid 80, ours 80, lost 80 struck        | paid undone=lost               | ClosedWithoutPayment
-    failed 80 closed, page 80 struck counted | paid                          | LossNotInRow
+    failed 80 closed, ours 80 struck counted | paid                          | LossNotInRow
+
+    # Any other loss needs a total, also while the nodes cannot take one yet.
+    pending 80, ours 80, lost 30            | open 80 total                  | UpgradeNeeded
+    pending 80 row=50, page 30 counted, lost 10 | open 60 lists=page         | UpgradeNeeded
+    failed 80, page 80 struck               | paid                           | UpgradeNeeded
+    failed 80, typo 8 wire struck, wire 30  | paid names=wire                | UpgradeNeeded
+    cancelled 80 owed=0 closed, page 80 counted, lost 80 | gone              | Nothing
 
     # An operator lowers a booked transfer.
     failed 80, wire 30                      | paid names=wire                | CorrectionNotInRow
     pending 80, wire 30                     | paid names=wire version_1      | CorrectionNotInRow
-    failed 80, typo 8 wire struck, wire 30  | paid names=wire                | CorrectionNotInRow
 
     # The database is restored.
     paid 80 date=1, ours 80                 | open 80 unfenced written date=1 | Book
@@ -146,7 +138,7 @@ const TABLE: &str = "
     review 80 refunded=80, ours 80 asked    | void unfenced                  | void
     review 80, wire 80 asked, ours 80       | paid unfenced lists=wire       | paid wire
     paid 80, ours 80                        | gone unfenced                  | PaidRowGone
-    failed 80, ours 80, lost 30             | gone unfenced                  | PaidRowGone
+    failed 80, ours 80, lost 30             | gone unfenced                  | UpgradeNeeded
 
     # The ledger is restored.
     unknown                                 | paid names=ours                | LedgerLacksPayment
