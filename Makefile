@@ -51,7 +51,9 @@ PROFDATA = $(dir $(shell rustc --print target-libdir))bin/llvm-profdata
 # The sim profile optimizes the hot crates. One build serves the sweeps and the canaries: every safety rule
 # is in force until a run switches it off.
 SIM_PACKAGE := -p billing-sim --features billing-sim/sabotage
-SIM_BUILD := $(CARGO) build --quiet --locked --profile sim $(SIM_PACKAGE)
+# SIM_PROFILE=search optimizes all crates, which pays off for a sweep of an hour.
+SIM_PROFILE ?= sim
+SIM_BUILD := $(CARGO) build --quiet --locked --profile $(SIM_PROFILE) $(SIM_PACKAGE)
 # Tests that compute for minutes share that build.
 RUN_OPTIMIZED_TESTS = $(CARGO) $(TEST_RUNNER) --locked --no-fail-fast $(if $(NEXTEST),--cargo-profile,--profile) sim $(SIM_PACKAGE) -p billing-core
 
@@ -111,7 +113,7 @@ check: ## format and clippy; with their tools also licences, Python and shell sc
 test-all: test-packages test test-rest ## also the full sizes, all databases, the browser, Python and Node; first names a missing program
 
 sim: sim-binary ## simulate clusters with faults (SEEDS=40 FIRST_SEED=1 SCENARIO=swarm; RESUME=FILE continues a sweep; SCENARIO=fast_shop searches for wrong money)
-	@target/sim/billing-sim sweep --scenario '$(SCENARIO)' $(if $(SEEDS),--seeds '$(SEEDS)') --first-seed '$(FIRST_SEED)' $(if $(RESUME),--resume '$(RESUME)')
+	@target/$(SIM_PROFILE)/billing-sim sweep --scenario '$(SCENARIO)' $(if $(SEEDS),--seeds '$(SEEDS)') --first-seed '$(FIRST_SEED)' $(if $(RESUME),--resume '$(RESUME)')
 
 ##@ While you change the code
 
@@ -210,19 +212,19 @@ test-install: $(BUILD_PROGRAMS) ## follow the install page on empty machines wit
 
 sim-one: sim-binary ## one simulated run, repeatable: SEED=3053 SCENARIO=swarm (ARGS=-v shows every event; WITHOUT=TakeOverKeepsKey switches that rule off)
 ifdef WITHOUT
-	@target/sim/billing-sim-sabotaged run '$(SCENARIO)' --seed '$(SEED)' --without '$(WITHOUT)' $(ARGS)
+	@target/$(SIM_PROFILE)/billing-sim-sabotaged run '$(SCENARIO)' --seed '$(SEED)' --without '$(WITHOUT)' $(ARGS)
 else
-	@target/sim/billing-sim run '$(SCENARIO)' --seed '$(SEED)' $(ARGS)
+	@target/$(SIM_PROFILE)/billing-sim run '$(SCENARIO)' --seed '$(SEED)' $(ARGS)
 endif
 
 sim-twice: sim-binary ## run each seed in two processes and compare the traces
-	@target/sim/billing-sim twice --scenario '$(SCENARIO)' --seeds '$(or $(SEEDS),4)' --first-seed '$(FIRST_SEED)'
+	@target/$(SIM_PROFILE)/billing-sim twice --scenario '$(SCENARIO)' --seeds '$(or $(SEEDS),4)' --first-seed '$(FIRST_SEED)'
 
 sim-events: ## checks that every kind of event occurs in the simulated shop and in own charges
 	$(RUN_OPTIMIZED_TESTS) --test smoke -- --ignored $(EVENT_TESTS)
 
 sim-canary: sim-binary ## switches off each safety rule in turn and checks that the recorded seed fails (SEARCH=20 looks for a seed where none is recorded)
-	@target/sim/billing-sim-sabotaged canary $(if $(SEARCH),--search '$(SEARCH)') $(ARGS)
+	@target/$(SIM_PROFILE)/billing-sim-sabotaged canary $(if $(SEARCH),--search '$(SEARCH)') $(ARGS)
 
 sim-binary:
 	@$(SIM_BUILD)

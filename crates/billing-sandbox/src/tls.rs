@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_env::BoxIo;
-use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem};
+use rustls::{NamedGroup, ServerConfig};
 use tokio_rustls::TlsAcceptor;
 
 /// The time that a client has for the handshake. Then the connection is closed.
@@ -44,8 +44,12 @@ impl Tls {
         // rustls deprecates ring because it lacks post-quantum key exchange. A test provider does
         // not need that.
         #[allow(deprecated)]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let mut config = ServerConfig::builder_with_provider(provider)
+        let mut provider = rustls::crypto::ring::default_provider();
+        // The simulation makes thousands of handshakes, and this group is by far the slowest.
+        provider
+            .kx_groups
+            .retain(|group| group.name() != NamedGroup::secp384r1);
+        let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
             .with_safe_default_protocol_versions()
             .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
             .map_err(TlsError::Mismatch)?;

@@ -167,6 +167,8 @@ impl Worker {
             config.source = Some(source);
         }
         config.retry_new_method = self.retry_new_method.load(Ordering::Relaxed);
+        // Only the shop is live, and only it has guests.
+        config.looks.read_newest_payments = config.gate.live;
         config.api = self.api.lock().0;
         let worker = billing_worker::Worker::new(config, env)?;
         self.api.lock().1 = worker.handle().api;

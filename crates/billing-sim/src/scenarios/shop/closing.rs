@@ -125,7 +125,13 @@ impl Shop<'_> {
         findings: &[Finding],
         check: impl Fn(&Ending) -> Result<()>,
     ) -> Result<Vec<Option<v1::InvoiceBalance>>> {
-        let invoices = self.read_invoices()?;
+        let changes = self.changes;
+        let mut invoices = self.read_invoices()?;
+        // A retry may fall due during the read, and the truth would then be newer than its invoice.
+        if self.changes > changes && self.world.settings.fast {
+            self.run_briefly()?;
+            invoices = self.read_invoices()?;
+        }
         let verdicts: Vec<_> = (self.endings_of(&invoices, findings)?.iter())
             .map(|ending| (ending.nth, check(ending)))
             .collect();

@@ -374,12 +374,19 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
         let mut of_void = shop.payments.of(&void.id);
         void.closed_with.is_some() && (void.had_mistake || of_void.any(|payment| payment.lost > 0))
     });
+    // After one payment of billingd, only an operator starts the charge of a fee.
+    let has_fee =
+        debt.fees > 0 || (debt.statements.windows(2)).any(|pair| pair[1].amount > pair[0].amount);
+    let has_fee_left = has_fee && payments().any(|payment| payment.ours && payment.has_succeeded());
     match reason {
         PersonReason::Question => ending.step().is_some(),
         PersonReason::OpenDispute => payments().any(|payment| !payment.open_disputes.is_empty()),
-        PersonReason::MoneyReturned => has_loss,
+        PersonReason::MoneyReturned => has_loss || has_fee_left,
         PersonReason::Failed => {
-            has_loss || has_void_row_lost || payments().any(|payment| payment.was_declined)
+            has_loss
+                || has_void_row_lost
+                || has_fee_left
+                || payments().any(|payment| payment.was_declined)
         }
         PersonReason::NoMethod => debt.methods.iter().any(|id| shop.methods.is_removed(id)),
         PersonReason::UnknownCustomer => debt.was_customer_deleted,
@@ -391,7 +398,10 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
         PersonReason::ReconcileFinding => debt.has_bad_row || ending.is_paid_row_open(),
         // Without a total, the gate's ceiling may count a deposit that the row has deducted.
         PersonReason::Held => {
-            debt.has_bad_row || (shop.lacks_total(nth) && payments().any(|payment| !payment.ours))
+            let is_closed_too_early = ending.row_open == Some(0) && ending.truth.missing() > 0;
+            debt.has_bad_row
+                || is_closed_too_early
+                || (shop.lacks_total(nth) && payments().any(|payment| !payment.ours))
         }
         PersonReason::ApplicationSilent => debt.way == Way::Api,
         // The other reasons end with the faults.
@@ -414,6 +424,12 @@ fn take_step(shop: &mut Shop, nth: usize, reason: PersonReason) -> Result<()> {
         return Ok(());
     }
     if reason == PersonReason::Held && !debt.has_bad_row {
+        if shop.row_open(nth)? == Some(0) {
+            if shop.standing(nth).missing() == 0 {
+                shop.ask(nth, Request::CancelAsAdvised);
+            }
+            return InvoiceReview { shop, debt: nth }.correct_row();
+        }
         let invoice = InvoiceFacts::from(shop.read_invoices()?[nth].take().unwrap_or_default());
         let entries = invoice.standing_entries();
         let recorded: Vec<_> = entries.map(|entry| entry.id.to_string()).collect();

@@ -273,6 +273,14 @@ impl Debt {
         nth.is_none_or(|nth| nth == self.accepted)
     }
 
+    /// Whether the debt was lowered, and has a payment from outside, a transfer or a credit note.
+    pub fn has_discount_and_entry(&self, payments: &Payments) -> bool {
+        let has_entry = payments.of(&self.id).any(|payment| !payment.ours)
+            || !self.transfers.is_empty()
+            || !self.credit_notes.is_empty();
+        has_entry && (self.statements.windows(2)).any(|pair| pair[1].amount < pair[0].amount)
+    }
+
     /// The text under which the table has this payment or transfer.
     pub fn text_in_table<'a>(&'a self, id: &'a str) -> &'a str {
         let other = self.other_texts.iter().find(|(_, known)| *known == id);

@@ -12,7 +12,7 @@ use super::books::text;
 use super::debt::Share;
 use super::operator::Request;
 use super::state::Shop;
-use crate::profile::SEARCH_LAG;
+use super::storage::InvoiceStorage;
 use crate::properties::broken;
 use crate::replay::SeenRecord;
 
@@ -98,6 +98,9 @@ impl Shop<'_> {
             AuditEvent::RiseAccepted { by_limit: true, .. } => {
                 self.count("fee accepted by the file", 1);
             }
+            AuditEvent::PaymentSplit {
+                payment, amount, ..
+            } => self.follow_move(debt, payment.as_str(), *amount),
             AuditEvent::EntryCorrected { .. } => self.count("correction", 1),
             _ => {}
         }
@@ -113,6 +116,28 @@ impl Shop<'_> {
         (self.application).check_secrets(self.world, debt, &seen.record)
     }
 
+    /// The operator names no amount for the move of a void row's payment. If the copy's row may
+    /// count other money or has risen, billingd moves up to the copy's price, and so the
+    /// overpayment too.
+    fn follow_move(&mut self, void: usize, payment: &str, amount: u64) {
+        let is_mistake = self.customer_of(void).has_open_mistake;
+        let may_take = |copy: &usize| {
+            (self.lacks_total(*copy) || self.debts[*copy].fees > 0)
+                && amount <= self.debts[*copy].total
+        };
+        let copy = self.debts[void].sibling.filter(may_take);
+        let void = &mut self.debts[void];
+        if let Some(copy) = copy.filter(|_| void.was_reissued && !is_mistake)
+            && let Some(moved) = void.moved.get_mut(payment)
+            && (1..amount).contains(moved)
+        {
+            *moved = amount;
+            self.debts[copy]
+                .transfers
+                .insert(payment.to_owned(), amount);
+        }
+    }
+
     /// Forgets the audit records that a restore has lost.
     pub fn forget_lost_records(&mut self) {
         let kept = self.world.records().len();
@@ -120,6 +145,16 @@ impl Shop<'_> {
         for customer in 0..self.customers.len() {
             (self.customers[customer].records).retain(|seen| seen.record.index <= kept as u64);
             self.note_debts(customer);
+        }
+        // `recover` cannot know that another program's payment is for an invoice which the ledger
+        // lacks.
+        for nth in 0..self.debts.len() {
+            if !self.is_stated(nth) {
+                let debt = &self.debts[nth];
+                let outside = self.payments.of(&debt.id).filter(|payment| !payment.ours);
+                let unshown = &mut self.customers[debt.customer].unshown;
+                unshown.extend(outside.map(|payment| payment.id.clone()));
+            }
         }
     }
 
@@ -154,8 +189,10 @@ impl Shop<'_> {
                 continue;
             };
             let number = self.debts[debt].customer;
-            let customer = (number, &mut self.customers[number]);
-            if let Some(fate) = self.deliveries.send(self.world, customer, event)? {
+            let customer = &mut self.customers[number];
+            if let Some(fate) =
+                (self.deliveries).send(self.world, &self.debts[debt], customer, event)?
+            {
                 self.count(fate, 1);
             }
         }
@@ -199,7 +236,10 @@ impl Shop<'_> {
             let unheard = debt.unrecorded_losses(&self.payments, &customer.records);
             let overpaid = (standing.paid + unheard).saturating_sub(standing.price_least);
             debt.overpaid_most = debt.overpaid_most.max(overpaid);
-            customer.is_ordinary &= overpaid == 0;
+            // A job's lower amount may be a discount, or what an entry has left.
+            let is_unclear = self.storage == InvoiceStorage::ApiWithOwnRetries
+                && debt.has_discount_and_entry(&self.payments);
+            customer.is_ordinary &= overpaid == 0 && !is_unclear;
             let chargeable = standing.chargeable();
             if debt.history.last().map(|(_, amount)| *amount) != Some(chargeable) {
                 debt.history.push((self.world.elapsed(), chargeable));
@@ -239,9 +279,8 @@ impl Shop<'_> {
 
     /// Call it after the customers' own steps.
     pub fn before_shared_step(&mut self) -> Result<()> {
-        // Only the provider's search shows a guest's payment.
-        if std::mem::take(&mut self.observer.has_new_guest_payment) {
-            self.world.skip(SEARCH_LAG)?;
+        if let Some(lag) = self.observer.guest_lag.take() {
+            self.world.skip(lag)?;
         }
         // A lease is dated by the last look at the ledger before it. That must be after the acts,
         // or the judge would allow a charge of the amount from before them.
@@ -266,8 +305,10 @@ impl Shop<'_> {
             if !self.customer_of(nth).is_ordinary || outside.peek().is_none() {
                 continue;
             }
+            // Beside a transfer or a discount, a closed row does not show which money has paid it.
+            let is_alone = debt.transfers.is_empty() && debt.total == debt.statements[0].amount;
             let is_shown = outside.all(|payment| debt.booked.contains(&payment.id))
-                && (table.lists_payments() || table.open(&debt.id)? == 0);
+                && (table.lists_payments() || (is_alone && table.open(&debt.id)? == 0));
             self.customers[debt.customer].is_ordinary &= is_shown;
         }
         Ok(())

@@ -40,8 +40,8 @@ pub struct Observer {
     pub records_read: usize,
     /// The length of the trace when the provider was last read.
     pub events_seen: usize,
-    /// A guest may have paid since the last shared step.
-    pub has_new_guest_payment: bool,
+    /// If a guest may have paid since the last shared step: the time until a worker can find that.
+    pub guest_lag: Option<Duration>,
     /// The objects that a ledger has known, also one that was lost.
     pub attached: BTreeSet<String>,
 }
@@ -58,7 +58,7 @@ pub struct Shop<'w> {
     pub application: Application,
     pub deliveries: Deliveries,
     pub observer: Observer,
-    storage: InvoiceStorage,
+    pub storage: InvoiceStorage,
     pub faults: Faults,
     /// The faults that occur now.
     pub fault_kinds: Vec<Kind>,

@@ -192,7 +192,14 @@ impl Table {
             payer.provider_customer.as_deref().unwrap_or_default(),
             payer.payment_method
         ))?;
-        self.update_columns(id)
+        // A new payer opens no paid row.
+        let paid = format!(
+            "SELECT id FROM invoices WHERE id = '{id}' AND status = 'paid' AND paid_with IS NOT NULL"
+        );
+        if self.texts(&paid)?.is_empty() {
+            self.update_columns(id)?;
+        }
+        Ok(())
     }
 
     /// Inserts or replaces this payment of the invoice. With [`Mapping::Columns`], also updates the

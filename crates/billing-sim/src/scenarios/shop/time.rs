@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use tokio::sync::oneshot;
 
 use super::state::Shop;
@@ -114,7 +114,12 @@ impl Shop<'_> {
                 return Ok(can_finish);
             }
         }
-        bail!("the workers never finish")
+        // A worker tries an invoice again and again while it waits for a stalled charge.
+        ensure!(
+            self.workers.stalled_at.is_some(),
+            "the workers never finish"
+        );
+        Ok(false)
     }
 
     /// Moves the clocks ahead, and runs until the machines are idle again. Returns true if an
@@ -173,6 +178,9 @@ impl Shop<'_> {
             );
             if is_idle {
                 self.world.skip(BEAT)?;
+                // A command on an archived invoice takes two syncs without a message. A second beat
+                // would time it out.
+                self.run_for(2 * POLL_INTERVAL)?;
             }
             is_idle = self.step()?;
         }

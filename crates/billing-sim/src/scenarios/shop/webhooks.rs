@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 
 use super::books::text;
 use super::customer::Customer;
+use super::debt::{Debt, is_stated};
 use super::story::Webhooks;
 use crate::machines::webhook_sender::WebhookSender;
 use crate::world::World;
@@ -26,8 +27,8 @@ const EVENTS: [&str; 6] = [
 /// The webhooks that are on their way.
 pub struct Deliveries {
     sender: Arc<WebhookSender>,
-    /// Each with its customer.
-    late: Vec<(usize, Value)>,
+    /// Each with its customer and its invoice.
+    late: Vec<(usize, String, Value)>,
     running: Vec<oneshot::Receiver<()>>,
 }
 
@@ -44,7 +45,8 @@ impl Deliveries {
     pub fn send(
         &mut self,
         world: &World,
-        (number, customer): (usize, &mut Customer),
+        debt: &Debt,
+        customer: &mut Customer,
         mut event: Value,
     ) -> Result<Option<&'static str>> {
         let kind = text(&event["type"]);
@@ -52,7 +54,11 @@ impl Deliveries {
             return Ok(None);
         }
         let moves_money = kind == "payment_intent.succeeded" || kind.starts_with("charge.");
-        if moves_money && customer.webhooks != Webhooks::Prompt {
+        // An event about an invoice that billingd lacks may be another program's, so it shows
+        // nothing.
+        let is_heard =
+            customer.webhooks == Webhooks::Prompt && is_stated(&customer.records, &debt.id);
+        if moves_money && !is_heard {
             customer.unshown.insert(object_of(&event).to_owned());
         }
         event["livemode"] = json!(true);
@@ -63,7 +69,7 @@ impl Deliveries {
                 "webhook prompt"
             }
             Webhooks::Late => {
-                self.late.push((number, event));
+                self.late.push((debt.customer, debt.id.clone(), event));
                 "webhook late"
             }
             Webhooks::Absent => "webhook lost",
@@ -72,8 +78,11 @@ impl Deliveries {
 
     /// Starts to deliver the late webhooks.
     pub fn send_late(&mut self, world: &World, customers: &mut [Customer]) -> Result<()> {
-        while let Some((customer, event)) = self.late.pop() {
-            customers[customer].unshown.remove(object_of(&event));
+        while let Some((customer, invoice, event)) = self.late.pop() {
+            let customer = &mut customers[customer];
+            if is_stated(&customer.records, &invoice) {
+                customer.unshown.remove(object_of(&event));
+            }
             self.deliver(world, event)?;
         }
         Ok(())

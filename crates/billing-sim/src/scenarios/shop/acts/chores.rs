@@ -16,6 +16,10 @@ pub enum Chore {
     BookAgain {
         id: String,
     },
+    /// The same, if the table has got that booking since the dispute.
+    BookLoss {
+        id: String,
+    },
     /// The shop books a transfer if its row owes that much. Otherwise the operator records it.
     BookTransfer {
         reference: String,
@@ -65,8 +69,18 @@ impl OutsideActors {
                 }
             }
             Chore::BookAgain { id } => drop(shop.book(debt, &id)?),
+            Chore::BookLoss { id } => {
+                let left = shop.debts[debt].net_amount_of(&id, &shop.payments);
+                if (shop.bookings(debt)?.iter())
+                    .any(|(booked, amount)| *booked == id && *amount > left)
+                {
+                    shop.book(debt, &id)?;
+                }
+            }
             Chore::BookTransfer { reference } => {
-                if !book_if_owed(shop, debt, &reference)? {
+                // Without a total, billingd cannot see what a row takes once its debt is paid.
+                let is_unseen = shop.lacks_total(debt) && shop.standing(debt).unpaid() == 0;
+                if is_unseen || !book_if_owed(shop, debt, &reference)? {
                     record_transfer(shop, debt, reference);
                 }
             }

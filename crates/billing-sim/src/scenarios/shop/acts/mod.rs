@@ -13,6 +13,7 @@ mod rows;
 mod wrong;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::v1::EntryKind;
@@ -28,6 +29,10 @@ use super::mistakes::OpenMistake;
 use super::operator::Request;
 use super::state::Shop;
 use crate::machines::webhook_sender::NEEDS_AUTHENTICATION;
+use crate::profile::SEARCH_LAG;
+
+/// After this time a worker finds a guest's payment for two invoices: see docs/reference/risks.md.
+const LIST_LAG: Duration = Duration::from_secs(30);
 
 /// Which payment or form an act concerns, if several suit it.
 #[derive(Clone, Copy)]
@@ -83,11 +88,21 @@ impl OutsideActors {
         let voids_money =
             matches!(act, Act::Void | Act::Cancel) && before.paid + before.running > 0;
         let may_count_twice = act == Act::MarkPaid && rows::may_have_transfer(shop, debt)?;
+        let lacks_call = shop.debts[debt].way == Way::Api
+            && !shop.is_stated(debt)
+            && !shop.application.is_calling_about(debt);
         shop.customers[customer].is_ordinary &=
-            act.is_ordinary() && !voids_money && !may_count_twice;
+            act.is_ordinary() && !voids_money && !may_count_twice && !lacks_call;
         (shop.world).note(format_args!("act {act:?} {}", shop.debts[debt].id));
         shop.count(&format!("{act:?}"), 1);
-        shop.observer.has_new_guest_payment |= shop.customers[customer].is_guest;
+        if shop.customers[customer].is_guest {
+            let lag = if act == Act::PayBothListed {
+                LIST_LAG
+            } else {
+                SEARCH_LAG
+            };
+            shop.observer.guest_lag = shop.observer.guest_lag.max(Some(lag));
+        }
         shop.read_books(customer)?;
         let is_early = shop.debts[debt].due_s > shop.now_s();
         if is_early && shop.standing(debt).paid > before.paid {
@@ -164,8 +179,12 @@ impl OutsideActors {
             Act::MarkPaid => {
                 let reference = self.transfer(shop, debt, unpaid?);
                 // Without an amount, the operator vouches for whatever the ledger has as due.
+                // That also lifts the cancellation of an invoice that no call has stated yet.
+                let may_be_cancelled =
+                    way == Way::Api && !shop.operator.is_done_with(shop.debts[debt].customer);
                 ask = Some(
-                    if shop.customer_of(debt).amounts_change || way == Way::Row {
+                    if shop.customer_of(debt).amounts_change || way == Way::Row || may_be_cancelled
+                    {
                         Request::transfer(reference, unpaid?)
                     } else {
                         Request::MarkPaid { reference }
@@ -412,6 +431,8 @@ impl OutsideActors {
         let is_in_table = shop.bookings(debt)?.iter().any(|(booked, _)| *booked == id);
         if shop.debts[debt].booked.contains(&id) || (is_in_table && !is_whole_loss) {
             self.chores.push((debt, Chore::BookAgain { id }));
+        } else if status == "lost" && !is_whole_loss {
+            self.chores.push((debt, Chore::BookLoss { id }));
         }
         Ok(())
     }

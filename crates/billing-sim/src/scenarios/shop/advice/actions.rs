@@ -118,13 +118,7 @@ impl InvoiceReview<'_, '_> {
                 self.shop.list_under_id(debt, &payment)?;
             }
             Action::ReopenRow { .. } => drop(self.correct_bookings()?),
-            Action::CorrectRow { .. } => {
-                self.correct_bookings()?;
-                for id in self.missing_bookings()? {
-                    self.shop.book(debt, &id)?;
-                }
-                self.shop.publish(debt)?;
-            }
+            Action::CorrectRow { .. } => self.correct_row()?,
             // Time passes, and `reconcile --fix` runs, after each step.
             Action::RecordLoss { .. } | Action::Reconcile | Action::Wait(_) => {}
             // These answer questions about an attempt without a PaymentIntent, an application's own
@@ -155,6 +149,11 @@ impl InvoiceReview<'_, '_> {
 
     /// Gives money of this payment back.
     pub fn refund(&mut self, payment: &str, amount: u64, route: RefundRoute) -> Result<()> {
+        // The other invoice was paid in another way, so its share goes back.
+        let other = self.shop.debts[self.debt].sibling;
+        if let Some(other) = other.filter(|other| self.shop.standing(*other).unpaid() == 0) {
+            (self.shop.debts[other].share).take_if(|share| share.payment == payment);
+        }
         match route {
             RefundRoute::AtStripe => {
                 let form = format!("payment_intent={payment}&amount={amount}");
@@ -247,6 +246,15 @@ impl InvoiceReview<'_, '_> {
         for (id, kind, amount) in self.typed_entries() {
             self.ask(Request::Record { id, kind, amount });
         }
+    }
+
+    /// Lets the row have its true total, and the money that the shop has got.
+    pub fn correct_row(&mut self) -> Result<()> {
+        self.correct_bookings()?;
+        for id in self.missing_bookings()? {
+            self.shop.book(self.debt, &id)?;
+        }
+        self.shop.publish(self.debt)
     }
 
     /// Gives each booking of the row its true amount. False: each has it already.

@@ -2,6 +2,7 @@
 //! provider. Never in the ledger.
 
 use anyhow::{Context, Result};
+use billing_core::AuditEvent;
 use billing_explain::choices::Condition;
 
 use super::InvoiceReview;
@@ -56,9 +57,12 @@ impl InvoiceReview<'_, '_> {
                 debt.way == Way::Api || (*or_open_row && row_open > Some(0))
             }
             Condition::CancelledOnlyRest { payment } => {
-                excess < debt.net_amount_of(payment, &shop.payments)
+                truth.paid < truth.price + debt.net_amount_of(payment, &shop.payments)
             }
-            Condition::WasGift { refund, .. } => debt.gift_parts.contains_key(refund),
+            Condition::WasGift { refund, .. } => debt
+                .gift_parts
+                .get(refund)
+                .is_some_and(|gift| *gift > self.gift_answered(refund)),
             Condition::RowLacks { entry } => {
                 let is_money = shop.amount_to_book(self.debt, entry) > 0;
                 (is_money && !self.is_booked(entry)?) || !self.wrong_bookings()?.is_empty()
@@ -105,6 +109,19 @@ impl InvoiceReview<'_, '_> {
             .flat_map(|debt| self.shop.payments.of(&self.shop.debts[*debt].id))
             .find(|payment| payment.id == entry);
         typed.copied().or(payment.map(|payment| payment.amount))
+    }
+
+    /// How much of the refund the operator has called a gift so far. The next question is about
+    /// more.
+    fn gift_answered(&self, id: &str) -> u64 {
+        let gifts =
+            (self.shop.records_of(self.debt).iter()).filter_map(|seen| match &seen.record.what {
+                AuditEvent::RefundExplained { refund, gift, .. } if refund.as_str() == id => {
+                    Some(*gift)
+                }
+                _ => None,
+            });
+        gifts.max().unwrap_or(0)
     }
 
     fn is_booked(&self, entry: &str) -> Result<bool> {

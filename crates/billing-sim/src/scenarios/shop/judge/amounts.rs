@@ -46,7 +46,7 @@ impl Ending<'_> {
         let asks_total = (self.step()).is_some_and(|step| step.kind() == NextStepKind::StateTotal);
         let differs = (self.in_ledger.as_ref())
             .and_then(|read| read.journal.as_ref()?.books.as_ref())
-            .is_some_and(|books| books.differs);
+            .is_some_and(|books| books.differs || books.needs_total);
         let due_max = if asks_total || differs || self.debt.has_bad_row {
             self.highest_price() + self.truth.refunded
         } else {
@@ -82,9 +82,14 @@ impl Ending<'_> {
     /// The most that the step's amount may be. The other amounts of its choices repeat it.
     fn most_of(&self, step: &v1::NextStep) -> u64 {
         let other = self.shop.debt_of(&step.other_invoice_id);
-        let price_or_void_total = |nth: usize| match self.shop.debts[nth].closed_with {
-            Some(_) => self.shop.debts[nth].total,
-            None => self.shop.standing(nth).price,
+        let price_or_void_total = |nth: usize| {
+            let debt = &self.shop.debts[nth];
+            match debt.closed_with {
+                // No worker can read a discount on a bad row.
+                _ if debt.has_bad_row => debt.statements[0].amount + debt.fees,
+                Some(_) => debt.total,
+                None => self.shop.standing(nth).price,
+            }
         };
         match step.kind() {
             NextStepKind::Refund | NextStepKind::KeepOrRefund | NextStepKind::AwaitDispute => {

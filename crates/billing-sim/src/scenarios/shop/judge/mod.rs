@@ -62,7 +62,7 @@ pub struct Ending<'a> {
     /// The findings of `reconcile` about it.
     findings: Vec<&'a Finding>,
     /// The open amount of its row. `None`: it is not from a table.
-    row_open: Option<u64>,
+    pub row_open: Option<u64>,
     /// See [`super::customer::Customer::is_shown`].
     pub is_shown: bool,
     pub is_ordinary: bool,
@@ -317,21 +317,12 @@ impl Ending<'_> {
         for (id, amount) in bookings {
             *booked.entry(id).or_default() += amount;
         }
-        // A column names one payment, also if recorded transfers have paid a part of the row.
+        // A worker names one payment in a column, for all the money that has paid the row.
         let names_one = self.table().is_some_and(Table::names_one_payment);
-        let unnamed: u64 = (self.debt.transfers.iter())
-            .filter(|(id, _)| {
-                names_one && self.debt.reported.contains(*id) && !booked.contains_key(id.as_str())
-            })
-            .map(|(_, amount)| amount)
-            .sum();
         let (id, amount) = booked.into_iter().find(|(id, amount)| {
-            let beside = if self.debt.booked.contains(*id) {
-                0
-            } else {
-                unnamed
-            };
-            *amount > self.debt.net_amount_of(id, &self.shop.payments) + beside
+            let net = self.debt.net_amount_of(id, &self.shop.payments);
+            let stands_for_all = names_one && net > 0 && !self.debt.booked.contains(*id);
+            *amount > if stands_for_all { self.truth.paid } else { net }
         })?;
         Some(format!("its row counts {amount} for {id}"))
     }
