@@ -99,8 +99,8 @@ pub struct BooksView {
 
 impl BooksView {
     /// Whether this total and other money would have a worker charge more than the open row asks
-    /// for. `held` is what was paid and not refunded. `remainder` is the row's open amount where no
-    /// reading has it.
+    /// for. `held` is the sum that the customer has paid and not got back. `remainder` is the row's
+    /// open amount where no reading has it.
     ///
     /// For example, a row of 80 has 30 of other money, and asks for 50. Without those 30, 80 are
     /// due.
