@@ -59,6 +59,7 @@ mod stated_totals;
 mod stop_and_start;
 mod tls;
 mod traces;
+mod transfer_files;
 mod undo;
 mod verdict;
 mod webhooks;

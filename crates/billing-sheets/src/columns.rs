@@ -166,7 +166,7 @@ pub struct Mapping(Vec<(String, String)>);
 
 impl Mapping {
     /// Returns the heading that the user chose for the column, if any.
-    pub(crate) fn heading(&self, column: &Column) -> Option<&str> {
+    pub fn heading(&self, column: &Column) -> Option<&str> {
         let pair = self.0.iter().find(|(key, _)| column.has_key(key));
         pair.map(|(_, heading)| heading.as_str())
     }

@@ -46,7 +46,12 @@ pub fn invoices(bytes: &[u8]) {
 /// Reads the bytes as a file of payments. Panics unless each good line has two fields within their
 /// bounds, and the others are reported by their numbers.
 pub fn payments(bytes: &[u8]) {
-    let Ok(read) = read_payments(bytes, &Options::default()) else {
+    let Ok(read) = read_payments(
+        bytes,
+        &Options::default(),
+        &Default::default(),
+        jiff::civil::Date::MAX,
+    ) else {
         return;
     };
     for payment in &read.good {

@@ -13,6 +13,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use super::movements::{self, Movements};
 use super::selection::{FILTERS, Filter, PaymentFilter, Selection, person_reason};
 use super::shared::{Limit, Read, Reason, Zone, customer, span};
+use super::sheet::PaymentSheet;
 
 const RETRY_USAGE: &str = "\
 billingctl invoice retry [OPTIONS] <INVOICE_ID>...
@@ -52,13 +53,14 @@ Examples:
   billingctl invoice paid inv-8 --reference \"bank transfer 4712\" \\
       --amount 40.00 --date yesterday
   billingctl invoice paid --file transfers.csv
+  billingctl invoice paid --file bank.csv --columns amount=Credit,date=Booked
   billingctl invoice paid --file - --yes < transfers.csv
   billingctl invoice paid --customer cus-42 --reference \"bank transfer 4713\" \\
       --dry-run
 
-The file:
-  invoice_id,reference
-  inv-7,bank transfer 4711";
+The file, whose last three columns may be left out:
+  invoice_id,reference,amount,currency,date
+  inv-7,bank transfer 4711,40.00,EUR,2026-12-01";
 
 const CREDIT_EXAMPLES: &str = "\
 Example:
@@ -405,6 +407,8 @@ pub struct Paid {
     /// currency too: "40.00 EUR".
     #[arg(long, conflicts_with_all = ["file", "filter", "dry_run"])]
     pub even_if_unknown: bool,
+    #[command(flatten)]
+    pub sheet: PaymentSheet,
 }
 
 #[derive(Debug, Args)]

@@ -43,7 +43,7 @@ pub use movements::Movements;
 pub use selection::{Filter, Selection};
 pub use setup::Setup;
 pub use shared::{Limit, Zone};
-pub use sheet::{Amounts, Dates, InvoiceSheet, ItemAmounts, Sheet};
+pub use sheet::{Amounts, Dates, InvoiceSheet, ItemAmounts, PaymentSheet, Sheet};
 pub use source::Source;
 pub use source_init::{SourceFileVersion, SourceInit, SourceUnit};
 pub use suggestions::with_suggestions;

@@ -35,6 +35,20 @@ impl Sheet {
     }
 }
 
+// For files of payments.
+#[derive(Clone, Debug, Default, Args)]
+pub struct PaymentSheet {
+    /// The unit of the amounts. Needed if none has decimal places.
+    #[arg(long, value_enum, value_name = "UNIT", conflicts_with = "reference", help_heading = HEADING)]
+    pub amounts: Option<Amounts>,
+    /// The column after the amount has its own numbers: 12,50 without quotes is two values.
+    #[arg(long, conflicts_with = "reference", help_heading = HEADING)]
+    pub numbers_after_amount: bool,
+    /// How to read 01/02/2026. Needed if no other date shows the order.
+    #[arg(long, value_enum, value_name = "ORDER", conflicts_with = "reference", help_heading = HEADING)]
+    pub dates: Option<Dates>,
+}
+
 // For files of invoices.
 #[derive(Clone, Debug, Default, Args)]
 pub struct InvoiceSheet {

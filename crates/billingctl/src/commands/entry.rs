@@ -24,6 +24,7 @@ use crate::{
         InvoiceFacts,
         invoice::{advice_for, with_entry},
     },
+    refusal::Message,
     text::{money, quoted},
 };
 
@@ -247,12 +248,18 @@ pub async fn record(
     Ok(Exit::Done)
 }
 
-/// Names the flag or the command that corrects the mistake.
+/// Returns [`explained`] as a refusal of the whole command.
 pub fn refused(mistake: &Mistake, state: &InvoiceFacts) -> Problem {
+    let message = explained(mistake, state);
+    Problem::refused(message.what, message.next)
+}
+
+/// Names the flag or the command that corrects the mistake.
+pub fn explained(mistake: &Mistake, state: &InvoiceFacts) -> Message {
     let id = quoted(state.invoice_id());
     let next = match mistake {
         Mistake::Reference(_) | Mistake::Date(_) | Mistake::FutureDate(_) => {
-            return Problem::refused(format!("--{mistake}"), "");
+            return Message::new(format!("--{mistake}"), "");
         }
         Mistake::Amount(_) => String::new(),
         Mistake::NoCurrency => "name it in the amount, such as --amount '30.00 EUR'".to_owned(),
@@ -274,7 +281,7 @@ pub fn refused(mistake: &Mistake, state: &InvoiceFacts) -> Problem {
         }
         Mistake::RefundAboveKept { .. } => format!("see its refunds: billingctl invoice get {id}"),
     };
-    Problem::refused(mistake.to_string(), next)
+    Message::new(mistake.to_string(), next)
 }
 
 /// Returns the command that corrects an entry or brings it back. Only a typed entry can be

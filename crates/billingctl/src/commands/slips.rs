@@ -20,18 +20,24 @@ pub fn heed(
     slips: &[Slip],
     overrides: Overrides,
 ) -> Result<(), Problem> {
-    let mut warnings = Vec::new();
     for slip in slips {
-        match reaction(slip, overrides) {
-            Reaction::Accept => {}
-            Reaction::Warn(next) => warnings.push(format!("warning: {slip}; {next}")),
-            Reaction::Refuse(next) => return Err(Problem::refused(slip.to_string(), next)),
+        if let Reaction::Refuse(next) = reaction(slip, overrides) {
+            return Err(Problem::refused(slip.to_string(), next));
         }
     }
-    for warning in warnings {
+    for warning in warnings(slips, overrides) {
         context.say(&warning);
     }
     Ok(())
+}
+
+/// Returns a warning for each slip that needs no flag.
+pub fn warnings(slips: &[Slip], overrides: Overrides) -> Vec<String> {
+    let warning = |slip| match reaction(slip, overrides) {
+        Reaction::Warn(next) => Some(format!("warning: {slip}; {next}")),
+        Reaction::Accept | Reaction::Refuse(_) => None,
+    };
+    slips.iter().filter_map(warning).collect()
 }
 
 /// The texts say what the operator does next.

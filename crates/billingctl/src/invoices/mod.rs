@@ -7,6 +7,7 @@ mod headings;
 mod items;
 mod notation;
 mod open_statuses;
+mod payment_cells;
 mod payments;
 mod ranking;
 mod reader;

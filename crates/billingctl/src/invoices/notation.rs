@@ -331,7 +331,7 @@ pub fn names_minor_units(heading: &str) -> bool {
 }
 
 /// pandas writes `1250.0` for a whole number if its column has an empty cell.
-fn without_point_zero(amount: &str) -> &str {
+pub fn without_point_zero(amount: &str) -> &str {
     amount.strip_suffix(".0").unwrap_or(amount)
 }
 

@@ -1,118 +1,351 @@
 //! Reads files of payments that customers made outside billingd, by bank transfer for example.
+//! Knows no bank's format: the user names the columns.
 
 use std::{collections::HashMap, io::Read};
 
 use billing_core::{InvoiceId, Reference};
 use billing_sheets::{
-    Broken, Column, Entry, INVOICE_ID, Options, Row, Table, Unreadable, quoted, wrong,
+    Broken, Column, Entry, Header, INVOICE_ID, Options, Row, Table, Unreadable, quoted, wrong,
 };
+use jiff::civil::Date;
 
 use super::columns::STATUS;
+use super::payment_cells::{
+    AmountCell, AmountColumn, dates, has_amounts, has_currencies, has_marks, is_debit,
+};
+use crate::args::PaymentSheet;
 
-const REFERENCE: Column = Column::required("reference")
-    .id()
-    .aliases("ref refno reference* paymentreference transactionid referenz* verwendungszweck");
-const AMOUNT: Column = Column::optional("amount").aliases(
-    "amount* paidamount paymentamount total* sum gross net betrag* zahlbetrag summe umsatz",
-);
-const COLUMNS: [Column; 4] = [INVOICE_ID, REFERENCE, AMOUNT, STATUS];
+const COLUMNS: [Column; 6] = [
+    INVOICE_ID,
+    Column::required("reference")
+        .id()
+        .aliases("ref refno reference* paymentreference transactionid referenz* verwendungszweck"),
+    Column::optional("amount").amount().aliases(
+        "amount* paidamount paymentamount total* sum gross net betrag* zahlbetrag summe umsatz",
+    ),
+    STATUS,
+    // A proposed heading needs a confirmation, which would stop released scripts.
+    Column::optional("date").keyword().ranked_by(|_| None),
+    Column::optional("currency").keyword().ranked_by(|_| None),
+];
+// Indexes into `COLUMNS`.
+const AMOUNT: usize = 2;
+const STATUS_CELL: usize = 3;
+const DATE: usize = 4;
+const CURRENCY: usize = 5;
 /// Longer files are refused: all references stay in memory, to be compared with those of every
 /// invoice.
 const PAYMENTS_MAX: usize = 100_000;
 
-#[derive(Debug, PartialEq, Eq)]
+type PaymentRow = Row<{ COLUMNS.len() }>;
+
+#[derive(Debug)]
 pub struct Payment {
     pub line: u64,
     pub invoice_id: String,
     pub reference: String,
+    /// None: the file has no amounts, so the line pays all that is open.
+    pub amount: Option<AmountCell>,
+    /// None: now.
+    pub date: Option<Date>,
 }
 
 #[derive(Debug, Default)]
 pub struct Payments {
     pub good: Vec<Payment>,
     pub broken: Vec<Broken>,
+    /// What the user must know about the columns that were not read.
+    pub notes: Vec<String>,
 }
 
-/// Reads all lines. A second line for the same invoice with another reference is broken, because
-/// one of the two must be wrong. Refuses a file with a column for the amount or the status, since
-/// each line pays its whole invoice, and one with more than [`PAYMENTS_MAX`] lines.
-pub fn read_payments(input: impl Read, options: &Options) -> Result<Payments, Unreadable> {
-    let mut read = Payments::default();
-    let mut first_lines = HashMap::new();
+/// Reads all lines. Refuses a file with more than [`PAYMENTS_MAX`] lines, and one with an unread
+/// column that could change what its lines pay.
+pub fn read_payments(
+    input: impl Read,
+    options: &Options,
+    sheet: &PaymentSheet,
+    today: Date,
+) -> Result<Payments, Unreadable> {
     let table = Table::open_with_proposal(input, COLUMNS, options)?;
-    // A failed or partial payment must not pay the invoice.
-    if let Some(heading) = (2..COLUMNS.len()).find_map(|nth| table.header().heading(nth)) {
-        return Err(Unreadable::Refused(format!(
-            "the column {} is not checked, and each row pays its whole invoice: keep only successful payments in full, then pass --columns amount=,status=; record a part payment by its id, with --amount",
-            quoted(heading)
-        )));
+    refuse_statuses(table.header())?;
+    let mut table = table.without_proposal(options)?;
+    table.numbers_after_amount = sheet.numbers_after_amount;
+    let mut read = Payments::default();
+    let mut rows = Vec::new();
+    for entry in &mut table {
+        match entry? {
+            Entry::Row(row) => rows.push(row),
+            Entry::Broken(broken) => read.broken.push(broken),
+            Entry::Skipped(_) => {}
+        }
+        if rows.len() + read.broken.len() > PAYMENTS_MAX {
+            let reason = format!("has more than {PAYMENTS_MAX} lines; split it");
+            return Err(Unreadable::Refused(reason));
+        }
     }
-    for entry in table.without_proposal(options)? {
-        let (line, cells) = match entry? {
-            Entry::Row(Row { line, cells, .. }) => (line, Ok(cells)),
-            Entry::Broken(Broken { line, reason }) => (line, Err(reason)),
-            Entry::Skipped(_) => continue,
-        };
-        let payment = cells.and_then(|cells| {
-            let payment = payment(line, &cells)?;
-            // Recording the same payment again changes nothing.
-            let id = &payment.invoice_id;
-            let (first, reference) = first_lines
+    let header = table.header();
+    check_unread(header, &rows).map_err(Unreadable::Refused)?;
+    let unread = header.ignored(|_| false);
+    read.notes
+        .extend(unread.map(|list| format!("columns that are not read: {list}")));
+
+    let column =
+        |nth: usize| -> Vec<_> { rows.iter().map(|row| row.cells[nth].as_str()).collect() };
+    let amounts = header
+        .heading(AMOUNT)
+        .map(|heading| {
+            AmountColumn::new(heading, &column(AMOUNT), sheet.amounts, table.is_workbook())
+        })
+        .transpose()
+        .map_err(Unreadable::Refused)?;
+    let mut days = dates(&column(DATE), sheet.dates, today);
+    // A file without amounts may be an export of invoices, with the days on which they were issued.
+    let is_date_wanted = amounts.is_some() || options.columns.heading(&COLUMNS[DATE]).is_some();
+    if let Some(heading) = header.heading(DATE).filter(|_| !is_date_wanted) {
+        read.notes.push(format!(
+            "{} is not read; if it says when the money came, pass --columns {}",
+            quoted(heading),
+            header.mapping.clone().with(&COLUMNS[DATE], heading)
+        ));
+        days.fill(Ok(None));
+    }
+    let marks: Vec<_> = header
+        .unused()
+        .filter(|(place, _)| amounts.is_some() && has_marks(&values(&rows, *place)))
+        .collect();
+
+    let mut first_lines = FirstLines::default();
+    for (row, day) in rows.iter().zip(days) {
+        let checked = check_marks(row, &marks)
+            .and(day)
+            .and_then(|day| payment(row, amounts.as_ref(), day))
+            .and_then(|payment| first_lines.admit(payment));
+        match checked {
+            Ok(payment) => read.good.push(payment),
+            Err(reason) => read.broken.push(Broken {
+                line: row.line,
+                reason,
+            }),
+        }
+    }
+    read.broken.sort_by_key(|broken| broken.line);
+    Ok(read)
+}
+
+/// Refuses a column of statuses, because a failed payment must not pay its invoice.
+fn refuse_statuses(header: &Header) -> Result<(), Unreadable> {
+    let Some(heading) = header.heading(STATUS_CELL) else {
+        return Ok(());
+    };
+    Err(Unreadable::Refused(format!(
+        "the column {} is not checked: keep only successful payments, then pass --columns {}",
+        quoted(heading),
+        header.mapping.clone().with(&STATUS, "")
+    )))
+}
+
+/// Fails if the amounts, or their currency, may stand in a column that is not read.
+fn check_unread(header: &Header, rows: &[PaymentRow]) -> Result<(), String> {
+    let is_open =
+        |nth: usize| header.heading(nth).is_none() && !header.is_declined(COLUMNS[nth].name);
+    let mapped = |nth: usize, heading| header.mapping.clone().with(&COLUMNS[nth], heading);
+    let with_amounts: Vec<_> = header
+        .unused()
+        .filter(|(place, heading)| is_open(AMOUNT) && has_amounts(heading, &values(rows, *place)))
+        .map(|(_, heading)| quoted(heading))
+        .collect();
+    if !with_amounts.is_empty() {
+        return Err(format!(
+            "the amounts may stand under {}: name the money that came in with --columns {}, or pass --columns {} if each line pays all that is open",
+            with_amounts.join(" or "),
+            mapped(AMOUNT, "HEADING"),
+            mapped(AMOUNT, "")
+        ));
+    }
+    if header.heading(AMOUNT).is_some()
+        && is_open(CURRENCY)
+        && let Some((_, heading)) = header
+            .unused()
+            .find(|(place, heading)| has_currencies(heading, &values(rows, *place)))
+    {
+        return Err(format!(
+            "{} may be the currency of the amounts: pass --columns {}, or --columns {} if each is in its invoice's currency",
+            quoted(heading),
+            mapped(CURRENCY, heading),
+            mapped(CURRENCY, "")
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the cells at this place of the file that are not empty.
+fn values(rows: &[PaymentRow], place: usize) -> Vec<&str> {
+    rows.iter()
+        .filter_map(|row| row.all.get(place))
+        .map(String::as_str)
+        .filter(|cell| !cell.is_empty())
+        .collect()
+}
+
+/// Fails if one of these columns marks the row as a debit. Its amount then has no minus sign.
+fn check_marks(row: &PaymentRow, columns: &[(usize, &String)]) -> Result<(), String> {
+    for (place, heading) in columns {
+        if let Some(mark) = row.all.get(*place).filter(|mark| is_debit(mark)) {
+            return Err(format!(
+                "{} under {} marks money that went out; remove that column if it means something else",
+                quoted(mark),
+                quoted(heading)
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn payment(
+    row: &PaymentRow,
+    amounts: Option<&AmountColumn>,
+    date: Option<Date>,
+) -> Result<Payment, String> {
+    let [invoice_id, reference, amount, _, _, currency] = &row.cells;
+    InvoiceId::new(invoice_id).map_err(|bound| wrong(invoice_id, &bound))?;
+    Reference::new(reference).map_err(|bound| wrong(reference, &bound))?;
+    Ok(Payment {
+        line: row.line,
+        invoice_id: invoice_id.to_owned(),
+        reference: reference.to_owned(),
+        amount: amounts
+            .map(|column| column.cell(amount, currency))
+            .transpose()?,
+        date,
+    })
+}
+
+/// The lines so far, to find those that the ledger could not keep apart.
+#[derive(Default)]
+struct FirstLines {
+    /// For a file without amounts: the line and the reference, by invoice.
+    in_full: HashMap<String, (u64, String)>,
+    /// The line, by invoice and reference.
+    with_amount: HashMap<(String, String), u64>,
+}
+
+impl FirstLines {
+    /// Refuses a second payment of all that is open. Also refuses a second amount under one
+    /// reference: two transfers of 40 with the same text would count as 40.
+    fn admit(&mut self, payment: Payment) -> Result<Payment, String> {
+        let id = &payment.invoice_id;
+        let reference = payment.reference.clone();
+        if payment.amount.is_some() {
+            let first = *self
+                .with_amount
+                .entry((id.clone(), reference))
+                .or_insert(payment.line);
+            if first != payment.line {
+                return Err(format!(
+                    "line {first} has the same invoice and reference; a further transfer needs a reference of its own"
+                ));
+            }
+        } else {
+            let (first, known) = self
+                .in_full
                 .entry(id.clone())
-                .or_insert((line, payment.reference.clone()));
-            if *reference != payment.reference {
+                .or_insert((payment.line, reference));
+            if *known != payment.reference {
                 return Err(format!(
                     "duplicate invoice_id {id}, first used in line {first}"
                 ));
             }
-            Ok(payment)
-        });
-        match payment {
-            Ok(payment) => read.good.push(payment),
-            Err(reason) => read.broken.push(Broken { line, reason }),
         }
-        if read.good.len() + read.broken.len() > PAYMENTS_MAX {
-            return Err(Unreadable::Refused(format!(
-                "has more than {PAYMENTS_MAX} lines; split it"
-            )));
-        }
+        Ok(payment)
     }
-    Ok(read)
-}
-
-fn payment(line: u64, [invoice_id, reference, ..]: &[String; 4]) -> Result<Payment, String> {
-    InvoiceId::new(invoice_id).map_err(|bound| wrong(invoice_id, &bound))?;
-    Reference::new(reference).map_err(|bound| wrong(reference, &bound))?;
-    Ok(Payment {
-        line,
-        invoice_id: invoice_id.to_owned(),
-        reference: reference.to_owned(),
-    })
 }
 
 #[cfg(test)]
 mod tests {
+    use billing_core::Currency;
+
     use super::*;
 
-    #[test]
-    fn amounts_and_statuses_are_ignored_only_on_request() {
-        let ignore = Options {
-            columns: "amount=,status=".parse().expect("a mapping"),
+    fn read(file: &str, columns: &str) -> Result<Payments, Unreadable> {
+        let options = Options {
+            columns: columns.parse().unwrap_or_default(),
             ..Options::default()
         };
-        for headings in ["amount,status", "Betrag,x", "x,Payment status"] {
-            let file = format!("invoice_id,reference,{headings}\na,t1,10.00,failed");
-            let error = read_payments(file.as_bytes(), &Options::default()).expect_err(headings);
-            assert!(error.to_string().contains("amount=,status="), "{error}");
-            let read = read_payments(file.as_bytes(), &ignore).expect(headings);
-            assert_eq!(read.good.len(), 1);
+        let today = Date::constant(2026, 12, 31);
+        read_payments(file.as_bytes(), &options, &PaymentSheet::default(), today)
+    }
+
+    /// Describes the first line as a payment for an invoice in euros, or returns why it is none.
+    fn describe(file: &str, columns: &str) -> Result<String, String> {
+        let read = read(file, columns).map_err(|error| error.to_string())?;
+        if let Some(broken) = read.broken.first() {
+            return Err(broken.reason.clone());
         }
+        let payment = &read.good[0];
+        let amount = match &payment.amount {
+            Some(cell) => cell.money(Currency::new("EUR").ok())?.to_string(),
+            None => "all".to_owned(),
+        };
+        let date = payment
+            .date
+            .map_or("now".to_owned(), |date| date.to_string());
+        Ok(format!("{amount} {date}"))
+    }
+
+    #[test]
+    fn a_line_pays_what_it_says_or_is_refused() {
+        // Further headings, their cells, --columns, and the payment or the words of the refusal.
+        const CASES: &str = "
+            amount;date       | 30.00;2026-11-27   |                       | 30.00 EUR 2026-11-27
+            Haben;Tag         | +1.030,5;01.11.2026 | amount=Haben,date=Tag | 1,030.50 EUR 2026-11-01
+            amount_minor      | 3000               | amount=amount_minor   | 30.00 EUR now
+            amount;Valuta     | 30,00 €;27.11.2026 |                       | 30.00 EUR now
+            Note;Tag;Customer | RE 7.1;27.11.26;17 |                       | all now
+            date              | 2026-11-27 09:30   | date=date             | all 2026-11-27
+            Date              | 2026-11-27         |                       | all now
+            Credit            | 30.00              | amount=               | all now
+            amount;status     | 30.00;failed       | amount=,status=       | all now
+            amount;S/H        | 30,00;H            |                       | 30.00 EUR now
+            amount;S/H        | 30,00;S            |                       | ! went out
+            amount            | -30.00             |                       | ! went out
+            amount;status     | 30.00;failed       |                       | ! 'status='
+            Betrag            | 30,00              |                       | ! 'amount=Betrag'
+            Debit;Credit      | ;30.00             |                       | ! may stand under
+            Xyz               | 30,00 H            |                       | ! may stand under
+            Xyz               | € 30               |                       | ! may stand under
+            Paid in           | 30                 |                       | ! may stand under
+            amount            | 3000               |                       | ! --amounts
+            amount;Note       | ;x                 |                       | ! amount is missing
+            amount;currency   | 30.00;USD          |                       | ! not in EUR
+            Betrag (USD)      | 30.00              | amount=Betrag (USD)   | ! not in EUR
+            amount;Munt       | 30.00;USD          |                       | ! 'currency=Munt'
+            Amount ($)        | 30.00              |                       | ! not in EUR
+            amount;Währung    | 30.00;USD          |                       | ! 'currency=Währung'
+            amount;date       | 30.00;01/02/2026   |                       | ! --dates
+            amount;date       | 30.00;2027-01-01   |                       | ! future";
+        for case in CASES.lines().skip(1) {
+            let cells: Vec<_> = case.split('|').map(str::trim).collect();
+            let file = format!("invoice_id;reference;{}\na;t1;{}", cells[0], cells[1]);
+            match (describe(&file, cells[2]), cells[3].strip_prefix("! ")) {
+                (Err(refusal), Some(words)) => {
+                    assert!(refusal.contains(words), "{case}: {refusal}")
+                }
+                (described, _) => assert_eq!(described.as_deref(), Ok(cells[3]), "{case}"),
+            }
+        }
+    }
+
+    #[test]
+    fn a_debit_among_other_types_is_no_payment() {
+        let file = "invoice_id,reference,amount,Type\na,t1,30.00,ACH\na,t2,30.00,DEBIT";
+        let refusal = describe(file, "").expect_err("a debit");
+        assert!(refusal.contains("went out"), "{refusal}");
     }
 
     #[test]
     fn each_line_is_a_payment_or_reported_by_its_number() {
         let file = "reference,invoice_id\ntransfer 1,inv-1\n\n,inv-2\ntransfer 3,inv\t3\ntransfer 4,inv-1\n\"Smith, Ltd\",inv-5\ntransfer 1,inv-1\n";
-        let read = read_payments(file.as_bytes(), &Options::default()).expect("it has a header");
+        let read = read(file, "").expect("it has a header");
         let good = read.good.iter().map(|payment| {
             (
                 payment.line,

@@ -43,6 +43,8 @@ pub struct Change {
     invoice: v1::Invoice,
     /// The amount that the action cancels, pays, or lets workers charge.
     open_minor: i64,
+    /// The amount of a transfer that need not pay exactly that.
+    transfer_minor: Option<u64>,
     /// The newest status that billingctl has seen. None: the invoice is unknown.
     status: Option<InvoiceStatus>,
     /// Its application charges it, and no worker does.
@@ -109,6 +111,7 @@ impl Change {
                 ..Default::default()
             },
             open_minor: 0,
+            transfer_minor: None,
             status: None,
             has_own_charges: false,
             outcome: ChangeOutcome::Refused(reason),

@@ -107,15 +107,26 @@ fn named_change(action: Action<'_>, state: InvoiceFacts) -> Change {
         (Action::MarkPaid(_), true) => ChangeOutcome::Planned,
         _ => return change(action, state),
     };
+    with_outcome(outcome, state)
+}
+
+/// Plans a transfer with an amount, which the caller has checked. None: it is recorded already.
+pub fn transfer(state: InvoiceFacts, minor: Option<u64>) -> Change {
+    let outcome = minor.map_or(ChangeOutcome::Unchanged, |_| ChangeOutcome::Planned);
     Change {
-        outcome,
-        ..change(action, state)
+        transfer_minor: minor,
+        ..with_outcome(outcome, state)
     }
 }
 
 fn change(action: Action<'_>, state: InvoiceFacts) -> Change {
+    with_outcome(predict(action, &state), state)
+}
+
+fn with_outcome(outcome: ChangeOutcome, state: InvoiceFacts) -> Change {
     Change {
-        outcome: predict(action, &state),
+        outcome,
+        transfer_minor: None,
         open_minor: state.uncancelled_minor(),
         status: Some(state.api_status()),
         has_own_charges: state.has_own_charges(),

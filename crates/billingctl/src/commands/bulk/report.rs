@@ -20,7 +20,19 @@ const OWN_PAYMENT: &str = "the application's charge must end first, and it may t
 
 impl Change {
     /// The result as one word for programs, and a note for people.
-    fn result(&self) -> (&'static str, &str) {
+    fn result(&self) -> (&'static str, String) {
+        let (result, note) = self.outcome_in_words();
+        let paid = self
+            .transfer_minor
+            .map(|minor| money(minor.into(), &self.invoice.currency));
+        match paid {
+            None => (result, note.to_owned()),
+            Some(paid) if note.is_empty() => (result, format!("pays {paid}")),
+            Some(paid) => (result, format!("pays {paid}; {note}")),
+        }
+    }
+
+    fn outcome_in_words(&self) -> (&'static str, &str) {
         let open_payment = if self.has_own_charges {
             OWN_PAYMENT
         } else {
@@ -77,7 +89,7 @@ impl Row for &Change {
             sum(self.invoice.amount_minor),
             self.status.map(status).unwrap_or_default(),
             result.to_owned(),
-            note.to_owned(),
+            note,
             sum(self.open_minor),
             customer_name(&self.invoice.customer_id),
         ]
@@ -98,11 +110,13 @@ pub(super) fn total(changes: &[Change], outcome: &ChangeOutcome) -> (u64, String
     for Change {
         invoice,
         open_minor,
+        transfer_minor,
         ..
     } in changes.iter().filter(|change| change.outcome == *outcome)
     {
         count += 1;
-        *sums.entry(&invoice.currency).or_default() += u128::from(open_minor.unsigned_abs());
+        *sums.entry(&invoice.currency).or_default() +=
+            u128::from(transfer_minor.unwrap_or(open_minor.unsigned_abs()));
     }
     let mut words = vec![counted(count, "invoice")];
     words.extend(sums.into_iter().map(|(currency, sum)| money(sum, currency)));

@@ -1,37 +1,35 @@
-//! `billingctl invoice paid`: records payments that customers made outside billingd. A reference
-//! that has paid another invoice is taken for a mistake, unless `--other-reference` is given.
+//! `billingctl invoice paid --file`: records each line of a file, and reports what became of it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
-    time::Duration,
 };
 
 use billing_client::Rejection;
-use billing_core::{Currency, InvoiceId};
-use billing_explain::{entry::TypedEntry, slips::pays_other_invoice};
-use billing_proto::v1::{EntryKind, InvoiceStatus};
+use billing_explain::slips::pays_other_invoice;
+use billing_proto::v1::{InvoiceStatus, act_request};
 use billing_sheets::Totals;
 use futures::StreamExt;
 
-use super::{
-    bulk::{
-        self, Action, Change, PAYS_A_PART,
-        plan::{is_early_part, was_struck},
-    },
-    cancellation::has_open_payment,
-    context::{Context, call_each},
-    entry,
-    lines::{Input, RefusedLine, Reporter, broken_json, unreadable},
-    slips::{Overrides, refuse_used_reference},
-};
+use super::transfers::{Invoices, Transfer, total};
 use crate::{
-    args::{Paid, Selection},
+    args::{PaymentSheet, Selection},
     cluster::Cluster,
+    commands::{
+        act,
+        bulk::{
+            self, Action, Change, PAYS_A_PART,
+            plan::{is_early_part, was_struck},
+        },
+        cancellation::has_open_payment,
+        context::{Context, call_each},
+        entry,
+        lines::{Input, RefusedLine, Reporter, broken_json, unreadable},
+    },
     failure::{Exit, Problem, or_rejection},
-    invoices::{Broken, Payment, read_payments},
+    invoices::{Broken, read_payments},
     output::{
-        Card, InvoiceFacts,
+        Card,
         invoice::{id, payments},
         json::object,
     },
@@ -43,8 +41,8 @@ use crate::{
 #[derive(Default)]
 struct Report {
     paid: u64,
-    /// The invoices of the payments that count as `paid` or `unknown`.
-    recorded: Vec<String>,
+    /// The payments that count as `paid` or `unknown`.
+    recorded: Vec<Transfer>,
     /// Recorded while a charge was open, whose money may have moved too.
     unknown: u64,
     /// By the cluster, or because the reference has paid another invoice.
@@ -54,7 +52,7 @@ struct Report {
 }
 
 impl Report {
-    fn refuse(&mut self, reporter: &mut Reporter<'_>, payment: Payment, message: Message) {
+    fn refuse(&mut self, reporter: &mut Reporter<'_>, payment: Transfer, message: Message) {
         let refused = RefusedLine {
             line: payment.line,
             invoice_id: payment.invoice_id,
@@ -97,77 +95,49 @@ impl Report {
     }
 }
 
-/// Records a transfer for one invoice, for the invoices of a filter, or for each line of a file.
-/// Only the transfer for one invoice can have an amount. The others pay all that is open. Without
-/// `--other-reference`, refuses a reference that has paid another invoice.
-pub async fn run(mut context: Context<'_, '_>, paid: Paid) -> Result<Exit, Problem> {
-    let Paid {
-        selection,
-        reference,
-        other_reference,
-        amount,
-        date,
-        even_if_unknown,
-    } = paid;
-    if let Some(path) = &selection.file {
-        return file(context, path, other_reference, &selection).await;
-    }
-    // clap requires a reference without --file.
-    let reference = reference.unwrap_or_default();
-    let action = Action::MarkPaid(&reference);
-    action.check()?;
-    if !other_reference {
-        let invoice_id = selection.invoice_id.as_deref().unwrap_or_default();
-        refuse_used_reference(&mut context, invoice_id, &reference).await?;
-    }
-    let Some(invoice_id) = selection.single() else {
-        return bulk::run(context, &selection, action, Duration::ZERO).await;
-    };
-    let state = entry::read_invoice(context.cluster, &invoice_id, even_if_unknown).await?;
-    let typed = TypedEntry {
-        kind: EntryKind::Transfer,
-        reference: &reference,
-        amount: amount.as_deref(),
-        date,
-        payment: "",
-    };
-    let action = entry::parse(&mut context, &state, &typed, &selection.zone)?;
-    entry::record(context, &state, action, Overrides::default()).await
-}
-
-async fn file(
+/// Records the file's payments after a confirmation. A refused line does not stop the others.
+pub async fn run(
     mut context: Context<'_, '_>,
     path: &Path,
     other_reference: bool,
     selection: &Selection,
+    sheet: &PaymentSheet,
 ) -> Result<Exit, Problem> {
+    let now = context.now_in(&selection.zone);
     let Input { name, text, .. } = Input::open(path, context.streams.stdin)?;
-    let read = read_payments(text, &selection.sheet.options()).map_err(|error| {
-        let next = "nothing was recorded; see billingctl invoice paid --help";
-        unreadable(&name, error, next)
-    })?;
-    let count = read.good.len() as u64;
-    let open = if selection.dry_run || count == 0 {
-        None
-    } else {
-        OpenAmounts::read(context.cluster, &read.good).await
-    };
-    if !selection.yes && !selection.dry_run && count > 0 {
-        let ids = read
-            .good
-            .iter()
-            .map(|payment| &payment.invoice_id)
-            .collect();
-        let total = open
-            .as_ref()
-            .map(|open| open.total(&ids))
-            .filter(|total| total.count() > 0)
-            .map(|total| format!(", {total}"));
-        context.confirm_many(&format!(
-            "this records {}{}: the invoices are PAID then, and never charged",
-            counted(count, "payment"),
-            total.unwrap_or_default()
-        ))?;
+    let read =
+        read_payments(text, &selection.sheet.options(), sheet, now.date()).map_err(|error| {
+            let next = "nothing was recorded; see billingctl invoice paid --help";
+            unreadable(&name, error, next)
+        })?;
+    for note in &read.notes {
+        context.say(&format!("{name}: {note}"));
+    }
+    let invoices = Invoices::read(context.cluster, &read.good).await?;
+    let mut payments = Vec::new();
+    let mut refused = Vec::new();
+    for line in read.good {
+        match invoices.transfer(line, &now) {
+            Ok(payment) => payments.push(payment),
+            Err(line) => refused.push(line),
+        }
+    }
+    for payment in &payments {
+        for warning in &payment.warnings {
+            context.say(&format!("{name}:{}: {warning}", payment.line));
+        }
+    }
+    let mut repeats = payments.iter().filter(|payment| payment.is_repeat());
+    if let Some(first) = repeats.next() {
+        context.say(&format!(
+            "{name}: {} recorded before, first line {}; a further transfer needs a reference of its own",
+            counted_was(1 + repeats.count() as u64, "line"),
+            first.line
+        ));
+    }
+    let count = (payments.len() + refused.len()) as u64;
+    if !selection.yes && !selection.dry_run && !payments.is_empty() {
+        context.confirm_many(&effect(&payments))?;
     }
     let cluster = context.cluster;
     let format = context.options.output;
@@ -175,15 +145,18 @@ async fn file(
     for broken in &read.broken {
         reporter.line(broken.line, &broken.reason);
     }
+    for line in &refused {
+        reporter.refused(line);
+    }
     let mut report = Report {
+        refused,
         broken: read.broken,
         ..Report::default()
     };
     // A file without a good line needs no node.
-    let KnownReferences { paid_by, struck } = known_references(cluster, &read.good).await?;
-    let mut payments = read.good;
+    let KnownReferences { paid_by, struck } = known_references(cluster, &payments).await?;
     let is_struck =
-        |new: &mut Payment| struck.contains(&(new.invoice_id.clone(), new.reference.clone()));
+        |new: &mut Transfer| struck.contains(&(new.invoice_id.clone(), new.reference.clone()));
     let struck_payments: Vec<_> = payments.extract_if(.., is_struck).collect();
     for payment in struck_payments {
         let state = cluster.invoice(&payment.invoice_id).await?;
@@ -199,13 +172,14 @@ async fn file(
     }
     if selection.dry_run {
         reporter.progress.finish();
-        return dry_run(context, &payments, report).await;
+        return dry_run(context, &invoices, &payments, report).await;
     }
-    let mark = |payment: Payment| async move {
+    let mark = |payment: Transfer| async move {
         let client = cluster.client().await?;
-        let action = Action::MarkPaid(&payment.reference);
-        let marked = or_rejection(action.send(&client, &payment.invoice_id).await)?;
+        let action = act_request::Action::Record(payment.action.clone());
+        let marked = or_rejection(act::send(&client, action).await)?;
         let state = match marked {
+            _ if payment.has_amount() => None,
             Ok(InvoiceStatus::Paid) | Err(_) => None,
             Ok(_) => cluster.invoice(&payment.invoice_id).await.ok(),
         };
@@ -218,13 +192,22 @@ async fn file(
         match (marked, is_early_part) {
             (Ok(InvoiceStatus::Paid), _) => {
                 report.paid += 1;
-                report.recorded.push(payment.invoice_id);
+                report.recorded.push(payment);
+            }
+            (Ok(status), _) if payment.has_amount() && (payment.is_repeat() || !has_open_payment(status)) => {
+                if status == InvoiceStatus::Review {
+                    let see = quoted(&payment.invoice_id);
+                    let note = format!("recorded, and its invoice is in REVIEW: billingctl invoice explain {see}");
+                    reporter.line(payment.line, &note);
+                }
+                report.paid += 1;
+                report.recorded.push(payment);
             }
             (Ok(_), Some(false)) => {
                 let note = "recorded; its invoice is not submitted yet, and will not be charged";
                 reporter.line(payment.line, note);
                 report.paid += 1;
-                report.recorded.push(payment.invoice_id);
+                report.recorded.push(payment);
             }
             (Ok(open), None) if has_open_payment(open) || open == InvoiceStatus::Review => {
                 let see = quoted(&payment.invoice_id);
@@ -233,7 +216,7 @@ async fn file(
                 );
                 reporter.line(payment.line, &note);
                 report.unknown += 1;
-                report.recorded.push(payment.invoice_id);
+                report.recorded.push(payment);
             }
             (Ok(_), _) => {
                 let message = Message::new(PAYS_A_PART, "the rest needs a reference of its own");
@@ -270,7 +253,7 @@ async fn file(
     let paid = report.paid + report.unknown;
     let unknown = report.unknown;
     let not_recorded = (report.refused.len() + report.broken.len()) as u64;
-    let total = open.map(|open| open.total(&report.recorded.iter().collect()));
+    let total = invoices.are_known().then(|| total(&report.recorded));
     context.print(report.card(total))?;
     outcome.map_err(|problem| match paid {
         0 => problem,
@@ -298,58 +281,55 @@ async fn file(
     ))
 }
 
+/// Says what the payments will do, for the confirmation.
+fn effect(payments: &[Transfer]) -> String {
+    let new = payments.iter().filter(|payment| !payment.is_repeat());
+    let count = counted(new.count() as u64, "payment");
+    let total = total(payments);
+    let sum = if total.count() > 0 {
+        format!(", {total}")
+    } else {
+        String::new()
+    };
+    if payments.iter().any(Transfer::has_amount) {
+        format!("this records {count}{sum}: workers then charge only what stays open")
+    } else {
+        format!("this records {count}{sum}: the invoices are PAID then, and never charged")
+    }
+}
+
 /// Shows what the payments of a file would do. `report` has the lines that are refused already.
 async fn dry_run(
     mut context: Context<'_, '_>,
-    payments: &[Payment],
+    invoices: &Invoices,
+    payments: &[Transfer],
     report: Report,
 ) -> Result<Exit, Problem> {
-    let mut seen = BTreeSet::new();
-    let wanted = payments
-        .iter()
-        .filter(|payment| seen.insert(&payment.invoice_id))
-        .map(|payment| {
-            (
-                payment.invoice_id.clone(),
-                Action::MarkPaid(&payment.reference),
-            )
-        });
-    let mut changes = bulk::plan::by_id(&mut context, wanted.collect()).await?;
+    let mut changes = if payments.iter().any(Transfer::has_amount) {
+        let change = |payment: &Transfer| {
+            let state = invoices.get(&payment.invoice_id)?.clone();
+            Some(bulk::plan::transfer(
+                state,
+                payment.new_money.map(|(minor, _)| minor),
+            ))
+        };
+        payments.iter().filter_map(change).collect()
+    } else {
+        let mut seen = BTreeSet::new();
+        let wanted = payments
+            .iter()
+            .filter(|payment| seen.insert(&payment.invoice_id))
+            .map(|payment| {
+                (
+                    payment.invoice_id.clone(),
+                    Action::MarkPaid(&payment.reference),
+                )
+            });
+        bulk::plan::by_id(&mut context, wanted.collect()).await?
+    };
     let refused = report.refused.into_iter();
     changes.extend(refused.map(|line| Change::refused(line.invoice_id, line.reason)));
     bulk::report::print(&mut context, &changes, report.broken, true)
-}
-
-/// The amount that each invoice of a file has open, and that its payment therefore pays.
-struct OpenAmounts(BTreeMap<String, (u64, Currency)>);
-
-impl OpenAmounts {
-    /// None: the invoices could not be read. The sums only inform, so the command goes on.
-    async fn read(cluster: &Cluster, payments: &[Payment]) -> Option<OpenAmounts> {
-        let ids: Vec<_> = payments
-            .iter()
-            .map(|payment| payment.invoice_id.as_str())
-            .filter(|id| InvoiceId::new(id).is_ok())
-            .collect();
-        let client = cluster.client().await.ok()?;
-        let states = client.get_balances(&ids, false).await.ok()?;
-        let amounts = states.into_iter().filter_map(|state| {
-            let state = InvoiceFacts::from(state?);
-            let open = state.uncancelled_minor().unsigned_abs();
-            Some((state.invoice_id().to_owned(), (open, state.currency?)))
-        });
-        Some(OpenAmounts(amounts.collect()))
-    }
-
-    fn total(&self, invoice_ids: &BTreeSet<&String>) -> Totals {
-        let mut total = Totals::default();
-        for (id, &(open, currency)) in &self.0 {
-            if invoice_ids.contains(id) {
-                total.add(id, open, currency);
-            }
-        }
-        total
-    }
 }
 
 /// What the ledger knows about the references of a file.
@@ -362,7 +342,7 @@ struct KnownReferences {
 }
 
 /// Reads all invoices once, however many payments there are.
-async fn known_references(cluster: &Cluster, new: &[Payment]) -> Result<KnownReferences, Problem> {
+async fn known_references(cluster: &Cluster, new: &[Transfer]) -> Result<KnownReferences, Problem> {
     let wanted: BTreeSet<&str> = new
         .iter()
         .map(|payment| payment.reference.as_str())
@@ -390,11 +370,11 @@ async fn known_references(cluster: &Cluster, new: &[Payment]) -> Result<KnownRef
 /// Returns the payments whose reference pays no other invoice, in the ledger or in this file.
 /// Refuses the others.
 fn refuse_used_references(
-    new: Vec<Payment>,
+    new: Vec<Transfer>,
     mut paid_by: BTreeMap<String, String>,
     report: &mut Report,
     reporter: &mut Reporter<'_>,
-) -> Vec<Payment> {
+) -> Vec<Transfer> {
     let mut accepted = Vec::new();
     for payment in new {
         let holder = paid_by
@@ -404,7 +384,11 @@ fn refuse_used_references(
         match pays_other_invoice(&payment.invoice_id, &payment.reference, holders) {
             None => accepted.push(payment),
             Some(slip) => {
-                let next = "--other-reference records it for both";
+                let next = if payment.has_amount() {
+                    "if each line has only its invoice's part, add --other-reference"
+                } else {
+                    "--other-reference records it for both"
+                };
                 report.refuse(reporter, payment, Message::new(slip.to_string(), next));
             }
         }

@@ -1,0 +1,204 @@
+//! Turns each line of a file of payments into the request that the command for one invoice would
+//! send, after the same checks. Changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use billing_core::Currency;
+use billing_explain::entry::{TypedEntry, check_against_balance, typed_date};
+use billing_explain::facts::EntryFacts;
+use billing_explain::slips::slips;
+use billing_proto::v1::{EntryKind, RecordAction, RecordEntryRequest};
+use billing_sheets::{TimeArg, Totals};
+use jiff::ZonedDateTime;
+
+use crate::{
+    cluster::Cluster,
+    commands::{
+        entry,
+        lines::RefusedLine,
+        slips::{Overrides, warnings},
+    },
+    failure::Problem,
+    invoices::Payment,
+    output::InvoiceFacts,
+    refusal::Message,
+    text::quoted,
+};
+
+/// A line that is ready to be sent.
+pub struct Transfer {
+    pub line: u64,
+    pub invoice_id: String,
+    pub reference: String,
+    pub action: RecordAction,
+    /// What it adds to its invoice, in minor units. None: its amount is recorded already, or it has
+    /// no amount and its invoice is unknown.
+    pub new_money: Option<(u64, Currency)>,
+    pub warnings: Vec<String>,
+}
+
+impl Transfer {
+    /// False: it pays all that is open.
+    pub fn has_amount(&self) -> bool {
+        self.action.entry.iter().any(|entry| entry.amount_minor > 0)
+    }
+
+    /// Whether the ledger has this amount under this reference already.
+    pub fn is_repeat(&self) -> bool {
+        self.has_amount() && self.new_money.is_none()
+    }
+}
+
+/// Adds up the new money. A line that stands twice counts once.
+pub fn total(transfers: &[Transfer]) -> Totals {
+    let mut seen = BTreeSet::new();
+    let mut total = Totals::default();
+    for transfer in transfers {
+        if let Some((minor, currency)) = transfer.new_money
+            && seen.insert((&transfer.invoice_id, &transfer.reference))
+        {
+            total.add(&transfer.invoice_id, minor, currency);
+        }
+    }
+    total
+}
+
+/// The invoices that a file names, by id. None: they were not read.
+pub struct Invoices(Option<BTreeMap<String, InvoiceFacts>>);
+
+impl Invoices {
+    /// Lines without amounts need their invoices only for the sum that is shown. So only a file
+    /// with amounts fails if they cannot be read.
+    pub async fn read(cluster: &Cluster, lines: &[Payment]) -> Result<Invoices, Problem> {
+        if lines.is_empty() {
+            return Ok(Invoices(None));
+        }
+        let ids: Vec<_> = lines.iter().map(|line| line.invoice_id.as_str()).collect();
+        let read = async { Ok(cluster.client().await?.get_balances(&ids, false).await?) };
+        match read.await {
+            Ok(states) => {
+                let states = states.into_iter().flatten().map(InvoiceFacts::from);
+                let by_id = states.map(|state| (state.invoice_id().to_owned(), state));
+                Ok(Invoices(Some(by_id.collect())))
+            }
+            Err(problem) if lines.iter().any(|line| line.amount.is_some()) => Err(problem),
+            Err(_) => Ok(Invoices(None)),
+        }
+    }
+
+    pub fn are_known(&self) -> bool {
+        self.0.is_some()
+    }
+
+    pub fn get(&self, id: &str) -> Option<&InvoiceFacts> {
+        self.0.as_ref()?.get(id)
+    }
+
+    /// Returns the line's request. `now` has the time zone of its date.
+    pub fn transfer(&self, line: Payment, now: &ZonedDateTime) -> Result<Transfer, RefusedLine> {
+        let state = self.get(&line.invoice_id);
+        let action = action(&line, state, now).map_err(|message| RefusedLine {
+            line: line.line,
+            invoice_id: line.invoice_id.clone(),
+            reason: message.what,
+            next: message.next,
+        })?;
+        let entry = action.entry.clone().unwrap_or_default();
+        let slips = state.map_or_else(Vec::new, |state| slips(state, (&entry).into()));
+        Ok(Transfer {
+            line: line.line,
+            invoice_id: line.invoice_id,
+            reference: line.reference,
+            action,
+            new_money: state.and_then(|state| new_money(state, &entry)),
+            warnings: warnings(&slips, Overrides::default()),
+        })
+    }
+}
+
+fn new_money(state: &InvoiceFacts, entry: &RecordEntryRequest) -> Option<(u64, Currency)> {
+    match entry.amount_minor {
+        0 => Some((state.uncancelled_minor().unsigned_abs(), state.currency?)),
+        _ if state.entry(&entry.entry_id).is_some() => None,
+        minor => Some((minor.unsigned_abs(), Currency::new(&entry.currency).ok()?)),
+    }
+}
+
+fn action(
+    line: &Payment,
+    state: Option<&InvoiceFacts>,
+    now: &ZonedDateTime,
+) -> Result<RecordAction, Message> {
+    let date = line
+        .date
+        .map(|day| day.to_string().parse::<TimeArg>())
+        .transpose();
+    let date = date.map_err(|error| Message::new(error.to_string(), ""))?;
+    let Some(amount) = &line.amount else {
+        return action_in_full(line, date, now);
+    };
+    let Some(state) = state.filter(|state| state.is_submitted() || state.awaits_debt()) else {
+        let next = "look for it: billingctl invoice list; if the id is right and its invoice comes \
+                    later: billingctl invoice paid ID --reference TEXT --amount AMOUNT \
+                    --even-if-unknown";
+        return Err(Message::new(
+            format!("invoice {} is not known", line.invoice_id),
+            next,
+        ));
+    };
+    let money = amount
+        .money(state.currency)
+        .map_err(|fault| Message::new(fault, ""))?;
+    let typed = TypedEntry {
+        kind: EntryKind::Transfer,
+        reference: &line.reference,
+        amount: Some(&money.to_string()),
+        date,
+        payment: "",
+    };
+    let refused = |mistake| entry::explained(&mistake, state);
+    let action = typed.parse(state, now).map_err(refused)?;
+    check_against_balance(state, &action).map_err(refused)?;
+    // A standing order has the same text and amount each month, and the ledger would ignore it.
+    if let Some(known) = state.entry(&line.reference)
+        && is_of_other_day(known, &action)
+    {
+        let what = format!(
+            "{} is recorded already, for another day",
+            quoted(&line.reference)
+        );
+        return Err(Message::new(
+            what,
+            "a further transfer needs a reference of its own",
+        ));
+    }
+    Ok(action)
+}
+
+/// An entry without a typed day has the time of its recording, which is after its money came.
+fn is_of_other_day(known: &EntryFacts, new: &RecordAction) -> bool {
+    let Some(at) = new.entry.as_ref().and_then(|entry| entry.at) else {
+        return false;
+    };
+    match known.day {
+        Some(day) => day.to_string() != new.day,
+        None => known
+            .at
+            .is_some_and(|known| (known.0 / 1_000).cast_signed() < at.seconds),
+    }
+}
+
+/// The ledger works out what is open, and makes the checks.
+fn action_in_full(
+    line: &Payment,
+    date: Option<TimeArg>,
+    now: &ZonedDateTime,
+) -> Result<RecordAction, Message> {
+    let date = date.map(|date| typed_date(date, now)).transpose();
+    let date = date.map_err(|mistake| Message::new(mistake.to_string(), ""))?;
+    let mut entry = RecordEntryRequest::new(&line.invoice_id, &line.reference, EntryKind::Transfer);
+    entry.at = date.as_ref().map(|date| date.at);
+    let mut action = RecordAction::new(entry);
+    action.day = date.map(|date| date.day).unwrap_or_default();
+    Ok(action)
+}

@@ -1,0 +1,64 @@
+//! A clerk loads a month of transfers from a bank's statement. The provider's books show the
+//! result.
+
+use anyhow::Result;
+
+use crate::common::TestBed;
+use crate::debts::{charged, ctl, submit};
+
+/// Writes a statement with these lines, and returns the command that loads it.
+fn load(test: &TestBed, lines: &str) -> Result<String> {
+    let text = format!("Date,Reference,Debit,Credit,invoice_id\n{lines}\n");
+    Ok(format!(
+        "invoice paid --file {} --yes",
+        test.write("bank.csv", &text)?
+    ))
+}
+
+#[tokio::test]
+async fn workers_charge_what_a_statement_leaves_open() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    let invoices = "a,ana,8000,EUR\nb,ben,8000,EUR\nc,cy,8000,EUR";
+    ctl(&test, &submit(&test, invoices)?, 0, &[])?;
+    let unmapped = load(
+        &test,
+        "2025-11-27,t1,,30.00,a\n2025-12-01,t2,,50.00,b\n2025-12-02,t3,,30.00,b\n\
+         2025-12-03,t4,,90.00,c",
+    )?;
+    ctl(&test, &unmapped, 1, &["may stand under \"Credit\""])?;
+    let mapped = format!("{unmapped} --columns amount=Credit");
+    let dry_run = mapped.replace("--yes", "--dry-run");
+    ctl(&test, &dry_run, 0, &["pays 90.00 EUR", "200.00 EUR"])?;
+    let said = ["not read: \"Debit\"", "200.00 EUR", "invoice explain c"];
+    ctl(&test, &mapped, 0, &said)?;
+    let movements = ctl(&test, "invoice movements -o csv", 0, &["2025-11-27"])?;
+
+    ctl(&test, &mapped, 0, &["4 lines were recorded before"])?;
+    assert_eq!(ctl(&test, "invoice movements -o csv", 0, &[])?, movements);
+    assert_eq!(charged(&test).await?, [5000]);
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn no_transfer_is_dropped_for_its_reference_in_silence() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    ctl(&test, &submit(&test, "a,ana,8000,EUR")?, 0, &[])?;
+    for (lines, words) in [
+        (
+            "2025-11-01,rent,,20.00,a\n2025-11-01,rent,,20.00,a",
+            "line 2 has the same",
+        ),
+        ("2025-12-01,rent,,20.00,a", "already, for another day"),
+        ("2025-11-01,rent,,25.00,a", "already, with 20.00 EUR"),
+        (
+            "2025-11-01,t1,,25.00,later",
+            "--amount AMOUNT --even-if-unknown",
+        ),
+    ] {
+        let command = format!("{} --columns amount=Credit", load(&test, lines)?);
+        ctl(&test, &command, 1, &[words])?;
+    }
+    assert_eq!(charged(&test).await?, [6000]);
+    Ok(())
+}
