@@ -143,6 +143,19 @@ async fn each_invoice_of_a_guests_list_has_a_finding_and_none_is_charged() -> Re
 
 #[tokio::test]
 #[ignore = "long"]
+async fn a_worker_finds_a_guests_list_without_a_finding() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    test.submit(&["a", "b"]).await?;
+    test.charge("a,b", 100, "eur").await?;
+    test.charge_all(&[], &["charged=0"]).await?;
+    for id in ["a", "b"] {
+        assert_eq!(need(&test.cluster, id).await?, Some(PersonReason::Question));
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
 async fn other_sales_fill_only_a_part_of_the_ledgers_room() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     test.submit(&["twice"]).await?;

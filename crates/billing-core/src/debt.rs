@@ -134,7 +134,7 @@ pub enum NextStepKind {
     /// or refund the amount.
     KeepOrRefund,
     /// Say whether the refund was a gift, or has returned an overpayment. The step's amount is the
-    /// part of the refund in question.
+    /// least part of the refund that a yes makes a gift.
     ExplainRefund,
     /// Refund nothing until the bank has decided this dispute. The step's amount is the overpayment.
     AwaitDispute,

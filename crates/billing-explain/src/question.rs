@@ -36,8 +36,8 @@ pub fn question(state: &InvoiceFacts) -> String {
             format!("{quoted_entry} was paid before the cancellation, but reported after it")
         }
         Cause::RefundUnexplained => format!(
-            "it is not known whether {sum} of refund {quoted_entry} were a gift or returned an \
-             overpayment"
+            "it is not known whether at least {sum} of refund {quoted_entry} were a gift, or it \
+             has returned an overpayment"
         ),
         Cause::OverpaidInDispute => {
             format!("the customer has paid {sum} too much, but the dispute {entry} is still open")

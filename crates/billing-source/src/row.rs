@@ -55,8 +55,10 @@ pub struct Row {
     /// still has a payment, another row may have replaced it. [`Row::is_void`] is wider.
     pub is_voided: bool,
     /// The payments that the table lists, and those that a worker has booked in it. Only
-    /// `Source::add_counted` fills this and the next five fields.
+    /// `Source::add_counted` fills this and the next six fields.
     pub counted: Vec<String>,
+    /// The payments that the query `payments` itself returns.
+    pub lines: Vec<String>,
     /// The payments that a worker has booked, and whose return no worker has handled.
     pub booked: Vec<String>,
     /// The payments for which `on_paid` will not run, or not again.
@@ -246,6 +248,7 @@ impl Row {
             status: None,
             is_voided: false,
             counted: Vec::new(),
+            lines: Vec::new(),
             booked: Vec::new(),
             handled: Vec::new(),
             returns: BTreeMap::new(),

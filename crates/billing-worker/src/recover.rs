@@ -29,6 +29,7 @@ const CANNOT_KNOW: &[&str] = &[
     "splits of payments: state their debts, run this command again, and repeat the splits",
     "cancellations, decisions about a REVIEW, and pauses: repeat them",
     "strikes, undos and corrections of entries: repeat them, or an entry that was taken back counts again",
+    "totals that were stated for a row: state them last, from today's books",
     "the debts that calls and files have stated, also the paid ones: repeat them at any time, with the same ids and amounts",
     "payments through other accounts, and live payments if this was a test key: run this command for each of them",
     "payments that your own programs made through other providers: record them with `billingctl invoice paid`",

@@ -361,6 +361,71 @@ async fn a_transfer_that_is_typed_before_the_closed_row_is_read_asks() -> Result
 
 #[tokio::test]
 #[ignore = "long"]
+async fn without_a_total_two_transfers_in_two_books_ask() -> Result<()> {
+    for (in_table, question) in [("4711", ASKS_FOR_TOTAL), ("T1", None)] {
+        let shop = Shop::sqlite()?;
+        let billing = declined(&shop, File::WithoutTotal).await?;
+        book(&shop, in_table, 8000).await?;
+        billing.operator("invoice paid 1 --reference T1").await?;
+        billing.charge_all(0, &[]).await?;
+        assert_eq!(billing.question().await?, question);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_payment_that_makes_up_for_a_lost_deposit_is_not_refunded() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    let billing = declined(&shop, File::WithoutTotal).await?;
+    book(&shop, "pi_part", 3000).await?;
+    billing
+        .record("1", EntryKind::Payment, "pi_part", 3000)
+        .await?;
+    billing.charge_all(0, &[]).await?;
+    billing
+        .record("1", EntryKind::Dispute, "du_1", 3000)
+        .await?;
+    book(&shop, "4711", 1000).await?;
+    billing.charge_all(0, &[]).await?;
+    book(&shop, "pi_part", -3000).await?;
+    book(&shop, "pi_rest", 7000).await?;
+    billing
+        .record("1", EntryKind::Payment, "pi_rest", 7000)
+        .await?;
+    billing.charge_all(0, &[]).await?;
+    assert_eq!(billing.statuses("1").await?, "Review");
+    assert_eq!(billing.question().await?, ASKS_FOR_TOTAL);
+
+    billing
+        .operator("invoice answer 1 --total 80.00 --other-money 10.00")
+        .await?;
+    assert_eq!(billing.statuses("1").await?, "Paid");
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_loss_that_a_worker_has_booked_is_no_other_money() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    open_shop(&shop, File::WithTotal, VISA).await?;
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["charged=1 "]).await?;
+    billing
+        .record("1", EntryKind::Dispute, "du_1", 3000)
+        .await?;
+    billing.charge_all(0, &[]).await?;
+    book(&shop, "4711", 4000).await?;
+    for _ in 0..2 {
+        billing.charge_all(0, &[]).await?;
+        let invoice = billing.cluster.client.get_balance("1", false).await?;
+        assert_eq!(invoice.balance.context("a balance")?.paid_minor, 9000);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
 async fn a_payment_that_only_the_state_names_counts_once() -> Result<()> {
     let shop = Shop::sqlite()?;
     let billing = declined(&shop, File::WithTotal).await?;
@@ -382,24 +447,29 @@ async fn a_payment_that_only_the_state_names_counts_once() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "long"]
-async fn without_state_a_copy_waits_if_a_booked_payment_has_left_the_table() -> Result<()> {
-    let shop = Shop::sqlite()?;
-    open_shop(&shop, File::WithoutTotal, VISA).await?;
-    let file = shop.read("billing.toml")?;
-    let state = file.find("state = ").context("state")?..file.find("# total").context("total")?;
-    shop.edit_mapping(&file[state], "")?;
-    let billing = Billing::start(&shop).await?;
-    billing.charge_all(0, &["charged=1 "]).await?;
-    shop.sql(&format!(
-        "UPDATE invoices SET total = 0, paid = 0;
-        DELETE FROM payments;
-        INSERT INTO invoices (id, card, due) VALUES (2, '{VISA}', '2020-02-02')"
-    ))
-    .await?;
-    billing
-        .charge_all(1, &["whose payment the table does not list"])
+async fn a_copy_waits_if_a_booked_payment_has_left_the_table() -> Result<()> {
+    for has_state in [false, true] {
+        let shop = Shop::sqlite()?;
+        open_shop(&shop, File::WithoutTotal, VISA).await?;
+        if !has_state {
+            let file = shop.read("billing.toml")?;
+            let state =
+                file.find("state = ").context("state")?..file.find("# total").context("total")?;
+            shop.edit_mapping(&file[state], "")?;
+        }
+        let billing = Billing::start(&shop).await?;
+        billing.charge_all(0, &["charged=1 "]).await?;
+        shop.sql(&format!(
+            "UPDATE invoices SET total = 0, paid = 0;
+            DELETE FROM payments;
+            INSERT INTO invoices (id, card, due) VALUES (2, '{VISA}', '2020-02-02')"
+        ))
         .await?;
-    assert_eq!(billing.charges().await?, "1:8000");
+        billing
+            .charge_all(1, &["whose payment the table does not list"])
+            .await?;
+        assert_eq!(billing.charges().await?, "1:8000");
+    }
     Ok(())
 }
 

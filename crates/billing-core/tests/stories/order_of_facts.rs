@@ -152,9 +152,9 @@ fn a_refund_may_have_come_between_the_losses_of_two_disputes() {
          7s  clerk records dispute du_1 of 30 dated 3s from t1 on inv => REVIEW
              alarm: inv t2: charged with another sum than invoiced
          8s  clerk records dispute du_2 of 20 dated 4s from t2 on inv => REVIEW
-         8s  step of inv                                      => ExplainRefund 20, re_1
+         8s  step of inv                                      => ExplainRefund 30, re_1
          9s  clerk explains re_1 on inv as gift               => REVIEW
-         9s  step of inv                                      => ExplainRefund 10, re_1
+         9s  step of inv                                      => ExplainRefund 40, re_1
         10s  clerk explains re_1 on inv as gift               => REVIEW
         11s  clerk explains re_1 on inv as overpayment        => FAILED
         11s  balance of inv                                   => FAILED, owed 60, paid 50, refunded 50, disputed 50, due 20

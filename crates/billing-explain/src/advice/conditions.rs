@@ -135,7 +135,7 @@ pub(super) fn clause(
             name(payment)
         ),
         Condition::WasGift { refund, amount } => format!(
-            "{} of {} was a gift, which the customer never owes",
+            "at least {} of {} was a gift, which the customer never owes",
             sum(amount),
             name(refund)
         ),

@@ -46,6 +46,9 @@ pub(super) fn payment_on_closed_row(state: &InvoiceFacts, step: &StepFacts) -> V
     if state.sums().disputed > 0 {
         let reopen = Action::ReopenRow { invoice: id(state) };
         choices.push(Choice::new(Condition::AnythingOwed, reopen));
+    } else if state.books().is_some() {
+        // A confirmation would give up the rest of a row that is open again by now.
+        choices.push(Choice::new(Condition::AnythingOwed, state_total(state)));
     }
     choices.extend(refund_or_confirm(state, payment));
     choices
@@ -66,6 +69,10 @@ pub(super) fn payment_may_be_counted(state: &InvoiceFacts, step: &StepFacts) -> 
             payment: payment.to_owned(),
         };
         choices.push(Choice::new(counts, count));
+    }
+    // A row that is void or gone can no longer list the payment.
+    if state.books().is_some() {
+        choices.push(Choice::new(Condition::DebtCancelled, state_total(state)));
     }
     choices.push(Choice::otherwise(Action::ListInTable {
         invoice: id(state),

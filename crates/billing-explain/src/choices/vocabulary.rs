@@ -87,7 +87,7 @@ pub enum Condition {
     /// The cancellation gave up only the unpaid rest: the books count the payment, or a part of it,
     /// as owed.
     CancelledOnlyRest { payment: String },
-    /// This much of the refund was a gift, and has not returned an overpayment.
+    /// At least this much of the refund was a gift, and has not returned an overpayment.
     WasGift { refund: String, amount: u64 },
     /// The books do not agree with the new sums. `None`: the node has not sent them.
     SumsDiffer { change: Option<RuleChangeFacts> },

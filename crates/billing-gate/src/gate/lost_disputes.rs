@@ -125,3 +125,49 @@ fn doubt(found: &FoundPayment, dispute: &ProviderReturn) -> Option<String> {
         )
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use billing_core::{Currency, ObjectId};
+
+    use super::*;
+    use crate::transactions::{ChargeState, ProviderCharge, ReturnState};
+
+    #[test]
+    fn a_dispute_above_its_payment_is_in_doubt() {
+        let id = |text| ObjectId::new(text).unwrap();
+        let found = FoundPayment {
+            charge: ProviderCharge {
+                id: id("ch_1"),
+                object: None,
+                created: 0,
+                invoice: None,
+                customer: None,
+                idempotency_key: None,
+                amount_minor: 8000,
+                refunded_minor: 0,
+                currency: Currency::new("EUR").unwrap(),
+                state: ChargeState::Succeeded,
+            },
+            paid_by: Default::default(),
+            returns: Vec::new(),
+            is_debit: false,
+        };
+        let doubt_about = |amount| {
+            let lost = ProviderReturn::new(
+                id("du_1"),
+                id("ch_1"),
+                ReturnKind::Dispute,
+                0,
+                amount,
+                ReturnState::Final,
+            );
+            doubt(&found, &lost)
+        };
+        assert_eq!(doubt_about(8000), None);
+        assert_eq!(
+            doubt_about(8001).unwrap(),
+            "the dispute du_1 has taken 80.01 EUR, but its payment was only 80.00 EUR"
+        );
+    }
+}

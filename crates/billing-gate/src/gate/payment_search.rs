@@ -18,7 +18,7 @@ use super::invoice_matching::{KnownInvoices, named_by_both};
 use super::lists::{LOOK_BACK_S, ListedPayments, NotListed, PAGE_SIZES, PaymentKind, first_page};
 use crate::instalment_id::whole_invoice;
 use crate::port::{LedgerPort, read_or_empty};
-use crate::provider::{CallContext, Payment, ProviderAnswer, RetryAdvice, SafeCall};
+use crate::provider::{CallContext, Payment, PaymentState, ProviderAnswer, RetryAdvice, SafeCall};
 use crate::recorded::debt;
 
 const SEARCH_REFUSED: &str = "the provider refuses the search, so the worker lists the account's \
@@ -116,17 +116,17 @@ impl Gate {
         Ok([direct, former, found].concat())
     }
 
-    /// Returns the account's newest payments that list the bill with another invoice of the ledger.
-    /// With only one known id, the text may be another program's id, such as `shop|17`.
+    /// Returns the account's newest payments that list the bill with another invoice of the ledger,
+    /// or that exceed it. Any other text may be another program's id, such as `shop|17`.
     async fn find_lists_with(&self, ledger: &impl LedgerPort, bill: &Bill) -> ListedPayments {
         let settings = &self.search_settings;
         let mut found = Vec::new();
         if settings.read_newest_payments && !settings.skip_search {
             for payment in self.find_in_lists(&bill.invoice).await? {
-                if KnownInvoices::read(ledger, &[&payment.invoice])
-                    .await?
-                    .has_several()
-                {
+                let is_above_bill = matches!(&payment.state,
+                    PaymentState::Charged(charge) if charge.amount > Some(bill.amount));
+                let known = KnownInvoices::read(ledger, &[&payment.invoice]).await?;
+                if is_above_bill || known.has_several() {
                     found.push(payment);
                 }
             }

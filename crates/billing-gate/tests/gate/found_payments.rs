@@ -77,10 +77,11 @@ async fn a_text_that_may_mean_the_invoice_asks_until_it_is_recorded_or_changed()
 }
 
 #[tokio::test]
-async fn the_newest_payments_show_a_guests_list_of_two_known_invoices() {
-    for (text, status, charges) in [
-        ("inv-2,inv-1", Status::Review, 1),
-        ("shop|inv-1", Status::Paid, 2),
+async fn the_newest_payments_show_a_guests_list() {
+    for (text, amount, status, charges) in [
+        ("inv-2,inv-1", 3000, Status::Review, 1),
+        ("inv-1,inv-3", 3000, Status::Review, 1),
+        ("shop|inv-1", 100, Status::Paid, 2),
     ] {
         let (world, customer, _) = invoiced(false).await;
         world.submit("inv-2");
@@ -92,7 +93,7 @@ async fn the_newest_payments_show_a_guests_list_of_two_known_invoices() {
         let mut looks = LookSettings::default();
         looks.read_newest_payments = true;
         let gate = Gate::with_looks(world.env.clone(), config, looks).expect("a gate");
-        pay(&world, GUEST, text, 3000, BY_CARD).await;
+        pay(&world, GUEST, text, amount, BY_CARD).await;
         world.run(&gate, "inv-1").await;
         assert_eq!(
             (world.status("inv-1"), world.total("charges")),

@@ -178,6 +178,7 @@ impl Queries {
             Some(prefetched) => prefetched,
             None => self.reader().payments(session, &row.id).await?,
         };
+        row.lines.clone_from(&row.counted);
         let lists_none = self.config.payments.is_some() && row.counted.is_empty();
         row.counted.extend(row.reference.clone());
         if row.fence.is_none() {

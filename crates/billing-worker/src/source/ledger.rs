@@ -219,6 +219,11 @@ impl StatedInvoice {
             && facts.sums().paid > facts.sums().refunded + facts.other_money()
     }
 
+    /// Whether it has a payment or transfer that only a person has recorded.
+    pub fn has_typed_money(&self) -> bool {
+        self.facts.receipts().any(|entry| entry.is_typed)
+    }
+
     /// Whether a bank has taken money back, or an operator has struck a payment.
     pub fn has_loss(&self) -> bool {
         self.facts.sums().disputed > 0 || !self.facts.struck_payments.is_empty()

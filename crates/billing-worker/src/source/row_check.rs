@@ -222,14 +222,11 @@ impl RowCheck {
             return self.announce_charge(&planned.row, bill, lease).await;
         };
         let mut void_rows = self.void_rows.find(source, &copy.facts).await?;
-        let tells_void_rows = source.database.config().tells_void_rows();
-        if !tells_void_rows {
-            if let Some(question) = question_about(source, &void_rows, copy).await? {
-                return self.hold(lease, &question).await;
-            }
-            void_rows.retain(|void| void.sign.is_some());
+        if let Some(question) = question_about(source, &void_rows, copy).await? {
+            return self.hold(lease, &question).await;
         }
-        for void in void_rows.iter().filter(|_| tells_void_rows) {
+        void_rows.retain(|void| void.is_voided || void.sign.is_some());
+        for void in void_rows.iter().filter(|void| void.is_voided) {
             let mut report = v1::Row::new(bill.clone().into());
             report.void_invoice_id.clone_from(&void.id);
             let name = source.database.source_name();

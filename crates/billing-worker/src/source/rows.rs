@@ -394,6 +394,9 @@ impl<'a> RowPlanner<'a> {
         if self.setup.compares_books {
             let step = match self.rename_charges(&ledger, &mut row).await {
                 Ok(()) => plan(&self.setup, &ledger, &row),
+                Err(error @ BooksError::Rejected(_)) => {
+                    RowStep::Ask(RowQuestion::Unusable(error.to_string()))
+                }
                 Err(error) => {
                     tracing::warn!(invoice = row.id, %error, "cannot look up a charge that the row lists");
                     RowStep::Wait
@@ -408,7 +411,9 @@ impl<'a> RowPlanner<'a> {
         let is_plain = ledger
             .stated()
             .is_some_and(|invoice| match invoice.facts.status {
-                Some(InvoiceStatus::Paid) => step == RowStep::Nothing && !invoice.has_loss(),
+                Some(InvoiceStatus::Paid) => {
+                    step == RowStep::Nothing && !invoice.has_loss() && !invoice.has_typed_money()
+                }
                 _ => invoice.facts.entries.is_empty() && !step.changes_ledger(),
             });
         if !is_plain && step != RowStep::NotOurs && !row.has_no_trace() {

@@ -49,6 +49,8 @@ pub struct VoidRow {
     bill: Option<Bill>,
     /// See [`money_time`].
     money_at_ms: u64,
+    /// The row's status says that it is void.
+    pub is_voided: bool,
     /// Its invoice has an open attempt, a lease, or another customer's payment in question.
     pub is_running: bool,
     /// The outcome can take days, as that of a debit or an operator's answer does.
@@ -147,8 +149,8 @@ impl VoidRowFinder {
     }
 }
 
-/// Returns the question about a closed row that `copy` may replace, for a file that cannot tell
-/// void rows. A row whose payment is still running raises none yet.
+/// Returns the question about a closed row that `copy` may replace, although no status calls it
+/// void. A row whose payment is still running raises none yet.
 pub async fn question_about(
     source: &Source,
     closed: &[VoidRow],
@@ -255,23 +257,31 @@ async fn void_rows_among(
         return Ok(Vec::new());
     }
     let mut rows = database.rows(&ids).await?;
+    // Only a row that may be void is worth the further queries.
     if database.config().tells_void_rows() {
-        rows.retain(|row| row.is_voided);
+        // A `state` that compares the sums calls an emptied row paid.
+        let is_paid = |row: &&mut Row| !row.owed && row.status.as_deref() == Some("paid");
+        if database.lists_bookings() {
+            database
+                .read_books(rows.iter_mut().filter(is_paid).collect())
+                .await?;
+        }
+        rows.retain(|row| row.is_voided || is_emptied(row, copy));
     } else {
         rows.retain(|row| !row.owed && row.state != RowState::Missing);
+        if database.config().lists_payments() {
+            database.read_books(rows.iter_mut().collect()).await?;
+        }
     }
     recent.retain(|(_, facts)| rows.iter().any(|row| row.id == facts.invoice_id()));
     let closed: Vec<_> = recent.iter().map(|(_, facts)| facts.invoice_id()).collect();
-    // Only a row that may be void is worth the further queries.
-    if !database.config().tells_void_rows() && database.config().lists_payments() {
-        database.read_books(rows.iter_mut().collect()).await?;
-    }
     let row_of = |facts: &InvoiceFacts| rows.iter().find(|row| row.id == facts.invoice_id());
     let signs = database.void_signs(&closed, copy.invoice_id()).await?;
     let void_row = |(money_at_ms, facts): (u64, &InvoiceFacts)| VoidRow {
         id: facts.invoice_id().to_owned(),
         bill: facts.bill.clone(),
         money_at_ms,
+        is_voided: row_of(facts).is_some_and(|row| row.is_voided),
         is_running: is_running(facts),
         is_waiting: facts.api_status() == v1::InvoiceStatus::Waiting || asks_about_payer(facts),
         sign: signs.get(facts.invoice_id()).cloned(),
@@ -282,6 +292,13 @@ async fn void_rows_among(
         is_booking_gone: row_of(facts).is_some_and(|row| row.is_booking_gone),
     };
     Ok(recent.into_iter().map(void_row).collect())
+}
+
+/// Whether the row has lost a worker's booking. If the query `total` still counts money, the query
+/// `payments` only omits that line.
+fn is_emptied(row: &Row, copy: &InvoiceFacts) -> bool {
+    let sums = copy.currency.and_then(|currency| row.sums(currency).ok()?);
+    row.is_booking_gone && sums.is_none_or(|sums| sums.paid == 0)
 }
 
 /// Returns the other money of a void row. The ledger's sum counts, because an application may empty

@@ -303,6 +303,11 @@ impl<'a> WriteBack<'a> {
                     payment.paid_at_s = payment.paid_at_s.or(at_ms.map(|ms| ms / 1_000));
                 }
             }
+            // The row was closed before it got this transfer, perhaps by another one.
+            let may_be_twice = recorded.has_typed_money() && !row.owed && !setup.was_written;
+            if may_be_twice && setup.lists_payments && !follows_readings(&setup, recorded) {
+                to_read_again.push(row.id.clone());
+            }
             match plan(&setup, &ledger, &row) {
                 RowStep::NotOurs => {}
                 RowStep::Ask(why) if why.bars_result() => source.health.ask(&row.id, &why),

@@ -123,9 +123,10 @@ fn step_about_entry(account: &Account) -> Option<InvoiceNextStep> {
         Question::Uncounted => (NextStepKind::ListPayment, line.amount),
         Question::PaidBeforeCancellation => (NextStepKind::KeepOrRefund, to_refund),
         Question::RefundPurpose => {
-            let purposes = &account.purposes;
-            let unclear = purposes.most.by(line) - purposes.below_most.by(line);
-            (NextStepKind::ExplainRefund, unclear)
+            // The whole gift that a yes records. If 10 of 30 are surely a gift, a question about
+            // the other 20 alone could mean 20 in all.
+            let gift = line.amount - account.purposes.below_most.by(line);
+            (NextStepKind::ExplainRefund, gift)
         }
         Question::NotSubmitted
         | Question::OtherSum

@@ -18,8 +18,8 @@ use crate::journal::{Fact, FactKind};
 pub(crate) struct Purposes {
     pub least: Returned,
     pub most: Returned,
-    /// The highest possible amount below `most`, or else `most`. An operator is asked about the
-    /// difference.
+    /// The highest possible amount below `most`, or else `most`. An operator is asked whether the
+    /// rest of the refund was a gift.
     pub below_most: Returned,
     /// The amount if every date is exact.
     pub by_dates: Returned,

@@ -122,7 +122,8 @@ impl Ledger {
     ///
     /// A copy of 60 gets 60 of a payment of 80. A copy of 20 whose row lists that payment has
     /// subtracted it already, and gets all 80. If the copy's row may count a payment or has risen,
-    /// the copy gets the most that it may owe. Otherwise that answer could lead to a charge.
+    /// the copy gets the most that it may owe, and while it lacks its total it gets all. Otherwise
+    /// that answer could lead to a refund, and then to a charge.
     fn parts_to_move(
         &self,
         void: &Invoice,
@@ -138,7 +139,11 @@ impl Ledger {
         let in_question =
             (other.sums.row.as_ref()).map_or(0, |row| row.most.saturating_sub(row.least));
         let raised = other.rise.filter(|_| self.takes_totals());
-        let mut due = other.balance.due.max(raised.map_or(0, |open| open.get())) + in_question;
+        let mut due = if copy.lacks_total(&other) {
+            account.held()
+        } else {
+            other.balance.due.max(raised.map_or(0, |open| open.get())) + in_question
+        };
         let mut parts = Vec::new();
         for payment in account.book.payments().filter(|line| line.left() > 0) {
             let id = payment.id();

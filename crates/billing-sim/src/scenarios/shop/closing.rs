@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use super::acts::{self, OutsideActors};
 use super::advice::{self, OperatorSession, ROUNDS_MAX};
 use super::collection::Collector;
+use super::debt::is_stated;
 use super::judge::{Ending, Exemption};
 use super::operator;
 use super::state::Shop;
@@ -268,8 +269,14 @@ impl Shop<'_> {
     /// Runs `reconcile --fix` for each seller, and returns all findings.
     pub fn reconcile(&mut self) -> Result<Vec<Finding>> {
         self.observe()?;
+        // It records no payment of another program for an invoice that the ledger lacks.
         for customer in &mut self.customers {
-            customer.unshown.clear();
+            customer.unshown.retain(|id| {
+                let payment = self.payments.find(id);
+                payment.is_some_and(|payment| {
+                    !payment.ours && !is_stated(&customer.records, &payment.invoice)
+                })
+            });
         }
         let mut findings = Vec::new();
         for seller in self.sellers() {

@@ -11,7 +11,6 @@ use std::time::Duration;
 use anyhow::Result;
 use billing_client::v1::{self, CollectionCase, InvoiceStatus, PersonReason};
 use billing_client::{Client, Failure};
-use billing_explain::facts::InvoiceFacts;
 use billing_worker::reconcile::Finding;
 
 use super::advice::InvoiceReview;
@@ -399,9 +398,8 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
         // Without a total, the gate's ceiling may count a deposit that the row has deducted.
         PersonReason::Held => {
             let is_closed_too_early = ending.row_open == Some(0) && ending.truth.missing() > 0;
-            debt.has_bad_row
-                || is_closed_too_early
-                || (shop.lacks_total(nth) && payments().any(|payment| !payment.ours))
+            let has_deposit = !debt.reported.is_empty() || payments().any(|payment| !payment.ours);
+            debt.has_bad_row || is_closed_too_early || (shop.lacks_total(nth) && has_deposit)
         }
         PersonReason::ApplicationSilent => debt.way == Way::Api,
         // The other reasons end with the faults.
@@ -430,11 +428,7 @@ fn take_step(shop: &mut Shop, nth: usize, reason: PersonReason) -> Result<()> {
             }
             return InvoiceReview { shop, debt: nth }.correct_row();
         }
-        let invoice = InvoiceFacts::from(shop.read_invoices()?[nth].take().unwrap_or_default());
-        let entries = invoice.standing_entries();
-        let recorded: Vec<_> = entries.map(|entry| entry.id.to_string()).collect();
-        InvoiceReview { shop, debt: nth }.state_total(&recorded);
-        return Ok(());
+        return InvoiceReview { shop, debt: nth }.state_total_unasked();
     }
     if [PersonReason::Held, PersonReason::ReconcileFinding].contains(&reason) {
         shop.debts[nth].has_bad_row = false;

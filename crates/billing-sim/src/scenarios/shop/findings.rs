@@ -22,32 +22,29 @@ impl InvoiceReview<'_, '_> {
         let standing = entries.filter(|entry| !entry.struck);
         let mut own_payments =
             (standing.clone().filter(|entry| entry.own)).map(|entry| &entry.entry_id);
+        let is_paid_without_date = in_ledger.has_due_date == Some(false)
+            && truth.missing() == 0
+            && self.shop.payments.of(&self.shop.debts[debt].id).len() == 0;
         match step {
             OperatorStep::Strike { entry_id } => self.ask(Request::Strike(entry_id.clone())),
             OperatorStep::RepeatCorrection => self.shop.restate(debt, in_ledger.revision)?,
-            OperatorStep::DecideVoidRow if is_given_up => {
-                let void = &self.shop.debts[debt];
-                let copy = &self.shop.debts[void.sibling.unwrap_or(debt)];
-                if let Some(choice) = self.choose(void_row(&void.id, &copy.id))? {
-                    self.take_choice(choice)?;
-                }
-            }
+            OperatorStep::DecideVoidRow if is_given_up => self.answer_for_void_row()?,
             OperatorStep::CheckBooking { reference } => self.check_booking(reference)?,
             OperatorStep::RestoreRow => self.shop.publish(debt)?,
             OperatorStep::CheckVoidRow if excess > 0 => {
                 let payment = own_payments.next().context("no payment")?;
                 self.refund(payment, excess, RefundRoute::AtStripe)?;
             }
-            // The finding lists all payments and transfers of the invoice.
-            OperatorStep::BookPayment => {
-                let mut payments = self.missing_bookings()?;
+            // The finding lists all payments and transfers of the invoice. The shop takes no
+            // discount back, and compares them with its books instead.
+            OperatorStep::BookPayment | OperatorStep::CorrectRow => {
+                let mut payments = [self.missing_bookings()?, self.wrong_bookings()?].concat();
                 payments.retain(|id| standing.clone().any(|entry| entry.entry_id == *id));
                 for payment in own_payments.chain(&payments) {
                     self.shop.book(debt, payment)?;
                 }
             }
-            // The shop takes no discount back. It compares the payments with its books instead.
-            OperatorStep::CheckVoidRow | OperatorStep::CorrectRow => {
+            OperatorStep::CheckVoidRow => {
                 for payment in own_payments {
                     self.shop.book(debt, payment)?;
                 }
@@ -69,7 +66,7 @@ impl InvoiceReview<'_, '_> {
             }
             // The worker's log asks whether the row is the invoice that it has charged. The shop
             // never gives one id to two debts.
-            OperatorStep::RunWorker if in_ledger.awaits_debt => {
+            OperatorStep::RunWorker if in_ledger.awaits_debt || is_paid_without_date => {
                 self.shop.workers.must_trust_row_ids = true
             }
             // After a loss, the worker's log leaves the open row of a paid debt to the shop.
@@ -85,6 +82,26 @@ impl InvoiceReview<'_, '_> {
             _ => return Err(self.cannot_follow(format!("nothing calls for {step:?}"))),
         }
         Ok(())
+    }
+
+    /// billingd moves money only to a copy on which it has something due. So the operator first
+    /// mends the copy's row, or answers its own question.
+    fn answer_for_void_row(&mut self) -> Result<()> {
+        let void = &self.shop.debts[self.debt];
+        let copy = void.sibling.unwrap_or(self.debt);
+        if void.was_reissued && self.shop.standing(copy).unpaid() > 0 {
+            let invoice = self.shop.read_invoices()?.swap_remove(copy);
+            let sums = invoice.and_then(|invoice| invoice.balance);
+            if sums.is_none_or(|sums| sums.due_minor == 0) {
+                self.shop.debts[copy].has_bad_row = false;
+                return self.shop.publish(copy);
+            }
+        }
+        let debts = &self.shop.debts;
+        match self.choose(void_row(&debts[self.debt].id, &debts[copy].id))? {
+            Some(choice) => self.take_choice(choice),
+            None => Ok(()),
+        }
     }
 
     /// Takes the step [`OperatorStep::CheckBooking`]: records a real transfer again, and takes a

@@ -11,6 +11,7 @@ use billing_explain::facts::InvoiceFacts;
 use billing_worker::reconcile::{Finding, OperatorStep};
 
 use super::advice::InvoiceReview;
+use super::books::Payment;
 use super::debt::{Debt, Way};
 use super::operator::{self, Request};
 use super::state::Shop;
@@ -230,18 +231,51 @@ fn repeat_corrections(shop: &mut Shop) -> Result<()> {
     })
 }
 
+/// Repeats the lost requests. The totals come last, and from today's books.
 fn repeat(shop: &mut Shop, requests: Vec<(String, Request)>) -> Result<()> {
-    use Request::{ForceRelease, ReportFromOtherTable, Retry, Submit};
+    use Request::{ForceRelease, ReportFromOtherTable, Retry, StateTotal, Submit};
+    let mut with_total = BTreeSet::new();
     for (invoice, request) in requests {
-        if !matches!(
-            request,
-            Retry | ForceRelease | Submit(_) | ReportFromOtherTable(_)
-        ) {
-            let debt = shop.debt_of(&invoice).context("an unknown invoice")?;
-            shop.ask(debt, request);
+        let debt = shop.debt_of(&invoice).context("an unknown invoice")?;
+        match request {
+            Retry | ForceRelease | Submit(_) | ReportFromOtherTable(_) => {}
+            StateTotal { .. } => {
+                with_total.insert(debt);
+            }
+            request => {
+                let request = with_todays_share(shop, debt, request)?;
+                shop.ask(debt, request);
+            }
         }
     }
+    shop.wait_for_operator()?;
+    for debt in with_total {
+        InvoiceReview { shop, debt }.state_total_unasked()?;
+    }
     shop.wait_for_operator()
+}
+
+/// Lowers a split to what the other invoice's own payments leave open, because the ledger refuses
+/// more. For example, an invoice of 50 had got a share of 50, and its debit of 30 has succeeded
+/// since.
+fn with_todays_share(shop: &mut Shop, from: usize, mut request: Request) -> Result<Request> {
+    let Request::Split {
+        payment,
+        to,
+        amount,
+    } = &mut request
+    else {
+        return Ok(request);
+    };
+    let other = shop.debt_of(to).context("an unknown invoice")?;
+    let own: u64 = shop.payments.of(to).map(Payment::kept).sum();
+    let open = shop.debts[other].total.saturating_sub(own);
+    if own > 0 && open < *amount && shop.debts[from].moved.get(payment) == Some(amount) {
+        *amount = open;
+        shop.debts[from].moved.insert(payment.clone(), open);
+        shop.debts[other].transfers.insert(payment.clone(), open);
+    }
+    Ok(request)
 }
 
 /// Checks each booking that `recover` has listed, unless a repeated request has brought its entry

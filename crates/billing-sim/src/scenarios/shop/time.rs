@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use tokio::sync::oneshot;
 
 use super::state::Shop;
@@ -25,8 +25,11 @@ const BEAT: Duration = Duration::from_secs(2);
 pub const LONG_BEAT: Duration = Duration::from_secs(10);
 /// The machines are idle after this many ticks without a message. A sync takes less.
 const IDLE_TICKS: u32 = 6;
-/// Enough for the leases of a killed worker to expire, and for the pause after a slow scan.
-const ROUNDS_MAX: u32 = 30;
+/// Enough for the leases of a killed worker to expire.
+const USUAL_ROUNDS_MAX: u32 = 30;
+/// A skip during a scan makes that scan look slow, and the worker then pauses for ten minutes. That
+/// is 43 rounds.
+const ROUNDS_MAX: u32 = 120;
 
 struct Scans {
     begun: u64,
@@ -104,29 +107,36 @@ impl Shop<'_> {
         let can_finish = self.workers.stalled_at.is_none() && self.do_all_workers_run();
         self.run_briefly()?;
         let mut scans = self.scans();
-        for _ in 0..ROUNDS_MAX {
+        for round in 0..ROUNDS_MAX {
+            // A worker tries an invoice again and again while it waits for a stalled charge.
+            if self.workers.stalled_at.is_some() && round == USUAL_ROUNDS_MAX {
+                return Ok(false);
+            }
+            // A proposal may wait without a message, and each long beat would then time it out
+            // again.
+            let rest = if round < USUAL_ROUNDS_MAX {
+                Duration::ZERO
+            } else {
+                2 * POLL_INTERVAL
+            };
             // Short beats finish the charges, and write their results. A long one brings a scan,
             // and a last short one lets the workers act on it.
-            if self.beat(BEAT)? || self.beat(LONG_BEAT)? || self.beat(BEAT)? {
+            if self.beat(BEAT, rest)? || self.beat(LONG_BEAT, rest)? || self.beat(BEAT, rest)? {
                 scans = self.scans();
             } else if !can_finish || (self.has_scanned_since(&scans) && !self.has_work_in_flight())
             {
                 return Ok(can_finish);
             }
         }
-        // A worker tries an invoice again and again while it waits for a stalled charge.
-        ensure!(
-            self.workers.stalled_at.is_some(),
-            "the workers never finish"
-        );
-        Ok(false)
+        bail!("the workers never finish")
     }
 
-    /// Moves the clocks ahead, and runs until the machines are idle again. Returns true if an
-    /// invoice or a payment has changed.
-    fn beat(&mut self, time: Duration) -> Result<bool> {
+    /// Moves the clocks ahead, and runs for `rest` and until the machines are idle again. Returns
+    /// true if an invoice or a payment has changed.
+    fn beat(&mut self, time: Duration, rest: Duration) -> Result<bool> {
         let changes = self.changes;
         self.world.skip(time)?;
+        self.run_for(rest)?;
         self.run_briefly()?;
         Ok(self.changes > changes)
     }

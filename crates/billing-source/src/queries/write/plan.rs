@@ -219,7 +219,8 @@ impl<'a> EventPlanner<'a> {
         if let Some(payment) = outside.filter(|_| row.owed) {
             self.unbooked = Some(result.unbooked(payment, MAY_BE_DEPOSIT));
         } else if result.is_asked_by(row, &lacking) {
-            let mut open = row.debt.as_ref().map_or(0, |debt| debt.amount.get());
+            let open = row.debt.as_ref().map_or(0, |debt| debt.amount.get());
+            let gross: u64 = lacking.iter().map(|payment| payment.amount).sum();
             for (nth, payment) in lacking.into_iter().enumerate() {
                 let mut paid = event(payment);
                 let mut disputes = self.disputes(&paid, self.can_undo());
@@ -229,14 +230,13 @@ impl<'a> EventPlanner<'a> {
                 let kept = payment.amount.saturating_sub(lost.sum());
                 // A row takes no more than it asks for. Of 80 with a dispute of 30, a row of 50
                 // gets 50.
-                if payment.amount > open {
+                if gross > open {
                     paid.amount = self.amount(kept);
                     for (dispute, rule) in &mut disputes {
                         dispute.amount = self.amount(0);
                         *rule = StatementRule::Deducted;
                     }
                 }
-                open = open.saturating_sub(kept);
                 // Statements that only set a status find no row for a second payment.
                 events.push((
                     paid,

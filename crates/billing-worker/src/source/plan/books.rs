@@ -28,7 +28,7 @@ pub(super) fn first_report(
     };
     let reading = RowReading {
         open: debt.amount.get(),
-        sums: Some(with_other_money(&sums, &[], 0)),
+        sums: Some(with_other_money(&sums, &[])),
         is_void: false,
         listed: references(counted_ids(row, &[], |_| false)),
         accepted_rise_max: setup.accepted_rise(debt.currency),
@@ -61,35 +61,51 @@ fn references(ids: Vec<String>) -> Vec<Reference> {
 /// For example, the row has 50 paid, and lists the ledger's deposit of 30. Then 20 are other money.
 ///
 /// A line without an amount counts as the whole payment, even after a loss. That can only make the
-/// other money too low, and the row then asks for less than is due, which stops the charge. If
-/// the entries, of which `held` is left, cover the debt anyway, too low a sum would hide an excess.
-/// The line then counts without its loss.
-fn with_other_money(sums: &RowSums, entries: &[EntryFacts], held: u64) -> billing_core::RowSums {
+/// other money too low, and the row then asks for less than is due, which stops the charge.
+fn with_other_money(sums: &RowSums, entries: &[EntryFacts]) -> billing_core::RowSums {
     let receipts = || entries.iter().filter(|entry| entry.is_receipt());
     let known: i64 = receipts()
         .filter_map(|receipt| amount_in_row(sums, receipt, entries))
         .sum();
-    let is_only_listed = |receipt: &&EntryFacts| {
-        amount_in_row(sums, receipt, entries).is_none() && has_id(&sums.references, &receipt.id)
-    };
-    let for_entries = known + total(receipts().filter(is_only_listed));
-    let beside = |in_row: i64| sums.paid.saturating_sub(in_row.max(0).cast_unsigned());
-    let mut other = beside(for_entries);
-    if sums.paid > sums.total && held + other >= sums.total {
-        let is_loss_of_line = |entry: &&EntryFacts| {
-            let mut listed = receipts().filter(is_only_listed);
-            entry.kind == v1::EntryKind::Dispute
-                && !entry.struck
-                && listed.any(|payment| entry.takes_from(payment.id.as_str()))
-        };
-        other = beside(for_entries - total(entries.iter().filter(is_loss_of_line)));
-    }
+    let in_row: i64 = receipts()
+        .map(|receipt| most_in_row(sums, receipt, entries))
+        .sum();
     billing_core::RowSums {
         total: sums.total,
         paid: sums.paid,
-        other,
+        other: sums.paid.saturating_sub(in_row.max(0).cast_unsigned()),
         is_short: sums.paid.cast_signed() < known,
     }
+}
+
+/// Returns the other money if the application has booked each loss that neither a line's amount nor
+/// a worker's booking shows.
+fn most_other_money(row: &Row, sums: &RowSums, entries: &[EntryFacts]) -> u64 {
+    let is_left_to_shop = |loss: &EntryFacts| {
+        let id = loss.id.as_str();
+        row.returns.contains_key(id) && !sums.bookings.contains_key(id)
+    };
+    let least_in_row = |receipt: &EntryFacts| {
+        let id = receipt.id.as_str();
+        let losses = entries
+            .iter()
+            .filter(|entry| entry.kind == v1::EntryKind::Dispute && !entry.struck)
+            .filter(|loss| loss.takes_from(id) && !sums.lines.contains_key(id))
+            .filter(|loss| !sums.bookings.contains_key(id) || is_left_to_shop(loss));
+        (most_in_row(sums, receipt, entries) - total(losses))
+            .max(0)
+            .cast_unsigned()
+    };
+    let receipts = entries.iter().filter(|entry| entry.is_receipt());
+    sums.paid.saturating_sub(receipts.map(least_in_row).sum())
+}
+
+/// As [`amount_in_row`], but a line without an amount counts as the whole payment.
+fn most_in_row(sums: &RowSums, receipt: &EntryFacts, entries: &[EntryFacts]) -> i64 {
+    let as_listed = has_id(&sums.references, &receipt.id).then(|| total([receipt]));
+    amount_in_row(sums, receipt, entries)
+        .or(as_listed)
+        .unwrap_or(0)
 }
 
 /// Returns how much the row counts as paid for this payment or transfer: the amount of its lines, or
@@ -154,6 +170,27 @@ impl InvoiceAndRow<'_> {
         self.step_by_status(books, &reading, is_news)
     }
 
+    /// Returns the reading that asks for the total of a paid row, if each book has money that the
+    /// other lacks. For example, a clerk has recorded 80, and the row lists only a transfer "4711".
+    pub(super) fn question_for_total(self) -> Option<v1::Row> {
+        let InvoiceAndRow {
+            setup,
+            invoice,
+            row,
+        } = self;
+        let facts = &invoice.facts;
+        let row_lacks_money = facts.receipts().any(|entry| {
+            entry.is_typed && !has_id(&row.lines, &entry.id) && !has_id(&row.booked, &entry.id)
+        });
+        let ledger_lacks_money = row.lines.iter().any(|id| facts.entry(id).is_none());
+        let may_ask = setup.may_change_ledger && !setup.has_total && !setup.was_written;
+        if !(may_ask && row_lacks_money && ledger_lacks_money) {
+            return None;
+        }
+        let reading = self.reading(facts.books()?).ok()?;
+        Some(self.reading_report(&reading))
+    }
+
     /// Fails if a restore of the ledger or of the database has lost a result.
     fn check_restores(self) -> Result<(), RowQuestion> {
         let InvoiceAndRow { invoice, row, .. } = self;
@@ -198,11 +235,7 @@ impl InvoiceAndRow<'_> {
         };
         let is_void = self.has_given_up(books, is_covered);
         let entries = &invoice.facts.entries;
-        let balance = invoice.facts.sums();
-        let held = balance
-            .paid
-            .saturating_sub(balance.refunded + invoice.facts.other_money());
-        let mut sums = sums.map(|sums| with_other_money(&sums, entries, held));
+        let mut sums = sums.map(|sums| self.sums_to_report(books, &sums));
         if let Some(sums) = sums.as_mut().filter(|_| is_void) {
             self.keep_sums_of_void_row(books, sums);
         }
@@ -220,6 +253,30 @@ impl InvoiceAndRow<'_> {
             })),
             accepted_rise_max: setup.accepted_rise(currency),
         })
+    }
+
+    /// Returns the row's sums with the least other money that it may have. If the debt is covered
+    /// anyway and the row is overpaid, that would hide an excess, so it gets the most instead.
+    /// Those sums then stand while a person is asked.
+    fn sums_to_report(self, books: &BooksView, sums: &RowSums) -> billing_core::RowSums {
+        let facts = &self.invoice.facts;
+        let least = with_other_money(sums, &facts.entries);
+        let most = billing_core::RowSums {
+            other: most_other_money(self.row, sums, &facts.entries),
+            ..least
+        };
+        let balance = facts.sums();
+        let held = balance
+            .paid
+            .saturating_sub(balance.refunded + facts.other_money());
+        let is_covered = held + least.other >= sums.total
+            || self.invoice.has_status(InvoiceStatus::Paid)
+            || books.reading.iter().any(|last| last.sums == Some(most));
+        if is_covered && sums.paid > sums.total && !self.row.is_voided {
+            most
+        } else {
+            least
+        }
     }
 
     /// An application may empty the row that it voids. So its total does not fall, and its other

@@ -1,7 +1,7 @@
 //! Decides the step for a row that asks for nothing. It is paid, void, gone, or hidden: the query
 //! `owed` omits it although its state is open or failed.
 
-use billing_client::v1::{self, EntryKind};
+use billing_client::v1::{self, EntryKind, NextStepKind};
 use billing_core::{InvoiceStatus, Money};
 use billing_explain::facts::EntryFacts;
 use billing_source::RowState;
@@ -27,7 +27,9 @@ impl<'a> InvoiceAndRow<'a> {
         let facts = &invoice.facts;
         let sums = facts.sums();
         if invoice.has_status(InvoiceStatus::Paid) && self.shows_payments() {
-            return RowStep::Nothing;
+            return self
+                .question_for_total()
+                .map_or(RowStep::Nothing, RowStep::Report);
         }
         if row.is_hidden() {
             // The application may have marked the row as deleted, so the customer must no longer be
@@ -68,11 +70,14 @@ impl<'a> InvoiceAndRow<'a> {
         if setup.may_change_ledger && self.may_report_closing() {
             let report = self.closed_report();
             let is_news = !self.ledger_has(&report) || (report.void && sums.due > 0);
-            if invoice.has_attempt_or_entry() && is_news {
+            // The ledger cancels no invoice that waits for a share of another's payment.
+            let needs_report =
+                invoice.has_attempt_or_entry() || facts.names_step(NextStepKind::TakeShare);
+            if needs_report && is_news {
                 return RowStep::Report(report);
             }
             // Unlike a report, a cancellation leaves the invoice open to corrections.
-            if !invoice.has_attempt_or_entry() && !is_cancelled {
+            if !needs_report && !is_cancelled {
                 return RowStep::Cancel;
             }
         }

@@ -229,7 +229,7 @@ impl RowQuestion {
             }
             Self::MayReplace(void) => &paid_void_row_advice(void),
             Self::LooksLike(paid) | Self::MayBeVoid(paid, _) => &format!(
-                "add the query `state` to the file, or run billingctl invoice answer {}: with --archived if both rows are owed, with --move-to and this invoice if it replaces that row, or with --refund",
+                "add the query `state` to the file and let it tell void rows, or run billingctl invoice answer {}: with --archived if both rows are owed, with --move-to and this invoice if it replaces that row, or with --refund",
                 quoted(paid)
             ),
             Self::MayReplaceStruck(void, _) => &format!(

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result};
 use billing_client::v1::{EntryKind, VoidRowAnswer};
 use billing_explain::choices::{Action, Amount, RefundRoute, Statement};
+use billing_explain::facts::InvoiceFacts;
 
 use super::InvoiceReview;
 use crate::scenarios::shop::debt::Way;
@@ -191,8 +192,18 @@ impl InvoiceReview<'_, '_> {
             .collect()
     }
 
+    /// Reads the invoice's entries, and then states its total.
+    pub fn state_total_unasked(&mut self) -> Result<()> {
+        let invoice = self.shop.read_invoices()?.swap_remove(self.debt);
+        let invoice = InvoiceFacts::from(invoice.unwrap_or_default());
+        let entries = invoice.standing_entries();
+        let recorded: Vec<_> = entries.map(|entry| entry.id.to_string()).collect();
+        self.state_total(&recorded);
+        Ok(())
+    }
+
     /// States the total and the other money as the books have them.
-    pub fn state_total(&mut self, recorded: &[String]) {
+    fn state_total(&mut self, recorded: &[String]) {
         let debt = &self.shop.debts[self.debt];
         let total = match debt.closed_with {
             Some(_) => self.shop.standing(self.debt).price,

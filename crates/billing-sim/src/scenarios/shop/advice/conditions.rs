@@ -2,7 +2,6 @@
 //! provider. Never in the ledger.
 
 use anyhow::{Context, Result};
-use billing_core::AuditEvent;
 use billing_explain::choices::Condition;
 
 use super::InvoiceReview;
@@ -59,10 +58,7 @@ impl InvoiceReview<'_, '_> {
             Condition::CancelledOnlyRest { payment } => {
                 truth.paid < truth.price + debt.net_amount_of(payment, &shop.payments)
             }
-            Condition::WasGift { refund, .. } => debt
-                .gift_parts
-                .get(refund)
-                .is_some_and(|gift| *gift > self.gift_answered(refund)),
+            Condition::WasGift { refund, amount } => debt.gift_parts.get(refund) >= Some(amount),
             Condition::RowLacks { entry } => {
                 let is_money = shop.amount_to_book(self.debt, entry) > 0;
                 (is_money && !self.is_booked(entry)?) || !self.wrong_bookings()?.is_empty()
@@ -109,19 +105,6 @@ impl InvoiceReview<'_, '_> {
             .flat_map(|debt| self.shop.payments.of(&self.shop.debts[*debt].id))
             .find(|payment| payment.id == entry);
         typed.copied().or(payment.map(|payment| payment.amount))
-    }
-
-    /// How much of the refund the operator has called a gift so far. The next question is about
-    /// more.
-    fn gift_answered(&self, id: &str) -> u64 {
-        let gifts =
-            (self.shop.records_of(self.debt).iter()).filter_map(|seen| match &seen.record.what {
-                AuditEvent::RefundExplained { refund, gift, .. } if refund.as_str() == id => {
-                    Some(*gift)
-                }
-                _ => None,
-            });
-        gifts.max().unwrap_or(0)
     }
 
     fn is_booked(&self, entry: &str) -> Result<bool> {

@@ -47,6 +47,9 @@ impl Ending<'_> {
         let differs = (self.in_ledger.as_ref())
             .and_then(|read| read.journal.as_ref()?.books.as_ref())
             .is_some_and(|books| books.differs || books.needs_total);
+        // The ledger compares the books only once a rise is answered.
+        let asks_rise = (self.step()).is_some_and(|step| step.kind() == NextStepKind::AcceptRise);
+        let differs = differs || (asks_rise && self.row_open == Some(0));
         let due_max = if asks_total || differs || self.debt.has_bad_row {
             self.highest_price() + self.truth.refunded
         } else {
