@@ -533,16 +533,13 @@ impl Invoice {
 
 /// Whether a row without sums may have fallen by other money than the ledger has recorded since a
 /// person's total. For example, it has taken a transfer of 30, and the ledger a payment of 30.
-/// Once nothing is due, only a new line that the ledger lacks is such a sign.
 fn may_agree_by_chance(reading: &RowReading, account: &Account) -> bool {
-    let book = &account.book;
-    let stated_at = (book.total.as_ref())
+    let stated_at = (account.book.total.as_ref())
         .filter(|total| total.stated.is_by_person)
         .map(|total| total.position);
-    let is_new_line = |id| book.line(id).is_none() && !book.total_lists(id);
     reading.sums.is_none()
-        && (account.balance.due > 0 || reading.listed.iter().any(is_new_line))
-        && book.payments().any(|line| {
+        && account.balance.due > 0
+        && account.book.payments().any(|line| {
             line.is_from_outside()
                 && Some(line.position) > stated_at
                 && !reading.listed.contains(line.id())
