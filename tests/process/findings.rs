@@ -147,7 +147,10 @@ async fn a_worker_finds_a_guests_list_without_a_finding() -> Result<()> {
     let test = TestBed::start(&[]).await?;
     test.submit(&["a", "b"]).await?;
     test.charge("a,b", 100, "eur").await?;
-    test.charge_all(&[], &["charged=0"]).await?;
+    test.post("/_config/customers", "id=cus_ana").await?;
+    let payers = test.write_payers(&["ana,cus_ana,pm_card_visa"])?;
+    test.charge_all(&["--payers", &payers], &["charged=0"])
+        .await?;
     for id in ["a", "b"] {
         assert_eq!(need(&test.cluster, id).await?, Some(PersonReason::Question));
     }

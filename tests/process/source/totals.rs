@@ -448,9 +448,9 @@ async fn a_payment_that_only_the_state_names_counts_once() -> Result<()> {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_copy_waits_if_a_booked_payment_has_left_the_table() -> Result<()> {
-    for has_state in [false, true] {
+    for (has_state, queries) in [(false, File::WithoutTotal), (true, File::WithTotal)] {
         let shop = Shop::sqlite()?;
-        open_shop(&shop, File::WithoutTotal, VISA).await?;
+        open_shop(&shop, queries, VISA).await?;
         if !has_state {
             let file = shop.read("billing.toml")?;
             let state =

@@ -75,7 +75,7 @@ pub fn decide<'a>(
         is_made_by(MadeBy::Billingd).then_some("the row was closed without this payment")
     } else if !result.is_asked_by(row, &unbooked) {
         Some("the row has another amount or customer")
-    } else if amount_is_open && row.state != RowState::Paid && is_made_by(MadeBy::OtherProgram) {
+    } else if amount_is_open && is_made_by(MadeBy::OtherProgram) {
         Some(MAY_BE_DEPOSIT)
     } else {
         None

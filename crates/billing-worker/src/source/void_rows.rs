@@ -261,7 +261,7 @@ async fn void_rows_among(
     if database.config().tells_void_rows() {
         // A `state` that compares the sums calls an emptied row paid.
         let is_paid = |row: &&mut Row| !row.owed && row.status.as_deref() == Some("paid");
-        if database.lists_bookings() {
+        if database.lists_bookings() && database.config().has_total() {
             database
                 .read_books(rows.iter_mut().filter(is_paid).collect())
                 .await?;
@@ -294,11 +294,10 @@ async fn void_rows_among(
     Ok(recent.into_iter().map(void_row).collect())
 }
 
-/// Whether the row has lost a worker's booking. If the query `total` still counts money, the query
-/// `payments` only omits that line.
+/// Whether the row has lost a worker's booking, and the query `total` counts nothing as paid.
 fn is_emptied(row: &Row, copy: &InvoiceFacts) -> bool {
     let sums = copy.currency.and_then(|currency| row.sums(currency).ok()?);
-    row.is_booking_gone && sums.is_none_or(|sums| sums.paid == 0)
+    row.is_booking_gone && sums.is_some_and(|sums| sums.paid == 0)
 }
 
 /// Returns the other money of a void row. The ledger's sum counts, because an application may empty

@@ -166,15 +166,17 @@ pub fn has_amounts(heading: &str, cells: &[&str]) -> bool {
 /// Whether a column may have the currency of the amounts. `Valuta` can also be a date.
 pub fn has_currencies(heading: &str, cells: &[&str]) -> bool {
     let has_words = cells.iter().any(|cell| !cell.contains(char::is_numeric));
-    has_words && (names_currency(heading) || cells.iter().all(|cell| !currencies(cell).is_empty()))
+    let codes = cells.iter().filter(|cell| !currencies(cell).is_empty());
+    has_words && (names_currency(heading) || 2 * codes.count() >= cells.len())
 }
 
 /// Whether a column tells money that came in from money that went out. A short mark such as `D`
-/// counts only if all cells are marks.
+/// counts only if half of the cells are marks.
 pub fn has_marks(cells: &[&str]) -> bool {
-    let is_mark =
-        |cell: &&str| is_one_of("c cr crdt credit h haben bij in", cell) || is_debit(cell);
-    cells.iter().all(is_mark) || cells.iter().any(|cell| is_one_of("debit dbit soll", cell))
+    let marks = cells
+        .iter()
+        .filter(|cell| is_one_of("c cr crdt credit h haben bij in", cell) || is_debit(cell));
+    2 * marks.count() >= cells.len() || cells.iter().any(|cell| is_one_of("debit dbit soll", cell))
 }
 
 /// Whether the cell is a bank's mark for money that went out.

@@ -83,7 +83,7 @@ fn with_other_money(sums: &RowSums, entries: &[EntryFacts]) -> billing_core::Row
 fn most_other_money(row: &Row, sums: &RowSums, entries: &[EntryFacts]) -> u64 {
     let is_left_to_shop = |loss: &EntryFacts| {
         let id = loss.id.as_str();
-        row.returns.contains_key(id) && !sums.bookings.contains_key(id)
+        row.returns.contains_key(id) && !sums.bookings.contains_key(id) && !row.is_voided
     };
     let least_in_row = |receipt: &EntryFacts| {
         let id = receipt.id.as_str();
@@ -272,7 +272,7 @@ impl InvoiceAndRow<'_> {
         let is_covered = held + least.other >= sums.total
             || self.invoice.has_status(InvoiceStatus::Paid)
             || books.reading.iter().any(|last| last.sums == Some(most));
-        if is_covered && sums.paid > sums.total && !self.row.is_voided {
+        if is_covered && sums.paid > sums.total {
             most
         } else {
             least
