@@ -283,11 +283,6 @@ async fn payments_lists_the_bookings_only_if_it_reads_the_table_of_an_insert() -
     let listed = r#""SELECT reference, amount FROM payments WHERE invoice_id = :id""#;
     for (answer, query) in CASES.lines().filter_map(|line| line.split_once(" | ")) {
         write_edited(&shop, listed, &format!("'{query}'"))?;
-        // A view counts only while the file has no `state`.
-        if query.contains("receipts") {
-            assert!(!shop.table().await?.lists_bookings());
-            shop.edit_mapping("\nstate = ", "\n# state = ")?;
-        }
         let lists_bookings = shop.table().await?.lists_bookings();
         assert_eq!(lists_bookings, answer.trim() == "yes", "{query}");
     }

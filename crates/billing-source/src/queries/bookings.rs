@@ -6,9 +6,9 @@ use super::statements::{EventKind, Statements};
 use crate::database::{Database, Dialect};
 use crate::error::Error;
 
-/// Whether `on_paid` inserts each reference into a table that `payments` may read. A wrong yes
-/// costs questions, and a wrong no may cost a second charge. A view may read any table, so it
-/// counts until the file has `state`.
+/// Whether `on_paid` inserts each reference into a table that `payments` may read. A view may read
+/// any table. A wrong yes costs questions until the file has `state`, and a wrong no may cost
+/// a second charge.
 pub async fn may_be_listed(database: &Database, statements: &Statements) -> Result<bool, Error> {
     let filled: Vec<_> = (statements.on(EventKind::Paid).iter())
         .filter(|statement| statement.parameters().any(|name| name == "reference"))
@@ -20,9 +20,6 @@ pub async fn may_be_listed(database: &Database, statements: &Statements) -> Resu
     let read = Relation::read_by(payments);
     if (filled.iter()).any(|filled| read.iter().any(|read| read.may_be(filled))) {
         return Ok(true);
-    }
-    if statements.state.is_some() {
-        return Ok(false);
     }
     let sql = match database.dialect() {
         Dialect::Postgres => {
