@@ -123,7 +123,7 @@ impl AmountCell {
     }
 }
 
-/// Returns the day that each cell names, whatever its time and zone. None: the cell is empty.
+/// Returns the day in each cell. billingctl ignores a time and a zone. None: the cell is empty.
 pub fn dates(
     cells: &[&str],
     flag: Option<Dates>,

@@ -220,7 +220,7 @@ fn payment(
     })
 }
 
-/// The lines so far, to find those that the ledger could not keep apart.
+/// The lines that billingctl has accepted so far. It compares each new line with them.
 #[derive(Default)]
 struct FirstLines {
     /// For a file without amounts: the line and the reference, by invoice.

@@ -269,7 +269,7 @@ impl Shop<'_> {
     /// Runs `reconcile --fix` for each seller, and returns all findings.
     pub fn reconcile(&mut self) -> Result<Vec<Finding>> {
         self.observe()?;
-        // It records no payment of another program for an invoice that the ledger lacks.
+        // `reconcile` records no payment of another program for an invoice that the ledger lacks.
         for customer in &mut self.customers {
             customer.unshown.retain(|id| {
                 let payment = self.payments.find(id);

@@ -188,7 +188,7 @@ fn is_of_other_day(known: &EntryFacts, new: &RecordAction) -> bool {
     }
 }
 
-/// The ledger works out what is open, and makes the checks.
+/// Builds a request without an amount. The leader checks it, and records all that is open.
 fn action_in_full(
     line: &Payment,
     date: Option<TimeArg>,
