@@ -11,14 +11,11 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use billing_client::{AcquireOptions, Client};
 use billing_testkit::harness::{
-    AcquireLoad, Cluster, ClusterOptions, NodeHost, Provider, TIMEOUT, invoices, wait_for,
-    wait_until,
+    AcquireLoad, Cluster, ClusterOptions, NodeHost, Provider, TIMEOUT, faketime, invoices,
+    wait_for, wait_until,
 };
 
-use crate::{
-    Fault, GRANTS, NODES,
-    needs::{Need, faketime},
-};
+use crate::{Fault, GRANTS, NODES, needs::Need};
 
 pub const FAULTS: &[Fault] = &[
     Fault {

@@ -1,13 +1,12 @@
 //! Finds out which tools and rights this machine has, by trying them. Installs nothing.
 
 use std::{
-    fs,
     path::{Path, PathBuf},
     process::Command,
 };
 
 use anyhow::Result;
-use billing_testkit::harness::run;
+use billing_testkit::harness::{faketime, run};
 
 /// A tool or right that a test needs.
 #[derive(Debug, Clone, Copy)]
@@ -58,21 +57,6 @@ impl Need {
         };
         (!present).then(|| name.to_owned())
     }
-}
-
-/// The libfaketime library for programs with several threads.
-pub fn faketime() -> Option<PathBuf> {
-    const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
-    let mut folders: Vec<PathBuf> = ["/usr/lib", "/usr/local/lib", "/usr/lib64"]
-        .map(PathBuf::from)
-        .to_vec();
-    // Debian has a folder for each architecture.
-    let architectures = fs::read_dir("/usr/lib").ok()?;
-    folders.extend(architectures.flatten().map(|entry| entry.path()));
-    folders
-        .into_iter()
-        .map(|folder| folder.join(LIBRARY))
-        .find(|path| path.is_file())
 }
 
 /// Compiles the file system that loses unsynced writes. Returns the path of the program.

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use billing_client::v1;
 use billing_core::release::RELEASE;
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, TIMEOUT, binary, free_ports, run, wait_until,
+    Cluster, ClusterOptions, NodeHost, TIMEOUT, binary, free_ports, run, wait_until,
 };
 use futures::TryStreamExt;
 use serde_json::{Value, json};
@@ -20,11 +20,13 @@ const PAGE: u32 = 1_000;
 /// Starts a cluster of one node. `create_data` gets the path of its data folder and the value of
 /// `--peers`.
 async fn start(
+    host: NodeHost,
     folder: &Path,
     create_data: impl FnOnce(&Path, &str) -> Result<()>,
 ) -> Result<Cluster> {
     let mut options = ClusterOptions::new(folder);
     options.nodes = 1;
+    options.hosts = vec![host];
     options.ports = free_ports(2)?;
     let peers = format!(
         "1=127.0.0.1:{}/127.0.0.1:{}",
@@ -37,7 +39,12 @@ async fn start(
 
 /// Starts a cluster of one node from a backup.
 pub async fn restore(backup: &Path, folder: &Path) -> Result<Cluster> {
-    start(folder, |node, peers| {
+    restore_on(NodeHost::here([]), backup, folder).await
+}
+
+/// As [`restore`], with a node that runs on `host`.
+pub async fn restore_on(host: NodeHost, backup: &Path, folder: &Path) -> Result<Cluster> {
+    start(host, folder, |node, peers| {
         let mut restore = Command::new(binary("billingctl")?);
         restore.args(["cluster", "restore"]).arg(backup);
         restore.args(["--peers", peers, "--node"]);
@@ -138,7 +145,10 @@ async fn the_data_folder_of_every_release_opens_without_loss() -> Result<()> {
     for release in &RELEASES {
         let folder = tempfile::tempdir()?;
         let archive = release.folder().join("node.tar.xz");
-        let mut cluster = start(folder.path(), |node, _| unpack(&archive, node)).await?;
+        let mut cluster = start(NodeHost::here([]), folder.path(), |node, _| {
+            unpack(&archive, node)
+        })
+        .await?;
         let opened = check_invoices(&cluster, release).await;
         opened.context(release.version)?;
         check_journals(&cluster).await.context(release.version)?;

@@ -6,12 +6,14 @@ use std::{fs, path::Path, process::Command};
 
 use anyhow::{Context, Result};
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Provider, TEST_KEY, TIMEOUT, binary, copy_folder, run, wait_until,
+    Cluster, ClusterOptions, NodeHost, Provider, TEST_KEY, TIMEOUT, binary, copy_folder, faketime,
+    run, wait_until,
 };
+use jiff::Timestamp;
 use serde_json::Value;
 
 use crate::{
-    data::restore,
+    data::restore_on,
     facts::Facts,
     table::{FACTS, HTTP_API, since},
 };
@@ -171,6 +173,23 @@ pub fn add_csv(facts: &mut Facts, subject: &str, csv: &str, compare: Compare) {
     }
 }
 
+/// Returns a host whose wall clock shows the minute after the backup. An invoice's case depends on
+/// the date: for example, an attempt that has run for a day needs a person.
+fn host_at_time_of(backup: &Path) -> Result<NodeHost> {
+    let mut verify = Command::new(binary("billingctl")?);
+    verify.args(["cluster", "verify", "-o", "json"]).arg(backup);
+    let summary: Value = serde_json::from_str(&run(&mut verify)?.expect(0, &[])?)?;
+    let made_at: Timestamp = summary["wall_time"].as_str().context("no time")?.parse()?;
+    let offset_s = made_at.as_second() + 60 - Timestamp::now().as_second();
+    let library = faketime().context("install libfaketime")?;
+    Ok(NodeHost::here([
+        "env".to_owned(),
+        format!("LD_PRELOAD={}", library.display()),
+        format!("FAKETIME={offset_s:+}"),
+        "FAKETIME_DONT_FAKE_MONOTONIC=1".to_owned(),
+    ]))
+}
+
 async fn outputs(release: &Path) -> Result<Facts> {
     let folder = tempfile::tempdir()?;
     let files = folder.path().join("files");
@@ -184,7 +203,9 @@ async fn outputs(release: &Path) -> Result<Facts> {
     // `doctor` fails after one fsync that takes a second, so the node keeps its data in memory.
     let data = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir())?;
     // The release's data folder has the same ledger, but sends clients to its original address.
-    let mut cluster = restore(&files.join("ledger.backup"), data.path()).await?;
+    let backup = files.join("ledger.backup");
+    let host = host_at_time_of(&backup)?;
+    let mut cluster = restore_on(host.clone(), &backup, data.path()).await?;
     wait_until("the backup's lease has ended", TIMEOUT, async || {
         Ok(cluster.client.get_lease("mutex-1", false).await?.is_none())
     })
@@ -206,7 +227,8 @@ async fn outputs(release: &Path) -> Result<Facts> {
                 .replace("PUBLIC_KEY", public_key.trim())
                 .replace("NEW_NODE", &new.endpoint(1));
             let (program, arguments) = line.split_once(' ').context("no arguments")?;
-            let finished = run(Command::new(binary(program)?)
+            let finished = run(host
+                .command(binary(program)?)
                 .args(arguments.split(' '))
                 .current_dir(&files)
                 .env("TZ", "UTC")
