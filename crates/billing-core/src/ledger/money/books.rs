@@ -357,7 +357,20 @@ impl Invoice {
         let differs = |open| open < due || (open > due && self.unresolved_attempt().is_none());
         is_compared
             && self.books().is_some_and(|books| {
-                differs(books.reading.open) || may_agree_by_chance(&books.reading, account)
+                differs(books.reading.open)
+                    || (due > 0 && may_agree_by_chance(&books.reading, account))
+            })
+    }
+
+    /// Whether the invoice is paid, and each book has got money since a person's total that the other
+    /// lacks. For example, a transfer "4711" has closed the row, and a debit has paid the invoice.
+    pub(super) fn may_be_paid_in_both_books(&self, account: &Account) -> bool {
+        let book = &account.book;
+        let is_new_line = |id| book.line(id).is_none() && !book.total_lists(id);
+        account.balance.due == 0
+            && self.books().is_some_and(|books| {
+                may_agree_by_chance(&books.reading, account)
+                    && books.reading.listed.iter().any(is_new_line)
             })
     }
 
@@ -538,7 +551,6 @@ fn may_agree_by_chance(reading: &RowReading, account: &Account) -> bool {
         .filter(|total| total.stated.is_by_person)
         .map(|total| total.position);
     reading.sums.is_none()
-        && account.balance.due > 0
         && account.book.payments().any(|line| {
             line.is_from_outside()
                 && Some(line.position) > stated_at

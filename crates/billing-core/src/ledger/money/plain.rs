@@ -156,10 +156,16 @@ impl Ledger {
             // The answer about a closed row is a confirmation, which a refund in question prevents.
             Some(NextStepKind::ListPayment) => {
                 let is_refund_unclear = account.asked(Question::RefundPurpose).next().is_some();
-                needs_total
-                    || (self.takes_totals() && invoice.has_closed_row() && is_refund_unclear)
+                // No table lists a payment that has gone back in full.
+                let is_refunded = (step.iter().flat_map(|step| &step.entry))
+                    .filter_map(|id| account.book.line(id))
+                    .any(|payment| payment.refunded == payment.amount);
+                let has_no_answer = is_refunded || (invoice.has_closed_row() && is_refund_unclear);
+                needs_total || (self.takes_totals() && has_no_answer)
             }
-            Some(NextStepKind::CheckDispute | NextStepKind::ExplainRefund) => needs_total,
+            Some(NextStepKind::CheckDispute) => needs_total,
+            // The sum in question would rest on a guess, and the answer would outlast it.
+            Some(NextStepKind::ExplainRefund) => self.hides_excess(invoice, account),
             // A rise from the query `total` is no guess.
             Some(NextStepKind::AcceptRise) => needs_total && !invoice.has_read_sums(),
             Some(_) => false,

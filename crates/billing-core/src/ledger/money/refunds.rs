@@ -148,20 +148,38 @@ impl<'a> Past<'a> {
             }
         }
         overpayments.extend(self.refund.assumed);
+        overpayments.extend(self.had_unknown_debt().then_some(self.refund.amount));
         overpayments
     }
 
-    /// Returns the past as the newest total shows it, if that has less other money, or is the first.
+    /// Whether a person has stated the row's first total after the refund. The ledger may then not
+    /// have known the debt when the refund was made, so all of it may have been an overpayment.
+    fn had_unknown_debt(&self) -> bool {
+        let mut totals = (0..)
+            .zip(self.journal)
+            .filter_map(|(position, fact)| match &fact.kind {
+                FactKind::Total(total) => Some((position, total)),
+                _ => None,
+            });
+        let is_later = |position: usize| !self.is_recorded_earlier(position);
+        totals
+            .next()
+            .is_some_and(|(position, first)| first.is_by_person && is_later(position))
+    }
+
+    /// Returns the past as the newest total shows it, if that is the first, is higher, or has less
+    /// other money. A rise enters the journal only with its answer, so it may be older than the refund.
     ///
     /// For example, a transfer of 80 stood in both books when 20 were refunded. A person has said
     /// since that it came only once, so the 20 may have been a gift.
     fn with_newest_total(&self, past: &Reading) -> Option<Reading> {
         let newest = self.book.total.as_ref()?;
         let mut total = past.book.total.clone().unwrap_or_else(|| newest.clone());
-        if past.book.total.is_some() && total.stated.other <= newest.stated.other {
+        total.stated.total = total.stated.total.max(newest.stated.total);
+        total.stated.other = total.stated.other.min(newest.stated.other);
+        if past.book.stated_total() == Some(&total.stated) {
             return None;
         }
-        total.stated.other = newest.stated.other;
         let mut book = past.book.clone();
         book.total = Some(total);
         book.cancellation.take_if(|cancelled| cancelled.by_row);

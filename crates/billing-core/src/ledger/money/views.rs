@@ -55,6 +55,7 @@ impl Invoice {
         };
         account.copy = (self.extension.copy.clone())
             .filter(|_| account.book.void_row_answer.is_none() && account.held() > 0);
+        account.is_money_unsure |= self.may_be_paid_in_both_books(&account);
         if account.asks_about_row() {
             account.hold_refund();
         }
