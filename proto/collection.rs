@@ -64,6 +64,51 @@ impl From<&CollectionView> for v1::Collection {
             findings: view.findings.iter().map(ToString::to_string).collect(),
             found_payment_ids: (view.found_payments.iter().map(ToString::to_string)).collect(),
             own_charge: view.own_charge.as_ref().map(Into::into),
+            deferral: view.deferral.as_ref().map(|deferral| {
+                v1::Deferral::new(
+                    &deferral.day.to_string(),
+                    timestamp(deferral.until),
+                    deferral.note.as_str(),
+                )
+            }),
+            failed_refund_ids: view
+                .failed_refunds
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+        }
+    }
+}
+
+impl v1::Deferral {
+    /// Creates the deferral to a `day` that begins at `until`.
+    #[must_use]
+    pub fn new(day: &str, until: prost_types::Timestamp, note: &str) -> Self {
+        Self {
+            day: day.to_owned(),
+            until: Some(until),
+            note: note.to_owned(),
+        }
+    }
+}
+
+impl v1::DeferAction {
+    /// Creates the action that sets the deferral, or with None lifts it.
+    #[must_use]
+    pub fn new(invoice_id: &str, deferral: Option<v1::Deferral>) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            deferral,
+        }
+    }
+}
+
+impl v1::CheckFailedRefundsAction {
+    /// Creates the action for this invoice.
+    #[must_use]
+    pub fn new(invoice_id: &str) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
         }
     }
 }

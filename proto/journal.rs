@@ -3,10 +3,11 @@
 
 use billing_core::{
     AcceptedAmount, Act, Action, CancelDebt, CancelInvoice, Command, CorrectEntry, Currency,
-    CustomerId, Day, EntryDate, Evidence, InvoiceId, InvoiceMovements, JournalView, LostChange,
-    LostChangeKind, LowerDispute, MovementFilter, OpenDispute, OutOfBounds, PaymentNews, Period,
-    Reference, ReportLostChange, ReportOnPayment, Rise, RuleChange, SplitPayment, UndoAction,
-    UndoableAction, VoidRowAnswer, WallTime,
+    CustomerId, Day, Deferral, DisputeStage, EntryDate, Evidence, InvoiceId, InvoiceMovements,
+    JournalView, LostChange, LostChangeKind, LowerDispute, MovementFilter, OpenDispute,
+    OutOfBounds, PaymentNews, Period, Reference, ReportDisputeStage, ReportLostChange,
+    ReportOnPayment, Rise, RuleChange, SplitPayment, UndoAction, UndoableAction, VoidRowAnswer,
+    WallTime,
 };
 use prost_types::Timestamp;
 
@@ -264,6 +265,13 @@ impl TryFrom<act_request::Action> for Action {
                 total: sum_from_wire(stated.total_minor, "total_minor")?,
                 other: sum_from_wire(stated.other_minor, "other_minor")?,
             },
+            Wire::Defer(defer) => Action::Defer {
+                invoice: InvoiceId::new(&defer.invoice_id)?,
+                deferral: defer.deferral.as_ref().map(deferral).transpose()?,
+            },
+            Wire::CheckFailedRefunds(check) => Action::CheckFailedRefunds {
+                invoice: InvoiceId::new(&check.invoice_id)?,
+            },
             Wire::AcceptRepeats(accept) => Action::AcceptRepeats {
                 invoice: InvoiceId::new(&accept.invoice_id)?,
             },
@@ -271,11 +279,39 @@ impl TryFrom<act_request::Action> for Action {
     }
 }
 
+fn deferral(deferral: &v1::Deferral) -> Result<Deferral, OutOfBounds> {
+    Ok(Deferral {
+        day: Day::new(&deferral.day)?,
+        until: time_or_none(deferral.until, "until")?.ok_or(OutOfBounds::new("until", "set"))?,
+        note: Evidence::new(&deferral.note).map_err(in_field("note"))?,
+    })
+}
+
 /// Returns the command for a report on a payment.
 pub fn payment_report(request: v1::ReportOnPaymentRequest) -> Result<Command, OutOfBounds> {
-    if request.news() != v1::PaymentNews::DisputeLowered {
-        return Ok(Command::ReportOnPayment(Box::new(request.try_into()?)));
+    match request.news() {
+        v1::PaymentNews::DisputeLowered => lower_dispute(&request),
+        v1::PaymentNews::Inquiry => dispute_stage(&request, DisputeStage::Inquiry),
+        v1::PaymentNews::Chargeback => dispute_stage(&request, DisputeStage::Chargeback),
+        _ => Ok(Command::ReportOnPayment(Box::new(request.try_into()?))),
     }
+}
+
+fn dispute_stage(
+    request: &v1::ReportOnPaymentRequest,
+    stage: DisputeStage,
+) -> Result<Command, OutOfBounds> {
+    Ok(Command::ReportDisputeStage(Box::new(ReportDisputeStage {
+        invoice: InvoiceId::new(&request.invoice_id)?,
+        payment: Reference::new(&request.payment_id).map_err(in_field("payment_id"))?,
+        dispute: entry_id(&request.entry_id)?,
+        stage,
+        amount: amount_from_wire(request.amount_minor)?,
+        at: time_or_none(request.at, "at")?,
+    })))
+}
+
+fn lower_dispute(request: &v1::ReportOnPaymentRequest) -> Result<Command, OutOfBounds> {
     Ok(Command::LowerDispute(Box::new(LowerDispute {
         invoice: InvoiceId::new(&request.invoice_id)?,
         payment: Reference::new(&request.payment_id).map_err(in_field("payment_id"))?,
@@ -289,7 +325,10 @@ impl TryFrom<v1::ReportOnPaymentRequest> for ReportOnPayment {
     fn try_from(request: v1::ReportOnPaymentRequest) -> Result<ReportOnPayment, OutOfBounds> {
         let id = entry_id(&request.entry_id);
         let news = match request.news() {
-            v1::PaymentNews::Unspecified | v1::PaymentNews::DisputeLowered => {
+            v1::PaymentNews::Unspecified
+            | v1::PaymentNews::DisputeLowered
+            | v1::PaymentNews::Inquiry
+            | v1::PaymentNews::Chargeback => {
                 return Err(OutOfBounds::new("news", "one of PaymentNews"));
             }
             v1::PaymentNews::IsDebit => PaymentNews::IsDebit,
@@ -460,7 +499,19 @@ pub fn movements_to_wire(found: &InvoiceMovements) -> impl Iterator<Item = v1::M
         day: text_or_empty(movement.date.and_then(|date| date.day).as_ref()),
         payment_id: text_or_empty(movement.kind.payment()),
         test: movement.test,
+        by_transfer: movement.by_transfer,
+        recorded_at: movement.recorded_at.map(timestamp),
     })
+}
+
+fn open_dispute(dispute: &OpenDispute, stage: Option<DisputeStage>) -> v1::OpenDispute {
+    let mut open = v1::OpenDispute::from(dispute);
+    open.set_stage(match stage {
+        Some(DisputeStage::Inquiry) => v1::DisputeStage::Inquiry,
+        Some(DisputeStage::Chargeback) => v1::DisputeStage::Chargeback,
+        _ => v1::DisputeStage::Unspecified,
+    });
+    open
 }
 
 impl From<&JournalView> for v1::Journal {
@@ -468,7 +519,9 @@ impl From<&JournalView> for v1::Journal {
         Self {
             version: journal.version,
             undoable: journal.undoable.iter().map(Into::into).collect(),
-            open_disputes: journal.open_disputes.iter().map(Into::into).collect(),
+            open_disputes: (journal.open_disputes.iter().zip(&journal.dispute_stages))
+                .map(|(dispute, stage)| open_dispute(dispute, *stage))
+                .collect(),
             grace_ms: journal.grace_ms,
             rule_change: journal.rule_change.map(Into::into),
             rise: journal.rise.as_ref().map(Into::into),
@@ -520,6 +573,7 @@ impl From<&OpenDispute> for v1::OpenDispute {
             payment_id: dispute.payment.to_string(),
             amount_minor: dispute.amount.get().cast_signed(),
             opened_at: Some(timestamp(dispute.opened_at)),
+            stage: v1::DisputeStage::Unspecified.into(),
         }
     }
 }

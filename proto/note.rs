@@ -114,6 +114,13 @@ fn about_balance(view: &InvoiceView) -> Vec<String> {
     if balance.to_refund > 0 && is_dated && step == Some(NextStepKind::Refund) {
         notes.push(format!("refund {}", money(balance.to_refund)));
     }
+    if let Some(asked) = view
+        .next_step
+        .as_ref()
+        .filter(|_| is_dated && step == Some(NextStepKind::KeepOrRefund))
+    {
+        notes.push(format!("keep or refund {}", money(asked.amount)));
+    }
     if balance.gap > 0 {
         notes.push(format!("no entry covers {}", money(balance.gap)));
     }

@@ -67,7 +67,7 @@ async fn a_stated_total_says_what_follows_and_can_be_undone() -> Result<()> {
             0,
             "nothing is due, and nothing is to be refunded",
         ),
-        ("explain 7", 0, "A person stated the total: \"80.00 EUR in"),
+        ("explain 7", 0, "A person stated the total: 80.00 EUR in"),
         ("history 7", 0, "a person stated the total"),
         ("undo 7", 0, "the statement of 80.00 EUR as the total"),
     ] {

@@ -421,7 +421,7 @@ async fn an_operator_keeps_a_payment_from_before_the_cancellation() -> Result<()
         &test,
         late,
         0,
-        &["before the cancellation", keep, "refund 30.00 EUR of t1"],
+        &["was owed", keep, "refund 30.00 EUR of t1"],
     )?;
     ctl(&test, keep, 0, &[])?;
     check(&test, "a", ("CANCELLED", 0, 0))

@@ -86,6 +86,7 @@ const DEPENDENCIES: [(&str, &[&str]); 24] = [
             "billing-raft",
             "billing-rpc",
             "billing-settings",
+            "billing-sheets",
             "billing-store",
             "billing-tls",
         ],

@@ -44,6 +44,16 @@ impl BenchCluster {
         .await
     }
 
+    /// Starts one node with its web UI.
+    pub async fn with_pages(common: &CommonArgs) -> Result<BenchCluster> {
+        BenchCluster::with(common, |options| {
+            options.nodes = 1;
+            options.http = true;
+            Ok(())
+        })
+        .await
+    }
+
     /// Three nodes with mutual TLS and roles.
     pub async fn secure(common: &CommonArgs) -> Result<BenchCluster> {
         BenchCluster::with(common, tls::secure).await

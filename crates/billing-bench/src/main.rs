@@ -20,6 +20,7 @@ mod look_ups;
 mod machine;
 mod own_charges;
 mod pace;
+mod pages;
 mod pairs;
 mod peers;
 mod plain;
@@ -84,6 +85,8 @@ enum Bench {
     Failover(failover::Args),
     /// Millions of invoices: the cost of a charge, memory, disk, and the start of a killed node
     Large(large::Args),
+    /// The web UI's lists and searches: a node's CPU time with few invoices and with many
+    Pages(pages::Args),
     /// Millions of leases that have ended: where memory and disk level off
     ShortLeases(short_leases::Args),
     /// A worker without work: the log entries, and the bytes that each node writes in a day
@@ -95,7 +98,7 @@ enum Bench {
 }
 
 /// The measurements of `all`, as their command lines.
-const ALL: [&str; 12] = [
+const ALL: [&str; 13] = [
     "own-charges --callers 1,16,64,256",
     "pace --workers 1 --invoices 1200",
     "api --idle-calls 10 --busy-calls 50",
@@ -108,6 +111,7 @@ const ALL: [&str; 12] = [
     "provider --in-flight 1,64",
     "source --invoices 20000,200000",
     "large --paid 500000 --open 100000",
+    "pages",
 ];
 
 // One thread: the kernel kills each node when the thread that started it ends. The load has a
@@ -187,6 +191,7 @@ async fn measure(common: &CommonArgs, bench: &Bench) -> Result<Report> {
         Bench::Source(args) => source::run(common, args).await,
         Bench::Failover(args) => failover::run(common, args).await,
         Bench::Large(args) => large::run(common, args).await,
+        Bench::Pages(args) => pages::run(common, args).await,
         Bench::ShortLeases(args) => short_leases::run(common, args).await,
         Bench::Idle(args) => idle::run(common, args).await,
         Bench::Crowd(args) => crowd::run(common, args).await,

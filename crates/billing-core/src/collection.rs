@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::ProviderAccount;
 use crate::currency::Currency;
+pub use crate::deferral::Deferral;
 use crate::ids::{Detail, InvoiceId, MethodId, Reference, SessionId, SourceId, WallTime};
 use crate::own_charge::OwnChargeView;
 pub use crate::unpaid_cause::UnpaidCause;
@@ -72,10 +73,12 @@ pub enum PersonReason {
     ApplicationSilent,
     /// A reconciliation has found that the provider or the database differs from the ledger.
     ReconcileFinding,
+    /// A refund has failed, so the customer lacks money that the merchant has promised.
+    RefundFailed,
 }
 
 impl PersonReason {
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Question,
         Self::OpenDispute,
         Self::RepeatDiffers,
@@ -92,6 +95,7 @@ impl PersonReason {
         Self::ChargesPaused,
         Self::ApplicationSilent,
         Self::ReconcileFinding,
+        Self::RefundFailed,
     ];
 
     /// Returns the reason's name in the audit log, JSON, flags and metrics. It never changes.
@@ -114,7 +118,14 @@ impl PersonReason {
             Self::ChargesPaused => "charges_paused",
             Self::ApplicationSilent => "application_silent",
             Self::ReconcileFinding => "reconcile_finding",
+            Self::RefundFailed => "refund_failed",
         }
+    }
+
+    /// Whether the usual step is to ask the customer for a payment method or a transfer.
+    #[must_use]
+    pub fn awaits_customer(self) -> bool {
+        matches!(self, Self::Failed | Self::NoMethod | Self::MethodBlocked)
     }
 
     /// Whether a restart of a worker or a short pause gives this reason to all due invoices at
@@ -173,6 +184,10 @@ pub struct CollectionView {
     pub found_payments: Vec<Reference>,
     /// Set if its application charges it itself.
     pub own_charge: Option<OwnChargeView>,
+    /// Set for an unsettled invoice until the ledger's own time has reached that day.
+    pub deferral: Option<Deferral>,
+    /// The refunds that have failed, until a person has checked them.
+    pub failed_refunds: Vec<Reference>,
 }
 
 /// An invoice that is not finished, as a scan of the ledger finds it.
@@ -187,6 +202,8 @@ pub struct Unfinished<'a> {
     pub due: u64,
     /// None: the invoice was never submitted.
     pub due_at: Option<WallTime>,
+    /// Set if it needs a person only because its customer must act: when that wait has begun.
+    pub awaits_customer_since: Option<WallTime>,
 }
 
 /// Selects the invoices of [`crate::Ledger::list_collection`].

@@ -27,8 +27,8 @@ pub use collection::{ReportUnpaid, RetryWithNewMethod, UnpaidStep};
 pub use debts::{CancelDebt, HoldInvoice, RecordMoney, RegisterSource, SplitPayment, StateDebt};
 pub use facts::{NamesSessions, Sender, Work};
 pub use journal::{
-    Act, Action, CorrectEntry, LowerDispute, PaymentNews, RecordCustomerPayment, ReportLostChange,
-    ReportOnPayment, UndoAction,
+    Act, Action, CorrectEntry, LowerDispute, PaymentNews, RecordCustomerPayment,
+    ReportDisputeStage, ReportLostChange, ReportOnPayment, UndoAction,
 };
 pub use orders::{
     CUSTOMER_FINGERPRINT, ORDER_FINGERPRINT_PREFIX, OpenCustomerAttempt, PaymentDetails,
@@ -136,6 +136,7 @@ pub enum Command {
     ReportMissingMethod(Box<SubmitInvoice>),
     /// The bank has given a part of a lost dispute back.
     LowerDispute(Box<LowerDispute>),
+    ReportDisputeStage(Box<ReportDisputeStage>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

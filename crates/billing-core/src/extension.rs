@@ -14,11 +14,11 @@ use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::books::Books;
-use crate::collection::{PersonReason, TriedMethods, Unpaid, UnpaidCause, WorkerGroup};
+use crate::collection::{Deferral, PersonReason, TriedMethods, Unpaid, UnpaidCause, WorkerGroup};
 use crate::command::finding::OpenFinding;
 use crate::debt::{Awaited, FormerPayer, RegisteredSource, Sharing, Stated, StopReason};
 use crate::entry::Row;
-use crate::ids::{AmountMinor, ClusterTime, InvoiceId, ObjectId, RetryInMs, WallTime};
+use crate::ids::{AmountMinor, ClusterTime, InvoiceId, ObjectId, Reference, RetryInMs, WallTime};
 use crate::journal::Fact;
 use crate::legacy_entry::{Decision, Entry, KeptPayment};
 use crate::order::{
@@ -164,6 +164,14 @@ extension! {
         books: Box<Books> = 33, since 6;
         /// Set if the debt is an open amount, which may have the entries before this time deducted.
         open_amount_at: WallTime = 40, since 6;
+        /// No attempt begins before its day, unless the customer pays. It outlasts a payment, which
+        /// may be undone.
+        deferral: Box<Deferral> = 41, since 6;
+        /// From this position of the journal on, the quick correction of a slip counts on the slip's
+        /// date. Earlier corrections are in months that may have been exported.
+        slips_from: u32 = 42, since 6;
+        /// The refunds that have failed, until a person has checked them.
+        failed_refunds: Vec<Reference> = 43, since 6;
         #[cfg(test)]
         test_text: String = 1_000_001, since 2;
         #[cfg(test)]
@@ -209,6 +217,8 @@ extension! {
         findings: Vec<OpenFinding> = 5, since 5;
         /// When the cluster got rows with a total. An invoice that was settled before needs none.
         totals_since: WallTime = 6, since 6;
+        /// How many of the alarms since release 6 were about money in excess.
+        excess_alarms: u64 = 7, since 6;
     }
 }
 

@@ -152,6 +152,11 @@ pub(crate) enum FactKind {
     /// The row or a person has stated the total and the other money. From here on the reports of the
     /// row's remainder no longer count.
     Total(Box<RowTotal>),
+    /// The dispute is only an inquiry so far.
+    Inquiry { dispute: Reference },
+    /// The provider has taken the disputed money at `opened_at`, until the bank decides. That is a
+    /// movement, and changes no sum of the balance.
+    Chargeback(Box<OpenDispute>),
 }
 
 /// An entry as it was first recorded.
@@ -191,6 +196,15 @@ pub struct OpenDispute {
     pub payment: Reference,
     pub amount: AmountMinor,
     pub opened_at: WallTime,
+}
+
+/// Whether an undecided dispute has taken money.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum DisputeStage {
+    /// The bank only asks. It may still make a chargeback.
+    Inquiry,
+    Chargeback,
 }
 
 /// What an entry contradicts.

@@ -8,7 +8,7 @@ use crate::currency::Currency;
 use crate::day::Day;
 use crate::entry::{Balance, EntryKind};
 use crate::ids::{AmountMinor, InvoiceId, Reference, WallTime};
-use crate::journal::{EntryDate, OpenDispute};
+use crate::journal::{DisputeStage, EntryDate, OpenDispute};
 use crate::lost_change::LostChange;
 use crate::row_question::Rise;
 
@@ -21,6 +21,8 @@ pub struct JournalView {
     /// The oldest first.
     pub undoable: Vec<UndoableAction>,
     pub open_disputes: Vec<OpenDispute>,
+    /// One for each of `open_disputes`. None: no gate has reported it.
+    pub dispute_stages: Vec<Option<DisputeStage>>,
     /// How long nothing is charged after an undo or a correction. 0: no such wait.
     pub grace_ms: u64,
     /// Set until an operator has accepted the sums that an upgrade has changed.
@@ -159,6 +161,10 @@ pub struct Movement {
     pub date: Option<EntryDate>,
     /// The provider was in test mode, so no money moved.
     pub test: bool,
+    /// It is a typed transfer or refund that the provider does not show.
+    pub by_transfer: bool,
+    /// When the ledger heard of the fact behind this row. None: an earlier release has recorded it.
+    pub recorded_at: Option<WallTime>,
 }
 
 impl Movement {

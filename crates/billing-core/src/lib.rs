@@ -15,6 +15,7 @@ pub mod command;
 pub mod currency;
 pub mod day;
 pub mod debt;
+mod deferral;
 pub mod entry;
 pub mod extension;
 #[cfg(any(test, fuzzing))]
@@ -39,8 +40,8 @@ mod unpaid_cause;
 
 pub use books::{BooksView, RowReading, RowSums, RowTotal};
 pub use collection::{
-    Collection, CollectionFilter, CollectionView, PersonReason, TriedMethods, Unfinished, Unpaid,
-    UnpaidCause,
+    Collection, CollectionFilter, CollectionView, Deferral, PersonReason, TriedMethods, Unfinished,
+    Unpaid, UnpaidCause,
 };
 pub use command::*;
 pub use currency::Currency;
@@ -51,7 +52,7 @@ pub use debt::{
 };
 pub use entry::{Balance, EntryKind, EntryView, PayingCustomer, VoidReason};
 pub use ids::*;
-pub use journal::{EntryDate, OpenDispute};
+pub use journal::{DisputeStage, EntryDate, OpenDispute};
 pub use journal_view::{
     AcceptedAmount, ActionKind, JournalView, Movement, RuleChange, UndoWarning, UndoableAction,
 };
@@ -59,8 +60,9 @@ pub use ledger::audit::{
     AuditEvent, AuditRecord, BrokenChain, CHAIN_START, ChainHash, chain_hash, verify_chain,
 };
 pub use ledger::{
-    Archived, BadSnapshot, Broken, Config, Group, InvoiceFilter, InvoiceMovements, Ledger, Listing,
-    MovementFilter, PeekWork, Period, PersonNeeded, SearchKey, SumKind, Sums, Total, Workload,
+    Archived, BadSnapshot, Broken, Config, Group, InvoiceFilter, InvoiceMovements, Ledger,
+    ListPlace, Listing, MovementFilter, PeekWork, Period, PersonNeeded, SearchKey, SumKind, Sums,
+    Total, Workload,
 };
 pub use lost_change::{LostChange, LostChangeKind};
 pub use money::Money;

@@ -249,3 +249,10 @@ pub const FINDING_PAYMENTS_MAX: usize = 20;
 /// A difference between a row and the amount due becomes a question after this time. Most end sooner,
 /// because one side only has yet to hear of a payment.
 pub const DIFFERENCE_AWAITED_MS: u64 = 60 * 60 * 1_000;
+
+/// The longest deferral. A mistyped year would otherwise hide a debt for good.
+pub const DEFERRAL_DAYS_MAX: u32 = 366;
+/// The note of a deferral, which must fit into its audit record beside the day.
+pub const DEFERRAL_NOTE_BYTES_MAX: usize = 500;
+/// An invoice that waits for its customer raises no alert for this long.
+pub const CUSTOMER_AWAITED_MS: u64 = 7 * DAY_MS;

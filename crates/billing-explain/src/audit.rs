@@ -14,8 +14,8 @@ pub fn description(record: &v1::AuditRecord, currency: Option<Currency>) -> Stri
     let Ok(decoded) = AuditRecord::from_canonical(&record.canonical, CHAIN_START) else {
         return record.detail.clone();
     };
-    match decoded.total_stated() {
-        Some(words) => format!("a person stated the total: {words}"),
+    match decoded.decision() {
+        Some(words) => words.to_string(),
         None => describe(&decoded.what, currency),
     }
 }

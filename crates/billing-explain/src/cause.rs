@@ -52,8 +52,8 @@ pub enum Cause {
     MayPayOther,
     /// A payment of the other invoice may also pay this one.
     MayBePaidByOther,
-    /// The payment is dated before the cancellation, and was reported after it.
-    PaidBeforeCancellation,
+    /// The payment was reported after the cancellation, and may have been owed.
+    PaidAlthoughCancelled,
     /// The refund may have been a gift, or may have returned an overpayment.
     RefundUnexplained,
     /// An upgrade has changed the sums.
@@ -112,7 +112,7 @@ fn cause(state: &InvoiceFacts, step: &StepFacts) -> Cause {
         NextStepKind::StateDebt => cause_of_debt(state, step),
         NextStepKind::SplitPayment => Cause::MayPayOther,
         NextStepKind::TakeShare => Cause::MayBePaidByOther,
-        NextStepKind::KeepOrRefund => Cause::PaidBeforeCancellation,
+        NextStepKind::KeepOrRefund => Cause::PaidAlthoughCancelled,
         NextStepKind::ExplainRefund => Cause::RefundUnexplained,
         NextStepKind::AcceptNewRules => Cause::SumsChanged,
         NextStepKind::CheckRepeats => Cause::RepeatsDiffer,

@@ -9,13 +9,17 @@ use billing_proto::convert::WireEnum;
 use billing_proto::v1::{self, CollectionCase, InvoiceStatus, PersonReason, UnpaidCause};
 use jiff::tz::TimeZone;
 
-use crate::advice::advice_for;
+use crate::advice::{advice_for, commands::INQUIRY_STEP};
 use crate::audience::Audience;
 use crate::decline::{self, Remedy};
 use crate::facts::InvoiceFacts;
 use crate::own_charge;
 use crate::schedule::next_charge_sentence;
 use crate::text::{money, quoted};
+
+/// Stripe updates a saved card in place when the bank reissues it, and billingd knows only its id.
+const REISSUED_CARD: &str = "if the provider shows that the bank has replaced a lost or expired \
+    card, a plain retry is enough";
 
 /// What people read about one reason, whichever invoice has it.
 struct Words {
@@ -38,7 +42,7 @@ fn words(reason: PersonReason) -> Words {
             label: "Open dispute",
             sentence: "The customer disputes a payment, and the bank has not decided yet.",
             for_clerk: "Answer the dispute at the provider before its deadline. Refund nothing \
-                        until the bank has decided.",
+                        until the bank has decided, unless the invoice shows only an inquiry.",
             for_operator: "answer the dispute at the provider before its deadline, and refund \
                            nothing until the bank has decided; a webhook or billing-worker \
                            reconcile --fix records the decision",
@@ -88,7 +92,8 @@ fn words(reason: PersonReason) -> Words {
             sentence: "billingd no longer charges this payment method, after a lost dispute or a \
                        final decline.",
             for_clerk: "Get another payment method from the customer and have it saved. Only then \
-                        retry, because a retry also frees the blocked one.",
+                        retry, because a retry also frees the blocked one. If the provider shows \
+                        that the bank has replaced a lost or expired card, just retry.",
             for_operator: "name another payment method; only then retry the invoice, because a \
                            retry also frees the blocked one",
         },
@@ -153,6 +158,16 @@ fn words(reason: PersonReason) -> Words {
             for_operator: "a row that no worker charges is named with its cause, so remove that; \
                            for any other difference, run billing-worker reconcile --since 7d with \
                            the workers' settings, take the steps that it prints, and run it again",
+        },
+        PersonReason::RefundFailed => Words {
+            label: "Refund failed",
+            sentence: "A refund has failed or was cancelled, so it has not reached the customer.",
+            for_clerk: "Check that no other refund and no chargeback has returned that money. If \
+                        the customer is still to get it, pay another way and record that refund. \
+                        Then mark the failure as checked.",
+            for_operator: "check that no other refund and no chargeback has returned that money; \
+                           if the customer is still to get it, pay another way and record that \
+                           refund; then: billingctl invoice answer ID --refund-checked",
         },
         _ => Words {
             label: "Other reason",
@@ -237,6 +252,7 @@ fn concerns_payment(reason: PersonReason) -> bool {
             | PersonReason::OpenDispute
             | PersonReason::RepeatDiffers
             | PersonReason::ReconcileFinding
+            | PersonReason::RefundFailed
     )
 }
 
@@ -265,6 +281,18 @@ impl InvoiceFacts {
             (None, InvoiceStatus::Failed) => Some(PersonReason::Failed),
             (None, _) => None,
         }
+    }
+
+    /// Returns the ids of the refunds that have failed, until a person has checked them.
+    pub fn failed_refunds(&self) -> &[String] {
+        let collection = self.message().collection.as_ref();
+        collection.map_or(&[], |collection| &collection.failed_refund_ids)
+    }
+
+    /// Whether there are open disputes, and each is only an inquiry.
+    pub fn has_only_inquiries(&self) -> bool {
+        let open = self.open_disputes();
+        !open.is_empty() && open.iter().all(|dispute| dispute.is_inquiry)
     }
 
     /// Returns the reason if it keeps the invoice from being charged.
@@ -320,6 +348,10 @@ pub fn case_sentence(
 ) -> Option<String> {
     let next_charge = || next_charge_sentence(state, now_ms, zone);
     Some(match state.case() {
+        CollectionCase::NotDue if state.api_status() == InvoiceStatus::Failed => {
+            "No charge follows by itself, so it is listed again if it stays unpaid.".to_owned()
+        }
+        CollectionCase::NotDue if state.deferral().is_some() => next_charge(),
         CollectionCase::NotDue => format!("It is not due yet. {}", next_charge()),
         CollectionCase::Running => {
             "A payment is running. Do not ask the customer to pay again.".to_owned()
@@ -336,6 +368,12 @@ pub fn case_sentence(
             let findings = collection.flat_map(|collection| &collection.findings);
             let found: Vec<_> = findings
                 .map(|detail| format!(" Found: {detail}."))
+                .chain(
+                    state
+                        .failed_refunds()
+                        .iter()
+                        .map(|id| format!(" Failed: {id}.")),
+                )
                 .collect();
             format!("It needs a person. {sentence}{}{restart}", found.concat())
         }
@@ -379,6 +417,14 @@ fn clerk_step(state: &InvoiceFacts, reason: PersonReason) -> Option<&'static str
         PersonReason::ReconcileFinding => return None,
         _ if !state.is_submitted() => {
             "No invoice was submitted under this id. Ask your operator which program uses it."
+        }
+        PersonReason::OpenDispute if state.has_only_inquiries() => {
+            "Answer the inquiry at the provider before its deadline. If all of that payment should \
+             go back, refund it there instead, which ends the inquiry."
+        }
+        PersonReason::RefundFailed if state.sums().disputed > 0 => {
+            "A chargeback has returned money to the customer, so do not pay that a second time. \
+             Mark the failure as checked."
         }
         PersonReason::MoneyReturned if state.sums().disputed == 0 => {
             "The customer may have been refunded. Retry only if the amount is still owed."
@@ -450,12 +496,18 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
     Some(match reason {
         // The ledger's own advice may lack the very payment that was found.
         PersonReason::ReconcileFinding => return None,
+        PersonReason::OpenDispute if state.has_only_inquiries() && state.step().is_none() => {
+            INQUIRY_STEP.to_owned()
+        }
         PersonReason::OpenDispute if state.step().is_some() => format!(
             "answer the dispute at the provider before its deadline; {}",
             advice_for(state)
         ),
         _ if concerns_payment(reason) && state.step().is_some() => advice_for(state),
         PersonReason::OpenDispute | PersonReason::RepeatDiffers => return None,
+        PersonReason::RefundFailed => words(reason)
+            .for_operator
+            .replace(" ID ", &format!(" {id} ")),
         _ if !state.is_submitted() => format!(
             "no debt was stated under this id, so let the program that uses it finish its charge; \
              it is named in: billingctl invoice history {id}"
@@ -492,13 +544,15 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
         PersonReason::NoMethod => new_method,
         // A worker ignores a payers file with an error, and would then send the freed method.
         PersonReason::MethodBlocked if state.order.is_none() => format!(
-            "a retry also frees the blocked method, so first replace it with another one in {}, \
+            "{REISSUED_CARD}; otherwise \
+             a retry also frees the blocked method, so first replace it with another one in {}, \
              or as the default at the provider if workers charge that; after a change of the \
              payers file, wait until each worker logs `payers read again`; only then: {retry}",
             payer_place(state)
         ),
         PersonReason::MethodBlocked => format!(
-            "a retry also frees the blocked method, so first ask the customer for another one; \
+            "{REISSUED_CARD}; otherwise \
+             a retry also frees the blocked method, so first ask the customer for another one; \
              {new_method}"
         ),
         PersonReason::UnknownCustomer if state.order.is_some() => format!(
@@ -615,7 +669,7 @@ fn payer_place(state: &InvoiceFacts) -> &'static str {
     }
 }
 
-fn awaits_other_payment(state: &InvoiceFacts) -> bool {
+pub(crate) fn awaits_other_payment(state: &InvoiceFacts) -> bool {
     state.unpaid_cause() == UnpaidCause::OtherPaymentRunning
         || state.stop_reason == Some(StopReason::PaymentRunning)
 }

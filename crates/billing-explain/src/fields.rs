@@ -179,6 +179,8 @@ impl From<&v1::Collection> for Json {
             cause: name_if_set(collection.cause, v1::UnpaidCause::as_str_name, "UNPAID_CAUSE_"),
             cause_since: collection.cause_since.as_ref().map(time),
             own_charge: collection.own_charge.as_ref(),
+            deferred_until: collection.deferral.as_ref().map(|deferral| deferral.day.as_str()),
+            deferral_note: collection.deferral.as_ref().map(|deferral| deferral.note.as_str()),
         }
     }
 }

@@ -80,6 +80,15 @@ pub fn undo_warning(action: &ActionFacts) -> Option<&'static str> {
 
 /// Says that a dispute is open, and what that means for refunds.
 pub fn dispute_sentence(state: &InvoiceFacts, dispute: &DisputeFacts) -> String {
+    if dispute.is_inquiry {
+        return format!(
+            "The bank inquires about {} of payment {} ({}), and has taken no money. Refund either \
+             all of that payment at the provider, or nothing.",
+            dispute_amount(state, dispute),
+            dispute.payment,
+            dispute.id
+        );
+    }
     format!(
         "The customer disputes {} of payment {} ({}). Refund nothing until the bank has decided.",
         dispute_amount(state, dispute),

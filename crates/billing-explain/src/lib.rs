@@ -12,6 +12,7 @@ pub mod choices;
 pub mod collection;
 pub mod csv;
 pub mod decline;
+pub mod deferral;
 pub mod entry;
 pub mod facts;
 pub mod fields;

@@ -124,6 +124,7 @@ impl MovementRow {
         "entry_id",
         "payment_id",
         "at",
+        "recorded_at",
     ];
     /// The positions of the amounts, whose minus sign is no formula.
     pub const CSV_NUMBERS: &'static [usize] = &[1, 2];
@@ -175,6 +176,7 @@ impl MovementRow {
             movement.entry_id.clone(),
             movement.payment_id.clone(),
             self.time().unwrap_or_default(),
+            movement.recorded_at.as_ref().map(time).unwrap_or_default(),
         ]
     }
 
@@ -206,6 +208,7 @@ impl From<MovementRow> for Json {
             is_reversal: movement.is_reversal, invoice_id: movement.invoice_id,
             customer_id: movement.customer_id, entry_id: movement.entry_id,
             payment_id: movement.payment_id, at,
+            recorded_at: movement.recorded_at.as_ref().map(time),
         }
     }
 }
@@ -226,8 +229,10 @@ pub struct Total {
     pub received: i128,
     /// Refunds less their reversals. Usually negative, like the rows.
     pub refunded: i128,
-    /// Lost disputes less their reversals. Usually negative.
+    /// Chargebacks less their reversals. Usually negative.
     pub disputed: i128,
+    /// The part of [`Total::net`] that has not moved at the provider.
+    pub by_transfer: i128,
 }
 
 impl Total {
@@ -268,6 +273,9 @@ impl Totals {
             _ => &mut total.received,
         };
         *sum += i128::from(movement.amount_minor);
+        if movement.by_transfer {
+            total.by_transfer += i128::from(movement.amount_minor);
+        }
     }
 
     /// Returns the totals of real money in order of currency, and then the totals of test mode.

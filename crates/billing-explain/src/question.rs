@@ -32,8 +32,13 @@ pub fn question(state: &InvoiceFacts) -> String {
         Cause::DisputeMayBeCounted => format!("{is_counted} chargeback {entry}"),
         Cause::MayPayOther => format!("{quoted_entry} may also pay invoice {other}"),
         Cause::MayBePaidByOther => format!("{quoted_entry} of invoice {other} may pay it too"),
-        Cause::PaidBeforeCancellation => {
-            format!("{quoted_entry} was paid before the cancellation, but reported after it")
+        Cause::PaidAlthoughCancelled => {
+            let failed = if state.failed_refunds().is_empty() {
+                ""
+            } else {
+                ", whose refund has failed,"
+            };
+            format!("it was cancelled, and it is not known whether {quoted_entry}{failed} was owed")
         }
         Cause::RefundUnexplained => format!(
             "it is not known whether at least {sum} of refund {quoted_entry} were a gift, or it \
@@ -174,7 +179,7 @@ pub(crate) fn background(audience: Audience, state: &InvoiceFacts) -> Option<Str
         | Cause::NoDebt
         | Cause::MayPayOther
         | Cause::MayBePaidByOther
-        | Cause::PaidBeforeCancellation
+        | Cause::PaidAlthoughCancelled
         | Cause::RefundUnexplained
         | Cause::SumsChanged
         | Cause::RowRaised

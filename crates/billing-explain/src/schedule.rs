@@ -73,7 +73,11 @@ pub fn next_attempt_in_ms(state: &InvoiceFacts, now_ms: u64) -> Option<u64> {
         // A date beyond jiff's calendar cannot be shown, and counts as no date.
         let due_ms = state.bill.as_ref()?.due_at.0;
         jiff::Timestamp::from_millisecond(due_ms.cast_signed()).ok()?;
-        Some(due_ms.saturating_sub(now_ms))
+        Some(
+            due_ms
+                .saturating_sub(now_ms)
+                .max(state.deferred_for_ms(now_ms)),
+        )
     };
     // When the time to send has passed, the next lease holder asks the provider about the attempt.
     // The provider's answer counts only after `look_up_in_ms`.

@@ -230,8 +230,9 @@ fn sentence(
             "The provider gave no clear answer",
             detail.map(|detail| audience.reason(detail.as_str())),
         ),
-        AuditEvent::Postponed { reason } if record.total_stated().is_some() => {
-            citing("A person stated the total", Some(reason))
+        AuditEvent::Postponed { reason } if record.decision().is_some() => {
+            let (first, rest) = reason.as_str().split_at_checked(1).unwrap_or_default();
+            format!("{}{}.", first.to_uppercase(), rest.trim_end_matches('.'))
         }
         AuditEvent::Postponed { reason } => citing(
             "The charge was put off",
@@ -599,6 +600,7 @@ pub fn open_at_provider(state: &InvoiceFacts) -> Option<String> {
 pub fn next_step(audience: Audience, state: &InvoiceFacts, now_ms: u64, zone: &TimeZone) -> String {
     let sentences = [
         open_at_provider(state),
+        crate::deferral::sentence(state, now_ms),
         grace_sentence(state, now_ms, zone),
         decline_hint(state).map(str::to_owned),
         outlook(audience, state, now_ms, zone),
@@ -637,7 +639,7 @@ fn decline_hint(state: &InvoiceFacts) -> Option<&'static str> {
             Some("The customer has begun 3-D Secure and can still complete it.")
         }
         (Some(AWAITS_CUSTOMER), _) => Some("The customer has abandoned 3-D Secure."),
-        _ if state.person_reason().is_some() => None,
+        _ if state.person_reason().is_some() || state.deferral().is_some() => None,
         (_, Some(Remedy::PayNow)) => Some(
             "Ask the customer to pay on your site or by transfer. A retry of this card fails \
              again.",

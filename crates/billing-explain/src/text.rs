@@ -3,7 +3,7 @@
 
 pub use billing_core::money::grouped;
 use billing_core::{Currency, Money};
-pub use billing_sheets::{TimeArg, customer_id, customer_name, folded, zone_name};
+pub use billing_sheets::{NameSearch, TimeArg, customer_id, customer_name, folded, zone_name};
 
 /// `1,250.00 EUR`. The amount stays in minor units, and says so, if `currency` is empty or only a
 /// newer server knows it.

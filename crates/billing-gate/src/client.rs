@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use billing_client::{Begun, Client, LeaseGuard};
 use billing_core::{
-    AccountId, AmountMinor, AttemptOutcome, AuditRecord, Bill, CHAIN_START, Detail, EntryKind,
-    Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus, LowerDispute,
-    ObjectId, OutOfBounds, PaymentNews, ProviderId, RecordCustomerPayment, RecordEntry,
-    RecordMoney, Reference, Rejection, ReportOnPayment, ReportUnpaid, SubmitInvoice, Terms,
-    UnpaidStep, WallTime,
+    AccountId, AmountMinor, AttemptOutcome, AuditRecord, Bill, CHAIN_START, Detail, DisputeStage,
+    EntryKind, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus,
+    LowerDispute, ObjectId, OutOfBounds, PaymentNews, ProviderId, RecordCustomerPayment,
+    RecordEntry, RecordMoney, Reference, Rejection, ReportDisputeStage, ReportOnPayment,
+    ReportUnpaid, SubmitInvoice, Terms, UnpaidStep, WallTime,
 };
 use billing_proto::v1::report_unpaid_request::Step;
 use billing_proto::{Failure, convert, v1};
@@ -98,6 +98,24 @@ impl LedgerPort for Client {
 
     async fn report(&self, report: ReportOnPayment) -> Result<(), Failure> {
         self.report_on_payment(report_request(&report)).await?;
+        Ok(())
+    }
+
+    async fn report_dispute_stage(&self, report: ReportDisputeStage) -> Result<(), Failure> {
+        let news = if report.stage == DisputeStage::Inquiry {
+            v1::PaymentNews::Inquiry
+        } else {
+            v1::PaymentNews::Chargeback
+        };
+        let mut request =
+            v1::ReportOnPaymentRequest::new(report.invoice.as_str(), report.payment.as_str(), news);
+        request.entry_id = report.dispute.to_string();
+        request.amount_minor = on_wire(report.amount);
+        request.at = report.at.map(billing_proto::convert::timestamp);
+        // A cluster takes this report only once its upgrade is finished.
+        if self.ledger(false).await?.release >= billing_core::release::TOTALS {
+            self.report_on_payment(request).await?;
+        }
         Ok(())
     }
 

@@ -8,8 +8,8 @@ use billing_core::{
     AmountMinor, AttachProviderObject, AttemptOutcome, AuditRecord, BeginCharge, BeginPayment,
     Command, Detail, Evidence, FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView,
     LowerDispute, ObjectId, PostponeInvoice, RecordCustomerPayment, RecordEntry, RecordMoney,
-    Reference, Rejection, Reply, ReportOnPayment, ReportUnpaid, RetryInMs, SettleCharge,
-    StrikePayment, Terms,
+    Reference, Rejection, Reply, ReportDisputeStage, ReportOnPayment, ReportUnpaid, RetryInMs,
+    SettleCharge, StrikePayment, Terms,
 };
 use billing_env::BootTime;
 use billing_proto::{Failure, balance, v1};
@@ -101,6 +101,10 @@ impl<L: LocalLedger> LedgerPort for L {
 
     async fn report(&self, report: ReportOnPayment) -> Result<(), Failure> {
         new_status(self, Command::ReportOnPayment(Box::new(report))).map(drop)
+    }
+
+    async fn report_dispute_stage(&self, report: ReportDisputeStage) -> Result<(), Failure> {
+        new_status(self, Command::ReportDisputeStage(Box::new(report))).map(drop)
     }
 
     async fn lower_dispute(&self, lower: LowerDispute) -> Result<(), Failure> {

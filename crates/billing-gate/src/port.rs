@@ -7,7 +7,8 @@ use billing_core::{
     AccountId, AmountMinor, AttemptOutcome, AttemptState, AuditRecord, ChargeAttempt, Charged,
     Detail, EntryKind, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId,
     InvoiceStatus, LowerDispute, ObjectId, ProviderId, RecordCustomerPayment, RecordEntry,
-    RecordMoney, Reference, Rejection, ReportOnPayment, ReportUnpaid, Terms, UnpaidStep,
+    RecordMoney, Reference, Rejection, ReportDisputeStage, ReportOnPayment, ReportUnpaid, Terms,
+    UnpaidStep,
 };
 use billing_env::BootTime;
 use billing_proto::{Failure, v1};
@@ -233,6 +234,14 @@ pub trait LedgerPort: Send + Sync {
     fn lower_dispute(
         &self,
         _lower: LowerDispute,
+    ) -> impl Future<Output = Result<(), Failure>> + Send {
+        async { Ok(()) }
+    }
+
+    /// Says whether an undecided dispute has taken money. By default, drops the report.
+    fn report_dispute_stage(
+        &self,
+        _report: ReportDisputeStage,
     ) -> impl Future<Output = Result<(), Failure>> + Send {
         async { Ok(()) }
     }

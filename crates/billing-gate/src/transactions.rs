@@ -4,7 +4,10 @@
 
 use std::ops::Deref;
 
-use billing_core::{Currency, CustomerId, IdempotencyKey, InvoiceId, Money, ObjectId};
+use billing_core::{
+    Currency, CustomerId, DisputeStage, IdempotencyKey, InvoiceId, Money, ObjectId,
+};
+use billing_proto::v1;
 
 use crate::webhooks::{PaymentChange, RelatedObject};
 
@@ -176,7 +179,7 @@ pub struct ProviderReturn {
     /// The id of the charge, never that of its object.
     pub charge: ObjectId,
     pub kind: ReturnKind,
-    /// Unix seconds by the provider's clock. For a dispute: when the bank withdrew the money.
+    /// Unix seconds by the provider's clock. For a dispute: when it was opened.
     pub created: u64,
     /// In ISO 4217's minor unit. For a lost dispute: less what the bank has given back, if the
     /// provider shows that in the same currency.
@@ -186,6 +189,8 @@ pub struct ProviderReturn {
     pub(crate) lacked_funds: bool,
     /// Set for a lost dispute of which money has come back.
     pub(crate) reinstated: Option<Reinstatement>,
+    /// When the provider first took the money of a dispute, in unix seconds, if it shows that.
+    pub(crate) taken_at: Option<u64>,
 }
 
 /// What a dispute has moved without its fees, in the currency of the merchant's account.
@@ -213,12 +218,35 @@ impl ProviderReturn {
             state,
             lacked_funds: false,
             reinstated: None,
+            taken_at: None,
         }
     }
 
     /// Whether this is a return of that kind, and the customer has got the money back.
     pub fn is_final(&self, kind: ReturnKind) -> bool {
         self.kind == kind && self.state == ReturnState::Final
+    }
+
+    /// Returns the stage of an open or lost dispute. None: it is neither, or the provider shows no
+    /// withdrawal yet.
+    pub fn stage(&self) -> Option<DisputeStage> {
+        match (self.kind, self.state) {
+            (ReturnKind::Dispute, ReturnState::Inquiry) => Some(DisputeStage::Inquiry),
+            (ReturnKind::Dispute, ReturnState::Open) => {
+                self.taken_at.map(|_| DisputeStage::Chargeback)
+            }
+            (ReturnKind::Dispute, ReturnState::Final) => Some(DisputeStage::Chargeback),
+            _ => None,
+        }
+    }
+
+    /// Whether the provider shows a later stage than the ledger's.
+    pub fn is_beyond(&self, recorded: v1::DisputeStage) -> bool {
+        match recorded {
+            v1::DisputeStage::Unspecified => self.stage().is_some(),
+            v1::DisputeStage::Inquiry => self.stage() == Some(DisputeStage::Chargeback),
+            _ => false,
+        }
     }
 
     /// Whether this is a dispute or an inquiry that can still take the money.

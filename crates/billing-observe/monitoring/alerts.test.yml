@@ -85,6 +85,40 @@ tests:
           - { labels: '{alertname="BillingdChargesNotAllowed", ledger="ill"}', value: 1 }
           - { labels: '{alertname="BillingdChargesPaused", ledger="ill"}', value: 1 }
 
+  - name: only money in excess, and a customer who has not answered for a week, raise an alert
+    interval: 1m
+    input_series:
+      - series: billingd_applied_index{ledger="ill", instance="1"}
+        values: 50+0x40
+      - series: billingd_ready{ledger="ill", instance="1"}
+        values: 1+0x40
+      - series: billingd_charge_alarms_total{ledger="ill", instance="1"}
+        values: 2+0x9 3+0x30
+      - series: billingd_excess_alarms_total{ledger="ill", instance="1"}
+        values: 0+0x9 1+0x30
+      - series: billingd_invoices_needing_person{ledger="ill", instance="1", reason="failed"}
+        values: 12+0x40
+      - series: billingd_invoices_awaiting_customer{ledger="ill", instance="1", reason="failed"}
+        values: 11+0x40
+      - series: billingd_applied_index{ledger="ok", instance="1"}
+        values: 50+0x40
+      - series: billingd_ready{ledger="ok", instance="1"}
+        values: 1+0x40
+      - series: billingd_charge_alarms_total{ledger="ok", instance="1"}
+        values: 2+0x9 3+0x30
+      - series: billingd_excess_alarms_total{ledger="ok", instance="1"}
+        values: 0+0x40
+      - series: billingd_invoices_needing_person{ledger="ok", instance="1", reason="failed"}
+        values: 12+0x40
+      - series: billingd_invoices_awaiting_customer{ledger="ok", instance="1", reason="failed"}
+        values: 12+0x40
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="BillingdUnexpectedPayment", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdInvoicesNeedPerson", ledger="ill"}', value: 1 }
+
   - name: each lasting reason to need a person alerts once, and a worker's restart does not
     interval: 1m
     input_series:

@@ -17,17 +17,21 @@ groups:
             and on (ledger, instance) ledger_instance:billingd_applied_index:top),
             "reason", "question", "", "")
 
+      # A cluster before 0.6 lacks the second counter, so each of its unexpected payments counts.
       - alert: BillingdUnexpectedPayment
         expr: |
           max by (ledger) (billingd_charge_alarms_total)
             > min_over_time(
               max by (ledger) (billingd_charge_alarms_total and billingd_ready == 1)[1h:15s])
+          unless on (ledger) max by (ledger) (billingd_excess_alarms_total)
+            <= min_over_time(
+              max by (ledger) (billingd_excess_alarms_total and billingd_ready == 1)[1h:15s])
         labels: { severity: critical }
         annotations:
-          summary: The ledger recorded a payment that it did not expect.
+          summary: The ledger recorded a payment that it did not expect, and an invoice is overpaid.
           description: >-
-            A customer may have paid twice. `billingctl charge list --review` shows the invoice and
-            the next command. If more follow, run `billingctl cluster pause-charges --reason TEXT`.
+            A customer may have paid twice. `billingctl invoice list --needs-person` shows the
+            next step. If more follow, run `billingctl cluster pause-charges --reason TEXT`.
 
       - alert: BillingdSelfCheckFailed
         expr: max by (ledger) (billingd_self_check_failures_total) > 0
@@ -39,7 +43,12 @@ groups:
             of each node names the invoice, in a line with "self-check".
 
       - alert: BillingdInvoicesNeedPerson
-        expr: ledger_reason:billingd_invoices_needing_person:max > 0
+        # An invoice that waits for its customer counts after a week.
+        expr: |
+          (ledger_reason:billingd_invoices_needing_person:max
+            - max by (ledger, reason) (billingd_invoices_awaiting_customer
+              and on (ledger, instance) ledger_instance:billingd_applied_index:top)
+          or ledger_reason:billingd_invoices_needing_person:max) > 0
         for: 15m
         labels: { severity: warning }
         annotations:

@@ -27,7 +27,7 @@ pub enum Action {
     NotCharged,
     /// Keeps an overpayment instead of refunding it.
     Keep,
-    /// Keeps a payment that was made before the cancellation, and reported after it.
+    /// Keeps a payment that was reported after the cancellation, because it was owed.
     KeepPayment,
     /// Confirms that an entry belongs to the invoice.
     Confirm,
@@ -35,10 +35,12 @@ pub enum Action {
     Counted,
     Split,
     StateDebt,
-    /// Records a bank transfer of all that is open.
-    MarkPaid,
-    /// Records a bank transfer of a typed amount.
     Transfer,
+    /// Keeps the invoice from being charged before a day.
+    Defer,
+    LiftDeferral,
+    /// Says that a person has dealt with a failed refund.
+    CheckFailedRefunds,
     Credit,
     Refund,
     /// Says whether a refund was a gift, or has returned an overpayment.
@@ -69,7 +71,7 @@ pub enum Action {
 }
 
 impl Action {
-    pub const ALL: [Action; 33] = [
+    pub const ALL: [Action; 35] = [
         Action::Pause,
         Action::Resume,
         Action::Allow,
@@ -85,8 +87,10 @@ impl Action {
         Action::Counted,
         Action::Split,
         Action::StateDebt,
-        Action::MarkPaid,
         Action::Transfer,
+        Action::Defer,
+        Action::LiftDeferral,
+        Action::CheckFailedRefunds,
         Action::Credit,
         Action::Refund,
         Action::ExplainRefund,
@@ -119,7 +123,9 @@ impl Action {
             Action::Counted => "counted",
             Action::Split => "split",
             Action::StateDebt => "state-debt",
-            Action::MarkPaid => "paid",
+            Action::Defer => "defer",
+            Action::LiftDeferral => "lift",
+            Action::CheckFailedRefunds => "refund-checked",
             Action::Transfer => "transfer",
             Action::Credit => "credit",
             Action::Refund => "refund",
@@ -161,7 +167,10 @@ impl Action {
         use Action::{AcceptNewRules, AcceptRepeats, Counted, ExplainRefund, Split, StateDebt};
         !self.is_typed_entry()
             && !self.is_about_row()
-            && self != Action::ConfirmDue
+            && !matches!(
+                self,
+                Action::ConfirmDue | Action::LiftDeferral | Action::CheckFailedRefunds
+            )
             && !matches!(
                 self,
                 Counted | Split | StateDebt | ExplainRefund | AcceptNewRules | AcceptRepeats
@@ -179,8 +188,8 @@ impl Action {
 
     /// Whether it records an entry that only the operator knows of.
     fn is_typed_entry(self) -> bool {
-        use Action::{Credit, MarkPaid, Refund, Transfer};
-        matches!(self, MarkPaid | Transfer | Credit | Refund)
+        use Action::{Credit, Refund, Transfer};
+        matches!(self, Transfer | Credit | Refund)
     }
 
     /// Whether its form asks for the date of an entry.
@@ -209,7 +218,7 @@ impl Action {
     }
 
     pub fn records_payment(self) -> bool {
-        matches!(self, Action::Charged | Action::MarkPaid | Action::Transfer)
+        matches!(self, Action::Charged | Action::Transfer)
     }
 
     /// Returns the recorded entries of which the operator picks one. Empty: the action needs none,
@@ -247,7 +256,7 @@ impl Action {
         let asks_about_row = state.rise().is_some() || state.void_row_and_copy().is_some();
         let asks_about_debt = asks_about_row || cause == Some(Cause::LostChange);
         let asks_about_money = state.has_money() || step.entry.is_some() || asks_about_debt;
-        // A requeue, a cancellation or "paid" would end such a review without an answer.
+        // A requeue or a cancellation would end such a review without an answer.
         let owed = is_open && !(status == Review && asks_about_money);
         let may_retry =
             owed && (matches!(status, Failed | Waiting) || state.next_attempt_in_ms > 0);
@@ -292,7 +301,9 @@ impl Action {
             // A cluster without journals takes no answer.
             Action::ConfirmDue => is_next && has_journal,
             Action::StateTotal => state.books().is_some(),
-            Action::MarkPaid => owed,
+            Action::Defer => is_open && status != Cancelled,
+            Action::LiftDeferral => state.deferral().is_some(),
+            Action::CheckFailedRefunds => !state.failed_refunds().is_empty(),
             Action::Transfer => state.is_submitted() || state.awaits_debt(),
             // A table lowers the amount of its row instead.
             Action::Credit => {
@@ -347,10 +358,15 @@ pub fn next_actions(state: &InvoiceFacts) -> Vec<Action> {
     let choices = choices(state);
     if choices.is_empty() {
         return match decline::remedy(state) {
-            Some(Remedy::Retry) => vec![Action::Retry, Action::RetryWithDefault],
+            _ if !state.failed_refunds().is_empty() => {
+                vec![Action::CheckFailedRefunds]
+            }
+            Some(Remedy::Retry) if state.deferral().is_none() => {
+                vec![Action::Retry, Action::RetryWithDefault]
+            }
             // A table's transfers are booked in the application.
             _ if state.source.is_some() => Vec::new(),
-            Some(Remedy::OtherMethod | Remedy::PayNow) => vec![Action::Transfer],
+            Some(_) => vec![Action::Transfer],
             None if state.open_minor() == 0 || state.open_attempt.is_some() => Vec::new(),
             None => vec![Action::Transfer],
         };
@@ -438,6 +454,7 @@ pub fn invoice_version(state: &InvoiceFacts) -> String {
             state.named_method(),
         ),
         (&sent.charge_references, &sent.struck_references),
+        (state.deferral(), state.failed_refunds()),
         (
             state.open_minor(),
             entries.unwrap_or_default(),

@@ -148,6 +148,18 @@ impl Api {
             .ok_or_else(unknown)
     }
 
+    /// Reads those of the invoices that the node's own copy has.
+    pub async fn invoices_by_id(&self, ids: Vec<String>) -> Result<Vec<InvoiceFacts>, Status> {
+        if ids.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut request = v1::GetBalancesRequest::default();
+        request.invoice_ids = ids;
+        request.stale_ok = true;
+        let found = self.balances().get_balances(request).await?.into_inner();
+        Ok(found.invoices.into_iter().map(InvoiceFacts::from).collect())
+    }
+
     /// Returns these invoices as they are, and as [`Api::send`] would leave them, by the node's own
     /// copy. Changes nothing.
     pub async fn preview(

@@ -41,7 +41,7 @@ pub async fn invoices(visit: &Visit<'_>) -> Result<Response, Status> {
             Ok((text, next))
         }
     };
-    file("invoices.csv", &columns, read).await
+    file(visit, "invoices.csv", &columns, read).await
 }
 
 fn invoice_cells(state: InvoiceFacts, selection: &Selection, now_ms: u64) -> Vec<String> {
@@ -71,13 +71,14 @@ pub async fn movements(visit: &Visit<'_>) -> Result<Response, Status> {
             Ok((text, page.next_token))
         }
     };
-    file(&name, MovementRow::CSV_COLUMNS, read).await
+    file(visit, &name, MovementRow::CSV_COLUMNS, read).await
 }
 
 /// Streams the pages that `read` returns for each token. A file cannot show a banner (a notice on a
 /// web page) to warn of stale data, so `read` must let the leader confirm each page. After an error
 /// the connection ends early, and the browser reports a failed download.
 async fn file<Read>(
+    visit: &Visit<'_>,
     name: &str,
     columns: &[&str],
     read: impl Fn(String) -> Read + Send + 'static,
@@ -93,9 +94,11 @@ where
     let first_page = read(String::new());
     let (lines, token) = first_page.await?;
     head.extend(lines);
+    // The thread of the HTTP port polls the body.
+    let thread = visit.site.thread.clone();
     let rest = stream::try_unfold(token, move |token| {
-        let page = (!token.is_empty()).then(|| read(token));
-        async move { OptionFuture::from(page).await.transpose() }
+        let page = (!token.is_empty()).then(|| thread.clone().run(read(token)));
+        async move { OptionFuture::from(page).await.transpose()?.transpose() }
     });
     let headers = [
         (CONTENT_TYPE, "text/csv; charset=utf-8".to_owned()),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use billing_explain::choices::{self, Amount, choices};
 use billing_explain::facts::{ActionFacts, EntryFacts, InvoiceFacts};
 use billing_explain::text::decimal;
-use jiff::ZonedDateTime;
+use jiff::{ToSpan, ZonedDateTime};
 
 use crate::actions::Action;
 use crate::split::Split;
@@ -15,6 +15,8 @@ use crate::words::entry_day;
 
 /// Stands in a preview for a reference, reason or customer that is not typed yet.
 const NOT_TYPED: &str = "(not typed yet)";
+/// A new form defers a charge for this long.
+const DEFERRAL_DAYS: i32 = 14;
 /// Begins the name of a field for the part of a payment. The id of the invoice follows.
 const PART_FIELD_PREFIX: &str = "part:";
 
@@ -111,6 +113,9 @@ impl Form {
             self.entry = only.id.to_string();
         }
         match action {
+            Action::Defer => {
+                self.date = now.date().saturating_add(DEFERRAL_DAYS.days()).to_string()
+            }
             Action::Refund => self.suggest_refund(state),
             Action::Strike => self.suggest_strike(state),
             Action::Charged => self.reference = state.object_id().to_owned(),

@@ -21,6 +21,7 @@ mod row;
 mod selection;
 mod sign_ins;
 mod split;
+mod thread;
 mod views;
 mod visit;
 mod warnings;
@@ -38,6 +39,7 @@ use tonic::Status;
 
 pub use api::NodeApi;
 pub use guard::check_host;
+pub use thread::PageThread;
 
 /// Whether this node reaches each other member, by node id. A missing id means "not known yet".
 pub type Reach = watch::Receiver<BTreeMap<u64, bool>>;
@@ -64,6 +66,7 @@ struct Site {
     count_invoices: CountInvoices,
     env: Env,
     options: Options,
+    thread: PageThread,
     sign_ins: Mutex<sign_ins::SignIns>,
     history: Mutex<progress::History>,
     last_report: needs::LastReport,
@@ -89,6 +92,7 @@ pub fn router(
     count_invoices: CountInvoices,
     env: Env,
     options: Options,
+    thread: PageThread,
 ) -> axum::Router {
     let site = Arc::new(Site {
         node,
@@ -96,6 +100,7 @@ pub fn router(
         count_invoices,
         env,
         options,
+        thread,
         sign_ins: Mutex::default(),
         history: Mutex::default(),
         last_report: needs::LastReport::default(),

@@ -1,6 +1,7 @@
 //! Decides which buttons an invoice's page has. It offers only an action that the viewer may take,
 //! that the ledger would accept, and that can have the effect which its name promises.
 
+use billing_core::release::TOTALS;
 use billing_explain::choices::{self, Amount, Choice, choices};
 use billing_explain::decline::{self, Remedy};
 use billing_explain::facts::InvoiceFacts;
@@ -64,6 +65,7 @@ impl Offers {
             if matches!(action, Action::Correct | Action::Undo)
                 || !action.fits(state)
                 || is_futile(action, state)
+                || (action == Action::Defer && visit.ledger.release < TOTALS)
                 || is_refused(visit, action, state).await
             {
                 continue;
@@ -80,6 +82,10 @@ impl Offers {
                 _ => &mut offers.others,
             };
             place.push(action);
+        }
+        // Without a question, the invoice has one main button.
+        if !asks && offers.next.len() > 1 {
+            offers.others.extend(offers.next.split_off(1));
         }
         offers.recommended = if asks {
             recommended(&choices, &answers)
@@ -145,7 +151,7 @@ fn is_futile(action: Action, state: &InvoiceFacts) -> bool {
     match action {
         // The bank asks for 3-D Secure again, and only the customer can complete it.
         Action::Retry if decline::remedy(state) == Some(Remedy::PayNow) => true,
-        _ if action.is_retry() && state.awaits_total() => true,
+        _ if action.is_retry() && (state.awaits_total() || state.deferral().is_some()) => true,
         // A retry lets the application's next `Begin` charge.
         _ if action.is_retry() && state.has_own_charges() => {
             attempt.is_some() || meets_obstacle(action, state)

@@ -1,5 +1,7 @@
 //! The period that the query of a URL selects, for the list of movements and for its download.
 
+use std::collections::BTreeMap;
+
 use billing_core::limits::PAGE_MAX;
 use billing_explain::movements::{Days, LeftOut, MovementRow, Total, Totals};
 use billing_explain::text::{TimeArg, year_month};
@@ -88,24 +90,55 @@ impl Period {
         Ok(api.journals().list_movements(request).await?.into_inner())
     }
 
-    /// Adds up all movements of the period, and the money that they leave out. Reads the node's own
-    /// copy.
-    pub async fn totals(&self, api: &Api) -> Result<(Vec<Total>, LeftOut), Status> {
+    /// Reads the whole period from the node's own copy, because the node lists it by invoice. Keeps
+    /// only the totals, and the first `rows` movements by date behind the token `after`.
+    pub async fn by_date(&self, api: &Api, after: &str, rows: usize) -> Result<Statement, Status> {
         let mut totals = Totals::default();
         let mut left_out = LeftOut::default();
+        let mut first = BTreeMap::new();
         let mut token = String::new();
-        loop {
+        let omits_undated = loop {
             let page = self.ask(api, PAGE_MAX as u32, &token, true).await?;
             left_out.add(&page);
-            for movement in &page.movements {
+            let invoices = page
+                .movements
+                .chunk_by(|one, next| one.invoice_id == next.invoice_id);
+            for (nth, movement) in invoices.flat_map(|movements| movements.iter().enumerate()) {
                 totals.add(movement);
+                let row = MovementRow::new(movement.clone(), &self.zone);
+                let place = format!("{} {} {nth:05}", row.date, movement.invoice_id);
+                if place.as_str() > after {
+                    first.insert(place, row);
+                }
+                if first.len() > rows + 1 {
+                    first.pop_last();
+                }
             }
             token = page.next_page_token;
             if token.is_empty() {
-                return Ok((totals.into_vec(), left_out));
+                break page.omits_undated;
             }
-        }
+        };
+        let has_more = first.len() > rows && first.pop_last().is_some();
+        let last = first.keys().next_back().filter(|_| has_more);
+        let page = Page {
+            next_token: last.cloned().unwrap_or_default(),
+            rows: first.into_values().collect(),
+            omits_undated,
+        };
+        Ok(Statement {
+            page,
+            totals: totals.into_vec(),
+            left_out,
+        })
     }
+}
+
+/// One page of a period in order of date, with the sums of the whole period.
+pub struct Statement {
+    pub page: Page,
+    pub totals: Vec<Total>,
+    pub left_out: LeftOut,
 }
 
 fn month(text: &str, now: &jiff::ZonedDateTime) -> Result<Days, String> {

@@ -5,6 +5,7 @@
 //! it once the invoice has changed. A cluster without journals gets the released call instead.
 
 use billing_core::{Evidence, Reference};
+use billing_explain::deferral;
 use billing_explain::entry::{
     Mistake, TypedDate, TypedEntry, check_against_balance, correction, currency_of, minor_or_zero,
     minor_units, typed_date,
@@ -188,7 +189,25 @@ impl Request<'_> {
                         .unwrap_or_default(),
                 }))
             }
-            Action::MarkPaid | Action::Transfer => self.record(EntryKind::Transfer),
+            Action::Defer => {
+                let deferral = deferral::parse(&form.date, self.now.time_zone(), &reason)
+                    .map_err(ActionError::Invalid)?;
+                on_money(
+                    state,
+                    Act::Defer(v1::DeferAction::new(&invoice_id, Some(deferral))),
+                    false,
+                )
+            }
+            Action::LiftDeferral => on_money(
+                state,
+                Act::Defer(v1::DeferAction::new(&invoice_id, None)),
+                false,
+            ),
+            Action::CheckFailedRefunds => {
+                let check = v1::CheckFailedRefundsAction::new(&invoice_id);
+                on_money(state, Act::CheckFailedRefunds(check), false)
+            }
+            Action::Transfer => self.record(EntryKind::Transfer),
             Action::Credit => self.record(EntryKind::CreditNote),
             Action::Refund => self.record(EntryKind::Refund),
             Action::Strike => self.void(reason),
@@ -251,7 +270,7 @@ impl Request<'_> {
         let typed = TypedEntry {
             kind,
             reference: &form.reference,
-            amount: self.action.has_amount().then_some(form.amount.as_str()),
+            amount: Some(&form.amount),
             date: None,
             payment: if kind == EntryKind::Refund {
                 form.entry.as_str()
@@ -272,10 +291,6 @@ impl Request<'_> {
             check_against_balance(state, &record)?;
         }
         let entry = record.entry.get_or_insert_default();
-        if is_replacement && self.action == Action::MarkPaid {
-            // Without an amount, the entry would get its old one back.
-            entry.amount_minor = state.uncancelled_minor();
-        }
         if !form.date.is_empty() {
             let date = self.typed_date()?;
             entry.at = Some(date.at);

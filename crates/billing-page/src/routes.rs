@@ -23,7 +23,13 @@ const FORM_BYTES_MAX: usize = 16 << 10;
 /// Answers any request: checks where it comes from, routes it by its path, and adds the security
 /// headers.
 pub async fn respond(State(site): State<Arc<Site>>, request: Request) -> Response {
-    let mut response = route(&site, request).await;
+    let made = site
+        .thread
+        .clone()
+        .run(async move { route(&site, request).await });
+    let mut response = made
+        .await
+        .unwrap_or_else(|status| layout::error(None, &status));
     guard::add_response_headers(response.headers_mut());
     response
 }

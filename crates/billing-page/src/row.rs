@@ -8,7 +8,7 @@ use billing_explain::facts::InvoiceFacts;
 use billing_explain::invoice::due;
 use billing_explain::question::question;
 use billing_explain::story::waits_for;
-use billing_explain::text::{clean, customer_name, folded, short};
+use billing_explain::text::{NameSearch, clean, customer_name, folded, short};
 use billing_proto::v1::InvoiceStatus;
 use jiff::tz::TimeZone;
 
@@ -115,6 +115,12 @@ fn why(state: &InvoiceFacts) -> String {
 }
 
 fn why_unpaid(state: &InvoiceFacts) -> String {
+    if let Some(deferral) = state.deferral() {
+        return sentence(&format!(
+            "deferred until {}: {}",
+            deferral.day, deferral.note
+        ));
+    }
     let mut sentences: Vec<_> = decline::sentence(state).into_iter().collect();
     sentences.extend(
         match (
@@ -142,12 +148,7 @@ pub struct Search {
 impl Search {
     /// `None`: the text has no word. `zone` is the viewer's.
     pub fn new(text: &str, zone: &TimeZone) -> Option<Search> {
-        let mut words: Vec<_> = text.split_whitespace().map(folded).collect();
-        words.retain(|word| !word.is_empty());
-        if words.is_empty() {
-            // A name can consist of signs alone.
-            words.extend(text.split_whitespace().map(str::to_owned));
-        }
+        let words = NameSearch::new(text).words().to_vec();
         (!words.is_empty()).then(|| Search {
             words,
             zone: zone.clone(),
@@ -166,7 +167,7 @@ impl Search {
             .chain(row.payments)
             .chain(entries)
             .chain(struck)
-            .map(|name| comparable(&clean(name)))
+            .map(|name| NameSearch::comparable(&clean(name)))
             .collect();
         let status = status_name(row.status);
         let cells = [
@@ -183,15 +184,5 @@ impl Search {
             names.iter().any(|name| name.contains(word))
                 || cell_words.any(|shown| folded(shown) == *word)
         })
-    }
-}
-
-/// Drops a name's letter case, accents and punctuation. A name of signs alone stays as it is.
-fn comparable(name: &str) -> String {
-    let folded = folded(name);
-    if folded.is_empty() {
-        name.to_owned()
-    } else {
-        folded
     }
 }

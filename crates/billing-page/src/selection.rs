@@ -4,7 +4,7 @@ use billing_core::WallTime;
 use billing_core::limits::PAGE_MAX;
 use billing_explain::collection::reason_of_key;
 use billing_explain::facts::InvoiceFacts;
-use billing_explain::text::{TimeArg, customer_id};
+use billing_explain::text::{NameSearch, TimeArg, customer_id};
 use billing_proto::convert::timestamp;
 use billing_proto::v1::{self, EntryKind, InvoiceStatus, PersonReason, ReportGroup};
 use jiff::{civil::Date, tz::TimeZone};
@@ -13,7 +13,7 @@ use tonic::Status;
 use crate::{api::Api, row::Search, visit::Visit};
 
 /// The fields of a query that select invoices.
-pub const FIELDS: [&str; 10] = [
+pub const FIELDS: [&str; 12] = [
     "status",
     "customer",
     "reference",
@@ -21,6 +21,8 @@ pub const FIELDS: [&str; 10] = [
     "currency",
     "q",
     "needs",
+    "unpaid",
+    "name",
     "date",
     "from",
     "to",
@@ -32,8 +34,8 @@ pub const ANY_REASON: &str = "any";
 /// A search by words or dates makes this many calls for one page, and continues on the next.
 const SCAN_CALLS_MAX: usize = 100;
 
-/// Either `needs`, or a group and a currency, or any of `status`, `customer_id` and `reference`.
-/// The node selects by those, and the web UI by the others. Empty and `Unspecified` mean all.
+/// Either a group and a currency, or any of the other fields. The web UI selects by `search` and
+/// `period`, and the node by as much of the rest as its call allows. Empty and `Unspecified` mean all.
 #[derive(Clone, Default)]
 pub struct Selection {
     /// Only invoices that need a person for this reason.
@@ -43,6 +45,12 @@ pub struct Selection {
     pub reference: String,
     pub group: ReportGroup,
     pub currency: String,
+    /// Neither paid nor cancelled.
+    pub unpaid: bool,
+    /// A part of an id or of a customer's name.
+    pub name: String,
+    /// False: in order of id.
+    pub newest_first: bool,
     pub search: Option<Search>,
     pub period: Option<Period>,
 }
@@ -147,12 +155,16 @@ impl Selection {
             currency,
             text,
             needs,
+            unpaid,
+            name,
             ..,
         ] = FIELDS.map(|name| visit.query.get(name));
         let unknown = |what, key| Status::invalid_argument(format!("there is no {what} {key}"));
         let mut selection = Selection {
             search: Search::new(text, &visit.zone),
             period: Period::parse(visit)?,
+            unpaid: !unpaid.is_empty(),
+            name: name.to_owned(),
             ..Selection::default()
         };
         if !needs.is_empty() {
@@ -160,7 +172,6 @@ impl Selection {
                 ANY_REASON => PersonReason::Unspecified,
                 key => reason_of_key(key).ok_or_else(|| unknown("reason", key))?,
             });
-            return Ok(selection);
         }
         selection.customer_id =
             customer_id(customer).map_or(customer.to_owned(), |id| id.to_string());
@@ -190,7 +201,13 @@ impl Selection {
 
     /// The node also lists an id that a program only uses as a lock. That is no invoice.
     fn matches(&self, state: &InvoiceFacts) -> bool {
+        let status = state.api_status();
         !state.is_only_leased()
+            && [InvoiceStatus::Unspecified, status].contains(&self.status)
+            && !(self.unpaid && matches!(status, InvoiceStatus::Paid | InvoiceStatus::Cancelled))
+            && (self.customer_id.is_empty() || self.customer_id == state.customer_id())
+            && (!self.unpaid || ["", state.currency_code()].contains(&self.currency.as_str()))
+            && NameSearch::new(&self.name).finds(state.invoice_id(), state.customer_id())
             && self.period.as_ref().is_none_or(|period| period.has(state))
             && self
                 .search
@@ -208,8 +225,8 @@ impl Selection {
         page_token: &str,
         stale_ok: bool,
     ) -> Result<Page, Status> {
-        // The node has no index of the invoices that need a person, so its pages can be empty.
-        if !self.filters() && self.needs.is_none() {
+        // In order of id, the pages of the invoices that need a person can be empty.
+        if !self.filters() && (self.needs.is_none() || self.newest_first) {
             let (invoices, next) = self.list(api, page_size, page_token, stale_ok).await?;
             if invoices.iter().all(|state| self.matches(state)) {
                 return Ok((invoices, next));
@@ -248,7 +265,7 @@ impl Selection {
         stale_ok: bool,
     ) -> Result<Page, Status> {
         let page_token = page_token.to_owned();
-        let page = if let Some(reason) = self.needs {
+        let page = if let Some(reason) = self.needs.filter(|_| !self.newest_first) {
             let mut request = v1::ListCollectionRequest::default();
             request.set_reason(reason);
             request.page_size = page_size;
@@ -258,6 +275,12 @@ impl Selection {
         } else if self.group == ReportGroup::Unspecified {
             let mut request = v1::ListBalancesRequest::default();
             request.reference.clone_from(&self.reference);
+            request.unpaid = self.unpaid;
+            if self.newest_first {
+                let newest = request.newest_first.get_or_insert_default();
+                newest.name.clone_from(&self.name);
+                newest.needs_person = self.needs.map(Into::into);
+            }
             request.list = Some(v1::ListInvoicesRequest {
                 status: self.status.into(),
                 customer_id: self.customer_id.clone(),

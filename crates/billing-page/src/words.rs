@@ -22,7 +22,8 @@ pub fn group_name(group: ReportGroup) -> &'static str {
     match group {
         ReportGroup::Collected => "Collected",
         ReportGroup::CollectedInTest => "Test payments",
-        ReportGroup::Open => "Open",
+        // "Open" is all that is due, which is this group and the next two.
+        ReportGroup::Open => "Not charged yet",
         // A chargeback or a voided payment also makes an invoice FAILED, without any decline.
         ReportGroup::Declined => "Failed or retrying",
         ReportGroup::InDoubt => "In doubt or review",

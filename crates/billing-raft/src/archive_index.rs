@@ -3,10 +3,14 @@
 //! The archive is the file for old settled invoices and old audit records, which have left the
 //! ledger's memory. A *chunk* is a run of audit records that is stored as one record.
 
+use std::cmp::Reverse;
+use std::ops::ControlFlow;
+
 use billing_core::{
-    ArchivedAudit, ArchivedInvoice, CustomerId, InvoiceId, Ledger, SearchKey, Sums, Total,
+    ArchivedAudit, ArchivedInvoice, CustomerId, InvoiceId, Ledger, ListPlace, SearchKey, Sums,
+    Total,
 };
-use billing_store::{Archive, ArchiveTable, IndexFields, StoreError};
+use billing_store::{Archive, ArchiveTable, IndexEntry, IndexFields, StoreError};
 
 /// The index of this node's archive lacks records that an answer needs.
 #[derive(Debug, thiserror::Error)]
@@ -17,6 +21,9 @@ pub struct IndexLags {
 }
 
 const CUSTOMER: &str = "c";
+const NEWEST: &str = "n";
+/// The entries that one call of [`newest`] reads.
+const NEWEST_READ_MAX: usize = 1_000_000;
 /// The name of the sum that counts all invoice records.
 const RECORDS: &[u8] = b"";
 
@@ -31,6 +38,88 @@ pub fn invoice_key(key: &SearchKey) -> Vec<u8> {
         SearchKey::Undated => "u".to_owned(),
     }
     .into_bytes()
+}
+
+/// Returns a key that sorts as `place` does. It has the customer, so a search by name reads no record.
+fn newest_key(place: &ListPlace, customer: Option<&CustomerId>) -> Vec<u8> {
+    let customer = customer.map_or("", CustomerId::as_str);
+    format!("{NEWEST}{:016x}{customer}", !place.sequence.0).into_bytes()
+}
+
+/// What the index has of an archived record, which may be outdated.
+#[derive(Clone, Copy, Debug)]
+pub struct IndexedInvoice<'a> {
+    pub id: &'a str,
+    /// Empty: the invoice was never submitted.
+    pub customer: &'a str,
+    /// An `InvoiceStatus` as a number.
+    pub status: u8,
+    sequence: &'a str,
+}
+
+impl<'a> IndexedInvoice<'a> {
+    /// None: the entry has another kind of key than [`newest_key`].
+    fn parse(entry: IndexEntry<'a>) -> Option<Self> {
+        let key = std::str::from_utf8(entry.key).ok()?;
+        let (sequence, customer) = key.strip_prefix(NEWEST)?.split_at_checked(16)?;
+        let id = std::str::from_utf8(entry.name).ok()?;
+        Some(Self {
+            id,
+            customer,
+            status: entry.tag,
+            sequence,
+        })
+    }
+
+    fn place(self) -> Option<ListPlace> {
+        Some(ListPlace {
+            sequence: Reverse(!u64::from_str_radix(self.sequence, 16).ok()?),
+            invoice: InvoiceId::new(self.id).ok()?,
+        })
+    }
+}
+
+/// A part of a list that begins with the newest invoice.
+#[derive(Debug, Default)]
+pub struct NewestPage {
+    pub found: Vec<ListPlace>,
+    /// The search has ended behind this place. None: it has reached the end of the list.
+    pub read_to: Option<ListPlace>,
+}
+
+/// Finds up to `max` wanted invoices behind `after`, of those that are archived in `ledger`.
+pub fn newest(
+    archive: &Archive,
+    ledger: &Ledger,
+    after: Option<&ListPlace>,
+    max: usize,
+    is_wanted: impl Fn(IndexedInvoice<'_>) -> bool,
+) -> Result<NewestPage, StoreError> {
+    let first = after.map_or(NEWEST.into(), |place| newest_key(place, None));
+    let mut page = NewestPage::default();
+    let mut read = 0;
+    archive.scan_index(&first, |entry| {
+        let Some(invoice) = IndexedInvoice::parse(entry) else {
+            return ControlFlow::Break(());
+        };
+        let current_place = || {
+            invoice.place().filter(|place| {
+                Some(place) > after && ledger.archived_number(&place.invoice) == Some(entry.number)
+            })
+        };
+        if is_wanted(invoice) {
+            page.found.extend(current_place());
+        }
+        read += 1;
+        if page.found.len() == max || read >= NEWEST_READ_MAX {
+            page.read_to = current_place();
+        }
+        match page.read_to {
+            Some(_) => ControlFlow::Break(()),
+            None => ControlFlow::Continue(()),
+        }
+    })?;
+    Ok(page)
 }
 
 /// The key of the audit chunks that have a record of this invoice.
@@ -48,10 +137,17 @@ pub fn derive(table: ArchiveTable, value: &[u8]) -> Option<IndexFields> {
                 let name = postcard::to_allocvec(&kind).ok()?;
                 Some((name, total.amount.try_into().ok()?))
             });
+            let newest = listing
+                .place(&id)
+                .map(|place| newest_key(&place, listing.customer()));
             Some(IndexFields {
                 name: id.as_str().into(),
                 tag: status as u8,
-                keys: listing.keys().map(|key| invoice_key(&key)).collect(),
+                keys: listing
+                    .keys()
+                    .map(|key| invoice_key(&key))
+                    .chain(newest)
+                    .collect(),
                 amounts: amounts
                     .chain([Some((RECORDS.into(), 0))])
                     .collect::<Option<_>>()?,

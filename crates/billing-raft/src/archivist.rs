@@ -16,7 +16,7 @@ use billing_core::limits::AUDIT_CHUNK_RECORDS;
 use billing_core::release::COMPRESSED_ARCHIVE;
 use billing_core::{
     Archived, ArchivedAudit, ArchivedInvoice, AuditRecord, ChainHash, CustomerId, InvoiceId,
-    Ledger, SearchKey, Sums,
+    Ledger, ListPlace, SearchKey, Sums,
 };
 use billing_store::{
     Archive, ArchivePosition, ArchiveRow, ArchiveTable, RepairObstacle, StoreError,
@@ -29,7 +29,7 @@ use super::archive_index::{self, IndexLags};
 use super::fail_stop::FailStop;
 use super::pieces::Offload;
 
-pub use super::archive_index::derive;
+pub use super::archive_index::{IndexedInvoice, NewestPage, derive};
 
 /// Records that wait to be written. At the limit, no further log entry is applied. A snapshot waits
 /// for these records, so a longer queue also means a longer log and a longer replay.
@@ -368,6 +368,21 @@ impl Archivist {
         self.written(self.queued()).await;
         self.reading(move |archive| archive.names(key.as_deref(), after.as_bytes(), tag, max))
             .await
+    }
+
+    /// Finds up to `max` wanted invoices behind `after`, the newest first, of those that are archived
+    /// in `ledger`. The index must reach its last record.
+    pub async fn newest(
+        &self,
+        ledger: Ledger,
+        after: Option<ListPlace>,
+        max: usize,
+        is_wanted: impl Fn(IndexedInvoice<'_>) -> bool + Clone + Send + 'static,
+    ) -> Result<NewestPage, StoreError> {
+        self.reading(move |archive| {
+            archive_index::newest(archive, &ledger, after.as_ref(), max, is_wanted)
+        })
+        .await
     }
 
     /// Returns up to `max` customer ids that begin with `prefix`, in order, from the indexed

@@ -100,7 +100,7 @@ pub fn stricter_name(command: &Command) -> Option<&'static str> {
         Command::RecordEntry(entry) => stricter_entry_name(&entry.kind),
         Command::RecordMoney(money) => stricter_entry_name(&money.record.kind),
         Command::RecordCustomerPayment(_) => Some(NEW_PAYMENT),
-        // A worker records the transfers and credit notes of its HTTP API, and undoes nothing.
+        // A worker records its HTTP API's transfers, credit notes and deferrals, and undoes nothing.
         Command::Act(act) => match &act.action {
             Action::Record { money, .. } if !act.confirmed => {
                 stricter_entry_name(&money.record.kind)
@@ -108,6 +108,7 @@ pub fn stricter_name(command: &Command) -> Option<&'static str> {
             Action::Record { money, .. } if money.record.kind == EntryKind::Payment => {
                 Some(REPLACED_PAYMENT)
             }
+            Action::Defer { .. } => None,
             _ => Some("Act other than a new entry"),
         },
         Command::ReportOnPayment(report) if report.news.reversal(&report.payment).is_some() => {

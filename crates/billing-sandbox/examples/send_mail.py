@@ -11,6 +11,7 @@ import smtplib
 import sqlite3
 import sys
 import urllib.error
+import urllib.parse
 import urllib.request
 from email.message import EmailMessage
 from email.utils import formatdate
@@ -39,7 +40,11 @@ def mail_for(event: dict[str, Any]) -> tuple[str, str, str] | None:
 
 def send(event: dict[str, Any], name: str, subject: str, text: str) -> None:
     key = hashlib.sha256(f"{event['invoice_id']}\n{name}".encode()).hexdigest()
-    row = db.execute("SELECT email FROM customers WHERE id = ?", [event["customer"]]).fetchone()
+    # A spreadsheet's customer "Acme Ltd" has the id Acme%20Ltd. The exact id comes first.
+    row = db.execute(
+        "SELECT email FROM customers WHERE id IN (:id, :name) ORDER BY id != :id",
+        {"id": event["customer"], "name": urllib.parse.unquote(event["customer"] or "")},
+    ).fetchone()
     # The address is the only text of a customer in a header, so it must be a plain one.
     if not row or not re.fullmatch(r"[\w.+'-]+@[\w-]+(\.[\w-]+)+", row[0] or "", re.ASCII):
         print(f"no address: {name} of {event['invoice_id']!r}", file=sys.stderr)

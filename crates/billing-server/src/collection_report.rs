@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use billing_core::limits::PAGE_MAX;
+use billing_core::limits::{CUSTOMER_AWAITED_MS, PAGE_MAX};
 use billing_core::{Currency, InvoiceId, Ledger, PersonReason, Unfinished, WallTime};
 use billing_proto::convert::{WireEnum, timestamp};
 use billing_proto::v1;
@@ -14,17 +14,19 @@ const OLDEST_MAX: usize = 5;
 #[derive(Default)]
 struct Group<'a> {
     count: u64,
+    awaiting_customer: u64,
     due: BTreeMap<Currency, u64>,
     oldest: BTreeSet<(Option<WallTime>, &'a InvoiceId)>,
 }
 
 /// Reads every invoice in memory, so `ledger` must be a copy. Lets other tasks run after each page.
-pub(crate) async fn groups(ledger: &Ledger) -> Vec<v1::CollectionGroup> {
+/// The caller passes `now` because the ledger's own time stands still while the cluster is idle.
+pub(crate) async fn groups(ledger: &Ledger, now: WallTime) -> Vec<v1::CollectionGroup> {
     let mut groups: BTreeMap<_, Group<'_>> = BTreeMap::new();
     for (nth, found) in ledger.unfinished().enumerate() {
         if let Some(found) = found {
             let key = (v1::CollectionCase::from(found.case), found.case.reason());
-            groups.entry(key).or_default().add(found);
+            groups.entry(key).or_default().add(found, now);
         }
         if (nth + 1).is_multiple_of(PAGE_MAX) {
             tokio::task::yield_now().await;
@@ -37,8 +39,13 @@ pub(crate) async fn groups(ledger: &Ledger) -> Vec<v1::CollectionGroup> {
 }
 
 impl<'a> Group<'a> {
-    fn add(&mut self, found: Unfinished<'a>) {
+    fn add(&mut self, found: Unfinished<'a>, now: WallTime) {
         self.count += 1;
+        if (found.awaits_customer_since)
+            .is_some_and(|since| since.ms_until(now) < CUSTOMER_AWAITED_MS)
+        {
+            self.awaiting_customer += 1;
+        }
         if let Some(currency) = found.currency.filter(|_| found.due > 0) {
             let sum = self.due.entry(currency).or_default();
             *sum = sum.saturating_add(found.due);
@@ -64,6 +71,7 @@ impl<'a> Group<'a> {
         group.set_case(case);
         group.reason = reason.map_or(0, WireEnum::number);
         group.count = self.count;
+        group.awaiting_customer = self.awaiting_customer;
         group.due = self.due.into_iter().map(amount_due).collect();
         group.oldest_due_at = self.oldest.iter().find_map(|(at, _)| *at).map(timestamp);
         group.oldest_invoice_ids = self.oldest.iter().map(|(_, id)| id.to_string()).collect();

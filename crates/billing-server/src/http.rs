@@ -125,13 +125,20 @@ impl Http {
         } else {
             let reach = serving.node().watch_reach();
             let count = invoice_counter(serving.node().clone());
-            let page = billing_page::router(
-                serving.api(),
-                reach,
-                count,
-                self.env.clone(),
-                self.page.clone(),
-            );
+            let page = match billing_page::PageThread::start() {
+                Ok(thread) => billing_page::router(
+                    serving.api(),
+                    reach,
+                    count,
+                    self.env.clone(),
+                    self.page.clone(),
+                    thread,
+                ),
+                Err(error) => {
+                    tracing::error!(%error, "the web UI is off, because its thread cannot start");
+                    Router::new()
+                }
+            };
             http_leases::router(serving, self.page.clone(), self.waits_max).merge(page)
         };
         self.started.get_or_init(|| StartedNode {

@@ -32,6 +32,12 @@ pub fn quoted(value: &str) -> String {
 /// Removes letter case, accents, spaces and punctuation except `#`: `Fällig am:` becomes
 /// `falligam`.
 pub fn folded(text: &str) -> String {
+    // A search folds every id of the ledger, and normalization would take most of its time.
+    if text.is_ascii() {
+        let mut folded = text.to_ascii_lowercase();
+        folded.retain(|c| c.is_ascii_alphanumeric() || c == '#');
+        return folded;
+    }
     text.nfkd()
         .filter(|c| c.is_alphanumeric() || *c == '#')
         .flat_map(char::to_lowercase)

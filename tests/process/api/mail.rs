@@ -190,3 +190,26 @@ async fn a_bad_address_holds_no_mail_up_and_an_invoice_id_stays_text() -> Result
     );
     Ok(())
 }
+
+#[tokio::test]
+#[ignore = "long"]
+async fn the_example_finds_a_customer_whom_a_spreadsheet_has_named() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    let customers = json!({"Acme Ltd": "ana@example.org"});
+    let Some(mailer) = Mailer::start(test.folder.path(), &customers).await? else {
+        return Ok(());
+    };
+    test.cluster
+        .submit([billing_testkit::harness::invoice(
+            "inv-1",
+            "Acme%20Ltd",
+            500,
+        )])
+        .await?;
+    test.cluster
+        .client
+        .mark_invoice_paid("inv-1", "t-1")
+        .await?;
+    assert_mails(&mailer.run(&test, Server::Accepts).await?, &["It is paid."]);
+    Ok(())
+}

@@ -3,6 +3,7 @@
 mod access;
 mod charges;
 mod debts;
+mod deferrals;
 mod events;
 mod fields;
 mod instalments;

@@ -589,3 +589,44 @@ async fn a_credit_note_keeps_its_day_and_follows_a_payment_only_if_it_is_meant()
     assert_eq!(entries[1].day, "2025-12-01");
     Ok(())
 }
+
+#[tokio::test]
+async fn a_chargeback_is_a_movement_at_once_and_no_daily_difference() -> Result<()> {
+    let shop = Shop::start().await?;
+    let payment = shop.pay(CARD).await?;
+    let cluster = &shop.test.cluster;
+    let moved = async || {
+        let list = common::billingctl(
+            cluster,
+            "invoice movements -o json --from 2020-01-01",
+            0,
+            &[],
+        )
+        .await?;
+        let total = serde_json::from_str::<Value>(&list)?["totals"][0].take();
+        anyhow::Ok(format!(
+            "{} in {}",
+            total["amount_minor"], total["movements"]
+        ))
+    };
+    shop.bank(&payment, "status=warning_needs_response").await?;
+    shop.deliver().await?;
+    common::billingctl(
+        cluster,
+        "invoice explain inv-1",
+        0,
+        &["which ends the inquiry"],
+    )
+    .await?;
+    assert_eq!(moved().await?, "8000 in 1");
+
+    shop.bank(&payment, "status=needs_response").await?;
+    assert_eq!(shop.reconcile("")?.0.len(), 1);
+    shop.reconcile("--fix")?;
+    assert_eq!(shop.reconcile("")?.0, [""; 0]);
+    assert_eq!(moved().await?, "0 in 2");
+    shop.bank(&payment, "status=lost").await?;
+    shop.deliver().await?;
+    assert_eq!(moved().await?, "0 in 2");
+    Ok(())
+}

@@ -5,9 +5,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{CancelDebt, RecordMoney, ResolveCharge, SplitPayment, StrikePayment};
 use crate::day::Day;
+use crate::deferral::Deferral;
 use crate::entry::PayingCustomer;
 use crate::ids::*;
-use crate::journal::EntryDate;
+use crate::journal::{DisputeStage, EntryDate};
 use crate::lost_change::LostChange;
 use crate::release::{JOURNAL, TOTALS};
 use crate::row_question::VoidRowAnswer;
@@ -88,13 +89,25 @@ pub enum Action {
         /// The money that has come for it without an entry in the ledger, in minor units.
         other: u64,
     },
+    /// Sets or replaces the invoice's deferral. None lifts it.
+    Defer {
+        invoice: InvoiceId,
+        deferral: Option<Deferral>,
+    },
+    /// Ends [`crate::PersonReason::RefundFailed`].
+    CheckFailedRefunds {
+        invoice: InvoiceId,
+    },
 }
 
 impl Action {
     /// Returns the first release that has this action.
     #[must_use]
     pub fn min_release(&self) -> u32 {
-        if matches!(self, Self::StateTotal { .. }) {
+        if matches!(
+            self,
+            Self::StateTotal { .. } | Self::Defer { .. } | Self::CheckFailedRefunds { .. }
+        ) {
             TOTALS
         } else {
             JOURNAL
@@ -115,7 +128,8 @@ impl Action {
             Self::Undo(undo) => &undo.invoice,
             Self::ExplainRefund { invoice, .. } | Self::AcceptNewRules { invoice } => invoice,
             Self::AcceptRepeats { invoice } | Self::ConfirmDue { invoice, .. } => invoice,
-            Self::StateTotal { invoice, .. } => invoice,
+            Self::StateTotal { invoice, .. } | Self::Defer { invoice, .. } => invoice,
+            Self::CheckFailedRefunds { invoice } => invoice,
         }
     }
 }
@@ -176,6 +190,19 @@ pub struct LowerDispute {
     pub payment: Reference,
     pub dispute: Reference,
     pub amount: AmountMinor,
+}
+
+/// Says whether an undecided dispute has taken money. A chargeback never becomes an inquiry again, so
+/// reports may come in any order. Safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportDisputeStage {
+    pub invoice: InvoiceId,
+    pub payment: Reference,
+    pub dispute: Reference,
+    pub stage: DisputeStage,
+    pub amount: AmountMinor,
+    /// When the provider took the money. None: the wall time of the log entry.
+    pub at: Option<WallTime>,
 }
 
 /// The contents of a [`ReportOnPayment`].

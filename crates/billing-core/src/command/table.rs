@@ -315,6 +315,11 @@ command_table! {
         release: 6, work: Ongoing, calls: [],
         token: NONE, reads: lower.invoice, sessions: (),
     }
+    // The method `ReportOnPayment` sends it.
+    ReportDisputeStage(report) {
+        release: 6, work: Ongoing, calls: [],
+        token: NONE, reads: report.invoice, sessions: (),
+    }
     // The method `ClaimWork` sends it.
     ClaimRows(work) {
         release: 6, work: New, calls: [],

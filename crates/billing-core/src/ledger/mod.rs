@@ -60,7 +60,7 @@ use record::state::{IndexEntries, Invoice, Request, Session};
 
 pub use crate::debt::ROW_CLOSED;
 pub use lease::claims::PeekWork;
-pub use query::listing::{Group, Listing, SearchKey, SumKind, Sums, Total};
+pub use query::listing::{Group, ListPlace, Listing, SearchKey, SumKind, Sums, Total};
 pub use query::period::{InvoiceMovements, MovementFilter, Period};
 pub use query::reads::InvoiceFilter;
 pub use query::workload::Workload;
@@ -425,6 +425,9 @@ impl Ledger {
             }
             Command::StrikePayment(strike) => self.strike(strike),
             Command::Act(act) => self.act(act),
+            Command::ReportDisputeStage(report) => {
+                self.on_invoice(&report.invoice, &**report, Self::report_dispute_stage)
+            }
             Command::LowerDispute(lower) => {
                 self.on_invoice(&lower.invoice, &**lower, Self::lower_dispute)
             }

@@ -92,6 +92,8 @@ fn question(view: &InvoiceView) -> Option<InvoiceNextStep> {
         .filter(|_| view.status == InvoiceStatus::Review)?;
     match step.kind {
         NextStepKind::Refund => None,
+        // Money from after the cancellation lacks no fact. The merchant chooses what to do with it.
+        NextStepKind::KeepOrRefund if view.entries.iter().all(|entry| !entry.in_question) => None,
         // During a dispute the ledger offers no refund, but still marks a payment that the
         // cancellation has missed. An operator can keep it.
         NextStepKind::AwaitDispute => {
@@ -128,7 +130,10 @@ pub fn check(office: &Office, truth: &Oracle) -> Result<Vec<NextStepKind>, Viola
 
 fn check_invoice(view: &InvoiceView, truth: &Oracle, invoice: usize) -> Result<(), Violation> {
     let due = view.balance.due.cast_signed();
-    let to_refund = view.balance.to_refund.cast_signed();
+    let choice = (view.next_step.as_ref()).filter(|step| step.kind == NextStepKind::KeepOrRefund);
+    let to_refund = choice
+        .map_or(view.balance.to_refund, |step| step.amount)
+        .cast_signed();
     let true_due = truth.due(invoice);
     let true_to_refund = truth.to_refund(invoice);
     let detail = || {

@@ -114,6 +114,8 @@ fn action(action: &Action) -> String {
         Action::AcceptNewRules { .. } => "accept the new rules".to_owned(),
         Action::AcceptRepeats { .. } => "accept the repeats".to_owned(),
         Action::ConfirmDue { amount, .. } => format!("confirm that {amount} is due"),
+        Action::Defer { .. } => "defer".to_owned(),
+        Action::CheckFailedRefunds { .. } => "check failed refunds".to_owned(),
         Action::StateTotal { total, other, .. } => format!("state {total} with {other}"),
     };
     format!("{what} on {}", action.invoice())

@@ -237,7 +237,7 @@ fn a_lowered_mark_as_paid_leaves_the_invoice_cancelled() {
          2s  clerk marks inv paid by t1                       => PAID
          3s  clerk amends t1 on inv to 30                     => REVIEW
              alarm: inv t1: charged although cancelled
-         3s  balance of inv                                   => REVIEW, paid 30, to refund 30
+         4s  clerk records refund r1 of 30 from t1 on inv     => CANCELLED
     ",
     );
 }

@@ -153,6 +153,7 @@ fn wait(event: &Event) -> &'static str {
         Event::DisputeDecided { .. } => {
             "wait for the bank's decision, because a lost dispute takes that money back"
         }
+        Event::InquiryEnded => super::commands::INQUIRY_STEP,
         Event::AttemptEnded => "wait, and then look again",
         Event::HolderStopped => "have it stopped, wait, and then search again",
         Event::RowRead => "wait until billingd has read the new amount",

@@ -7,6 +7,12 @@ use crate::text::{decimal, quoted};
 
 const RECONCILE: &str = "billing-worker reconcile --fix";
 
+/// An inquiry gets no decision. It becomes a chargeback, or closes after 120 days. A refund of a part
+/// or by hand does not keep the bank from taking the whole payment.
+pub(crate) const INQUIRY_STEP: &str = "answer the inquiry at the provider before its deadline; if \
+    all of that payment should go back, refund it there instead, which ends the inquiry; refund \
+    nothing else while it is open";
+
 /// Begins a `billingctl` command about the invoice, such as `billingctl invoice paid inv-7`.
 fn command(verb: &str, invoice: &str) -> String {
     format!("billingctl {verb} {}", quoted(invoice))
@@ -305,6 +311,7 @@ fn wait(event: &Event) -> String {
             dispute,
             needs_report,
         } => await_dispute(dispute.as_deref(), *needs_report),
+        Event::InquiryEnded => INQUIRY_STEP.to_owned(),
         Event::AttemptEnded => "wait, and then look again".to_owned(),
         Event::HolderStopped => "stop it, wait, and then search again".to_owned(),
         Event::RowRead => "wait until a worker has read the row's new amount".to_owned(),

@@ -131,7 +131,7 @@ pub(super) fn clause(
             "an application still asks for it".to_owned()
         }
         Condition::CancelledOnlyRest { payment } => format!(
-            "the cancellation gave up only what was unpaid after {}",
+            "{} was owed although the invoice was cancelled",
             name(payment)
         ),
         Condition::WasGift { refund, amount } => format!(

@@ -40,7 +40,7 @@ pub fn choices(state: &InvoiceFacts) -> Vec<Choice> {
         Cause::Overpaid | Cause::ReportedTooMuch => refunds::overpaid(state, &step),
         Cause::SurplusReport => refunds::surplus_report(state, &step),
         Cause::OverpaidInDispute => vec![Choice::otherwise(refunds::await_dispute(state, &step))],
-        Cause::PaidBeforeCancellation => refunds::paid_before_cancellation(state, &step),
+        Cause::PaidAlthoughCancelled => refunds::paid_although_cancelled(state, &step),
         Cause::RefundUnexplained => refunds::unexplained(state, &step),
         Cause::UnexpectedEntry => entries::unexpected(state, &step),
         Cause::UnexpectedReport => entries::unexpected_report(state, &step),

@@ -10,6 +10,9 @@ use super::vocabulary::{
 use crate::facts::{EntryFacts, InvoiceFacts, StepFacts};
 
 fn wait_for_bank(state: &InvoiceFacts, dispute: Option<&str>) -> Action {
+    if state.has_only_inquiries() {
+        return Action::Wait(Event::InquiryEnded);
+    }
     Action::Wait(Event::DisputeDecided {
         dispute: dispute.map(str::to_owned),
         needs_report: state.has_own_charges(),
@@ -155,7 +158,7 @@ pub(super) fn surplus_report(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choi
     choices
 }
 
-pub(super) fn paid_before_cancellation(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
+pub(super) fn paid_although_cancelled(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     let payment = step.entry_id().to_owned();
     let keep = confirm(state, &payment, Confirmation::KeepsPayment);
     let mut choices = vec![Choice::new(Condition::CancelledOnlyRest { payment }, keep)];

@@ -389,6 +389,8 @@ pub enum Event {
     },
     /// The open attempt can no longer succeed. The person then searches the provider again.
     AttemptEnded,
+    /// An inquiry has become a chargeback, or was closed. A refund of its whole payment closes it.
+    InquiryEnded,
     /// The holder of the permission has been stopped for long enough. The person stops it, and then
     /// searches the provider again.
     HolderStopped,

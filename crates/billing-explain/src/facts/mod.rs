@@ -214,6 +214,8 @@ pub struct DisputeFacts {
     /// In minor units of the payment's currency.
     pub amount: u64,
     pub opened_at: Option<WallTime>,
+    /// The bank only asks, and has taken no money.
+    pub is_inquiry: bool,
 }
 
 /// The sums of an invoice by the rules before an upgrade, and by today's, in minor units.

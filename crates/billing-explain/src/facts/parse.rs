@@ -261,6 +261,7 @@ fn dispute(dispute: &v1::OpenDispute) -> DisputeFacts {
         payment: id(&dispute.payment_id),
         amount: minor(dispute.amount_minor),
         opened_at: time(dispute.opened_at.as_ref()),
+        is_inquiry: dispute.stage() == v1::DisputeStage::Inquiry,
     }
 }
 

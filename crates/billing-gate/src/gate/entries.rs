@@ -135,7 +135,11 @@ impl Gate {
         if is_new && target.payer == PayerMatch::NamesOtherCustomer {
             return Ok(Receipt::Ignored("the payment names another customer"));
         }
-        let found = self.with_returns(charge).await.map_err(try_later)?;
+        let mut found = self.with_returns(charge).await.map_err(try_later)?;
+        // News about a known payment without returns may be a refund that has failed already.
+        if !is_new && found.returns.is_empty() {
+            found.returns = self.refunds_of(&found.charge).await.map_err(try_later)?;
+        }
         self.record_without_lease(ledger, &target, &found).await
     }
 

@@ -6,7 +6,7 @@
 
 use billing_core::{
     AmountMinor, EntryKind, InvoiceId, InvoiceStatus, LowerDispute, PaymentNews, RecordEntry,
-    Reference, ReportOnPayment, WallTime,
+    Reference, ReportDisputeStage, ReportOnPayment, WallTime,
 };
 use billing_proto::{Failure, convert, v1};
 use tonic::{Code, Status};
@@ -64,6 +64,9 @@ impl Gate {
         };
         for dispute in returns.iter().filter(|back| back.is_open_dispute()) {
             reporter.open_dispute(dispute).await?;
+        }
+        for back in returns {
+            reporter.stage(back).await?;
         }
         if found.is_debit {
             reporter.debit().await?;
@@ -202,6 +205,36 @@ impl<'a, L: LedgerPort> PaymentReporter<'a, L> {
         let id = reference(&dispute.id)?;
         let news = PaymentNews::DisputeOpened { id, amount };
         ignore_refusal(self.report(news, Some(date(dispute.created))).await)
+    }
+
+    /// Reports an inquiry or a chargeback, unless the ledger has that stage or the loss.
+    async fn stage(&mut self, dispute: &ProviderReturn) -> Result<(), Failure> {
+        let (Some(journal), Some(stage), Ok(amount)) = (
+            &self.recorded.journal,
+            dispute.stage(),
+            AmountMinor::new(dispute.amount_minor),
+        ) else {
+            return Ok(());
+        };
+        let open = (journal.open_disputes.iter()).find(|open| open.entry_id == dispute.id.as_str());
+        let is_known = open.is_some_and(|open| !dispute.is_beyond(open.stage()));
+        if is_known || self.entry_of(dispute).is_some() {
+            return Ok(());
+        }
+        self.may_have_changed = true;
+        let report = ReportDisputeStage {
+            invoice: self.invoice.clone(),
+            payment: self.payment.clone(),
+            dispute: reference(&dispute.id)?,
+            stage,
+            amount,
+            // A dispute that was open without a withdrawal has taken the money only with its loss.
+            at: (dispute
+                .taken_at
+                .or(open.is_none().then_some(dispute.created)))
+            .map(date),
+        };
+        ignore_refusal(self.ledger.report_dispute_stage(report).await)
     }
 
     async fn debit(&mut self) -> Result<(), Failure> {

@@ -40,7 +40,12 @@ const NEW_RECORDS_MAX: u32 = 50;
 /// Shows the form. If the operator has `posted` it and not only asked for the preview, performs the
 /// action. After a success it redirects. Refuses a viewer without the role for the action.
 pub async fn show(visit: &Visit<'_>, fields: &Fields, posted: bool) -> Result<Response, Status> {
-    let is_named = |action: &Action| action.name() == visit.query.get("do");
+    let name = match visit.query.get("do") {
+        // Earlier versions had a form of this name for a transfer of the whole amount.
+        "paid" => Action::Transfer.name(),
+        name => name,
+    };
+    let is_named = |action: &Action| action.name() == name;
     let named = Action::ALL
         .into_iter()
         .find(is_named)

@@ -64,8 +64,13 @@ pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Marku
                 }
             }
         }
-        div #other-actions .buttons {
-            @for action in &offers.others { (button(visit, *action, id)) }
+        @if !offers.others.is_empty() {
+            details #more {
+                summary { "More actions" }
+                div #other-actions .buttons {
+                    @for action in &offers.others { (button(visit, *action, id)) }
+                }
+            }
         }
     }
 }

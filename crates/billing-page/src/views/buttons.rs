@@ -56,9 +56,8 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
              the overpayment pays no other invoice.",
         ),
         Action::KeepPayment => (
-            "Keep the payment",
-            "The cancellation gave up only the unpaid rest. You keep this payment, and nothing of \
-             it is refunded.",
+            "It was owed",
+            "You keep this money, and nothing of it is refunded. Any unpaid rest stays given up.",
         ),
         Action::Confirm => (
             "Confirm the entry",
@@ -80,11 +79,21 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
             "Enter the invoice amount",
             "You say how much the customer owes under this id. billingd charges what stays open.",
         ),
-        Action::MarkPaid => (
-            "Mark as paid",
-            "You confirm that the customer paid all that is open another way, such as by bank \
-             transfer. billingd cancels an open payment at the provider, and its money may move \
-             before that.",
+        Action::Defer => (
+            "Defer the charge",
+            "No new charge begins before this day, even after a retry or with a new card. The debt \
+             stays open. A payment that is open already goes on, and the customer can still pay on \
+             your site.",
+        ),
+        Action::LiftDeferral => (
+            "Lift the deferral",
+            "The invoice goes on as it would have without the deferral, so it may be charged at \
+             once. Check first that no transfer is on its way.",
+        ),
+        Action::CheckFailedRefunds => (
+            "Mark the failure as checked",
+            "You confirm that the customer has got the money of the failed refund, or is not to \
+             get it. This moves no money.",
         ),
         Action::Transfer => (
             "Record a transfer",
@@ -170,7 +179,8 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
         Action::Cancel => (
             "Cancel invoice",
             "The invoice is not charged. If a payment is open, billingd cancels it at the provider \
-             first, and the money may move before that. A part payment is not refunded.",
+             first, and the money may move before that. A part payment is not refunded. If the \
+             customer will pay another way, defer the charge instead.",
         ),
     }
 }
@@ -179,7 +189,7 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
 /// application that charges by itself.
 pub fn effect_on(action: Action, state: &InvoiceFacts) -> &'static str {
     match action {
-        Action::MarkPaid | Action::Transfer if state.source.is_some() => {
+        Action::Transfer if state.source.is_some() => {
             "This invoice comes from your database, so book a transfer in your application, where \
              billingd reads it. Record it here only if your application cannot book it. billingd \
              then charges only what stays open. It cancels an open payment at the provider, whose \
@@ -197,10 +207,6 @@ pub fn effect_on(action: Action, state: &InvoiceFacts) -> &'static str {
         Action::NotCharged => {
             "You confirm that the provider has no payment for this invoice that is missing here, \
              under any key. Your application may then charge what is open, without a retry."
-        }
-        Action::MarkPaid => {
-            "You confirm that the customer paid all that is open another way, such as by bank \
-             transfer. A charge that your application has begun may still succeed."
         }
         Action::Transfer | Action::Credit => {
             "This lowers the open amount, and your application may then charge only the rest. A \

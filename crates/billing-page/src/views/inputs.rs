@@ -66,6 +66,13 @@ pub fn inputs(visit: &Visit<'_>, request: &Request<'_>) -> Markup {
                     max=(request.now.date().to_string());
             }
         }
+        @if action == Action::Defer {
+            label {
+                "Do not charge before" small { "Allow for the days that a transfer takes." }
+                input type="date" name="date" value=(form.date) required
+                    min=[request.now.date().tomorrow().ok()];
+            }
+        }
         @if action.has_reason() { (reason_input(action, &form.reason)) }
     }
 }
@@ -211,6 +218,10 @@ fn amount_input(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
         Action::StateTotal => (
             "Total",
             "After credit notes, and including what is paid already.",
+        ),
+        Action::Transfer => (
+            "Amount",
+            "As in the bank statement, with its decimal places.",
         ),
         _ => ("Amount", DECIMALS_HINT),
     };

@@ -2,20 +2,27 @@
 
 use std::cmp::Reverse;
 
-use billing_explain::text::{grouped, money};
+use billing_explain::movements::signed_money;
+use billing_explain::text::{grouped, money, month_name, year_month};
 use billing_proto::v1::{CurrencyReport, GetReportResponse, ReportGroup};
+use jiff::{civil::Date, tz::TimeZone};
 use maud::{Markup, html};
 use tonic::Status;
 
-use super::parts::empty;
+use super::{parts::empty, trends::collected};
 use crate::selection::group_key;
 use crate::visit::{Visit, url};
 use crate::words::{group_name, sentence};
 
-/// The groups that get a column. Nearly every invoice is in one of them.
-const COLUMNS: [ReportGroup; 5] = [
-    ReportGroup::Collected,
+/// The groups of all that is due.
+const OPEN: [ReportGroup; 3] = [
     ReportGroup::Open,
+    ReportGroup::Declined,
+    ReportGroup::InDoubt,
+];
+
+/// The groups that get a column, after this month's money and the open sum.
+const COLUMNS: [ReportGroup; 3] = [
     ReportGroup::Declined,
     ReportGroup::InDoubt,
     ReportGroup::ToRefund,
@@ -41,8 +48,22 @@ impl<'a> Sum<'a> {
         })
     }
 
+    /// Returns all that is due, under the group `Unspecified`.
+    fn open(report: &'a CurrencyReport) -> Option<Sum<'a>> {
+        let parts = || OPEN.iter().filter_map(|group| Sum::of(report, *group));
+        parts().next().map(|first| Sum {
+            group: ReportGroup::Unspecified,
+            count: parts().map(|part| part.count).sum(),
+            minor: parts().fold(0, |sum, part| part.minor.saturating_add(sum)),
+            ..first
+        })
+    }
+
     /// The address of the list of its invoices.
     fn url(&self) -> String {
+        if self.group == ReportGroup::Unspecified {
+            return url("/invoices", &[("unpaid", "1"), ("currency", self.currency)]);
+        }
         let group = group_key(self.group);
         url(
             "/invoices",
@@ -66,7 +87,9 @@ impl<'a> Sum<'a> {
 /// Sorts the currencies by their number of invoices, the main currency first.
 pub fn main_currency_first(mut report: GetReportResponse) -> GetReportResponse {
     report.currencies.sort_by_cached_key(|currency| {
-        let sums = COLUMNS.iter().filter_map(|group| Sum::of(currency, *group));
+        let sums = Sum::of(currency, ReportGroup::Collected)
+            .into_iter()
+            .chain(Sum::open(currency));
         Reverse(sums.map(|sum| sum.count).sum::<u64>())
     });
     report
@@ -79,7 +102,10 @@ pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Ma
         section #money .card {
             div.heading {
                 h2 { "Money" }
-                p.note { "All invoices. Collected is after refunds and chargebacks." }
+                p.note {
+                    "The month is in UTC, after refunds and chargebacks. Open includes what has "
+                    "failed or is in doubt."
+                }
             }
             @match report {
                 Err(status) => (empty("The sums are not known.", &sentence(status.message()))),
@@ -89,63 +115,60 @@ pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Ma
                 Ok(report) => {
                     (table(visit, &report.currencies))
                     (rare_sums(visit, &report.currencies))
-                    @if visit.ledger.live && has_test_payments(report) {
-                        p.note { "Test payments are in the list of collected invoices, but not in its sum." }
-                    }
                 }
             }
         }
     }
 }
 
-fn has_test_payments(report: &GetReportResponse) -> bool {
-    let mut currencies = report.currencies.iter();
-    currencies.any(|currency| Sum::of(currency, ReportGroup::CollectedInTest).is_some())
+/// The node adds money up by days in UTC.
+fn today_in_utc(visit: &Visit<'_>) -> Date {
+    visit.now().with_time_zone(TimeZone::UTC).date()
 }
 
-/// As [`Sum::of`]. In a live ledger, the collected sum leaves out test payments.
-fn real_sum<'a>(
-    visit: &Visit<'_>,
-    report: &'a CurrencyReport,
-    group: ReportGroup,
-) -> Option<Sum<'a>> {
-    let mut sum = Sum::of(report, group)?;
-    if visit.ledger.live
-        && group == ReportGroup::Collected
-        && let Some(test) = Sum::of(report, ReportGroup::CollectedInTest)
-    {
-        sum.minor = sum.minor.saturating_sub(test.minor);
+/// Renders the money of the present month, with a link to its movements.
+fn this_month(visit: &Visit<'_>, report: &CurrencyReport) -> Markup {
+    let month = year_month(today_in_utc(visit));
+    let days = report
+        .collected_by_day
+        .iter()
+        .filter(|day| day.day.starts_with(&month));
+    let minor = days.map(|day| collected(visit, day)).sum();
+    html! {
+        a href=(url("/movements", &[("month", &month)])) {
+            strong { (signed_money(minor, &report.currency)) }
+        }
     }
-    (sum.minor > 0).then_some(sum)
 }
 
 /// One row for each currency, and one column for each group that has a sum.
 fn table(visit: &Visit<'_>, currencies: &[CurrencyReport]) -> Markup {
-    let has = |report, group: &ReportGroup| real_sum(visit, report, *group).is_some();
     let columns: Vec<_> = COLUMNS
         .into_iter()
-        .filter(|group| currencies.iter().any(|report| has(report, group)))
+        .filter(|group| {
+            currencies
+                .iter()
+                .any(|report| Sum::of(report, *group).is_some())
+        })
         .collect();
-    let rows = currencies
-        .iter()
-        .filter(|report| columns.iter().any(|group| has(report, group)));
+    let month = format!("Collected in {}", month_name(today_in_utc(visit)));
     html! {
-        @if !columns.is_empty() {
-            table.money {
-                thead { tr {
-                    @for &group in &columns {
-                        th data-key=(group_key(group)) { (group_name(group)) }
-                    }
-                } }
-                tbody {
-                    @for report in rows {
-                        tr data-key=(report.currency) {
-                            @for &group in &columns {
-                                td data-key=(group_key(group)) data-label=(group_name(group)) {
-                                    @if let Some(sum) = real_sum(visit, report, group) {
-                                        (sum.link())
-                                    }
-                                }
+        table.money {
+            thead { tr {
+                th data-key="COLLECTED" { (month) }
+                th data-key="OPEN" { "Open" }
+                @for &group in &columns { th data-key=(group_key(group)) { (group_name(group)) } }
+            } }
+            tbody {
+                @for report in currencies {
+                    tr data-key=(report.currency) {
+                        td data-key="COLLECTED" data-label=(month) { (this_month(visit, report)) }
+                        td data-key="OPEN" data-label="Open" {
+                            @if let Some(sum) = Sum::open(report) { (sum.link()) }
+                        }
+                        @for &group in &columns {
+                            td data-key=(group_key(group)) data-label=(group_name(group)) {
+                                @if let Some(sum) = Sum::of(report, group) { (sum.link()) }
                             }
                         }
                     }

@@ -3,35 +3,40 @@
 use axum::response::Response;
 use billing_explain::movements::{Days, MovementRow, Total, UNDATED_NOTE, signed_money};
 use billing_explain::text::{clean, customer_name, grouped, month_name, year_month, zone_name};
-use jiff::{ToSpan, civil::Date};
+use jiff::{Timestamp, ToSpan, civil::Date};
 use maud::{Markup, html};
 use tonic::Status;
 
 use super::layout;
 use super::parts::{PAGE_ROWS, customer_url, empty, pager};
-use crate::period::{ALL_MONTHS, FIELDS, Page, Period};
+use crate::period::{ALL_MONTHS, FIELDS, Period, Statement};
 use crate::visit::{Visit, invoice_url, url};
 use crate::words::{entry_name, sentence};
 
 /// A sum of a [`Total`], with its heading.
 type Column = (&'static str, fn(&Total) -> i128);
 
-const PARTS: [Column; 3] = [
+const PARTS: [Column; 5] = [
     ("Received", |total| total.received),
     ("Refunded", |total| total.refunded),
     ("Charged back", |total| total.disputed),
+    ("Net at the provider", |total| {
+        total.net() - total.by_transfer
+    }),
+    ("Net by transfer", |total| total.by_transfer),
 ];
 
-/// Renders `/movements`. Only the first page has the totals, because they read the whole period.
+/// Renders `/movements`, in order of date.
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let period = Period::parse(visit)?;
     let token = visit.query.get("page");
-    let page = read_page(visit, &period, token).await?;
-    let (totals, left_out) = if token.is_empty() {
-        period.totals(&visit.api).await?
-    } else {
-        Default::default()
-    };
+    let Statement {
+        page,
+        totals,
+        left_out,
+    } = period
+        .by_date(&visit.api, token, PAGE_ROWS as usize)
+        .await?;
     let title = title(&period.days);
     let fields = fields(&period.days);
     let query: Vec<_> = fields
@@ -48,7 +53,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         @if let Some(note) = left_out.note() { p #left-out .card { (sentence(&note)) } }
         div.card {
             p.note {
-                "By invoice. Days are in the time zone " (zone_name(&visit.now()))
+                "Days are in the time zone " (zone_name(&visit.now()))
                 ", and a typed date stays as it was typed."
                 @if page.omits_undated {
                     " " (sentence(UNDATED_NOTE)) " "
@@ -56,7 +61,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
                 }
             }
             @if !page.rows.is_empty() {
-                (table(&page.rows))
+                (table(visit, &page.rows))
             } @else if left_out.has_table {
                 (empty("billingd has recorded no movement in this period.",
                     "Choose another month above."))
@@ -69,17 +74,6 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
         }
     };
     Ok(layout::still(visit, &title, content))
-}
-
-/// Reads on until a page has a row, or the list ends.
-async fn read_page(visit: &Visit<'_>, period: &Period, token: &str) -> Result<Page, Status> {
-    let mut page = period.read(&visit.api, PAGE_ROWS, token, true).await?;
-    while page.rows.is_empty() && !page.next_token.is_empty() {
-        page = period
-            .read(&visit.api, PAGE_ROWS, &page.next_token, true)
-            .await?;
-    }
-    Ok(page)
 }
 
 fn title(days: &Days) -> String {
@@ -178,21 +172,24 @@ fn totals_card(totals: &[Total]) -> Markup {
     }
 }
 
-fn table(rows: &[MovementRow]) -> Markup {
+fn table(visit: &Visit<'_>, rows: &[MovementRow]) -> Markup {
     html! {
         table #movements .figures {
             thead { tr {
                 th { "Invoice" } th { "Customer" } th { "Date" } th { "Kind" } th { "Reference" }
-                th.number { "Amount" }
+                th.number { "Amount" } th { "Recorded" }
             } }
-            tbody { @for row in rows { (table_row(row)) } }
+            tbody { @for row in rows { (table_row(visit, row)) } }
         }
     }
 }
 
-fn table_row(row: &MovementRow) -> Markup {
+fn table_row(visit: &Visit<'_>, row: &MovementRow) -> Markup {
     let movement = &row.movement;
     let customer = &movement.customer_id;
+    let recorded = (movement.recorded_at)
+        .and_then(|at| Timestamp::from_second(at.seconds).ok())
+        .map(|at| visit.zone.to_datetime(at).date());
     html! {
         tr {
             th scope="row" {
@@ -211,6 +208,7 @@ fn table_row(row: &MovementRow) -> Markup {
             }
             td data-label="Reference" { bdi { (clean(&movement.entry_id)) } }
             td.number data-label="Amount" { (row.amount_text()) }
+            td.soft data-label="Recorded" { @if let Some(day) = recorded { span.day { (day) } } }
         }
     }
 }

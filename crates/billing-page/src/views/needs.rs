@@ -2,10 +2,13 @@
 //! their list.
 
 use billing_explain::audience::Audience;
+use billing_explain::cause::Cause;
 use billing_explain::collection::{
     due_text, reason_key, reason_label, reason_sentence, reason_step,
 };
-use billing_explain::text::{date, grouped, time};
+use billing_explain::facts::InvoiceFacts;
+use billing_explain::journal::dispute_amount;
+use billing_explain::text::{clean, customer_name, date, grouped, time};
 use billing_proto::v1::{CollectionGroup, PersonReason};
 use maud::{Markup, html};
 use tonic::Status;
@@ -13,13 +16,13 @@ use tonic::Status;
 use super::parts::empty;
 use crate::needs::Needs;
 use crate::selection::ANY_REASON;
-use crate::visit::{invoice_url, url};
+use crate::visit::{Visit, invoice_url, url};
 use crate::words::sentence;
 
 pub const TITLE: &str = "Needs a person";
 
-/// The invoices that the overview names for each reason.
-const INVOICES_SHOWN: usize = 3;
+/// The invoices that the overview names, shared among the reasons.
+const INVOICES_SHOWN: usize = 15;
 /// The findings without an invoice that the overview shows. `reconcile` prints them all.
 const FINDINGS_SHOWN: usize = 5;
 /// With more reasons than this, each gets one line, and only its list has the step.
@@ -39,8 +42,18 @@ fn total(groups: &[CollectionGroup]) -> String {
 }
 
 /// Renders the overview's card. After an error it says so, since no card would look like an answer.
-pub fn card(read: &Result<Needs, Status>) -> Markup {
-    html! {
+pub async fn card(visit: &Visit<'_>, read: &Result<Needs, Status>) -> Result<Markup, Status> {
+    let groups = read.as_ref().map_or(&[][..], |needs| &needs.groups);
+    let has_steps = groups.len() <= STEPS_SHOWN_MAX;
+    let shown = (INVOICES_SHOWN / groups.len().max(1)).max(1);
+    let ids = groups
+        .iter()
+        .flat_map(|group| group.oldest_invoice_ids.iter().take(shown));
+    let invoices = visit.api.invoices_by_id(ids.cloned().collect()).await?;
+    let (for_customer, for_you): (Vec<_>, Vec<_>) = groups
+        .iter()
+        .partition(|group| group.awaiting_customer == group.count);
+    Ok(html! {
         @match read {
             Err(status) => section #needs-unknown .card {
                 (empty("It is not known which invoices need a person.",
@@ -56,13 +69,19 @@ pub fn card(read: &Result<Needs, Status>) -> Markup {
                         "Show all (" (total(groups)) ")"
                     }
                 }
-                ul.needs {
-                    @for group in groups { (line(group, groups.len() <= STEPS_SHOWN_MAX)) }
+                @if !for_you.is_empty() {
+                    ul.needs { @for group in for_you { (line(group, &invoices, has_steps)) } }
+                }
+                @if !for_customer.is_empty() {
+                    h3 { "Waits for the customer" }
+                    ul #for-customer .needs {
+                        @for group in for_customer { (line(group, &invoices, has_steps)) }
+                    }
                 }
             },
         }
         @if let Ok(needs) = read { (findings_card(&needs.findings)) }
-    }
+    })
 }
 
 /// Renders the findings that no invoice shows, or nothing if there are none.
@@ -80,7 +99,28 @@ fn findings_card(findings: &[String]) -> Markup {
     }
 }
 
-fn line(group: &CollectionGroup, has_step: bool) -> Markup {
+/// Returns the sum that an invoice's need is about.
+fn sum_at_stake(state: &InvoiceFacts) -> String {
+    let to_refund = state.sums().to_refund.cast_signed();
+    if let Some(dispute) = state.open_disputes().first() {
+        format!("{} disputed", dispute_amount(state, dispute))
+    } else if to_refund > 0 && state.cause() != Some(Cause::PaidAlthoughCancelled) {
+        format!("{} too much", state.amount_text(to_refund))
+    } else if state.open_minor() > 0 {
+        state.amount_text(state.open_minor())
+    } else {
+        format!("{} paid", state.amount_text(state.net_paid_minor()))
+    }
+}
+
+/// Renders one reason, with those of `invoices` that its group names.
+fn line(group: &CollectionGroup, invoices: &[InvoiceFacts], has_step: bool) -> Markup {
+    let named = invoices.iter().filter(|state| {
+        group
+            .oldest_invoice_ids
+            .iter()
+            .any(|id| id == state.invoice_id())
+    });
     let reason = group.reason();
     let due = due_text(group);
     let since = group.oldest_due_at.as_ref().map(|at| date(&time(at)));
@@ -92,9 +132,11 @@ fn line(group: &CollectionGroup, has_step: bool) -> Markup {
             }
             span.due title=(due) { (due) }
             span.since.soft title="The oldest due date" { @if let Some(day) = day { "Due " (day) } }
-            span.oldest {
-                @for id in group.oldest_invoice_ids.iter().take(INVOICES_SHOWN) {
-                    a href=(invoice_url(id)) { (id) }
+            div.oldest {
+                @for state in named {
+                    a href=(invoice_url(state.invoice_id())) { (state.invoice_id()) }
+                    bdi { (clean(&customer_name(state.customer_id()))) }
+                    span { (sum_at_stake(state)) }
                 }
             }
             @if has_step { p.note { (reason_step(Audience::Clerk, reason)) } }
@@ -113,7 +155,7 @@ pub fn tabs(groups: &[CollectionGroup], chosen: PersonReason) -> Markup {
     };
     html! {
         nav.tabs aria-label="Reason" {
-            (tab(PersonReason::Unspecified, "All", total(groups)))
+            (tab(PersonReason::Unspecified, "Any reason", total(groups)))
             @for group in groups {
                 (tab(group.reason(), reason_label(group.reason()), grouped(group.count)))
             }

@@ -25,7 +25,7 @@ pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let doubts = status_card(visit, InvoiceStatus::InDoubt, doubt).await?;
     let needs = match crate::needs::read(visit).await {
         Err(status) if status.code() == Code::Unimplemented => before_upgrade(visit).await?,
-        read => needs::card(&read),
+        read => needs::card(visit, &read).await?,
     };
     let paused = visit
         .node

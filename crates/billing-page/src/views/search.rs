@@ -3,20 +3,28 @@
 
 use axum::response::{IntoResponse, Redirect, Response};
 use billing_core::{InvoiceId, Reference};
+use jiff::civil::Date;
 use tonic::{Code, Status};
 
 use crate::selection::Selection;
 use crate::visit::{Visit, url};
 
 /// Redirects to the invoice with exactly this id or to the only one with this payment, and
-/// otherwise to the list of matches.
+/// otherwise to the invoices with such an id or customer.
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let text = visit.query.get("q").trim();
     let to = match only_invoice(visit, text).await? {
         Some(id) => url("/invoice", &[("id", &id), ("q", text)]),
-        None => url("/invoices", &[("q", text)]),
+        None if is_amount_or_date(text) => url("/invoices", &[("q", text)]),
+        None => url("/invoices", &[("name", text)]),
     };
     Ok(Redirect::to(&to).into_response())
+}
+
+/// Without its punctuation, `119.00` is a part of some id in a large ledger.
+fn is_amount_or_date(text: &str) -> bool {
+    let is_number = text.chars().all(|c| c.is_ascii_digit() || ".,".contains(c));
+    (is_number && text.contains(['.', ','])) || (text.contains('-') && text.parse::<Date>().is_ok())
 }
 
 /// The invoice with exactly this id, or else the only one with exactly this payment.

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use crate::visit::{Visit, url};
 
 /// The days of the chart, up to today.
-pub const DAYS: u32 = 30;
+pub const DAYS: u32 = 31;
 /// The size of a chart in its own units. The style sheet stretches it.
 const DAY_WIDTH: usize = 10;
 const CHART_HEIGHT: i128 = 100;
@@ -26,7 +26,7 @@ pub fn cards(visit: &Visit<'_>, currencies: &[CurrencyReport]) -> Markup {
 }
 
 /// Like the sum Collected, a day leaves out test payments once the ledger is live.
-fn collected(visit: &Visit<'_>, day: &DayTotal) -> i128 {
+pub fn collected(visit: &Visit<'_>, day: &DayTotal) -> i128 {
     let test = if visit.ledger.live {
         0
     } else {

@@ -58,6 +58,24 @@ impl CollectionCounts {
             "reason",
             PersonReason::ALL.map(|reason| (reason.as_str(), needing(reason) as f64)),
         );
+        let awaiting = |reason: PersonReason| {
+            let group = count
+                .groups
+                .iter()
+                .find(|group| group.reason == reason.number());
+            (
+                reason.as_str(),
+                group.map_or(0, |group| group.awaiting_customer) as f64,
+            )
+        };
+        scrape.gauges(
+            "billingd_invoices_awaiting_customer",
+            "Invoices that need a person, and have waited for their customer for less than a week",
+            "reason",
+            (PersonReason::ALL.into_iter())
+                .filter(|reason| reason.awaits_customer())
+                .map(awaiting),
+        );
         scrape.gauge(
             "billingd_findings_without_invoice",
             "Open findings of reconciliations that no invoice of the ledger shows",
@@ -88,7 +106,7 @@ async fn count(node: &Node) -> Result<Option<Count>, CallError> {
     let (Some(ledger), _) = node.read(Consistency::Stale, copy).await? else {
         return Ok(None);
     };
-    let groups = collection_report::groups(&ledger).await;
+    let groups = collection_report::groups(&ledger, node.wall_now()).await;
     let ended = node.now();
     let findings_without_invoice = (ledger.findings().iter())
         .filter(|open| !ledger.is_on_invoice(&open.finding))

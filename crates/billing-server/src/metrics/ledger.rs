@@ -15,6 +15,13 @@ pub(super) fn add(scrape: &mut Scrape, ledger: &Ledger) {
         "Payments that the ledger did not expect",
         ledger.charge_alarms(),
     );
+    if let Some(alarms) = ledger.excess_alarms() {
+        scrape.counter(
+            "billingd_excess_alarms_total",
+            "Unexpected payments that left money in excess",
+            alarms,
+        );
+    }
     scrape.gauge(
         "billingd_leases",
         "Leases held",

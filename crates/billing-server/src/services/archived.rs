@@ -34,7 +34,8 @@ pub async fn invoices(
     matching(backend, stale_ok, ids, &InvoiceFilter::default()).await
 }
 
-async fn matching<F: ListFilter>(
+/// Like [`invoices`], with the rows of those that match the filter now.
+pub async fn matching<F: ListFilter>(
     backend: &Backend,
     stale_ok: bool,
     ids: &[InvoiceId],

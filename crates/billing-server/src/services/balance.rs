@@ -73,8 +73,15 @@ impl BalanceService for Services {
             status: status_filter(list.status).map_err(out_of_bounds)?,
             customer: value_or_none(&list.customer_id, CustomerId::new).map_err(out_of_bounds)?,
             reference: value_or_none(&request.reference, Reference::new).map_err(out_of_bounds)?,
+            unpaid: request.unpaid,
             ..InvoiceFilter::default()
         };
+        if let Some(newest) = request.newest_first {
+            return self
+                .list_newest(&list, filter, &newest)
+                .await
+                .map(Response::new);
+        }
         let wanted = PageRequest::read(list.page_size, &list.page_token, list.stale_ok)?;
         let read = archived::list(&self.backend, &self.searches, wanted, filter).await?;
         Ok(Response::new(page_of_balances(read)))

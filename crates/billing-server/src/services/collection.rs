@@ -35,7 +35,8 @@ impl CollectionService for Services {
             .read_collection(request.get_ref().stale_ok, Ledger::clone)
             .await?;
         let mut response = v1::GetCollectionReportResponse::default();
-        response.groups = collection_report::groups(&copy.value).await;
+        response.groups =
+            collection_report::groups(&copy.value, self.backend.node.wall_now()).await;
         response.findings = (copy.value.findings().iter())
             .map(|open| v1::OpenFinding::new(open, copy.value.is_on_invoice(&open.finding)))
             .collect();

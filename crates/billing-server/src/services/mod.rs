@@ -22,6 +22,7 @@ mod journal;
 mod lease;
 mod list_filter;
 mod membership;
+mod newest;
 mod node;
 mod own_charge;
 mod ownership;

@@ -154,7 +154,8 @@ impl ReportService for Services {
 }
 
 impl Services {
-    async fn check_indexed(&self, last: u64) -> Result<(), Status> {
+    /// Fails while the index of the archive has not reached the record `last`.
+    pub(super) async fn check_indexed(&self, last: u64) -> Result<(), Status> {
         let indexed = self
             .backend
             .node

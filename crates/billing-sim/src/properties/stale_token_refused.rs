@@ -27,7 +27,7 @@ impl Property for StaleTokenRefused {
             // The ledger announces a need by itself.
             _ if step.record.person_needed().is_some() => false,
             // An operator needs no lease to state a total.
-            _ if step.record.total_stated().is_some() => false,
+            _ if step.record.decision().is_some() => false,
             // This decline ends no attempt, and can only delay the next one.
             AuditEvent::NotCharged { proven: false, .. }
                 if may_decline_late && step.record.token == FencingToken::NONE =>

@@ -14,6 +14,7 @@ mod check;
 mod database;
 pub(crate) mod files;
 pub(crate) mod health;
+mod index_scan;
 mod records;
 mod repair;
 mod salvage;
@@ -41,6 +42,7 @@ use crate::codec::{self, FolderSeed, KIND_ARCHIVED};
 use crate::file_system::durable_files::FileLock;
 
 pub use check::ArchiveCheckCursor;
+pub use index_scan::IndexEntry;
 
 /// Audit records that are kept. Older ones are removed, 1,024 at a time.
 pub const AUDIT_KEPT_MAX: u64 = 100_000_000;
@@ -76,15 +78,16 @@ const NAMES: NameTable = TableDefinition::new("names");
 /// Like [`NAMES`], with one of [`IndexFields::keys`] and a zero byte before each name.
 const NAMES_BY_KEY: NameTable = TableDefinition::new("names by key");
 /// The [`ArchiveSum`] of each name in [`IndexFields::amounts`]. See [`INDEXED_INVOICES`].
-const SUMS: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("sums 2");
+const SUMS: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("sums 3");
 /// The number up to which each table is complete.
 const POSITION: PositionTable = TableDefinition::new("position");
 /// The last row of each table that [`NAMES_BY_KEY`] and [`SUMS`] include.
 const INDEXED: PositionTable = TableDefinition::new("indexed");
 /// The key of the invoices in [`INDEXED`]. A release that derives more keys or other amounts takes
 /// a new key here and a new name for [`SUMS`], and so indexes all invoices again. Versions 0.3 and
-/// 0.4 have the key 0 and the table `sums`. Both stay, so those versions can continue their index.
-const INDEXED_INVOICES: u8 = 3;
+/// 0.4 have the key 0 and the table `sums`, and 0.5 has 3 and `sums 2`. They stay, so those versions
+/// can continue their index.
+const INDEXED_INVOICES: u8 = 4;
 
 /// The three kinds of rows in the archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -37,6 +37,29 @@ impl RunningCall {
         self.check_time().map(|()| ledger)
     }
 
+    /// Sets or lifts the deferral, and returns the invoice after that.
+    pub async fn defer(
+        self,
+        id: InvoiceId,
+        deferral: Option<v1::Deferral>,
+    ) -> Result<InvoiceFacts, ApiError> {
+        if self.check_may_correct().await?.release < release::TOTALS {
+            return Err(needs_upgrade());
+        }
+        self.read_existing(&id).await?;
+        let defer = v1::act_request::Action::Defer(v1::DeferAction::new(id.as_str(), deferral));
+        let refusal = self.client().act(v1::ActRequest::new(defer)).await.err();
+        let invoice = self.read(&id).await?;
+        let outcome = match (refusal, invoice.status) {
+            (None, _) => Ok(()),
+            (Some(_), Some(InvoiceStatus::Paid)) => Err(already_paid()),
+            (Some(_), Some(InvoiceStatus::Cancelled)) => check_open(&invoice),
+            (Some(refusal), _) => Err(refusal.into()),
+        };
+        outcome.map_err(|error| error.about(&invoice))?;
+        Ok(invoice)
+    }
+
     /// States or corrects the debt, and returns the invoice after that. While a worker has the
     /// invoice, it pauses and tries again. Before it changes the customer, it records the former
     /// customer's payments.

@@ -148,6 +148,17 @@ impl Api {
             .map(InvoiceFacts::into_message)
     }
 
+    /// Keeps the invoice from being charged before a day, or with None lifts that. Returns the invoice.
+    pub async fn defer(
+        &self,
+        id: InvoiceId,
+        deferral: Option<v1::Deferral>,
+    ) -> Result<v1::InvoiceBalance, ApiError> {
+        self.run(CallKind::Ledger, |call| call.defer(id, deferral))
+            .await
+            .map(InvoiceFacts::into_message)
+    }
+
     /// Records a transfer or a credit note, also before its debt is stated, and returns the
     /// invoice.
     pub async fn record(

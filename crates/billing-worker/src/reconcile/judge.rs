@@ -10,8 +10,8 @@ mod repairs;
 mod tests;
 
 use billing_client::v1;
-use billing_core::release::{BALANCES, DEBTS, JOURNAL};
-use billing_core::{InvoiceId, InvoiceStatus, ObjectId, Reference};
+use billing_core::release::{BALANCES, DEBTS, JOURNAL, TOTALS};
+use billing_core::{DisputeStage, InvoiceId, InvoiceStatus, ObjectId, Reference};
 use billing_gate::{ChargeState, ReturnKind};
 
 pub use self::repairs::{HOLD_FOR, RepairAction};
@@ -66,7 +66,8 @@ impl InvoiceJudge {
         about_sums.extend(by_others.map(|known| case.other_customer_finding(known)));
         let has_finding = !about_sums.is_empty();
         for known in &case.charges {
-            about_sums.extend(returns_differ(case, known));
+            about_sums
+                .extend(returns_differ(case, known).or_else(|| self.stage_differs(case, known)));
             about_sums.extend(payment_differs(case, known, has_finding));
         }
         if about_sums.is_empty() {
@@ -78,6 +79,19 @@ impl InvoiceJudge {
             .chain(self.payable_objects(case))
             .chain(self.unguarded_debit(case))
             .collect()
+    }
+
+    /// Returns a finding if the ledger lacks that an open dispute has taken the money. The month's
+    /// movements lack it then.
+    fn stage_differs(&self, case: &InvoiceCase, known: &ChargeWithReturns) -> Option<Finding> {
+        let dispute = case.unheard_stages(known).find(|open| {
+            open.stage() == Some(DisputeStage::Chargeback) && self.ledger.release >= TOTALS
+        })?;
+        let detail = format!(
+            "the dispute {} has taken money, and the ledger lacks that",
+            dispute.id
+        );
+        Some(case.finding(FindingKind::Returned, &[known.charge.reference()], detail))
     }
 
     /// Returns a notice if the ledger awaits the invoice's debt, if a restore may have lost a
@@ -420,10 +434,16 @@ fn returns_differ(case: &InvoiceCase, known: &ChargeWithReturns) -> Option<Findi
         let why = format!("a dispute is open, and the ledger lacks it: {}", dispute.id);
         return Some(finding(why));
     }
-    if known.has_open_dispute() {
+    // The ledger itself lists an invoice whose open dispute it knows.
+    let listed = case.ledger.open_disputes_of(charge).next();
+    if known.has_open_dispute() && listed.is_none() {
         return Some(finding("a dispute is open".to_owned()));
     }
-    if let Some(open) = case.ledger.open_disputes_of(charge).next() {
+    if let Some(open) = case
+        .unheard_wins(known)
+        .next()
+        .or(listed.filter(|_| !known.has_open_dispute()))
+    {
         return Some(finding(format!("the dispute {} has ended", open.entry_id)));
     }
     if let Some(returned) = case.miscounted_returns(known).next() {

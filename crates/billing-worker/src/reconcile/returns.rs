@@ -114,6 +114,20 @@ impl InvoiceCase {
         })
     }
 
+    /// Returns the disputes that both sides show as open, and the provider in a later stage.
+    pub fn unheard_stages<'a>(
+        &self,
+        known: &'a ChargeWithReturns,
+    ) -> impl Iterator<Item = &'a ProviderReturn> {
+        self.ledger
+            .open_disputes_of(&known.charge)
+            .filter_map(|open| {
+                let dispute = known.returned(&open.entry_id);
+                dispute
+                    .filter(|dispute| dispute.is_open_dispute() && dispute.is_beyond(open.stage()))
+            })
+    }
+
     /// Returns the disputes that the ledger shows as open, although the merchant has won them.
     pub fn unheard_wins(
         &self,

@@ -127,7 +127,7 @@ impl Recovery {
         }
         tasks.push(Task {
             subject: "all that was recorded by hand or over HTTP since the backup, which the provider cannot show".to_owned(),
-            step: "repeat the corrections first, then the transfers, credit notes, splits, cancellations, undos, answers and pauses, or these amounts may be charged; begin with: billingctl invoice paid --help".to_owned(),
+            step: "repeat the corrections first, then the transfers, credit notes, splits, cancellations, deferrals, undos, answers and pauses, or these amounts may be charged; begin with: billingctl invoice paid --help".to_owned(),
         });
         tasks.push(Task {
             subject: "payments through other accounts or providers, and live ones if this was a test key".to_owned(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use billing_client::v1::{self, InvoiceStatus};
 use billing_client::{AcquireOptions, ClaimedInvoice, Failure, Session, is_denied};
 use billing_core::{InvoiceId, Rejection};
+use billing_explain::facts::InvoiceFacts;
 use billing_gate::ChargeOutcome;
 
 use super::{Ending, Run, RunAction, RunWork, SessionEnd};
@@ -99,7 +100,12 @@ impl Run {
             InvoiceStatus::Processing | InvoiceStatus::Charging => return Ok(ChosenStep::Wait),
             _ => return Ok(ChosenStep::End(Ending::LimitReached)),
         }
-        let wait = wait_until_due(&read, self.clock().wall_ms());
+        let now_ms = self.clock().wall_ms();
+        let mut wait = wait_until_due(&read, now_ms);
+        if read.open_attempt.is_none() {
+            let deferred_ms = InvoiceFacts::from(state.clone()).deferred_for_ms(now_ms);
+            wait = wait.max(Duration::from_millis(deferred_ms));
+        }
         if let Some(ending) = self.ending_without_charge(&state) {
             return Ok(ChosenStep::End(ending));
         } else if wait > time_left {

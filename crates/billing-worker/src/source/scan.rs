@@ -285,7 +285,9 @@ impl Source {
                 .is_none_or(|id| id.as_str() == row.id);
             let is_chargeable = match (&planned.step, known) {
                 (RowStep::Charge(_), Some(known)) => {
-                    known.has_status(InvoiceStatus::Pending) && known.facts.next_attempt_in_ms == 0
+                    known.has_status(InvoiceStatus::Pending)
+                        && known.facts.next_attempt_in_ms == 0
+                        && known.facts.deferral().is_none()
                 }
                 (step, known) => known.is_none() && step.changes_ledger(),
             };

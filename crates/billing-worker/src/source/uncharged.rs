@@ -161,9 +161,11 @@ fn unlisted_question(planned: &RowPlan, now: WallTime) -> Option<&RowQuestion> {
         (ListedBy::Worker, _) | (ListedBy::LedgerIfUnfinished, InLedger::Nothing) => true,
         // The ledger asks for the debt, unless an operator has cancelled the id.
         (ListedBy::LedgerIfUnfinished, InLedger::Awaiting(..)) => false,
-        // No worker takes the lease before the invoice's own due date.
+        // No worker takes the lease before the invoice's own due date, or its deferral's day.
         (ListedBy::LedgerIfUnfinished, InLedger::Stated(invoice)) => {
-            invoice.is_settled() || invoice.bill.due_at > now
+            invoice.is_settled()
+                || invoice.bill.due_at > now
+                || invoice.facts.deferred_for_ms(now.0) > 0
         }
     };
     needs_finding.then_some(question)

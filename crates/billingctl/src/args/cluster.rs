@@ -165,9 +165,9 @@ pub enum Cluster {
     },
     /// Allow charges after a restore, or after a bootstrap without --no-prior-charges. Audited.
     ///
-    /// After a restore, first repeat the corrections, transfers, credit notes and cancellations
-    /// since the backup, or these invoices are charged. If workers charge, run `billing-worker
-    /// recover`, once for each provider account, until it ends with 0.
+    /// After a restore, first repeat the corrections, transfers, credit notes, deferrals and
+    /// cancellations since the backup, or these invoices are charged. If workers charge, run
+    /// `billing-worker recover`, once for each provider account, until it ends with 0.
     ///
     /// If applications charge by themselves, stop them, wait for their time in flight, and list
     /// their provider's payments from an hour before the backup. Resolve each open attempt of

@@ -159,14 +159,23 @@ pub enum Invoice {
     /// Let workers or its application charge an invoice now, instead of at its next attempt.
     ///
     /// Ends the wait of a PENDING, IN_DOUBT or WAITING invoice, and requeues a FAILED one. An
-    /// invoice that is not due yet still waits for its due date.
+    /// invoice that is not due yet, or is deferred, still waits for that day.
     ///
     /// With --status, --customer or both instead of ids, this retries all FAILED invoices and all
     /// PENDING ones that wait for their next attempt. billingctl shows how many there are and asks
     /// first; without a terminal, --yes is needed. It skips FAILED invoices with a struck or
     /// disputed payment, since money went back to the customer. To charge one anyway, pass its id.
+    /// It also skips deferred invoices.
     #[command(after_help = RETRY_EXAMPLES, override_usage = RETRY_USAGE)]
     Retry(Retry),
+    /// Hold an invoice: do not charge it before a day, as when the customer will transfer the money.
+    ///
+    /// The debt stays open. An attempt that is open already goes on, and the customer can still pay.
+    /// Only that day or --lift ends the wait; a retry or a new card does not.
+    #[command(after_help = "Examples:\n  \
+        billingctl invoice defer inv-7 --until 2027-01-15 --note \"will pay by transfer\"\n  \
+        billingctl invoice defer inv-7 --lift")]
+    Defer(Defer),
     /// Record a payment that was not made through billingd, such as a bank transfer.
     ///
     /// For the invoice of a table, book the transfer in your application instead.
@@ -509,6 +518,9 @@ pub struct Answer {
     /// You have compared a job's calls with other metadata with your books. This moves no money.
     #[arg(long, group = "word")]
     pub repeats_checked: bool,
+    /// The customer has got the money of a failed refund, or is not to get it. This moves no money.
+    #[arg(long, group = "word")]
+    pub refund_checked: bool,
     /// The row's higher amount is owed, as after a late fee. Name its whole open amount: 85.00.
     #[arg(long, value_name = "AMOUNT", group = "word")]
     pub amount: Option<String>,
@@ -534,6 +546,7 @@ pub struct Answer {
         value_name = "AMOUNT",
         requires = "total",
         conflicts_with_all = [
+            "refund_checked",
             "gift", "overpayment", "new_sums", "repeats_checked", "amount", "still_owed", "move_to",
             "refund", "archived",
         ]
@@ -592,4 +605,26 @@ impl From<RetryStatus> for InvoiceStatus {
             RetryStatus::Pending => Self::Pending,
         }
     }
+}
+
+#[derive(Debug, Args)]
+pub struct Defer {
+    /// The invoice's id.
+    pub invoice_id: String,
+    /// The first day on which it may be charged, at most a year ahead: 2027-01-15.
+    #[arg(
+        long,
+        value_name = "DAY",
+        required_unless_present = "lift",
+        requires = "note"
+    )]
+    pub until: Option<String>,
+    /// Why it waits, for your colleagues and the audit log.
+    #[arg(long, value_name = "TEXT", requires = "until")]
+    pub note: Option<String>,
+    /// End the wait now.
+    #[arg(long, conflicts_with_all = ["until", "note"])]
+    pub lift: bool,
+    #[command(flatten)]
+    pub zone: Zone,
 }

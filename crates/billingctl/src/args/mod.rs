@@ -35,8 +35,8 @@ pub use cluster::{Add, Backup, Cluster, PauseProvider, Promote, Remove, Restore}
 pub use dev::Dev;
 pub use doctor::Doctor;
 pub use invoice::{
-    Answer, Cancel, Correct, Credit, Entry, Generate, Invoice, List, Paid, Preview, Refunded,
-    Retry, Split, Submit, Undo,
+    Answer, Cancel, Correct, Credit, Defer, Entry, Generate, Invoice, List, Paid, Preview,
+    Refunded, Retry, Split, Submit, Undo,
 };
 pub use lease::{Acquire, Lease, Watch};
 pub use movements::Movements;
@@ -69,7 +69,7 @@ Examples:
   billingctl invoice list --unpaid                    # who has not paid
   billingctl invoice explain inv-7                    # what happened, and why
   billingctl invoice paid inv-7 --reference \"bank transfer 4711\"
-  billingctl charge list --review                     # what needs a decision
+  billingctl invoice list --needs-person              # what waits for you
   billingctl doctor
   billingctl charge run inv-8 --total 49.00 --currency EUR \\
       --customer cus_42 -- ./charge.sh                # your own charge, once

@@ -170,8 +170,13 @@ async fn status(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
     });
     let nodes = join_all(nodes).await;
     let lines = ledger_lines(&nodes);
-    let problems = problems(&nodes);
     let healthy = agree_on_leader(&nodes);
+    let needing_person = if healthy {
+        count_needs(&context).await
+    } else {
+        None
+    };
+    let problems = problems(&nodes, needing_person);
     let unreachable = nodes.iter().all(|node| node.answer.is_err());
     let summary = object! { problems: problems.clone() };
     context
@@ -184,4 +189,15 @@ async fn status(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
         context.say(&format!("next: {next}"));
     }
     Ok(if healthy { Exit::Done } else { Exit::Failed })
+}
+
+/// Returns how many invoices need a person, or None if the cluster does not say.
+async fn count_needs(context: &Context<'_, '_>) -> Option<u64> {
+    let client = context.cluster.client().await.ok()?;
+    let report = client.collection_report(true).await.ok()??;
+    Some(
+        billing_explain::collection::needs(&report)
+            .map(|group| group.count)
+            .sum(),
+    )
 }

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     args::{Filter, Format, List},
-    cluster::{invoices, invoices_needing_person},
+    cluster::invoices_needing_person,
     failure::{Exit, Problem},
     invoices::wire_time,
     output::{InvoiceFacts, InvoiceRow, invoice::last_decline},
@@ -136,20 +136,21 @@ pub fn matching<'f>(
     let due = Period::new(filter.due_since, filter.due_before, now)?;
     let drops_rows =
         filter.status.len() > 1 || filter.unpaid || filter.declined.is_some() || due.is_bounded();
-    let invoices = invoices(
-        client,
-        v1::ListInvoicesRequest {
-            status: match filter.status[..] {
-                [only] => only.into(),
-                _ => InvoiceStatus::Unspecified.into(),
-            },
-            customer_id: filter.customer.clone().unwrap_or_default(),
-            page_size: if drops_rows { PAGE_ROWS } else { rows_wanted },
-            page_token: String::new(),
-            stale_ok,
+    let mut request = v1::ListBalancesRequest::default();
+    request.unpaid = filter.unpaid;
+    request.list = Some(v1::ListInvoicesRequest {
+        status: match filter.status[..] {
+            [only] => only.into(),
+            _ => InvoiceStatus::Unspecified.into(),
         },
-    );
-    Ok(invoices
+        customer_id: filter.customer.clone().unwrap_or_default(),
+        page_size: if drops_rows { PAGE_ROWS } else { rows_wanted },
+        page_token: String::new(),
+        stale_ok,
+    });
+    Ok(client
+        .balances(request)
+        .map_ok(InvoiceFacts::from)
         .err_into()
         .try_filter(move |state| ready(passes(filter, &due, state))))
 }

@@ -15,6 +15,7 @@ mod charge;
 mod cluster;
 mod completion;
 mod context;
+mod defer;
 mod dev;
 mod doctor;
 mod entry;

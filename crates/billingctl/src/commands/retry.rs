@@ -218,6 +218,8 @@ async fn find(
         if !state.is_submitted() {
             // It was never submitted: a payment was reported for its id, and there is nothing to
             // charge.
+        } else if state.deferral().is_some() {
+            // Its customer has promised the money, so only a retry by id schedules a charge.
         } else if failed && state.lost_a_payment() {
             found.struck += 1;
         } else if state.grace_ms() > 0 {

@@ -10,8 +10,9 @@ use billing_explain::{
     journal::{action_name, undo_warning},
 };
 use billing_proto::v1::{
-    AcceptNewRulesAction, AcceptRepeatsAction, AcceptRiseAction, ActRequest, ConfirmDueAction,
-    DecideVoidRowAction, ExplainRefundAction, StateTotalAction, VoidRowAnswer, act_request::Action,
+    AcceptNewRulesAction, AcceptRepeatsAction, AcceptRiseAction, ActRequest,
+    CheckFailedRefundsAction, ConfirmDueAction, DecideVoidRowAction, ExplainRefundAction,
+    StateTotalAction, VoidRowAnswer, act_request::Action,
 };
 
 use super::{
@@ -134,6 +135,8 @@ pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit
         let minor = minor_units(amount, state.currency_code())
             .map_err(|mistake| refused(&mistake, &state))?;
         Action::ConfirmDue(ConfirmDueAction::new(id, minor))
+    } else if answer.refund_checked {
+        Action::CheckFailedRefunds(CheckFailedRefundsAction::new(id))
     } else if answer.repeats_checked {
         Action::AcceptRepeats(AcceptRepeatsAction::new(id))
     } else if let Some(action) = answer_about_row(&state, &answer)? {

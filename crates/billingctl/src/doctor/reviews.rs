@@ -50,7 +50,7 @@ pub fn has_check(invoice: &InvoiceFacts) -> bool {
         | Cause::AboveDebt
         | Cause::MayPayOther
         | Cause::MayBePaidByOther
-        | Cause::PaidBeforeCancellation
+        | Cause::PaidAlthoughCancelled
         | Cause::RefundUnexplained
         | Cause::SumsChanged => true,
         Cause::OverpaidInDispute

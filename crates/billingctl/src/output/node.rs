@@ -223,18 +223,21 @@ fn free_space(nodes: &[Node]) -> String {
     })
 }
 
-/// What an operator should act on, the most urgent first.
-pub fn problems(nodes: &[Node]) -> Vec<String> {
+/// What an operator should act on, the most urgent first. `needing_person` is None if the cluster
+/// does not say how many invoices do. Its reviews count then.
+pub fn problems(nodes: &[Node], needing_person: Option<u64>) -> Vec<String> {
     let mut problems = Vec::new();
     let newest = answers(nodes).max_by_key(|(_, status)| status.applied_index);
-    match newest.map_or(0, |(_, status)| invoices_in(InvoiceStatus::Review, status)) {
-        0 => {}
-        1 => problems
-            .push("1 invoice waits for an operator: billingctl charge list --review".to_owned()),
-        many => problems.push(format!(
-            "{many} invoices wait for an operator: billingctl charge list --review"
+    let reviews = newest.map_or(0, |(_, status)| invoices_in(InvoiceStatus::Review, status));
+    let list = "billingctl invoice list --needs-person";
+    problems.extend(match (needing_person, reviews) {
+        (Some(0), _) | (None, 0) => None,
+        (Some(1), _) => Some(format!("1 invoice needs a person: {list}")),
+        (Some(many), _) => Some(format!("{many} invoices need a person: {list}")),
+        (None, _) => Some(format!(
+            "{reviews} in REVIEW: billingctl charge list --review"
         )),
-    }
+    });
     // Replicas that have applied the same entries have the same state. Different hashes at one
     // index mean that the ledgers have diverged.
     let mut hashes: BTreeMap<(&str, u64), (&[u8], &str)> = BTreeMap::new();

@@ -167,7 +167,7 @@ impl Ledger {
                 // If the two clocks differ, the later due time counts. A wrong clock can delay a
                 // charge, never allow one early.
                 let due_in_ms =
-                    next_try_in_ms.max(self.wall_earliest().ms_until(submission.due_at));
+                    next_try_in_ms.max(self.wall_earliest().ms_until(invoice.not_before()));
                 if due_in_ms > 0 {
                     return Err(not_due(due_in_ms));
                 }

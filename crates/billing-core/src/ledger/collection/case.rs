@@ -9,6 +9,7 @@ use crate::ids::WallTime;
 use crate::ledger::Ledger;
 use crate::ledger::attempt::attempts::MANUAL;
 use crate::ledger::legacy::Addition;
+use crate::ledger::query::ages::attempted_or_due_at;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{
     APPLICATION_AWAITED_MS, OTHER_PAYMENT_AWAITED_MS, REQUEST_DECLINES_MAX, STALLED_AFTER_MS,
@@ -31,9 +32,13 @@ impl Ledger {
         if let Some(reason) = invoice.open_matter() {
             return Some(Collection::NeedsPerson(reason));
         }
+        let is_deferred = invoice.deferred_until() > wall && invoice.unresolved_attempt().is_none();
         match invoice.phase {
             Phase::Paid | Phase::Cancelled => None,
             Phase::Review(_) => Some(Collection::NeedsPerson(PersonReason::Question)),
+            Phase::Ready | Phase::Failed if is_deferred => Some(Collection::NotDue {
+                due_at: invoice.not_before(),
+            }),
             Phase::Failed => Some(failed_case(invoice, wall)),
             Phase::Ready if invoice.has_own_charges() => Some(self.own_case(invoice, wall)),
             Phase::Ready => Some(self.open_case(invoice, workers, wall)),
@@ -105,7 +110,7 @@ impl Ledger {
         }
         // A worker may keep its session and claim nothing, or give the invoice back without a word.
         let ignored_ms = (invoice.chargeable_from().ms_until(self.scalars.now))
-            .min(submission.due_at.ms_until(wall));
+            .min(invoice.not_before().ms_until(wall));
         if ignored_ms >= STALLED_AFTER_MS {
             return Collection::NeedsPerson(PersonReason::NoWorker);
         }
@@ -155,8 +160,9 @@ fn failed_case(invoice: &Invoice, wall: WallTime) -> Collection {
 
 /// An application has a week from the due date, and from each of its calls about the invoice.
 fn application_case(invoice: &Invoice, wall: WallTime) -> Collection {
-    let due_at = invoice.submission.as_ref().map(|debt| debt.due_at);
-    let since = due_at.max(invoice.extension.called_at).unwrap_or_default();
+    let since = invoice
+        .not_before()
+        .max(invoice.extension.called_at.unwrap_or_default());
     if since.ms_until(wall) >= APPLICATION_AWAITED_MS {
         Collection::NeedsPerson(PersonReason::ApplicationSilent)
     } else {
@@ -171,9 +177,26 @@ impl Invoice {
         let repeats = self.unchecked_repeats();
         let finding =
             (self.extension.has_finding).filter(|()| !matches!(self.phase, Phase::Review(_)));
+        let failed_refunds = self.extension.failed_refunds.as_ref();
         self.money_matter()
             .or(repeats.map(|_| PersonReason::RepeatDiffers))
             .or(finding.map(|()| PersonReason::ReconcileFinding))
+            .or(failed_refunds.map(|_| PersonReason::RefundFailed))
+    }
+
+    /// Returns since when only the customer can help an invoice with this reason. None: the merchant
+    /// must act, as when the provider refuses the request itself.
+    pub(super) fn awaits_customer_since(&self, reason: PersonReason) -> Option<WallTime> {
+        let unpaid = self.extension.unpaid.filter(|_| reason.awaits_customer())?;
+        match unpaid.cause {
+            UnpaidCause::NoMethod | UnpaidCause::MethodBlocked => Some(unpaid.since),
+            // Until its last attempt, the invoice has needed no person.
+            UnpaidCause::Declined
+            | UnpaidCause::LackOfFunds
+            | UnpaidCause::AuthenticationNeeded
+            | UnpaidCause::MethodCondemned => attempted_or_due_at(self).max(Some(unpaid.since)),
+            _ => None,
+        }
     }
 
     fn money_matter(&self) -> Option<PersonReason> {

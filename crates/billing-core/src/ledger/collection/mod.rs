@@ -5,6 +5,8 @@
 //!   `reads.rs` gives readers its results.
 //! - `causes.rs` stores why a worker has left an invoice unpaid, and `workers.rs` which workers run.
 //! - `announce.rs` writes to the audit log that an invoice needs a person.
+//! - `deferrals.rs` keeps an invoice from being charged before a day.
+//! - `failed_refunds.rs` tells a person that a customer has not got a refund.
 //! - `findings.rs` keeps the differences that reconciliations have found.
 //! - `new_method.rs` restarts a declined invoice when its customer has another payment method.
 //! - `repeats.rs` asks an operator about a job's calls that got the payment of another call.
@@ -12,6 +14,8 @@
 mod announce;
 mod case;
 mod causes;
+mod deferrals;
+mod failed_refunds;
 mod findings;
 mod new_method;
 mod reads;

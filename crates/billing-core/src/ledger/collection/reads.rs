@@ -3,7 +3,7 @@
 //! All reads use the ledger's own wall time, so they agree. That time stands still in an idle
 //! cluster, until the leader finds with [`Ledger::unannounced`] that it makes a difference.
 
-use crate::collection::{Collection, CollectionFilter, CollectionView, Unfinished};
+use crate::collection::{Collection, CollectionFilter, CollectionView, PersonReason, Unfinished};
 use crate::ids::{InvoiceId, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
@@ -22,6 +22,10 @@ impl Ledger {
             findings: self.finding_details(invoice),
             found_payments: self.found_payments(invoice),
             own_charge: invoice.own_charge_view(),
+            deferral: (invoice.extension.deferral.as_deref())
+                .filter(|deferral| deferral.until > self.wall_earliest() && !invoice.is_settled())
+                .cloned(),
+            failed_refunds: invoice.extension.failed_refunds.clone().unwrap_or_default(),
         })
     }
 
@@ -30,8 +34,12 @@ impl Ledger {
     pub fn unfinished(&self) -> impl Iterator<Item = Option<Unfinished<'_>>> {
         let workers = self.workers();
         self.invoices.values().map(move |invoice| {
+            let case = self.collection(invoice, &workers, self.wall_earliest())?;
             Some(Unfinished {
-                case: self.collection(invoice, &workers, self.wall_earliest())?,
+                case,
+                awaits_customer_since: case
+                    .reason()
+                    .and_then(|reason| invoice.awaits_customer_since(reason)),
                 invoice: &invoice.id,
                 currency: invoice.currency(),
                 due: invoice.balance().due,
@@ -54,11 +62,20 @@ impl Ledger {
         })
     }
 
-    /// Whether the invoice's due date is still ahead by the ledger's own time.
+    /// Whether the invoice's due date or deferral is still ahead by the ledger's own time.
     #[must_use]
     pub fn is_due_later(&self, id: &InvoiceId) -> bool {
-        let debt = self.invoice(id).and_then(|known| known.submission.as_ref());
-        debt.is_some_and(|debt| debt.due_at > self.wall_earliest())
+        self.invoice(id)
+            .is_some_and(|invoice| invoice.not_before() > self.wall_earliest())
+    }
+
+    /// Returns a function that says why an invoice in memory needs a person, if it does.
+    pub fn person_reasons(&self) -> impl Fn(&InvoiceId) -> Option<PersonReason> {
+        let workers = self.workers();
+        move |id| {
+            self.collection(self.invoice(id)?, &workers, self.wall_earliest())?
+                .reason()
+        }
     }
 
     /// Returns a page of the invoices that match the filter. The page is ordered by id, and begins

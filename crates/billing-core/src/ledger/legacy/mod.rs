@@ -7,6 +7,7 @@
 //! All other rules are shared. Where an earlier release lacks one step in the middle of a shared
 //! rule, that step is an [`Addition`].
 
+mod branches;
 pub(super) mod causes;
 mod conversion;
 mod either;
@@ -41,6 +42,10 @@ pub(super) enum Addition {
     CustomerAttempts,
     /// The card networks' limits count recent declines, and no schedule ends a caller's retries.
     DeclineWindows,
+    /// The alarms about money in excess have a count of their own.
+    ExcessAlarms,
+    /// A failed refund needs a person.
+    FailedRefunds,
     /// After an upgrade has lowered their bound, audit records leave the memory a few at a time.
     GradualAuditArchiving,
     /// A cancellation stores which payments the merchant keeps.
@@ -51,6 +56,10 @@ pub(super) enum Addition {
     LowerRequests,
     /// An application's invoice that lacks a payment method needs a person before its first attempt.
     MissingMethods,
+    /// An operator can keep each late payment of a cancelled invoice, up to its total.
+    OwedAfterCancellation,
+    /// The quick correction of a slip counts on the slip's date.
+    SlipDates,
     /// Recording a payment also stores the owner of an invoice that an earlier release has created.
     StoredOwners,
 }
@@ -114,7 +123,8 @@ impl Ledger {
             Addition::ClosingObjects | Addition::CustomerAttempts => BALANCES,
             Addition::DeclineWindows | Addition::LowerRequests => JOURNAL,
             Addition::GradualAuditArchiving => JOURNAL,
-            Addition::MissingMethods => TOTALS,
+            Addition::ExcessAlarms | Addition::FailedRefunds | Addition::MissingMethods => TOTALS,
+            Addition::OwedAfterCancellation | Addition::SlipDates => TOTALS,
             Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
         };
         self.release >= since

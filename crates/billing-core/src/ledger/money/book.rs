@@ -318,6 +318,8 @@ impl Book {
             | FactKind::LostChangeEnded { .. }
             | FactKind::ShortfallOwed { .. }
             | FactKind::Total(_)
+            | FactKind::Inquiry { .. }
+            | FactKind::Chargeback(_)
             | FactKind::Undone { .. } => {}
         }
     }

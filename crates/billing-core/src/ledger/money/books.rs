@@ -12,7 +12,7 @@ use crate::collection::UnpaidCause;
 use crate::command::{ReportReading, StateDebt, SubmitInvoice};
 use crate::debt::{InvoiceNextStep, NextStepKind, Owner, Stated};
 use crate::entry::Row;
-use crate::ids::{AmountMinor, Detail, FencingToken, SourceId};
+use crate::ids::{AmountMinor, FencingToken, SourceId};
 use crate::journal::{Fact, FactKind, Origin};
 use crate::ledger::attempt::invoices::check_same_bill;
 use crate::ledger::record::audit::AuditEvent;
@@ -228,14 +228,11 @@ impl Ledger {
             None => invoice.reading_of_remainder(&row),
         };
         let words = format!(
-            "{} in all, with {} of other money",
+            "a person stated the total: {} in all, with {} of other money",
             Money::new(total, currency),
             Money::new(other, currency)
         );
-        let what = AuditEvent::Postponed {
-            reason: Detail::stored(&words),
-        };
-        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+        self.audit_decision(&invoice.id, &words);
         self.change_money(invoice, MoneyChangeCause::Correction, |ledger, invoice| {
             let stated = RowTotal {
                 is_by_person: true,

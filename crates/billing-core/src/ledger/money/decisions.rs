@@ -419,7 +419,8 @@ impl Ledger {
         let is_about_closed_row = invoice.has_closed_row() && is_asked(Question::Uncounted);
         let has_rest =
             account.balance.due > 0 && (is_asked(Question::Uncounted) || is_asked(Question::Short));
-        let is_overpaid = account.balance.to_refund > 0 || account.awaits_dispute();
+        let was_owed = account.fits_cancelled_debt() && self.keeps_each_late_payment();
+        let is_overpaid = (account.balance.to_refund > 0 && !was_owed) || account.awaits_dispute();
         if (has_rest || (invoice.charges.len() > 1 && is_overpaid)) && !is_about_closed_row {
             return invoice.status_reply();
         }
@@ -437,6 +438,14 @@ impl Ledger {
         // A gift has lowered the overpayment already, so the merchant keeps only the money held.
         let held = sums.balance.paid.saturating_sub(sums.balance.refunded);
         let kept = sums.covered.min(held.max(sums.whole));
+        // The rest stays cancelled, so a further payment raises the same question.
+        if was_owed && kept < sums.whole {
+            let facts = [
+                FactKind::Accepted { owed: None },
+                FactKind::Cancelled { by_row: false },
+            ];
+            return self.append_facts(invoice, MoneyChangeCause::Other, facts);
+        }
         // Without a sum, the invoice still follows its row. A closed row would ask again.
         let owed = (kept != sums.whole || is_about_closed_row).then_some(kept);
         self.append_facts(

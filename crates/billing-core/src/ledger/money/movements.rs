@@ -4,24 +4,38 @@
 //! - An entry counts on its own date.
 //! - A strike, an undo or another amount counts on the day when it was made. If 30 EUR of
 //!   20 November are undone on 5 December, November keeps them, and December gets -30 EUR.
+//! - A person's correction of a person's slip within 24 hours counts on the date of the slip.
+//! - A chargeback counts when the provider takes the money, and a win reverses it.
 //! - Another date is a late fact. It takes the entry out of the old day, and puts it into the new.
 //!
 //! A row's other money has no entries, so it is no movement. Its changes are listed apart.
+
+use std::collections::BTreeMap;
 
 use super::book::{Book, Line, standing_facts};
 use crate::currency::Currency;
 use crate::entry::EntryKind;
 use crate::ids::{Reference, WallTime};
-use crate::journal::{EntryDate, Fact, FactKind, Origin};
+use crate::journal::{EntryDate, Fact, FactKind, OpenDispute, Origin};
 use crate::journal_view::Movement;
+
+/// A person's change counts as a slip for this long.
+const SLIP_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// Returns the movements in the order in which the ledger heard of them. Together they are the
 /// money that the merchant holds. A split moves no money, so a share is listed with its payment.
-pub(super) fn movements(journal: &[Fact], currency: Option<Currency>) -> Vec<Movement> {
+/// The rule about slips holds from the position `slips_from` on.
+pub(super) fn movements(
+    journal: &[Fact],
+    currency: Option<Currency>,
+    slips_from: Option<u32>,
+) -> Vec<Movement> {
     let mut listed = Vec::new();
-    let mut is_known = vec![false; journal.len()];
-    // One for each line of the book. Later facts only add lines at its end.
-    let mut entries: Vec<ListedEntry> = Vec::new();
+    // An entry that the provider shows has moved there all along.
+    let is_verification = |fact: &Fact| matches!(fact.kind, FactKind::Verified { .. });
+    let mut is_known: Vec<_> = journal.iter().map(is_verification).collect();
+    let mut entries: BTreeMap<Reference, ListedEntry> = BTreeMap::new();
+    let mut chargebacks = Vec::new();
     let mut steps = steps(journal).into_iter().peekable();
     while let Some(position) = steps.next() {
         is_known[position] = true;
@@ -33,12 +47,70 @@ pub(super) fn movements(journal: &[Fact], currency: Option<Currency>) -> Vec<Mov
         }
         let facts = standing_facts(journal, |position| is_known[position]);
         let book = Book::new(&facts, currency);
-        entries.resize_with(book.lines.len(), ListedEntry::default);
-        for (entry, line) in entries.iter_mut().zip(&book.lines) {
-            entry.change_to(movement(&book, line), date_made(fact), &mut listed);
+        if let FactKind::Chargeback(taken) = &fact.kind {
+            chargebacks.push(&**taken);
+        }
+        let may_mend_slip =
+            is_correction(fact) && slips_from.is_some_and(|from| position >= from as usize);
+        for (id, new) in standing_movements(&book, &chargebacks) {
+            let entry = entries.entry(id.clone()).or_default();
+            let rows = entry.change_to(new, fact, may_mend_slip);
+            listed.extend(rows.into_iter().map(|row| Movement {
+                recorded_at: fact.recorded_at,
+                ..row
+            }));
         }
     }
     listed
+}
+
+/// Whether a person takes something back with this fact, or gives it another value.
+pub(super) fn is_correction(fact: &Fact) -> bool {
+    fact.origin == Origin::Operator
+        && matches!(
+            fact.kind,
+            FactKind::Corrected { .. }
+                | FactKind::Struck { .. }
+                | FactKind::Retracted { .. }
+                | FactKind::Undone { .. }
+        )
+}
+
+/// Returns how each entry and each chargeback counts now. A lost dispute keeps the date of its
+/// chargeback, so the loss itself lists nothing.
+fn standing_movements<'a>(
+    book: &'a Book,
+    chargebacks: &[&'a OpenDispute],
+) -> Vec<(&'a Reference, Option<Movement>)> {
+    let mut standing: Vec<_> = (book.lines.iter())
+        .map(|line| (line.id(), movement(book, line)))
+        .collect();
+    for taken in chargebacks {
+        let date = Some(EntryDate {
+            at: taken.opened_at,
+            day: None,
+        });
+        if let Some((_, lost)) = standing.iter_mut().find(|(id, _)| **id == taken.id) {
+            *lost = lost.take().map(|lost| Movement { date, ..lost });
+            continue;
+        }
+        let payment = book
+            .line(&taken.payment)
+            .filter(|_| !book.is_void(&taken.id));
+        let undecided = payment
+            .and_then(|line| movement(book, line))
+            .map(|paid| Movement {
+                entry: taken.id.clone(),
+                kind: EntryKind::Dispute {
+                    payment: taken.payment.clone(),
+                },
+                amount: -taken.amount.get().cast_signed(),
+                date,
+                ..paid
+            });
+        standing.push((&taken.id, undecided));
+    }
+    standing
 }
 
 /// A rise or fall of a row's other money.
@@ -92,38 +164,54 @@ struct ListedEntry {
     counts: bool,
     /// The movements that were listed since the entry got its present day.
     rows: Vec<Movement>,
+    /// Set if a person has listed the last of `rows`: when that was, not counting corrections of
+    /// that slip.
+    typed_at: Option<WallTime>,
 }
 
 impl ListedEntry {
-    /// Lists the movements that make the entry count as `new`, by a fact of the date `made`.
+    /// Returns the movements that make the entry count as `new` after `fact`.
     fn change_to(
         &mut self,
         new: Option<Movement>,
-        made: Option<EntryDate>,
-        listed: &mut Vec<Movement>,
-    ) {
+        fact: &Fact,
+        may_mend_slip: bool,
+    ) -> Vec<Movement> {
         let old = self.last.as_ref().filter(|_| self.counts);
         let value = |movement: &Movement| (movement.amount, movement.day());
         if old.map(value) == new.as_ref().map(value) {
-            return;
+            return Vec::new();
         }
         let has_new_day = (new.as_ref())
             .is_some_and(|new| Some(new.day()) != self.last.as_ref().map(Movement::day));
+        let mends_slip = may_mend_slip
+            && (self.typed_at.zip(fact.recorded_at))
+                .is_some_and(|(typed, now)| typed.ms_until(now) <= SLIP_MS);
+        let mut listed = Vec::new();
         let mut rows = Vec::new();
         if has_new_day {
             let on_old_day = std::mem::take(&mut self.rows);
             listed.extend(on_old_day.iter().filter(|_| self.counts).map(reversal));
             rows.extend(new.clone());
         } else {
+            let slip = self.rows.last().filter(|_| mends_slip);
+            let date = slip.map_or(date_made(fact), |slip| slip.date);
             rows.extend(old.map(reversal).into_iter().chain(new.clone()));
             for row in &mut rows {
-                row.date = made.or(row.date);
+                row.date = date.or(row.date);
             }
+        }
+        if !mends_slip {
+            // The older calls for a transfer do not say that a person has made them.
+            let is_typed =
+                fact.origin == Origin::Operator || rows.iter().any(|row| row.by_transfer);
+            self.typed_at = fact.recorded_at.filter(|_| is_typed);
         }
         listed.extend(rows.iter().cloned());
         self.rows.extend(rows);
         self.counts = new.is_some();
         self.last = new.or(self.last.take());
+        listed
     }
 }
 
@@ -188,6 +276,7 @@ fn can_move_money(fact: &Fact) -> bool {
             | FactKind::Struck { .. }
             | FactKind::Retracted { .. }
             | FactKind::Reversed { .. }
+            | FactKind::Chargeback(_)
             | FactKind::Undone { .. }
     ) || is_about_payer(fact)
 }
@@ -205,6 +294,12 @@ fn movement(book: &Book, line: &Line) -> Option<Movement> {
         EntryKind::Refund { .. } | EntryKind::Dispute { .. } => -line.amount.cast_signed(),
         EntryKind::CreditNote => return None,
     };
+    let by_transfer = match line.kind().payment().and_then(|id| book.line(id)) {
+        Some(payment) => {
+            payment.is_typed_transfer() || (line.origin == Origin::Operator && !line.is_verified)
+        }
+        None => line.is_typed_transfer(),
+    };
     Some(Movement {
         entry: line.id().clone(),
         kind: line.kind().clone(),
@@ -213,5 +308,7 @@ fn movement(book: &Book, line: &Line) -> Option<Movement> {
         currency: line.posting.currency.or(book.currency)?,
         date: line.posting.date,
         test: line.posting.test,
+        by_transfer,
+        recorded_at: None,
     })
 }

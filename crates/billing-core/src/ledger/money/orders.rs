@@ -206,7 +206,10 @@ impl Ledger {
             .map(|submission| submission.due_at)
             .map_or(0, |at| self.wall_earliest().ms_until(at));
         let grace_ms = (invoice.extension.grace_until).map_or(0, |until| now.ms_until(until));
-        let due_in_ms = grace_ms.max(if order.is_none() { due_in_ms } else { 0 });
+        let deferred_ms = self.wall_earliest().ms_until(invoice.deferred_until());
+        let due_in_ms = grace_ms
+            .max(deferred_ms)
+            .max(if order.is_none() { due_in_ms } else { 0 });
         if due_in_ms > 0 {
             let invoice = id.clone();
             return Err(Rejection::NotDue { invoice, due_in_ms });

@@ -56,6 +56,8 @@ fn is_plain(journal: &[Fact], account: &Account) -> bool {
         | FactKind::Requeued
         | FactKind::RowReturned
         | FactKind::DisputeOpened(_)
+        | FactKind::Inquiry { .. }
+        | FactKind::Chargeback(_)
         | FactKind::Debit { .. }
         | FactKind::Claimed { .. }
         | FactKind::Verified { .. }
@@ -103,6 +105,21 @@ impl Invoice {
     }
 }
 
+impl Account {
+    /// Whether transfers have paid a cancelled invoice. Only the merchant knows whether they go back.
+    /// A payment at the provider keeps its sum to refund, by which applications refund it.
+    pub(crate) fn is_cancelled_debt_paid(&self) -> bool {
+        let is_kept = |line| {
+            self.book
+                .cancellation
+                .is_some_and(|cancelled| cancelled.keeps(line))
+        };
+        self.fits_cancelled_debt()
+            && (self.book.payments())
+                .all(|line| line.is_typed_transfer() || line.left() == 0 || is_kept(line))
+    }
+}
+
 impl Ledger {
     /// Whether every node knows rows with a total.
     pub(super) fn takes_totals(&self) -> bool {
@@ -133,7 +150,8 @@ impl Ledger {
     /// Returns the balance that readers see. It has no guessed sum to refund.
     pub(crate) fn shown_balance(&self, invoice: &Invoice, account: &Account) -> Balance {
         let mut balance = account.balance;
-        if self.hides_excess(invoice, account) {
+        let may_be_owed = self.takes_totals() && account.is_cancelled_debt_paid();
+        if self.hides_excess(invoice, account) || may_be_owed {
             balance.to_refund = 0;
         }
         balance
@@ -146,7 +164,15 @@ impl Ledger {
         invoice: &Invoice,
         account: &Account,
     ) -> Option<InvoiceNextStep> {
-        let step = self.next_step(invoice, account);
+        let mut step = self.next_step(invoice, account);
+        if let Some(refund) = step
+            .as_mut()
+            .filter(|step| step.kind == NextStepKind::Refund)
+            && self.takes_totals()
+            && account.fits_cancelled_debt()
+        {
+            refund.kind = NextStepKind::KeepOrRefund;
+        }
         let needs_total = self.needs_total(invoice, account);
         let asks = match step.as_ref().map(|step| step.kind) {
             None => needs_total || invoice.asks_for_total(account),
@@ -163,7 +189,7 @@ impl Ledger {
                 let has_no_answer = is_refunded || (invoice.has_closed_row() && is_refund_unclear);
                 needs_total || (self.takes_totals() && has_no_answer)
             }
-            Some(NextStepKind::CheckDispute) => needs_total,
+            Some(NextStepKind::CheckDispute | NextStepKind::RecordLostEntries) => needs_total,
             // The sum in question would rest on a guess, and the answer would outlast it.
             Some(NextStepKind::ExplainRefund) => self.hides_excess(invoice, account),
             // A rise from the query `total` is no guess.

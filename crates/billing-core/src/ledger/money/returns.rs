@@ -5,10 +5,10 @@
 use super::account::Account;
 use super::book::Line;
 use super::status::MoneyChangeCause;
-use crate::command::{LowerDispute, PaymentNews, RecordEntry, ReportOnPayment};
+use crate::command::{LowerDispute, PaymentNews, RecordEntry, ReportDisputeStage, ReportOnPayment};
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, Detail, Evidence, FencingToken, Reference};
-use crate::journal::{Doubt, FactKind, OpenDispute, Origin, Posting};
+use crate::journal::{DisputeStage, Doubt, Fact, FactKind, OpenDispute, Origin, Posting};
 use crate::ledger::Ledger;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -242,6 +242,47 @@ impl Ledger {
         invoice.status_reply()
     }
 
+    /// Records that a dispute is an inquiry, or has taken the money. Changes nothing once the ledger
+    /// knows the bank's decision, because that is in a month's list already.
+    pub(crate) fn report_dispute_stage(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        report: &ReportDisputeStage,
+    ) -> Result<Reply, Rejection> {
+        let account = invoice.account();
+        let Some(payment) = payment_of(&account, Some(&report.payment))? else {
+            return invoice.status_reply();
+        };
+        let id = &report.dispute;
+        let journal = invoice.journal();
+        let is_decided = account.book.line(id).is_some() || account.book.is_void(id);
+        if is_decided || dispute_stage(&journal, id) >= Some(report.stage) {
+            return invoice.status_reply();
+        }
+        invoice.check_room()?;
+        // The months before the upgrade were exported without this movement.
+        let is_from_before_upgrade = journal.iter().any(|fact| {
+            matches!(&fact.kind, FactKind::DisputeOpened(known) if known.id == *id)
+                && fact.recorded_at < self.extension.totals_since
+        });
+        let taken_at = report.at.filter(|_| !is_from_before_upgrade);
+        let fact = match report.stage {
+            DisputeStage::Inquiry => FactKind::Inquiry {
+                dispute: id.clone(),
+            },
+            DisputeStage::Chargeback => FactKind::Chargeback(Box::new(OpenDispute {
+                id: id.clone(),
+                payment: report.payment.clone(),
+                amount: AmountMinor::new(report.amount.get().min(payment.amount))?,
+                opened_at: taken_at.unwrap_or(self.wall_earliest()),
+            })),
+        };
+        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+            ledger.append_fact(invoice, fact);
+        });
+        invoice.status_reply()
+    }
+
     /// Changes nothing if the ledger knows the dispute, open or decided.
     fn open_dispute(
         &mut self,
@@ -316,6 +357,9 @@ impl Ledger {
                 ledger.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
             }
         });
+        if matches!(report.news, PaymentNews::RefundFailed { .. }) && void.is_none() {
+            self.note_failed_refund(invoice, id, line.map(|refund| refund.amount));
+        }
         Ok(())
     }
 
@@ -333,6 +377,15 @@ impl Ledger {
             self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
         }
     }
+}
+
+/// Returns the newest stage of a dispute. None: no gate has reported one.
+pub(super) fn dispute_stage(journal: &[Fact], id: &Reference) -> Option<DisputeStage> {
+    journal.iter().rev().find_map(|fact| match &fact.kind {
+        FactKind::Inquiry { dispute } if dispute == id => Some(DisputeStage::Inquiry),
+        FactKind::Chargeback(taken) if taken.id == *id => Some(DisputeStage::Chargeback),
+        _ => None,
+    })
 }
 
 /// Returns the recorded payment with this id, also a struck one. None: release 2 has struck it, and

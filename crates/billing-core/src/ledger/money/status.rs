@@ -199,6 +199,9 @@ impl Ledger {
             origin,
             ..self.fact(invoice, kind)
         };
+        if super::movements::is_correction(&fact) {
+            self.note_correction(invoice);
+        }
         let journal = invoice.change().open_journal();
         journal.reserve_exact(1);
         journal.push(fact);
@@ -493,6 +496,9 @@ impl Ledger {
             && !invoice.asks_only_about_others()
         {
             self.raise_alarm(&invoice.id, &charge.reference, reason);
+            if invoice.has_money_in_excess() {
+                self.count_excess_alarm();
+            }
         }
         if is_news || invoice.phase != Phase::Review(reason) {
             // After the review, a wait from before it must not count as a stall.
@@ -577,4 +583,20 @@ fn has_row_returned(invoice: &Invoice, account: &Account) -> bool {
         && (invoice.phase != Phase::Cancelled
             || invoice.needs_operator(account)
             || invoice.review_reason(account).is_some())
+}
+
+impl Invoice {
+    /// Whether more has come than the whole debt, or a second payment before the debt is stated. Money
+    /// for a cancelled invoice counts only if billingd has taken it.
+    fn has_money_in_excess(&self) -> bool {
+        if self.submission.is_none() {
+            return self.charges.len() > 1;
+        }
+        let account = self.account();
+        let is_ours = account
+            .received()
+            .last()
+            .is_some_and(|line| line.posting.own);
+        account.sums.excess() > 0 && (is_ours || !account.fits_cancelled_debt())
+    }
 }

@@ -75,6 +75,12 @@ impl Ledger {
                     ledger.state_total(invoice, *total, *other)
                 })
             }
+            Action::Defer { deferral, .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
+                ledger.defer(invoice, deferral.as_ref())
+            }),
+            Action::CheckFailedRefunds { .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
+                ledger.check_failed_refunds(invoice)
+            }),
             Action::DecideVoidRow { answer, .. } => self.decide_void_row(id, answer),
             Action::AcceptNewRules { .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
                 ledger.accept_new_rules(invoice)

@@ -9,6 +9,7 @@ use super::accepted::highest_accepted;
 use super::account::Account;
 use super::book::{Line, standing_facts};
 use super::movements::{OtherMoneyChange, movements, other_money_changes};
+use super::returns::dispute_stage;
 use crate::currency::Currency;
 use crate::debt::StopReason;
 use crate::entry::{EntryKind, EntryView};
@@ -99,7 +100,7 @@ impl Invoice {
         if !self.has_balance() && self.charges.is_empty() {
             return Vec::new();
         }
-        movements(&self.journal(), self.currency())
+        movements(&self.journal(), self.currency(), self.extension.slips_from)
     }
 
     /// Returns the changes of the row's other money, which [`Invoice::movements`] leaves out.
@@ -209,6 +210,9 @@ impl Ledger {
             version: invoice.version(),
             undoable: self.undoable(invoice, account),
             open_disputes: account.book.open_disputes.clone(),
+            dispute_stages: (account.book.open_disputes.iter())
+                .map(|open| dispute_stage(&invoice.journal(), &open.id))
+                .collect(),
             grace_ms: grace_until.map_or(0, |until| self.scalars.now.ms_until(until)),
             // A settled record of an earlier release keeps its sums until its money changes.
             rule_change: account.rule_change.filter(|_| invoice.has_journal()),

@@ -53,7 +53,14 @@ impl Ledger {
     /// later time counts.
     fn own_wait(&self, invoice: &Invoice) -> Option<OwnChargeState> {
         let due_at = invoice.submission.as_ref().map(|debt| debt.due_at);
-        let due_in_ms = due_at.map_or(0, |at| self.wall_earliest().ms_until(at));
+        // A deferral lets an open attempt go on.
+        let deferred_until = invoice
+            .unresolved_attempt()
+            .is_none()
+            .then(|| invoice.deferred_until());
+        let due_in_ms = due_at
+            .max(deferred_until)
+            .map_or(0, |at| self.wall_earliest().ms_until(at));
         let wait_ms = due_in_ms.max(self.scalars.now.ms_until(invoice.chargeable_from()));
         if wait_ms > 0 {
             return Some(OwnChargeState::NotBefore { wait_ms });

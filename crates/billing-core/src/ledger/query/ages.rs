@@ -49,7 +49,7 @@ impl Ledger {
     }
 }
 
-fn attempted_or_due_at(invoice: &Invoice) -> Option<WallTime> {
+pub(crate) fn attempted_or_due_at(invoice: &Invoice) -> Option<WallTime> {
     let begun = invoice.attempts.iter().rev().find_map(|attempt| {
         let valid_for_ms = match attempt.opened_by {
             // An operator opened it to withdraw a payment. Its key was never valid.

@@ -88,6 +88,14 @@ pub enum SearchKey {
     Undated,
 }
 
+/// Where an invoice stands in a list that begins with the newest.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ListPlace {
+    /// Counts first submissions in the whole ledger. 0: the invoice was never submitted.
+    pub sequence: Reverse<u64>,
+    pub invoice: InvoiceId,
+}
+
 /// The number of invoices or movements in a sum, and their amount in minor units.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Total {
@@ -169,6 +177,8 @@ impl Sums {
 /// record another listing, the nodes must build that index again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listing {
+    /// See [`ListPlace::sequence`]. None: the id is only leased.
+    sequence: Option<u64>,
     customer: Option<CustomerId>,
     references: Vec<Reference>,
     has_undecided_excess: bool,
@@ -222,7 +232,9 @@ impl Listing {
     /// Derives the listing of an invoice.
     pub(crate) fn of(invoice: &Invoice) -> Self {
         let references = invoice.charges.iter().map(|charge| &charge.reference);
+        let sequence = invoice.submission.as_ref().map_or(0, |debt| debt.sequence);
         Self {
+            sequence: (!invoice.is_lease_only()).then_some(sequence),
             customer: invoice
                 .submission
                 .as_ref()
@@ -239,6 +251,21 @@ impl Listing {
                 .map(|change| Day::of(change.at).month())
                 .collect(),
         }
+    }
+
+    /// Returns the invoice's place among the newest, or None if its id is only leased.
+    #[must_use]
+    pub fn place(&self, id: &InvoiceId) -> Option<ListPlace> {
+        Some(ListPlace {
+            sequence: Reverse(self.sequence?),
+            invoice: id.clone(),
+        })
+    }
+
+    /// Returns None if the invoice was never submitted.
+    #[must_use]
+    pub fn customer(&self) -> Option<&CustomerId> {
+        self.customer.as_ref()
     }
 
     /// Returns every key by which a search finds the invoice. A month may come several times.
@@ -339,12 +366,17 @@ fn amounts(invoice: &Invoice) -> Option<(Currency, [u64; Group::ALL.len()])> {
         Group::CollectedInTest => 0,
         Group::Open | Group::Declined | Group::InDoubt if due_in == Some(group) => balance.due,
         Group::Open | Group::Declined | Group::InDoubt => 0,
-        Group::ToRefund if balance.to_refund > 0 && invoice.guesses_excess(&invoice.account()) => 0,
+        Group::ToRefund if balance.to_refund > 0 && is_refund_unsure(invoice) => 0,
         Group::ToRefund => balance.to_refund,
         Group::Gap => balance.gap,
         Group::Awaiting => 0,
     });
     Some((currency, amounts))
+}
+
+fn is_refund_unsure(invoice: &Invoice) -> bool {
+    let account = invoice.account();
+    invoice.guesses_excess(&account) || account.is_cancelled_debt_paid()
 }
 
 fn awaiting(invoice: &Invoice) -> Option<(Currency, [u64; Group::ALL.len()])> {
@@ -391,6 +423,8 @@ pub(crate) struct Listings {
     pub declined: CowMap<(Currency, Reverse<u64>, Option<InvoiceId>), ()>,
     /// By customer, the invoices with an overpayment that is neither refunded, kept nor split.
     pub overpaid: CowMap<(CustomerId, Option<InvoiceId>), ()>,
+    /// Each invoice with its customer, the newest first.
+    pub newest: CowMap<ListPlace, Option<CustomerId>>,
     pub sums: Sums,
 }
 
@@ -438,6 +472,14 @@ impl Listings {
         if let Some(customer) = new.overpaid_by() {
             self.overpaid.insert((customer, Some(id.clone())), ());
         }
+        if old.sequence != new.sequence || old.customer != new.customer {
+            if let Some(place) = old.place(id) {
+                self.newest.remove(&place);
+            }
+            if let Some(place) = new.place(id) {
+                self.newest.insert(place, new.customer.clone());
+            }
+        }
         self.sums.add(new.totals());
         self.sums.subtract(old.totals());
     }
@@ -455,6 +497,7 @@ impl Listings {
             && self.by_key.len() == other.by_key.len()
             && pairs(self).eq(pairs(other))
             && self.declined.iter().eq(other.declined.iter())
+            && self.newest.iter().eq(other.newest.iter())
             && self.overpaid.iter().eq(other.overpaid.iter())
     }
 }

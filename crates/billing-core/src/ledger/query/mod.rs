@@ -2,12 +2,14 @@
 //!
 //! - `reads.rs` returns single invoices, pages of invoices, counts and the audit log.
 //! - `listing.rs` keeps the search keys and the sums, and `report.rs` reads them.
+//! - `newest.rs` lists the invoices in the order of their submission, the newest first.
 //! - `period.rs` finds the movements of money in a period.
 //! - `ages.rs` says how long invoices have waited, for monitoring.
 //! - `workload.rs` counts the invoices on which a worker can act now, for the web UI.
 
-mod ages;
+pub(super) mod ages;
 pub(super) mod listing;
+mod newest;
 pub(super) mod period;
 pub(super) mod reads;
 mod report;

@@ -31,6 +31,8 @@ pub struct InvoiceFilter {
     /// The provider of any attempt.
     pub provider: Option<ProviderId>,
     pub group: Option<(Currency, Group)>,
+    /// Neither PAID nor CANCELLED.
+    pub unpaid: bool,
 }
 
 impl InvoiceFilter {
@@ -52,7 +54,8 @@ impl InvoiceFilter {
     #[must_use]
     pub fn may_be_archived(&self) -> bool {
         let settled = [InvoiceStatus::Paid, InvoiceStatus::Cancelled];
-        self.status.is_none_or(|status| settled.contains(&status))
+        !self.unpaid
+            && self.status.is_none_or(|status| settled.contains(&status))
             && self
                 .group
                 .is_none_or(|(_, group)| !Group::DUE.contains(&group))
@@ -69,6 +72,7 @@ impl InvoiceFilter {
         let terms = invoice.attempts.iter().flat_map(|attempt| &attempt.terms);
         let mut providers = terms.map(|terms| &terms.provider);
         !invoice.is_hidden()
+            && (!self.unpaid || !invoice.is_settled())
             && self.status.is_none_or(|status| invoice.status() == status)
             && (self.customer.is_none() || customer == self.customer.as_ref())
             && (self.reference.as_ref())
@@ -195,6 +199,14 @@ impl Ledger {
     #[must_use]
     pub fn charge_alarms(&self) -> u64 {
         self.scalars.charge_alarms
+    }
+
+    /// Returns how many of those alarms were about money in excess. None: the upgrade to release 6
+    /// is not finished.
+    #[must_use]
+    pub fn excess_alarms(&self) -> Option<u64> {
+        self.has(Addition::ExcessAlarms)
+            .then(|| self.extension.excess_alarms.unwrap_or(0))
     }
 
     /// Returns the paused providers, each with the reason. [`ALL_PROVIDERS`] comes first if all

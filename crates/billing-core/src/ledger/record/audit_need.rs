@@ -1,5 +1,5 @@
 //! Gives two kinds of audit record a form that older programs read: an invoice needs a person, and a
-//! person has stated a total.
+//! person or an application has decided something about it.
 //!
 //! A program of 0.2 to 0.4 neither verifies a log nor serves events past a kind of record that it
 //! does not know, and the first failed invoice needs a person. So a need is stored as a `Postponed`
@@ -9,6 +9,7 @@
 use super::audit::{AuditEvent, AuditRecord};
 use crate::collection::PersonReason;
 use crate::ids::{Detail, FencingToken, InvoiceId};
+use crate::ledger::Ledger;
 
 /// Stands between the invoice and the reason. Audit logs keep it, so it never changes.
 const NEEDS: &str = " needs a person: ";
@@ -30,11 +31,24 @@ impl PersonNeeded {
     }
 }
 
+impl Ledger {
+    /// Writes the record that [`AuditRecord::decision`] reads. `words` are a clause in lower case.
+    pub(crate) fn audit_decision(&mut self, id: &InvoiceId, words: &str) {
+        let reason = Detail::stored(words);
+        self.append_audit(
+            AuditEvent::Postponed { reason },
+            Some(id),
+            FencingToken::NONE,
+            None,
+        );
+    }
+}
+
 impl AuditRecord {
-    /// Returns the words of a person's statement of a row's total, or None for another record. It is
-    /// stored as a `Postponed` without a token, which no worker can send.
+    /// Returns the words of a decision, such as a row's total or a deferral, or None for another
+    /// record. It is stored as a `Postponed` without a token, which no worker can send.
     #[must_use]
-    pub fn total_stated(&self) -> Option<&Detail> {
+    pub fn decision(&self) -> Option<&Detail> {
         match &self.what {
             AuditEvent::Postponed { reason } if self.token == FencingToken::NONE => {
                 self.invoice.as_ref().map(|_| reason)

@@ -10,7 +10,6 @@ use super::state::{Attempt, DueKey, IndexEntries, Invoice, Lane};
 use crate::cow::CowMap;
 use crate::ids::{
     AccountId, ClusterTime, FencingToken, InvoiceId, ProviderId, Seq, SessionId, SourceId, TtlMs,
-    WallTime,
 };
 use crate::journal::Fact;
 use crate::ledger::query::listing::Listings;
@@ -328,9 +327,9 @@ impl Invoice {
                     entries.lane = self.lane();
                     // An application waits for a requested charge, so it goes before all others.
                     let due_at = if self.is_requested() {
-                        WallTime(0)
+                        self.deferred_until()
                     } else {
-                        submission.due_at
+                        self.not_before()
                     };
                     entries.due = Some((
                         due_at,

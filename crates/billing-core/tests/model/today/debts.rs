@@ -165,8 +165,15 @@ impl ReferenceModel for DebtModel {
             .owner
             .map_or(0, |_| self.paid.saturating_sub(self.owed()));
         let sums = view.balance;
+        let choice = view
+            .next_step
+            .filter(|step| step.kind == billing_core::NextStepKind::KeepOrRefund);
         assert_eq!(
-            (sums.due, sums.gap, sums.to_refund),
+            (
+                sums.due,
+                sums.gap,
+                choice.map_or(sums.to_refund, |step| step.amount)
+            ),
             (self.lacking() - gap, gap, excess),
             "{story}"
         );

@@ -1,8 +1,8 @@
 //! Reads the commands of a story that need a journal: an operator's actions, and a gate's news.
 
 use billing_core::{
-    LostChange, LostChangeKind, ReportLostChange, ReportReading, ReportRise, RowReading, RowSums,
-    VoidRowAnswer,
+    Day, Deferral, DisputeStage, LostChange, LostChangeKind, ReportDisputeStage, ReportLostChange,
+    ReportReading, ReportRise, RowReading, RowSums, VoidRowAnswer,
 };
 
 use super::commands::{amount, submission};
@@ -13,7 +13,8 @@ impl Play {
     /// gift`, `accepts rules on inv-7`, `accepts repeats on inv-7`, `accepts rise of 85 on inv-7`,
     /// `accepts due of 50 on inv-7`, `accepts total 80 other 30 on inv-7`, and
     /// `decides refund on inv-7`. The other decisions are
-    /// `archived` and `move to inv-8`.
+    /// `archived` and `move to inv-8`. Also reads `accepts failures on inv-7`, `defers until 5d on
+    /// inv-7`, and `defers nothing on inv-7`.
     pub(super) fn action(&self, words: &[&str]) -> Action {
         let id = after(words, "on").expect("on inv-7");
         let invoice = invoice(id);
@@ -39,6 +40,19 @@ impl Play {
                 refund: Reference::new(words[1]).unwrap(),
                 was_gift: words.contains(&"gift"),
             },
+            "defers" => Action::Defer {
+                invoice,
+                deferral: after(words, "until").map(|time| {
+                    let until = WallTime(WALL_START_MS + ms(time));
+                    let note = Evidence::new("will transfer").unwrap();
+                    Deferral {
+                        day: Day::of(until),
+                        until,
+                        note,
+                    }
+                }),
+            },
+            "accepts" if words[1] == "failures" => Action::CheckFailedRefunds { invoice },
             "accepts" if words[1] == "repeats" => Action::AcceptRepeats { invoice },
             "accepts" if words[1] == "rise" => Action::AcceptRise {
                 invoice,
@@ -160,10 +174,22 @@ pub(super) fn as_act(command: Command, words: &[&str]) -> Command {
 }
 
 /// Reads `hears opened du_1 of 30 from pi_1 on inv-7`. The news may also be `won du_1`, `returned
-/// re_1` for a failed refund, `debit` and `failed`.
+/// re_1` for a failed refund, `debit`, `failed`, `inquiry du_1 of 30` and `chargeback du_1 of 30`.
 pub(super) fn report(words: &[&str]) -> Command {
     let id = || Reference::new(words[2]).unwrap();
+    let stage = |stage| {
+        Command::ReportDisputeStage(Box::new(ReportDisputeStage {
+            invoice: invoice(after(words, "on").unwrap()),
+            payment: Reference::new(after(words, "from").unwrap()).unwrap(),
+            dispute: id(),
+            stage,
+            amount: amount(after(words, "of").unwrap()),
+            at: dated(words),
+        }))
+    };
     let news = match words[1] {
+        "inquiry" => return stage(DisputeStage::Inquiry),
+        "chargeback" => return stage(DisputeStage::Chargeback),
         "opened" => PaymentNews::DisputeOpened {
             id: id(),
             amount: amount(after(words, "of").unwrap()),

@@ -12,6 +12,7 @@ use crate::transactions::Reinstatement;
 pub(super) struct RawBalanceTransaction {
     /// Without the fee. Negative: the bank has taken it.
     amount: i64,
+    created: Option<u64>,
     currency: Option<String>,
     reporting_category: Option<String>,
     #[serde(rename = "type")]
@@ -23,6 +24,14 @@ impl RawBalanceTransaction {
         let mut names = self.reporting_category.iter().chain(&self.kind);
         names.any(|name| name.ends_with("fee"))
     }
+}
+
+/// Returns when Stripe first took the disputed money, in unix seconds.
+pub(super) fn taken_at(transactions: &[RawBalanceTransaction]) -> Option<u64> {
+    let withdrawals = transactions
+        .iter()
+        .filter(|moved| moved.amount < 0 && !moved.is_fee());
+    withdrawals.filter_map(|moved| moved.created).min()
 }
 
 /// What a dispute has moved without its fees, in Stripe's unit of the account's currency.

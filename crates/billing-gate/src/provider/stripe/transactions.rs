@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use super::amount::from_stripe;
 use super::api::{RawList, error_text, id_of, object_id};
 use super::declines::RawEnvelope;
-use super::dispute_funds::{DisputeFunds, RawBalanceTransaction};
+use super::dispute_funds::{DisputeFunds, RawBalanceTransaction, taken_at};
 use super::events::change_of_related;
 use super::metadata::{InvoiceKeys, attempt_key};
 use crate::http::{HttpRequest, HttpResponse, path_segment};
@@ -72,6 +72,8 @@ impl RawCharge {
 #[derive(Deserialize)]
 struct RawIntent {
     id: String,
+    /// Unset within a [`RawObject`], which has it.
+    status: Option<String>,
     metadata: BTreeMap<String, String>,
 }
 
@@ -278,7 +280,7 @@ fn attempt(raw: &RawAttempt, keys: &InvoiceKeys) -> Option<ProviderAttempt> {
     if !raw.payment_intent.is_null() {
         return None;
     }
-    let RawIntent { id, metadata } = &raw.object.intent;
+    let RawIntent { id, metadata, .. } = &raw.object.intent;
     let names = keys.names(metadata, None);
     let currency = Currency::new(&raw.currency.as_ref()?.to_ascii_uppercase()).ok()?;
     let result = match raw.object.status.as_str() {
@@ -302,7 +304,7 @@ fn attempt(raw: &RawAttempt, keys: &InvoiceKeys) -> Option<ProviderAttempt> {
 
 /// Converts a PaymentIntent that can still be paid. None: it has ended, or names no invoice.
 fn open_object(raw: &RawObject, keys: &InvoiceKeys) -> Result<Option<OpenObject>, String> {
-    let RawIntent { id, metadata } = &raw.intent;
+    let RawIntent { id, metadata, .. } = &raw.intent;
     let names = keys.names(metadata, None);
     let has_ended = matches!(raw.status.as_str(), "succeeded" | "canceled");
     if has_ended {
@@ -350,6 +352,7 @@ fn returned(raw: &RawReturn, kind: ReturnKind) -> Result<Option<ProviderReturn>,
         state,
         lacked_funds: raw.reason.as_deref() == Some("insufficient_funds"),
         reinstated,
+        taken_at: taken_at(&raw.balance_transactions),
     }))
 }
 
@@ -390,10 +393,11 @@ fn charge(
     keys: &InvoiceKeys,
 ) -> Result<Option<NamedCharge>, String> {
     let id = object_id(&raw.id)?;
+    let is_cancelled = intent.is_some_and(|intent| intent.status.as_deref() == Some("canceled"));
     let state = match raw.status.as_str() {
         "failed" => return Ok(None),
-        // A released authorization.
-        "succeeded" if !raw.captured && raw.refunded => return Ok(None),
+        // A released authorization. Since API version 2025-03-31 it no longer counts as refunded.
+        "succeeded" if !raw.captured && (raw.refunded || is_cancelled) => return Ok(None),
         "succeeded" if !raw.captured => ChargeState::Pending,
         "succeeded" if raw.refunded => ChargeState::Refunded,
         "succeeded" if raw.disputed => ChargeState::Disputed,
@@ -503,6 +507,10 @@ mod tests {
             ),
             (json!({"disputed": true}), "Disputed 500 - 0"),
             (json!({"captured": false, "refunded": true}), "none"),
+            (
+                json!({"captured": false, "payment_intent": {"id": "pi_1", "status": "canceled", "metadata": {}}}),
+                "none",
+            ),
             (json!({"status": "failed"}), "none"),
             (json!({"status": "on_holiday"}), "unclear"),
             (json!({"id": "ch_2"}), "unclear"),

@@ -265,3 +265,58 @@ async fn an_audit_log_that_a_shutdown_cuts_short_ends_with_an_error() -> Result<
     assert!(count.is_err(), "{count:?}");
     stopped
 }
+
+#[tokio::test]
+async fn the_newest_come_first_and_once_wherever_they_are() -> Result<()> {
+    let cluster = five_paid(1).await?;
+    submit(&cluster, vec![invoice("abc-6", 500)]).await?;
+    // This brings inv-2 back into memory, and leaves its archived record outdated.
+    let again = v1::StrikePaymentRequest {
+        invoice_id: "inv-2".into(),
+        reference: "transfer of inv-2".into(),
+        evidence: "a slip".into(),
+    };
+    cluster.charges(1).strike_payment(again).await?;
+    assert!(cluster.archived(1).await? >= 2);
+    let list = async |change: fn(&mut v1::ListBalancesRequest)| {
+        let mut request = v1::ListBalancesRequest::default();
+        request.newest_first = Some(v1::NewestFirst::default());
+        request.list.get_or_insert_default().page_size = 2;
+        change(&mut request);
+        let mut ids = Vec::new();
+        loop {
+            let page = cluster
+                .balances(1)
+                .list_balances(request.clone())
+                .await?
+                .into_inner();
+            ids.extend(
+                (page.invoices.into_iter())
+                    .filter_map(|row| Some(row.invoice?.invoice?.invoice_id)),
+            );
+            if page.next_page_token.is_empty() {
+                return anyhow::Ok(ids.join(" "));
+            }
+            request.list.get_or_insert_default().page_token = page.next_page_token;
+        }
+    };
+    assert_eq!(list(|_| {}).await?, "abc-6 inv-5 inv-4 inv-3 inv-2 inv-1");
+    assert_eq!(list(|request| request.unpaid = true).await?, "abc-6 inv-2");
+    let paid = list(|request| {
+        request
+            .list
+            .get_or_insert_default()
+            .set_status(v1::InvoiceStatus::Paid)
+    });
+    assert_eq!(paid.await?, "inv-5 inv-4 inv-3 inv-1");
+    let named = list(|request| request.newest_first.get_or_insert_default().name = "INV3".into());
+    assert_eq!(named.await?, "inv-3");
+    let returned = list(|request| {
+        request
+            .newest_first
+            .get_or_insert_default()
+            .set_needs_person(v1::PersonReason::MoneyReturned)
+    });
+    assert_eq!(returned.await?, "inv-2");
+    Ok(())
+}

@@ -240,7 +240,7 @@ impl Shop<'_> {
                     self.state(debt)?;
                 }
                 let is_open = is_final == Some(false) && in_ledger.next_step.is_none();
-                let is_due_later = self.debts[debt].due_s > self.now_s();
+                let is_due_later = self.debts[debt].due_s > self.now_s() || self.is_deferred(debt);
                 if is_due_later || (!waits && (has_changed || is_open)) {
                     quiet_visits = 0;
                 }

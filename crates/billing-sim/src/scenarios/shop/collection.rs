@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::Result;
 use billing_client::v1::{self, CollectionCase, InvoiceStatus, PersonReason};
 use billing_client::{Client, Failure};
+use billing_core::{Day, WallTime};
 use billing_worker::reconcile::Finding;
 
 use super::advice::InvoiceReview;
@@ -187,7 +188,7 @@ fn check_lack_of_workers(shop: &Shop, overview: &Overview) -> Result<()> {
         let is_right = if shop.lacks_worker(nth) {
             match case {
                 CollectionCase::NeedsPerson => true,
-                CollectionCase::NotDue => debt.due_s > shop.now_s(),
+                CollectionCase::NotDue => debt.due_s > shop.now_s() || shop.is_deferred(nth),
                 CollectionCase::AwaitsApplication => debt.way == Way::Api,
                 CollectionCase::Running => has_running_payment(shop, debt),
                 _ => false,
@@ -334,7 +335,7 @@ fn untrue_case(shop: &Shop, ending: &Ending, is_row_listed: bool) -> Option<Stri
     let now_s = shop.now_s();
     let is_due = debt.due_s <= now_s;
     let wrong = match collection.case() {
-        CollectionCase::NotDue => is_due.then_some("it is due"),
+        CollectionCase::NotDue => (is_due && !shop.is_deferred(nth)).then_some("it is due"),
         CollectionCase::Running => (!has_running_payment(shop, debt)).then_some("no payment runs"),
         CollectionCase::Scheduled => {
             let at_s = collection.next_attempt_at.unwrap_or_default().seconds;
@@ -357,7 +358,10 @@ fn is_application_active(shop: &Shop, nth: usize) -> bool {
     let debt = &shop.debts[nth];
     let called_s = shop.application.called_s.get(&nth);
     let has_called = called_s.is_some_and(|at| shop.now_s() < at + APPLICATION_AWAITED_S);
-    debt.way == Way::Api && (has_called || debt.needs_call)
+    // The week also begins anew on the day of a deferral.
+    let week_ago = Day::of(WallTime((shop.now_s() - APPLICATION_AWAITED_S) * 1_000));
+    let was_deferred = shop.deferred_until(nth) > Some(week_ago);
+    debt.way == Way::Api && (has_called || was_deferred || debt.needs_call)
 }
 
 /// Whether the truth has a cause for this reason. Without this check, a program that listed every

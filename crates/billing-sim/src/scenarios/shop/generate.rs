@@ -57,6 +57,7 @@ const ORDINARY: &[Act] = &[
     Refund,
     RefundPart,
     Retry,
+    Defer,
 ];
 const MONEY_COMES: &[Act] = &[
     PayOnPage,
@@ -103,6 +104,8 @@ const PAYER_CHANGES: &[Act] = &[
     CompleteChallenge,
     AbandonChallenge,
     Retry,
+    Defer,
+    Defer,
     ForceRelease,
 ];
 const CALLS: &[Act] = &[
@@ -331,6 +334,10 @@ fn episode(random: &SeededRandom, act: Act) -> Vec<Vec<Step>> {
             parts
         }
         WinDispute => vec![vec![step], vec![Chores]],
+        Defer => {
+            let next = random.one_of(&[Transfer, ChangeCard, Retry, LiftDeferral]);
+            vec![vec![step], vec![working, Do(next), Chores]]
+        }
         RefundPart => vec![
             vec![part, step],
             sometimes(vec![Do(DisputeRefunded), Chores]),

@@ -14,6 +14,7 @@ mod closing;
 mod collection;
 mod customer;
 mod debt;
+mod deferrals;
 mod findings;
 mod generate;
 mod judge;

@@ -92,6 +92,7 @@ impl Shop<'_> {
             AuditEvent::ObjectAttached { object } => {
                 self.observer.attached.insert(object.to_string());
             }
+            AuditEvent::Begun => self.check_not_deferred(debt, &seen.record)?,
             AuditEvent::Undone { action, .. } => {
                 self.count(&format!("undo {action:?}"), 1);
             }

@@ -46,6 +46,8 @@ pub enum Request {
     Cancel,
     Requeue,
     Retry,
+    /// None lifts the deferral.
+    Defer(Option<v1::Deferral>),
     ForceRelease,
     Refunded {
         id: String,
@@ -210,6 +212,13 @@ impl Request {
                 let mut decision = v1::DecideVoidRowAction::new(invoice, *answer);
                 decision.to_invoice_id.clone_from(to);
                 act(Action::DecideVoidRow(decision)).await
+            }
+            Request::Defer(deferral) => {
+                act(Action::Defer(v1::DeferAction::new(
+                    invoice,
+                    deferral.clone(),
+                )))
+                .await
             }
             Request::RequeueAsAdvised => {
                 client.requeue_invoice(invoice, AS_ADVISED).await.map(drop)

@@ -305,7 +305,7 @@ fn workers_have_waited(shop: &Shop, kept: usize) -> Result<()> {
     let by_worker = shop.world.records()[kept..]
         .iter()
         .map(|seen| &seen.record)
-        .filter(|record| record.person_needed().is_none() && record.total_stated().is_none())
+        .filter(|record| record.person_needed().is_none() && record.decision().is_none())
         .find(|record| {
             matches!(
                 record.what,

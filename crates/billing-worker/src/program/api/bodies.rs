@@ -91,6 +91,19 @@ pub enum Retries {
     Caller,
 }
 
+/// The word that an invoice is not to be charged before a day.
+#[derive(Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Deferral {
+    /// The first day on which it may be charged, at most 366 days ahead. In a request it is a day
+    /// in UTC.
+    #[schema(format = Date, example = "2027-01-15")]
+    pub until: String,
+    /// For people and the audit log: 1 to 500 bytes on one line.
+    #[schema(example = "will pay by transfer")]
+    pub note: String,
+}
+
 /// A transfer or credit note, which lowers the amount that the customer owes.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -166,6 +179,8 @@ pub struct Invoice {
     /// The disputes and inquiries that a bank has not decided yet. Refund nothing while there is
     /// one. A won dispute leaves this list, and a lost one becomes an entry.
     open_disputes: Vec<OpenDispute>,
+    /// Set while no new charge begins before a day.
+    deferral: Option<Deferral>,
 }
 
 /// A dispute that the bank has not decided yet.
@@ -220,7 +235,16 @@ impl Invoice {
     pub fn new(state: v1::InvoiceBalance, now_ms: u64) -> Invoice {
         let asks_total = (state.next_step.as_ref())
             .is_some_and(|step| step.kind() == v1::NextStepKind::StateTotal);
-        let total_question = asks_total.then(|| question(&state.clone().into()));
+        let facts = billing_explain::facts::InvoiceFacts::from(state);
+        let total_question = asks_total.then(|| question(&facts));
+        let deferred_ms = facts.deferred_for_ms(now_ms);
+        let deferral = (facts.deferral().filter(|_| deferred_ms > 0)).map(|deferral| Deferral {
+            until: deferral.day.clone(),
+            note: deferral.note.clone(),
+        });
+        let deferral_words = billing_explain::deferral::sentence(&facts, now_ms);
+        let pending_ms = if facts.awaits_call() { 0 } else { deferred_ms };
+        let state = facts.into_message();
         let read = state.invoice.unwrap_or_default();
         let sums = state.balance.unwrap_or_default();
         let (status, next_in_ms) = match read.status() {
@@ -234,7 +258,7 @@ impl Invoice {
             }
             InvoiceStatus::Waiting => (Status::Processing, 0),
             InvoiceStatus::Pending if asks_total => (Status::Pending, 0),
-            InvoiceStatus::Pending => (Status::Pending, read.next_attempt_in_ms),
+            InvoiceStatus::Pending => (Status::Pending, read.next_attempt_in_ms.max(pending_ms)),
             InvoiceStatus::Processing
             | InvoiceStatus::Charging
             | InvoiceStatus::InDoubt
@@ -263,7 +287,7 @@ impl Invoice {
             reason: total_question.or(text(if status == Status::Review {
                 read.note
             } else {
-                read.reason
+                deferral_words.unwrap_or(read.reason)
             })),
             next_attempt_at: (next_in_ms > 0).then(|| time(now_ms + next_in_ms)),
             balance: Balance {
@@ -277,6 +301,7 @@ impl Invoice {
                 entries: entries.map(Entry::new).collect(),
             },
             open_disputes: disputes.into_iter().map(OpenDispute::new).collect(),
+            deferral,
         }
     }
 }

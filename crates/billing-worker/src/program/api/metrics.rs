@@ -114,6 +114,7 @@ fn route_of(request: &Request) -> &'static str {
         (_, ["invoices", _, "charge"]) => "charge",
         (_, ["invoices", _, "pay-now"]) => "pay_now",
         (_, ["invoices", _, "cancel"]) => "cancel",
+        (_, ["invoices", _, "deferral"]) => "deferral",
         (_, ["invoices", _, "credits", _]) => "credit",
         (&Method::PUT, ["invoices", _]) => "debt",
         (_, ["invoices", _]) => "invoice",

@@ -16,15 +16,16 @@ use billing_core::{
     Reference,
 };
 use billing_env::VERSION;
-use jiff::Timestamp;
+use billing_explain::{deferral, facts::InvoiceFacts};
+use jiff::{Timestamp, tz::TimeZone};
 use serde::de::DeserializeOwned;
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{self, Content, InfoBuilder, OpenApi, Ref, ResponseBuilder};
 use utoipa_axum::routes;
 
 use super::bodies::{
-    ChargeRequest, ChargeResponse, CreditKind, CreditRequest, DebtRequest, Invoice, PayNowResponse,
-    Retries, Status, json,
+    ChargeRequest, ChargeResponse, CreditKind, CreditRequest, DebtRequest, Deferral, Invoice,
+    PayNowResponse, Retries, Status, json,
 };
 use super::guard::{GuardedRouter, RouteRole};
 use super::json_body::parse_json;
@@ -58,6 +59,8 @@ pub fn router(api: Api) -> serde_json::Result<Router> {
         .route(RouteRole::Application, routes!(state_debt))
         .route(RouteRole::Application, routes!(pay_now))
         .route(RouteRole::Application, routes!(cancel))
+        .route(RouteRole::Application, routes!(defer))
+        .route(RouteRole::Application, routes!(lift_deferral))
         .route(RouteRole::Accounting, routes!(credit))
         .route(RouteRole::Reader, routes!(events));
     let description = with_common_parts(routes.description().clone());
@@ -251,6 +254,41 @@ async fn pay_now(State(api): State<Api>, id: Id) -> Result<Response, Problem> {
             client_secret,
         },
     ))
+}
+
+/// Keeps the invoice from being charged before a day, as when the customer will transfer the money.
+///
+/// The debt stays open. `pay-now` still works, and no charge call or retry ends the wait.
+#[utoipa::path(put, path = "/v1/invoices/{id}/deferral", params(InvoicePath), request_body = Deferral, responses(
+    (status = 200, description = "No charge begins before that day.", body = Invoice),
+    (status = 202, description = "The deferral is recorded, but a payment is open and goes on. Do not ask the customer to pay again before it ends.", body = Invoice),
+    (status = 404, description = "No invoice has this id.", body = Problem, content_type = "application/problem+json"),
+    (status = 409, description = "The invoice is paid or cancelled.", body = Problem, content_type = "application/problem+json"),
+))]
+async fn defer(State(api): State<Api>, id: Id, request: Request) -> Result<Response, Problem> {
+    let id = InvoiceId::new(&path(id)?)?;
+    let asked: Deferral = read_json(request).await?;
+    let deferral = deferral::parse(&asked.until, &TimeZone::UTC, &asked.note)
+        .map_err(|why| Problem::invalid(why).with_param(Some("until".into())))?;
+    let state = api.defer(id, Some(deferral)).await.map_err(problem(&api))?;
+    let is_open = InvoiceFacts::from(state.clone()).has_open_payment();
+    let status = if is_open {
+        StatusCode::ACCEPTED
+    } else {
+        StatusCode::OK
+    };
+    Ok(json(status, &Invoice::new(state, api.now_ms())))
+}
+
+/// Lifts the deferral. The invoice goes on as it would have without it.
+#[utoipa::path(delete, path = "/v1/invoices/{id}/deferral", params(InvoicePath), responses(
+    (status = 200, description = "The invoice has no deferral.", body = Invoice),
+    (status = 404, description = "No invoice has this id.", body = Problem, content_type = "application/problem+json"),
+))]
+async fn lift_deferral(State(api): State<Api>, id: Id) -> Result<Response, Problem> {
+    let id = InvoiceId::new(&path(id)?)?;
+    let state = api.defer(id, None).await.map_err(problem(&api))?;
+    Ok(json(StatusCode::OK, &Invoice::new(state, api.now_ms())))
 }
 
 /// Cancels what is not paid, also at Stripe.

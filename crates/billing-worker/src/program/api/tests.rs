@@ -25,12 +25,14 @@ const ACCOUNTING: &[Role] = &[Role::Accounting];
 const READERS: &[Role] = &ROLES;
 
 /// The routes of the OpenAPI file, and the roles that may use each.
-const LISTED_ROUTES: [(&str, &[Role]); 7] = [
+const LISTED_ROUTES: [(&str, &[Role]); 9] = [
     ("POST /v1/invoices/{id}/charge", APPLICATION),
     ("GET /v1/invoices/{id}", READERS),
     ("PUT /v1/invoices/{id}", APPLICATION),
     ("POST /v1/invoices/{id}/pay-now", APPLICATION),
     ("POST /v1/invoices/{id}/cancel", APPLICATION),
+    ("PUT /v1/invoices/{id}/deferral", APPLICATION),
+    ("DELETE /v1/invoices/{id}/deferral", APPLICATION),
     ("PUT /v1/invoices/{id}/credits/{credit}", ACCOUNTING),
     ("GET /v1/events", READERS),
 ];

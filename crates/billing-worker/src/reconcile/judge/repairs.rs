@@ -6,11 +6,12 @@
 use std::time::Duration;
 
 use billing_client::v1::EntryKind;
+use billing_core::release::TOTALS;
 use billing_core::{
     CustomerId, InvoiceStatus, LostChange, LostChangeKind, ObjectId, Reference, StopReason, rule,
 };
 use billing_explain::prose;
-use billing_gate::{ChargeState, ReturnKind, listed_ids};
+use billing_gate::{ChargeState, ReturnKind, ReturnState, listed_ids};
 use billing_source::RowState;
 
 use super::InvoiceJudge;
@@ -299,6 +300,17 @@ impl InvoiceJudge {
         }
         for open in case.unheard_disputes(known) {
             let what = "recorded an open dispute";
+            add(Returned, open.id.as_str(), what, open.amount_minor);
+        }
+        for open in case
+            .unheard_stages(known)
+            .filter(|_| self.ledger.release >= TOTALS)
+        {
+            let what = if open.state == ReturnState::Inquiry {
+                "recorded an inquiry"
+            } else {
+                "recorded a chargeback"
+            };
             add(Returned, open.id.as_str(), what, open.amount_minor);
         }
         for won in case.unheard_wins(known) {

@@ -201,8 +201,8 @@ impl Stack {
         }
         let nodes = probes::nodes_have_ledger(&self.client, &self.folder.setup.ledger_id);
         self.processes.during(nodes).await?;
-        if let Some(sample) = sample {
-            self.processes.during(sample.submit()).await??;
+        if let Some((sample, sandbox)) = sample.zip(self.folder.setup.ports.sandbox) {
+            self.processes.during(sample.submit(sandbox)).await??;
         }
         self.start(Role::Worker(api))?;
         let can_charge = probes::answers(&env, api, "/readyz");

@@ -73,6 +73,9 @@ acts! {
     MarkPaid,
     Cancel,
     Retry,
+    /// The operator holds the invoice until the day after tomorrow.
+    Defer,
+    LiftDeferral,
     ForceRelease,
     /// The application repeats its charge call, as an old job does with every run.
     CallAgain,
@@ -124,6 +127,8 @@ impl Act {
                 | LoseCard
                 | RemoveCard
                 | Retry
+                | Defer
+                | LiftDeferral
                 | Lower
                 | Discount
                 | Void

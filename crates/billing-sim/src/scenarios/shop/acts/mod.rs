@@ -342,6 +342,14 @@ impl OutsideActors {
                     .push((debt, Chore::DecideDispute { id, status }));
                 opened
             }
+            Act::Defer => {
+                ask = Some(unpaid.map(|_| Request::Defer(Some(shop.new_deferral())))?);
+                Ok(())
+            }
+            Act::LiftDeferral => {
+                ask = Some(shop.is_deferred(debt).then_some(Request::Defer(None))?);
+                Ok(())
+            }
             Act::Cancel | Act::Retry | Act::ForceRelease => {
                 ask = Some(match act {
                     Act::Cancel => unpaid.map(|_| Request::Cancel)?,

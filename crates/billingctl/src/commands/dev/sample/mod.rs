@@ -1,6 +1,7 @@
 //! `billingctl dev --sample`: plays the application, the clerk and the customers' banks of a month.
-//! It uses only the public calls of the cluster and of the sandbox. The worker makes every charge,
-//! with its usual settings, and learns of the dispute and the refund by webhook.
+//! It uses only the public calls of the cluster and of the sandbox. The worker makes today's charges
+//! with its usual settings, and learns of the dispute and the refund by webhook. No worker can charge
+//! in the past, so the customers of earlier days have paid on the shop's own page.
 
 mod month;
 
@@ -47,7 +48,7 @@ impl Sample {
 
     /// Submits the invoices to an empty ledger, with the transfers, credit notes and payment
     /// methods that precede their first charge. No worker may run yet: it would charge too early.
-    pub async fn submit(&self) -> Result<(), Problem> {
+    pub async fn submit(&self, sandbox: Port) -> Result<(), Problem> {
         let invoices = self.sales.iter().map(|sale| self.invoice(sale));
         let invoices = invoices.collect::<Result<Vec<_>, _>>()?;
         let submitted = self.client.submit_invoices(invoices, |_| {}).await?;
@@ -59,6 +60,7 @@ impl Sample {
                 self.request_charge(sale, method).await?;
             }
             let mut entry = match sale.story {
+                Story::Checkout => self.pay_on_page(sale, sandbox).await?,
                 Story::Transfer => transfer(sale, sale.amount_minor),
                 Story::PartTransfer(amount_minor) | Story::Overpaid(amount_minor) => {
                     transfer(sale, amount_minor)
@@ -76,6 +78,35 @@ impl Sample {
             self.client.record_entry(entry).await?;
         }
         Ok(())
+    }
+
+    /// Makes a payment at the sandbox that is dated on the due date, and returns its entry.
+    async fn pay_on_page(
+        &self,
+        sale: &Sale,
+        sandbox: Port,
+    ) -> Result<v1::RecordEntryRequest, Problem> {
+        let form = format!(
+            "amount={}&currency={}&payment_method={GOOD_CARD}&confirm=true\
+             &metadata[invoice_id]={}&at={}",
+            sale.amount_minor,
+            sale.currency.to_lowercase(),
+            sale.id,
+            self.due_at(sale).seconds
+        );
+        let created = http::create(
+            self.client.env(),
+            sandbox,
+            "/_config/v1/payment_intents",
+            &form,
+        )
+        .await;
+        let payment =
+            created.map_err(|error| unfilled(&sale.id, &format!("the sandbox failed: {error}")))?;
+        let mut entry = v1::RecordEntryRequest::new(&sale.id, &payment, EntryKind::Payment);
+        entry.amount_minor = sale.amount_minor;
+        entry.test = true;
+        Ok(entry)
     }
 
     /// Waits until the worker has tried each due invoice, and then plays the rest of each story.
@@ -125,6 +156,7 @@ impl Sample {
                 |_, shown| shown.balance.refunded_minor > 0
             }
             Story::Card
+            | Story::Checkout
             | Story::Upcoming
             | Story::Transfer
             | Story::PartTransfer(_)
@@ -245,6 +277,7 @@ fn is_tried(sale: &Sale, Shown { state, .. }: &Shown) -> bool {
         }
         Story::Debit => state.status() == InvoiceStatus::Waiting,
         Story::Card
+        | Story::Checkout
         | Story::Transfer
         | Story::PartTransfer(_)
         | Story::CreditNote(_)

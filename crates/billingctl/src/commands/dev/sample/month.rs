@@ -4,8 +4,8 @@
 use std::ops::RangeInclusive;
 
 use Story::{
-    Card, CreditNote, Debit, Declined, Disputed, NewCard, Overpaid, PartTransfer, Refunded,
-    Transfer, Upcoming,
+    Card, Checkout, CreditNote, Debit, Declined, Disputed, NewCard, Overpaid, PartTransfer,
+    Refunded, Transfer, Upcoming,
 };
 
 const NUMBERS: RangeInclusive<i64> = 1001..=1300;
@@ -18,6 +18,8 @@ const DAYS: i64 = 30;
 pub enum Story {
     /// The worker charges a card.
     Card,
+    /// The customer has paid by card on the shop's page, on the due date.
+    Checkout,
     /// It is due in a few days.
     Upcoming,
     /// The customer has paid all of it by bank transfer.
@@ -66,8 +68,8 @@ impl Story {
             Declined(card) => Some(card),
             NewCard(_) => Some(NO_FUNDS),
             Debit => Some(ENDLESS_DEBIT),
-            Card | Upcoming | Transfer | PartTransfer(_) | CreditNote(_) | Overpaid(_)
-            | Disputed | Refunded(_) => None,
+            Card | Checkout | Upcoming | Transfer | PartTransfer(_) | CreditNote(_)
+            | Overpaid(_) | Disputed | Refunded(_) => None,
         }
     }
 }
@@ -186,7 +188,8 @@ fn usual_sale(number: i64) -> Sale {
     };
     let (story, due_in_days) = if number < FIRST_UPCOMING {
         let due_invoices = FIRST_UPCOMING - NUMBERS.start();
-        (Card, (number + 1 - FIRST_UPCOMING) * DAYS / due_invoices)
+        let days = (number + 1 - FIRST_UPCOMING) * DAYS / due_invoices;
+        (if days < 0 { Checkout } else { Card }, days)
     } else {
         // Not tomorrow, which may begin in a minute.
         (Upcoming, 2 + (number - FIRST_UPCOMING) / 3)

@@ -1,0 +1,33 @@
+//! The places at which the money rules of release 6 leave those of release 5. Each is one named
+//! branch, so that the rules themselves ask for no release.
+
+use super::Addition;
+use crate::ledger::Ledger;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+
+impl Ledger {
+    /// Whether an operator who keeps a part payment of a cancelled invoice leaves the rest cancelled.
+    /// Release 5 takes that part for the whole debt, and keeps no second payment.
+    pub(in crate::ledger) fn keeps_each_late_payment(&self) -> bool {
+        self.has(Addition::OwedAfterCancellation)
+    }
+
+    /// Notes that the journal's next fact is a correction. Those under release 5 stay in their months.
+    pub(in crate::ledger) fn note_correction(&self, invoice: &mut InvoiceHandle) {
+        if self.has(Addition::SlipDates) {
+            let position = invoice.journal().len() as u32;
+            invoice
+                .change()
+                .extension
+                .slips_from
+                .get_or_insert(position);
+        }
+    }
+
+    /// Counts an alarm about money in excess. Release 5 has no field for that.
+    pub(in crate::ledger) fn count_excess_alarm(&mut self) {
+        if self.has(Addition::ExcessAlarms) {
+            *self.extension.excess_alarms.get_or_insert(0) += 1;
+        }
+    }
+}
