@@ -13,7 +13,7 @@ const { chromium } = require("playwright-core");
 // A picture shows the top of its page, `heightMax` pixels at most. `needs` selects an element
 // without which the picture would be wrong. The invoices are in billingctl's dev/sample/month.rs.
 const PICTURES = [
-  { name: "overview", url: "/", width: 1200, heightMax: 900, needs: 'a[href*="AR-1204"]' },
+  { name: "overview", url: "/", width: 1200, heightMax: 842, needs: 'a[href*="AR-1204"]' },
   { name: "invoice", url: "/invoice?id=AR-1187", width: 1200, heightMax: 1700, needs: "text=583.00" },
   { name: "form", url: "/action?do=refund&id=AR-1204", width: 900, heightMax: 1300, needs: "text=180.00" },
 ];

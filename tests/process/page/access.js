@@ -3,7 +3,9 @@
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const { test } = require("node:test");
-const { open, billingctl, sees, follow, fill, confirm, checkAccessible } = require("./browser.js");
+const {
+  open, billingctl, sees, follow, fill, press, confirm, checkAccessible,
+} = require("./browser.js");
 
 const origin = `https://${process.env.PAGE_ADDRESS}`;
 // The browser does not know the test's authority.
@@ -49,8 +51,12 @@ test("an operator acts by keyboard alone, and the audit log names her", async (t
   await sees(page, "does not know that token");
   await checkAccessible(page);
   await enter(page, page.getByLabel("Token"), ana);
-  await enter(page, page.getByRole("link", { name: "Mark as paid" }));
-  await sees(page, "Mark as paid: inv-1, 12.50 EUR");
+  await enter(page, page.getByText("More actions"));
+  await page.getByRole("link", { name: "Cancel invoice" }).waitFor();
+  await page.keyboard.press("Shift+Tab");
+  await enter(page, page.getByRole("link", { name: "Record a transfer" }));
+  await enter(page, page.getByLabel("Amount"), "12.50");
+  await sees(page, "Record a transfer: inv-1, 12.50 EUR");
   await enter(page, page.getByLabel("Payment reference"), "transfer 4711");
   await page.locator("#done:focus").waitFor();
   assert.match(billingctl("invoice history inv-1"), /ana \(127\.0\.0\.1\).*transfer 4711/);
@@ -94,8 +100,9 @@ test("a clerk records and undoes a transfer, and has none of an operator's butto
   await sees(operator, "ana operator");
 
   await page.goto("/invoice?id=inv-2");
-  await follow(page, "Mark as paid");
-  await fill(page, { reference: "transfer 4712" });
+  await follow(page, "Record a transfer");
+  await fill(page, { amount: "9.00", reference: "transfer 4712" });
+  await press(page, "Show the new balance");
   await confirm(page);
   await page.getByRole("link", { name: /^Undo / }).click();
   await fill(page, { reason: "wrong invoice" });

@@ -40,6 +40,25 @@ async function follow(page, name) {
   await page.waitForLoadState();
 }
 
+const showMore = (page) => page.getByText("More actions", { exact: true }).click();
+
+// Follows a button of an invoice's page, which may be folded under "More actions".
+async function choose(page, name) {
+  const folded = page.locator("#more:not([open])").getByText(name, { exact: true });
+  if (await folded.count()) await showMore(page);
+  await follow(page, name);
+}
+
+// Returns what `read` finds on this page of a list, and on each later one.
+async function readPages(page, read) {
+  const pages = [await read(page)];
+  while (await page.locator("#next").count()) {
+    await page.goto(await page.locator("#next").getAttribute("href"));
+    pages.push(await read(page));
+  }
+  return pages;
+}
+
 async function fill(page, fields) {
   for (const [name, text] of Object.entries(fields)) await page.fill(`[name=${name}]`, text);
 }
@@ -102,5 +121,5 @@ async function checkAccessible(page) {
 
 module.exports = {
   open, billingctl, sees, follow, ids, get, fill, withLeader, poster, press, preview, confirm,
-  search, checkAccessible,
+  search, showMore, choose, readPages, checkAccessible,
 };

@@ -2,7 +2,9 @@
 
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
-const { open, billingctl, sees, follow, ids, fill, checkAccessible } = require("./browser.js");
+const {
+  open, billingctl, sees, follow, showMore, ids, fill, press, checkAccessible,
+} = require("./browser.js");
 
 const SCREEN = { viewport: { width: 1280, height: 800 } };
 const TECHNICAL =
@@ -14,13 +16,17 @@ billingctl("charge strike voided --reference mistake-1 --evidence typo");
 billingctl("invoice cancel cancelled --reason duplicate");
 billingctl("invoice paid retry_EUR --amount 100.00 --reference", "Überweisung 47/11");
 
-test("the overview fits two screens, has the money on the first, and shows no zero", async (t) => {
+test("the overview fits two screens, and has the money on the first", async (t) => {
   const page = await open(t, "/", SCREEN);
   const height = await page.evaluate(() => document.documentElement.scrollHeight);
   t.diagnostic(`the overview is ${height} px high`);
   assert(height <= 1600);
   const money = await page.locator("#money").boundingBox();
   assert(money.y + money.height <= 800);
+});
+
+test("the overview shows each sum and each reason, and no zero", async (t) => {
+  const page = await open(t, "/", SCREEN);
   const currencies = await page.$$eval(".money tbody tr", (rows) => rows.map((r) => r.dataset.key));
   assert.deepEqual(currencies, ["EUR", "CHF", "GBP", "JPY", "USD"]);
   const figures = await page.locator("main :is(strong, dd, .count)").allTextContents();
@@ -29,10 +35,14 @@ test("the overview fits two screens, has the money on the first, and shows no ze
   assert.deepEqual(lines, Array(5 * 5 + 1).fill(1));
   assert(await page.$eval("#money", (card) => card.scrollWidth <= card.clientWidth));
   const reasons = await page.$$eval("#needs li", (all) => all.map((line) => line.dataset.key));
-  assert.deepEqual(reasons, ["question", "money_returned", "failed", "held", "no_worker"]);
+  assert.deepEqual(reasons, ["question", "money_returned", "held", "no_worker", "failed"]);
+  await sees(page, "Waits for the customer");
+  const waiting = page.locator("#for-customer [data-key=failed] .oldest > *");
+  const named = (await waiting.allTextContents()).slice(0, 3);
+  assert.deepEqual(named, ["failed_CHF", "Bäckerei Müller", "249.00 CHF"]);
   await checkAccessible(page);
   await follow(page, "Money returned 2");
-  assert.deepEqual(await ids(page), ["chargeback", "voided"]);
+  assert.deepEqual(await ids(page), ["voided", "chargeback"]);
   await sees(page, "Retry only if it is still owed");
   await checkAccessible(page);
 });
@@ -43,7 +53,58 @@ test("an id that is only leased is in no list and no count", async (t) => {
   const listed = await ids(page);
   assert(!listed.includes("nightly-job"));
   await sees(page, new RegExp(`^All ${listed.length}$`));
-  await sees(page, /^Processing 0$/);
+  await page.selectOption("[name=status]", "PROCESSING");
+  await press(page, "Filter");
+  await sees(page, "No invoice has this status.");
+});
+
+test("each of the four tabs lists what it counts, the newest first", async (t) => {
+  const page = await open(t, "/invoices");
+  const tabs = page.getByRole("navigation", { name: "Lists" });
+  const labels = await tabs.getByRole("link").allTextContents();
+  const names = labels.map((label) => label.replace(/ \d+$/, ""));
+  assert.deepEqual(names, ["Needs a person", "Unpaid", "Paid", "All"]);
+  const all = await ids(page);
+  const paid = ["paid_USD", "paid_JPY", "paid_GBP", "paid_EUR", "paid_CHF"];
+  const lists = {};
+  for (const [nth, name] of names.entries()) {
+    await page.goto(await tabs.getByRole("link").nth(nth).getAttribute("href"));
+    const listed = await ids(page);
+    assert.equal(await tabs.locator("[aria-current]").textContent(), `${name} ${listed.length}`);
+    assert.deepEqual(listed, all.filter((id) => listed.includes(id)), name);
+    lists[name] = listed;
+  }
+  // Money that waits for its invoice has no submission, and comes last.
+  assert.deepEqual([all[0], ...all.slice(-2)], ["cancelled", "paid_CHF", "early"]);
+  assert.deepEqual(lists.Paid, paid);
+  assert.deepEqual(lists.Unpaid, all.filter((id) => !paid.includes(id) && id !== "cancelled"));
+
+  await page.selectOption("[name=status]", "WAITING");
+  await press(page, "Filter");
+  assert.deepEqual(await ids(page), ["debit", "form", "early"]);
+});
+
+test("a phone shows the step, the list and then its filters", async (t) => {
+  const page = await open(t, "/invoices?needs=failed", SCREEN);
+  const top = async (selector) => (await page.locator(selector).boundingBox()).y;
+  assert((await top(".filter")) < (await top(".invoices")));
+  await page.setViewportSize({ width: 360, height: 740 });
+  const list = await top(".invoices");
+  assert((await top("#step")) < list && list < 740);
+  for (const filter of [".filter", "[aria-label=Reason]"]) assert(list < (await top(filter)), filter);
+});
+
+test("an invoice without a question shows one main button", async (t) => {
+  const page = await open(t, "/");
+  for (const [id, name] of [
+    ["open_EUR", "Record a transfer"],
+    ["failed_EUR", "Record a transfer"],
+    ["retry_USD", "Retry now"],
+  ]) {
+    await page.goto(`/invoice?id=${id}`);
+    assert.deepEqual(await page.locator("a.button:visible").allTextContents(), [name], id);
+    assert.deepEqual(await page.locator(".primary").allTextContents(), [name], id);
+  }
 });
 
 test("the search finds an invoice by each value of its row", async (t) => {
@@ -61,7 +122,11 @@ test("the search finds an invoice by each value of its row", async (t) => {
   const answers = new Map();
   for (const [q, id] of shown.filter(([text]) => text)) {
     if (!answers.has(q)) {
-      answers.set(q, await (await page.request.get("/search", { params: { q } })).text());
+      let html = await (await page.request.get("/search", { params: { q } })).text();
+      // If an id or customer has the word, as with "Failed", a link leads to the other matches.
+      const wider = html.match(/href="([^"]+)">Also search/);
+      if (wider) html = await (await page.request.get(wider[1].replaceAll("&amp;", "&"))).text();
+      answers.set(q, html);
     }
     const found = [`<tr data-key="${id}"`, `<h1>${id} `];
     assert(found.some((html) => answers.get(q).includes(html)), `${q} does not find ${id}`);
@@ -82,6 +147,7 @@ test("each invoice's page has a clerk's words, and one name and count", async (t
     // The other currencies repeat the states of EUR.
     if (/_(?!EUR)/.test(id)) continue;
     await page.goto(`/invoice?id=${id}`);
+    await showMore(page);
     assert.doesNotMatch(await page.innerText("body"), TECHNICAL, id);
     assert.doesNotMatch(await page.textContent("html"), ENCODED, id);
     assert.equal(await page.textContent("h1 .badge"), statuses[row]);
@@ -119,6 +185,7 @@ test("no button offers what cannot work", async (t) => {
     ...["secure", "failed_EUR", "form", "debit", "held", "paid_EUR", "open_EUR"].map((id) => [id, []]),
   ]) {
     await page.goto(`/invoice?id=${id}`);
+    await showMore(page);
     const buttons = await page.locator("a.button:visible").allTextContents();
     // The wait of an invoice in doubt ends during this test, and its "Retry now" with it.
     const steady = buttons.filter((name) => id !== "doubt_EUR" || name !== "Retry now");

@@ -3,7 +3,7 @@
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
 const {
-  open, billingctl, sees, follow, ids, get, fill, poster, press, preview, confirm, search,
+  open, billingctl, sees, choose, ids, get, fill, poster, press, preview, confirm, search,
   checkAccessible,
 } = require("./browser.js");
 
@@ -14,7 +14,7 @@ const status = async (response) => (await response).status();
 async function begin(page, id, action, fields) {
   await page.goto(`/invoice?id=${id}`);
   assert.doesNotMatch(await page.innerText("main"), /billingctl|billing-worker/);
-  await follow(page, action);
+  await choose(page, action);
   await fill(page, fields);
   if (fields.amount) await press(page, "Show the new balance");
 }
@@ -111,7 +111,8 @@ test("no step is offered that would guess a sum or charge it again", async (t) =
     assert.deepEqual(await offered(page), steps);
   }
   await page.goto("/invoice?id=row");
-  assert.doesNotMatch(await page.innerText("main"), /Mark as paid/);
+  await choose(page, "Record a transfer");
+  assert.equal(await page.inputValue("[name=amount]"), "");
   await begin(page, "other-sum", "Confirm the entry", {});
   await sees(page, "This gives up 10.00 EUR.");
   await checkAccessible(page);
@@ -217,7 +218,7 @@ test("invoices are found by words and dates, and a customer has totals", async (
     ["paid", "2020-02-04", "", []],
     ["paid", "2020-02-03", "2020-02-03", ["INV-2026-2001"]],
   ]) {
-    await page.selectOption("select", date);
+    await page.selectOption("[name=date]", date);
     await fill(page, { from, to });
     await press(page, "Filter");
     assert.deepEqual(await ids(page), listed, `${date} ${from} ${to}`);

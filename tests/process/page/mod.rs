@@ -280,8 +280,26 @@ async fn a_clerk_undoes_slips_and_sees_disputes() -> Result<()> {
     }
     let mut test = TestBed::with_http(1, &[]).await?;
     add_troubled_payments(&test.cluster).await?;
+    add_failed_refund(&test.cluster).await?;
     browse(&test.cluster, 1, "undo.js", &[])?;
     test.cluster.stop().await
+}
+
+/// Adds the paid invoice `gift`, whose refund has failed.
+async fn add_failed_refund(cluster: &Cluster) -> Result<()> {
+    let client = &cluster.client;
+    cluster.submit([invoice("gift", "gina", 8_000)]).await?;
+    let mut payment = v1::RecordEntryRequest::new("gift", "pi_gift", EntryKind::Payment);
+    payment.amount_minor = 8_000;
+    client.record_entry(payment).await?;
+    let mut refund = v1::RecordEntryRequest::new("gift", "re_gift", EntryKind::Refund);
+    refund.payment_id = "pi_gift".into();
+    refund.amount_minor = 1_000;
+    client.record_entry(refund).await?;
+    let mut failure = v1::ReportOnPaymentRequest::new("gift", "pi_gift", PaymentNews::RefundFailed);
+    failure.entry_id = "re_gift".into();
+    client.report_on_payment(failure).await?;
+    Ok(())
 }
 
 /// Adds invoices of 80.00 EUR with open disputes, with a finished and a running debit, with a

@@ -4,7 +4,7 @@
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const { test } = require("node:test");
-const { open, billingctl, sees, ids, search, checkAccessible } = require("./browser.js");
+const { open, billingctl, sees, ids, search, readPages, checkAccessible } = require("./browser.js");
 
 fs.writeFileSync(
   "names.csv",
@@ -31,15 +31,19 @@ test("each sum counts part payments, and links to its invoices", async (t) => {
     "Charging is not running 1,103",
   ]);
   await checkAccessible(page);
+  // The transfer belongs to an earlier month.
+  await page.locator("[data-key=EUR] [data-key=COLLECTED]").getByText("333.33 EUR").click();
+  await sees(page, "Download CSV");
+  await page.waitForLoadState();
+  assert.deepEqual(await ids(page.locator("#movements")), ["paid"]);
   for (const [group, sum, listed] of [
-    ["COLLECTED", "433.33 EUR", ["large", "paid"]],
-    ["OPEN", "30.00 EUR", ["named", "other"]],
+    ["OPEN", "880.00 EUR", ["other", "named", "large", "small"]],
     ["DECLINED", "850.00 EUR", ["large", "small"]],
   ]) {
     await page.goto("/");
     const tile = page.locator(`[data-key=EUR] [data-key=${group}]`);
     assert.equal(await tile.locator("strong").textContent(), sum);
-    await tile.getByRole("link", { name: "2 invoices" }).click();
+    await tile.getByRole("link", { name: `${listed.length} invoices` }).click();
     await sees(page, "Download CSV");
     assert.deepEqual(await ids(page), listed);
   }
@@ -67,14 +71,13 @@ test("a search has full pages, and neither skips nor repeats an invoice", async 
   const listed = (await download(await open(t, "/invoices"))).map((line) => line.split(",")[0]);
   const expected = listed.filter((id) => id.includes("10"));
   assert(expected.length > 100);
-  const [page, found] = [await open(t, "/invoices?q=10&status=PENDING"), []];
-  while (await page.locator("#next").count()) {
-    assert.equal((await ids(page)).length, 50);
-    found.push(...(await ids(page)));
-    await page.goto(await page.locator("#next").getAttribute("href"));
+  // The download is in order of id, and the newest invoice has the highest number.
+  expected.sort((one, other) => other.localeCompare(one, "en", { numeric: true }));
+  for (const field of ["name", "q"]) {
+    const pages = await readPages(await open(t, `/invoices?${field}=10&status=PENDING`), ids);
+    for (const full of pages.slice(0, -1)) assert.equal(full.length, 50, field);
+    assert.deepEqual(pages.flat().filter((id) => id.includes("10")), expected, field);
   }
-  found.push(...(await ids(page)));
-  assert.deepEqual(found.filter((id) => id.includes("10")), expected);
 });
 
 test("a download has all pages, and no formula", async (t) => {
@@ -119,4 +122,30 @@ test("every view says that no real money moves", async (t) => {
     await sees(page, "Test mode. Charges move no real money.");
     assert.doesNotMatch(await page.innerText("body"), /\bLive\b/, path);
   }
+});
+
+test("movements are in order of date across pages, and each page has both subtotals", async (t) => {
+  // Neither the ids nor the order of recording follow the dates. The first page ends within a day.
+  const transfers = Array.from({ length: 60 }, (_, n) => [`2021-03-${28 - (n % 15)}`, `m-${n}`]);
+  const bills = transfers.map(([, id]) => `${id},${id},100,EUR\n`).join("");
+  fs.writeFileSync("march.csv", `invoice_id,customer_id,amount_minor,currency\n${bills}`);
+  billingctl("invoice submit march.csv");
+  const lines = transfers.map(([day, id]) => `${id},for ${id},1.00,${day}\n`).join("");
+  fs.writeFileSync("bank.csv", `invoice_id,reference,amount,date\n${lines}`);
+  billingctl("invoice paid --file bank.csv --yes");
+
+  const page = await open(t, "/movements?month=all");
+  const column = (name) => page.locator(`[data-label="${name}"]`).allTextContents();
+  const pages = await readPages(page, async () => {
+    // Test money has a row of its own.
+    assert.deepEqual(await column("Net by transfer"), ["160.00 EUR", ""]);
+    assert.deepEqual(await column("Net at the provider"), ["", "333.33 EUR"]);
+    const days = await column("Date");
+    return (await ids(page.locator("#movements"))).map((id, row) => [days[row], id]);
+  });
+  assert.deepEqual(pages.map((rows) => rows.length), [50, 12]);
+  const rows = pages.flat();
+  assert.deepEqual([rows[0][1], rows.at(-1)[1]], ["large", "paid"]);
+  assert.deepEqual(rows.slice(1, -1), transfers.sort());
+  await checkAccessible(page);
 });

@@ -2,7 +2,9 @@
 
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
-const { open, sees, follow, get, fill, poster, confirm, checkAccessible } = require("./browser");
+const {
+  open, sees, follow, choose, get, fill, poster, confirm, checkAccessible,
+} = require("./browser");
 
 async function openInvoice(t, id) {
   const page = await open(t, `/invoice?id=${id}`);
@@ -38,7 +40,7 @@ test("a second id is voided or refunded, and cannot be confirmed", async (t) => 
 
 test("a retry lets the application charge a failed invoice", async (t) => {
   const page = await openInvoice(t, "failed");
-  await follow(page, "Retry now");
+  await choose(page, "Retry now");
   await fill(page, { reason: "new card" });
   await confirm(page);
   await sees(page, "Its application charges it");

@@ -4,7 +4,8 @@ const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const { test } = require("node:test");
 const {
-  open, billingctl, sees, follow, get, fill, withLeader, search, checkAccessible,
+  open, billingctl, sees, follow, choose, showMore, get, fill, press, withLeader, search,
+  checkAccessible,
 } = require("./browser.js");
 
 const [ownNode, otherNode] = process.argv.slice(2).map(Number);
@@ -37,8 +38,10 @@ test("markup stays text, and every view is accessible and fits a phone", async (
   await sees(page, "<i>late</i>\\u{202e}");
   assert.equal(await page.locator("main img, main i").count(), 0);
   await checkAccessible(page);
-  await follow(page, "Mark as paid");
-  await sees(page, `Mark as paid: ${ODD_ID}, 10,000,000,000.00 EUR`);
+  await choose(page, "Record a transfer");
+  await fill(page, { amount: "10000000000.00" });
+  await press(page, "Show the new balance");
+  await sees(page, `Record a transfer: ${ODD_ID}, 10,000,000,000.00 EUR`);
   await checkAccessible(page);
   await page.goto("/cluster");
   await sees(page, "worker-1");
@@ -48,6 +51,7 @@ test("markup stays text, and every view is accessible and fits a phone", async (
 test("an update keeps focus, selection, scroll position and typed text", async (t) => {
   const page = await open(t, "/invoice?id=inv-1", { viewport: { width: 800, height: 300 } });
   await page.getByRole("searchbox").fill("half an id");
+  await showMore(page);
   await page.getByRole("link", { name: "Cancel invoice" }).focus();
   await page.getByText("It is not paid").evaluate((p) => getSelection().selectAllChildren(p));
   const use = () => [document.activeElement.href, `${getSelection()}`, scrollY > 0];
@@ -67,6 +71,20 @@ test("an update keeps focus, selection, scroll position and typed text", async (
   const refresh = await page.waitForResponse(/invoice/);
   assert.doesNotMatch(await refresh.text(), /closed as paid/, "the history is read only once");
   await sees(page, "closed as paid");
+});
+
+test("an update leaves More actions open, and changes its buttons", async (t) => {
+  const page = await open(t, "/invoice?id=inv-3");
+  const button = (name) => page.locator("#more").getByRole("link", { name });
+  assert(await button("Cancel invoice").isHidden());
+  await showMore(page);
+  await button("Cancel invoice").waitFor();
+  // An update would keep the element with the focus in any case.
+  await page.getByRole("searchbox").focus();
+  billingctl("invoice paid inv-3 --reference transfer-3");
+  await button("Record a refund").waitFor();
+  assert(await button("Cancel invoice").isHidden());
+  await checkAccessible(page);
 });
 
 test("progress follows new invoices, and updates can be paused", async (t) => {

@@ -2,7 +2,9 @@
 
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
-const { open, sees, follow, get, fill, press, confirm, checkAccessible } = require("./browser");
+const {
+  open, sees, follow, choose, get, fill, press, confirm, checkAccessible,
+} = require("./browser");
 
 async function previewTotal(page, amount, other_money, outcome) {
   await fill(page, { amount, other_money });
@@ -33,7 +35,7 @@ test("the form shows both books and the refund, and its answer can be undone", a
 test("an unasked total shows the charge that follows", async (t) => {
   const page = await open(t, "/invoice?id=open");
   assert.deepEqual(await page.locator("#next-actions a").allTextContents(), []);
-  await follow(page, "Enter the total");
+  await choose(page, "Enter the total");
   await previewTotal(page, "80.00", "10.00", "70.00 EUR are due");
   await sees(page, "although your database asks for only 50.00 EUR");
   await sees(page, "Nothing is charged for an hour");

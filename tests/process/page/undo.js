@@ -5,11 +5,13 @@ const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const { test } = require("node:test");
 const {
-  open, billingctl, sees, follow, get, fill, poster, press, preview, confirm, checkAccessible,
+  open, billingctl, sees, follow, get, fill, poster, press, preview, confirm, choose, showMore,
+  checkAccessible,
 } = require("./browser.js");
 
 const BERLIN = { timezoneId: "Europe/Berlin" };
 const TECHNICAL = /\b(workers?|attempts?|ledger|struck|strike|billingctl)\b|_minor/i;
+const DAY_MS = 86_400_000;
 const SHOW = "Show the new balance";
 
 // Each bill is the id, the customer and the amount in cents.
@@ -27,7 +29,7 @@ const forms = (page) => page.$$eval("a[href^='/action']", (all) => all.map((link
 async function begin(page, id, button, fields = {}) {
   await page.goto(`/invoice?id=${id}`);
   assert.doesNotMatch(await page.innerText("main"), TECHNICAL);
-  await follow(page, button);
+  await choose(page, button);
   await fill(page, fields);
   if (await page.getByRole("button", { name: SHOW }).count()) await press(page, SHOW);
   assert.doesNotMatch(await page.innerText("main"), TECHNICAL);
@@ -48,7 +50,7 @@ test("each action is undone, and the preview names the hour without a charge", a
   const transfer = { amount: "30.00", reference: "t1" };
   for (const [id, button, fields, undo, row] of [
     ["u-part", "Record a transfer", transfer, 'transfer "t1" of 30.00 EUR', "Open 50.00 80.00"],
-    ["u-paid", "Mark as paid", { reference: "t2" }, 'marking as paid by transfer "t2" of 80.00 EUR', "Status Paid Pending"],
+    ["u-paid", "Record a transfer", { amount: "80.00", reference: "t2" }, 'transfer "t2" of 80.00 EUR', "Status Paid Pending"],
     ["u-note", "Record a credit note", { amount: "80.00", reference: "CN" }, 'credit note "CN" of 80.00 EUR', "Open 0.00 80.00"],
     ["u-gone", "Cancel invoice", { reason: "no" }, "cancellation", "Status Cancelled Pending"],
   ]) {
@@ -86,12 +88,12 @@ test("an undo asks first if money has moved since", async (t) => {
 test("a voided slip leaves the invoice scheduled, and any other void can be undone", async (t) => {
   submit([["wrong", "wim", 8000]], "2099-01-01");
   const page = await open(t, "/");
-  await act(page, "wrong", "Mark as paid", { reference: "t4" });
+  await act(page, "wrong", "Record a transfer", { amount: "80.00", reference: "t4" });
   await act(page, "wrong", "Void an entry", { reason: "wrong invoice" });
   assert.equal(get("wrong").status, "PENDING");
   await sees(page, /The next charge follows in .*2099-01-01/);
 
-  await act(page, "wrong", "Mark as paid", { reference: "other" });
+  await act(page, "wrong", "Record a transfer", { amount: "80.00", reference: "other" });
   await begin(page, "wrong", "Void an entry", { reason: "sent back" });
   await page.getByLabel("Only void it").check();
   await press(page, SHOW);
@@ -136,7 +138,7 @@ test("an amount and a date are corrected under the bank's reference", async (t) 
 test("a credit note after the payment asks first, and the page says why to refund", async (t) => {
   submit([["late-note", "nia", 8000]]);
   const page = await open(t, "/");
-  await act(page, "late-note", "Mark as paid", { reference: "t5" });
+  await act(page, "late-note", "Record a transfer", { amount: "80.00", reference: "t5" });
   await begin(page, "late-note", "Record a credit note", { amount: "81.00", reference: "CN" });
   await sees(page, "at most 80.00 EUR");
   await begin(page, "late-note", "Record a credit note", { amount: "15.00", reference: "CN" });
@@ -208,6 +210,7 @@ test("an open dispute is shown, and no refund is offered or advised", async (t) 
   for (const id of ["disputed", "disputed-twice"]) {
     await page.goto(`/invoice?id=${id}`);
     await sees(page.locator(".banner"), `disputes 80.00 EUR of payment pi_${id}`);
+    await showMore(page);
     const buttons = await page.locator("a.button:visible").allTextContents();
     assert.deepEqual(buttons.filter((name) => /refund|keep/i.test(name)), []);
     assert.doesNotMatch(await page.innerText("main"), /Refund \d|Pay \d|To refund/);
@@ -238,7 +241,7 @@ test("the safest payment is refunded, and a debit gets a warning", async (t) => 
 test("a running debit cannot be recorded as paid, by any form", async (t) => {
   const page = await open(t, "/invoice?id=running");
   assert(!(await forms(page)).join().includes("charged"));
-  await begin(page, "running", "Mark as paid");
+  await begin(page, "running", "Record a transfer", { amount: "80.00" });
   const version = await page.inputValue("[name=version]");
   const byTransfer = await (await poster(page))({ reference: "pi_running", insist: "pi_running" });
   const url = new URL("/action?do=charged&id=running", page.url());
@@ -276,11 +279,56 @@ test("a payment from before a cancellation is kept or refunded", async (t) => {
   const page = await open(t, "/");
   await act(page, "closed", "Cancel invoice", { reason: "given up" });
   await act(page, "closed", "Record a transfer", { amount: "30.00", reference: "t8", date: "2020-05-05" });
-  assert.deepEqual(await offered(page), ["Keep the payment", "Record a refund"]);
+  assert.deepEqual(await offered(page), ["It was owed", "Record a refund"]);
   await begin(page, "closed", "Record a refund");
   await shows(page, "Refunded 0.00 30.00");
-  await act(page, "closed", "Keep the payment", { reason: "owed then" });
+  await act(page, "closed", "It was owed", { reason: "owed then" });
   assert.deepEqual([get("closed").status, get("closed").balance.to_refund_minor], ["CANCELLED", 0]);
+});
+
+test("a transfer after a cancellation has two equal answers", async (t) => {
+  submit([["given-up", "gus", 8000]]);
+  const page = await open(t, "/");
+  await act(page, "given-up", "Cancel invoice", { reason: "will transfer it" });
+  await act(page, "given-up", "Record a transfer", { amount: "80.00", reference: "t9" });
+  assert.deepEqual(await offered(page), ["It was owed", "Record a refund"]);
+  assert.equal(await page.locator("main .primary").count(), 0);
+  await act(page, "given-up", "It was owed", { reason: "as agreed" });
+  const { balance, next_step } = get("given-up");
+  assert.deepEqual([balance.paid_minor, balance.to_refund_minor, next_step], [8000, 0, null]);
+});
+
+test("a charge is deferred with its debt open, and the deferral is lifted", async (t) => {
+  submit([["deferred", "dana", 8000]]);
+  const page = await open(t, "/", BERLIN);
+  const date = new Date(Date.now() + 20 * DAY_MS).toISOString().slice(0, 10);
+  await begin(page, "deferred", "Defer the charge", { date, reason: "will transfer it" });
+  await checkAccessible(page);
+  assert.equal((await (await poster(page))({ date: "soon" })).status(), 400);
+  await confirm(page);
+  await sees(page, `No new charge begins before ${date}: will transfer it.`);
+  assert.deepEqual([get("deferred").status, get("deferred").balance.due_minor], ["PENDING", 8000]);
+  assert.deepEqual(await offered(page), ["Record a transfer"]);
+  assert.doesNotMatch((await forms(page)).join(), /retry/);
+  await page.goto("/invoices?unpaid=1&customer=dana");
+  await sees(page, `Deferred until ${date}: will transfer it`);
+
+  await begin(page, "deferred", "Lift the deferral");
+  await sees(page, "may be charged at once");
+  await confirm(page);
+  assert.doesNotMatch((await forms(page)).join(), /lift/);
+  assert.doesNotMatch(await page.innerText(".outlook"), /No new charge/);
+  assert.deepEqual([get("deferred").status, get("deferred").balance.due_minor], ["PENDING", 8000]);
+});
+
+test("a failed refund needs a person until a clerk has checked it", async (t) => {
+  const page = await open(t, "/invoices?needs=refund_failed");
+  await follow(page, "gift");
+  assert.deepEqual(await offered(page), ["Mark the failure as checked"]);
+  await act(page, "gift", "Mark the failure as checked");
+  assert.deepEqual([get("gift").status, get("gift").balance.refunded_minor], ["PAID", 0]);
+  await page.goto("/invoices?needs=refund_failed");
+  await sees(page, "No invoice is on this list.");
 });
 
 test("a clerk checks a job's calls with other metadata", async (t) => {
