@@ -227,6 +227,9 @@ async fn a_worker_records_a_transfer_and_only_an_operator_takes_it_back() -> Res
     }
     let operator = bed.client("operator", false)?;
     assert_eq!(operator.act(undo).await?, v1::InvoiceStatus::Pending);
+    // The worker passes on its application's deferrals.
+    let lift = v1::ActRequest::new(Action::Defer(v1::DeferAction::new("inv-1", None)));
+    assert_eq!(worker.act(lift).await?, v1::InvoiceStatus::Pending);
     Ok(())
 }
 

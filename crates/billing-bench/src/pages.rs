@@ -57,8 +57,14 @@ pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
     charges::charge_all(&cluster.nodes.client).await?;
     invoices::submit(&cluster, EARLY - OPEN..EARLY).await?;
     let small = measure(&mut cluster).await?;
-    invoices::submit(&cluster, EARLY..args.invoices).await?;
+    for first in (EARLY..args.invoices).step_by(EARLY as usize) {
+        invoices::submit(&cluster, first..args.invoices.min(first + EARLY)).await?;
+    }
     let open = measure(&mut cluster).await?;
+    eprintln!(
+        "{} invoices are submitted, and are now charged",
+        number(args.invoices as f64)
+    );
     charges::charge_all(&cluster.nodes.client).await?;
     invoices::submit(&cluster, args.invoices..args.invoices + OPEN).await?;
     let paid = measure(&mut cluster).await?;

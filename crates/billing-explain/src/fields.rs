@@ -498,6 +498,15 @@ pub fn lines(
     ];
     if reader == Reader::Person {
         lines.push(("case", case_name(state)));
+        let deferral = state
+            .deferral()
+            .filter(|_| state.deferred_for_ms(now_ms) > 0);
+        lines.extend(deferral.map(|deferral| {
+            (
+                "deferred",
+                format!("until {}: {}", deferral.day, deferral.note),
+            )
+        }));
     }
     let may_begin = state.has_own_charges() && state.obstacle().is_none();
     if reader == Reader::Program || state.is_on_schedule() || may_begin {

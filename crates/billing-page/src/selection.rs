@@ -45,7 +45,7 @@ pub struct Selection {
     pub reference: String,
     pub group: ReportGroup,
     pub currency: String,
-    /// Neither paid nor cancelled.
+    /// Neither paid nor cancelled. With `currency`: the invoices behind its open sum.
     pub unpaid: bool,
     /// A part of an id or of a customer's name.
     pub name: String,
@@ -202,11 +202,12 @@ impl Selection {
     /// The node also lists an id that a program only uses as a lock. That is no invoice.
     fn matches(&self, state: &InvoiceFacts) -> bool {
         let status = state.api_status();
+        let is_open_in_currency = state.open_minor() > 0 && state.currency_code() == self.currency;
         !state.is_only_leased()
             && [InvoiceStatus::Unspecified, status].contains(&self.status)
             && !(self.unpaid && matches!(status, InvoiceStatus::Paid | InvoiceStatus::Cancelled))
             && (self.customer_id.is_empty() || self.customer_id == state.customer_id())
-            && (!self.unpaid || ["", state.currency_code()].contains(&self.currency.as_str()))
+            && (!self.unpaid || self.currency.is_empty() || is_open_in_currency)
             && NameSearch::new(&self.name).finds(state.invoice_id(), state.customer_id())
             && self.period.as_ref().is_none_or(|period| period.has(state))
             && self

@@ -141,7 +141,7 @@ fn title(visit: &Visit<'_>, selection: &Selection) -> String {
             _ if !searched(visit).is_empty() => format!("Search for {}", searched(visit)),
             ("", "") if selection.needs.is_some() => needs::TITLE.to_owned(),
             ("", "") if selection.unpaid && !selection.currency.is_empty() => {
-                format!("Invoices in {}", selection.currency)
+                format!("Open: {}", selection.currency)
             }
             ("", "") => "Invoices".to_owned(),
             ("", reference) => format!("Invoices paid by {reference}"),

@@ -133,10 +133,12 @@ fn this_month(visit: &Visit<'_>, report: &CurrencyReport) -> Markup {
         .collected_by_day
         .iter()
         .filter(|day| day.day.starts_with(&month));
-    let minor = days.map(|day| collected(visit, day)).sum();
+    let minor: i128 = days.map(|day| collected(visit, day)).sum();
     html! {
-        a href=(url("/movements", &[("month", &month)])) {
-            strong { (signed_money(minor, &report.currency)) }
+        @if minor != 0 {
+            a href=(url("/movements", &[("month", &month)])) {
+                strong { (signed_money(minor, &report.currency)) }
+            }
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::words::sentence;
 pub const TITLE: &str = "Needs a person";
 
 /// The invoices that the overview names, shared among the reasons.
-const INVOICES_SHOWN: usize = 15;
+const INVOICES_SHOWN: usize = 9;
 /// The findings without an invoice that the overview shows. `reconcile` prints them all.
 const FINDINGS_SHOWN: usize = 5;
 /// With more reasons than this, each gets one line, and only its list has the step.

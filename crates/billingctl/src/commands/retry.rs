@@ -177,6 +177,13 @@ async fn say_methods(
             Some(_) => state.retry_method() + "; --default-method uses the customer's default",
             None => state.retry_method(),
         };
+        if let Some(deferral) = state.deferral() {
+            let id = state.invoice_id();
+            context.say(&format!(
+                "{id} is deferred until {}, and a retry does not change that",
+                deferral.day
+            ));
+        }
         by_method
             .entry(method)
             .or_default()

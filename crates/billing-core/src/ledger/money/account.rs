@@ -241,14 +241,18 @@ impl Account {
         self.book.cancellation.is_some() || self.is_closed_by_row() || self.is_void() || is_credited
     }
 
+    /// Whether only an operator or an application has given up the unpaid rest, and no void row.
+    pub fn is_cancelled_by_operator(&self) -> bool {
+        !self.is_void()
+            && (self.book.cancellation)
+                .is_some_and(|cancelled| !cancelled.by_row && !cancelled.keeps_nothing)
+    }
+
     /// Whether all that is too much would be owed without an operator's cancellation. For example, an
     /// invoice of 80 is cancelled to stop its card, and the customer then transfers the 80.
     pub fn fits_cancelled_debt(&self) -> bool {
-        let is_by_operator = (self.book.cancellation)
-            .is_some_and(|cancelled| !cancelled.by_row && !cancelled.keeps_nothing);
         let balance = &self.balance;
-        is_by_operator
-            && !self.is_void()
+        self.is_cancelled_by_operator()
             && self.questions.len() == self.asked(Question::PaidBeforeCancellation).count()
             && balance.to_refund > 0
             && balance.paid <= self.sums.whole + balance.refunded

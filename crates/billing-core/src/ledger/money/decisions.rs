@@ -419,7 +419,8 @@ impl Ledger {
         let is_about_closed_row = invoice.has_closed_row() && is_asked(Question::Uncounted);
         let has_rest =
             account.balance.due > 0 && (is_asked(Question::Uncounted) || is_asked(Question::Short));
-        let was_owed = account.fits_cancelled_debt() && self.keeps_each_late_payment();
+        let is_late = account.is_cancelled_by_operator() && self.keeps_each_late_payment();
+        let was_owed = is_late && account.fits_cancelled_debt();
         let is_overpaid = (account.balance.to_refund > 0 && !was_owed) || account.awaits_dispute();
         if (has_rest || (invoice.charges.len() > 1 && is_overpaid)) && !is_about_closed_row {
             return invoice.status_reply();
@@ -439,7 +440,7 @@ impl Ledger {
         let held = sums.balance.paid.saturating_sub(sums.balance.refunded);
         let kept = sums.covered.min(held.max(sums.whole));
         // The rest stays cancelled, so a further payment raises the same question.
-        if was_owed && kept < sums.whole {
+        if is_late && kept < sums.whole && !is_about_closed_row {
             let facts = [
                 FactKind::Accepted { owed: None },
                 FactKind::Cancelled { by_row: false },

@@ -99,8 +99,12 @@ impl Ledger {
 }
 
 fn step_about_entry(account: &Account) -> Option<InvoiceNextStep> {
+    // There is no sum to keep or refund before a dispute is decided, or a refund explained.
+    let lacks_sum = account.awaits_dispute()
+        || (account.balance.to_refund == 0
+            && account.asked(Question::RefundPurpose).next().is_some());
     let asked = account.questions.iter().filter_map(|(id, question)| {
-        let is_moot = *question == Question::PaidBeforeCancellation && account.awaits_dispute();
+        let is_moot = *question == Question::PaidBeforeCancellation && lacks_sum;
         Some((account.book.line(id).filter(|_| !is_moot)?, *question))
     });
     // Payments come first. The answer about a dispute is a requeue, so it comes last.
