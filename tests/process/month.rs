@@ -171,7 +171,7 @@ async fn each_month_exports_its_own_part_of_an_invoice_in_every_time_zone() -> R
 
 #[tokio::test]
 #[ignore = "long"]
-async fn a_closed_month_changes_only_by_late_facts() -> Result<()> {
+async fn a_slip_and_its_quick_correction_count_in_the_same_month() -> Result<()> {
     let mut test = TestBed::start(&[]).await?;
     let bills = ["=1+1", "b", "c"].map(|id| invoice(id, "ana", 8_000));
     test.cluster.submit(bills).await?;
@@ -185,23 +185,28 @@ async fn a_closed_month_changes_only_by_late_facts() -> Result<()> {
     let mut correct = v1::CorrectAction::new("b", "typo");
     correct.amount_minor = 3_500;
     act(&test, Action::Correct(correct)).await?;
-    assert_eq!(movements(&test, "--month 2025-11").await?, closed);
-    let recent = "--from yesterday --to today";
-    let changes = ["-7 -3000", "typo -5300", "typo 3500"];
-    assert_eq!(movement_lines(&test, recent).await?, changes);
-    let row = ",-30.00,-3000,EUR,false,TRANSFER,true,'=1+1,ana,ana,'-7,,";
-    let line = format!("invoice movements {recent} -o csv");
+    let slips = "--from 2025-11-20 --to 2025-11-21";
+    let changes = [
+        "-7 3000",
+        "-7 -3000",
+        "typo 5300",
+        "typo -5300",
+        "typo 3500",
+    ];
+    assert_eq!(movement_lines(&test, slips).await?, changes);
+    let row = ",-30.00,-3000,EUR,false,TRANSFER,true,'=1+1,ana,ana,'-7,,,2";
+    let line = format!("invoice movements {slips} -o csv");
     billingctl(&test.cluster, &line, 0, &[row]).await?;
     let words = [
         "transfer reversed",
-        "-48.00 EUR in 3 movements",
+        "35.00 EUR in 5 movements",
         "there are more",
     ];
-    let line = format!("invoice movements {recent} --limit 1");
+    let line = format!("invoice movements {slips} --limit 2");
     billingctl(&test.cluster, &line, 0, &words).await?;
 
     // Another date is a late fact. It moves the transfer, and counts it in no month twice.
-    for (days_after, november, december) in [(-8, 9_300, 0), (2, 8_300, 1_000)] {
+    for (days_after, november, december) in [(-8, 4_500, 0), (2, 3_500, 1_000)] {
         let (at, day) = berlin_day(days_after);
         let mut correct = v1::CorrectAction::new("c", "early");
         correct.at = Some(timestamp(at));
@@ -216,7 +221,7 @@ async fn a_closed_month_changes_only_by_late_facts() -> Result<()> {
             december
         );
     }
-    assert_eq!(movement_lines(&test, recent).await?, changes);
+    assert_eq!(movement_lines(&test, slips).await?, changes);
     assert_eq!(total(&movements(&test, "").await?, false), 4_500);
     test.cluster.stop().await
 }

@@ -318,7 +318,7 @@ async fn no_refund_is_advised_until_a_dispute_or_an_inquiry_has_ended() -> Resul
         let open = json!({"id": dispute, "payment": first, "amount_minor": 8000});
         assert!(has(&invoice["open_disputes"][0], &open), "{invoice}");
         assert_eq!(shop.events("dispute_opened").await?, [dispute]);
-        shop.expect_findings("", &["inv-1 twice wait", "inv-1 returned wait"])?;
+        shop.expect_findings("", &["inv-1 twice wait"])?;
 
         shop.bank(&first, &format!("status={ended}")).await?;
         shop.tell(by_webhook).await?;

@@ -280,7 +280,8 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
         "count(billingd_invoices{status='PAID'} == 21) == 3",
         "count(billingd_invoices{status='FAILED'} == 1) == 3",
         "count(billingd_invoices_needing_person{reason='failed'} == 1) == 3",
-        "ALERTS{alertname='BillingdInvoicesNeedPerson', ledger='local', reason='failed'}",
+        "count(billingd_invoices_awaiting_customer{reason='failed'} == 1) == 3",
+        "absent(ALERTS{alertname='BillingdInvoicesNeedPerson', reason='failed'})",
         "count(0 < billingd_invoice_oldest_age_seconds{status='FAILED'} < 600) == 3",
         "count(billingd_member_lag_entries{ledger='local'} == 0) == 3",
         "count(billingd_fsync_duration_seconds_sum > 0) == 4",
@@ -331,6 +332,7 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
     attempt.settle(AttemptOutcome::charged("second")?).await?;
     for query in [
         "ALERTS{alertname='BillingdUnexpectedPayment', alertstate='firing', ledger='local'}",
+        "ALERTS{alertname='BillingdInvoicesNeedPerson', ledger='local', reason='question'}",
         "absent(ALERTS{alertstate='firing', ledger='secure'})",
         &(panel("Need a person", "local")? + "== 2"),
         &(panel("Need a person", "secure")? + "== 0"),

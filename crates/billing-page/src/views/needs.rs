@@ -45,11 +45,17 @@ fn total(groups: &[CollectionGroup]) -> String {
 pub async fn card(visit: &Visit<'_>, read: &Result<Needs, Status>) -> Result<Markup, Status> {
     let groups = read.as_ref().map_or(&[][..], |needs| &needs.groups);
     let has_steps = groups.len() <= STEPS_SHOWN_MAX;
-    let shown = (INVOICES_SHOWN / groups.len().max(1)).max(1);
-    let ids = groups
-        .iter()
-        .flat_map(|group| group.oldest_invoice_ids.iter().take(shown));
-    let invoices = visit.api.invoices_by_id(ids.cloned().collect()).await?;
+    // The reasons take turns, so each names at least one invoice.
+    let ids = (0..INVOICES_SHOWN)
+        .flat_map(|nth| {
+            groups
+                .iter()
+                .filter_map(move |group| group.oldest_invoice_ids.get(nth))
+        })
+        .take(INVOICES_SHOWN.max(groups.len()))
+        .cloned()
+        .collect();
+    let invoices = visit.api.invoices_by_id(ids).await?;
     let (for_customer, for_you): (Vec<_>, Vec<_>) = groups
         .iter()
         .partition(|group| group.awaiting_customer == group.count);

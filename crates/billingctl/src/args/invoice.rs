@@ -173,7 +173,7 @@ pub enum Invoice {
     /// The debt stays open. An attempt that is open already goes on, and the customer can still pay.
     /// Only that day or --lift ends the wait; a retry or a new card does not.
     #[command(after_help = "Examples:\n  \
-        billingctl invoice defer inv-7 --until 2027-01-15 --note \"will pay by transfer\"\n  \
+        billingctl invoice defer inv-7 --until 2027-01-15 --note \"will transfer\"\n  \
         billingctl invoice defer inv-7 --lift")]
     Defer(Defer),
     /// Record a payment that was not made through billingd, such as a bank transfer.

@@ -94,7 +94,14 @@ fn with_common_parts(mut description: OpenApi) -> OpenApi {
         .paths
         .paths
         .values_mut()
-        .flat_map(|path| [&mut path.get, &mut path.post, &mut path.put])
+        .flat_map(|path| {
+            [
+                &mut path.get,
+                &mut path.post,
+                &mut path.put,
+                &mut path.delete,
+            ]
+        })
         .flatten();
     for operation in operations {
         for (status, text) in common {
@@ -264,6 +271,8 @@ async fn pay_now(State(api): State<Api>, id: Id) -> Result<Response, Problem> {
     (status = 202, description = "The deferral is recorded, but a payment is open and goes on. Do not ask the customer to pay again before it ends.", body = Invoice),
     (status = 404, description = "No invoice has this id.", body = Problem, content_type = "application/problem+json"),
     (status = 409, description = "The invoice is paid or cancelled.", body = Problem, content_type = "application/problem+json"),
+    (status = 413, description = "The body has more than 16 KiB.", body = Problem, content_type = "application/problem+json"),
+    (status = 415, description = "The body is not JSON.", body = Problem, content_type = "application/problem+json"),
 ))]
 async fn defer(State(api): State<Api>, id: Id, request: Request) -> Result<Response, Problem> {
     let id = InvoiceId::new(&path(id)?)?;
