@@ -157,6 +157,8 @@ pub(crate) enum FactKind {
     /// The provider has taken the disputed money at `opened_at`, until the bank decides. That is a
     /// movement, and changes no sum of the balance.
     Chargeback(Box<OpenDispute>),
+    /// The payments since the cancellation were owed, and the rest is cancelled from here on.
+    PartWasOwed,
 }
 
 /// An entry as it was first recorded.

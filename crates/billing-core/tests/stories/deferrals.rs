@@ -87,3 +87,21 @@ fn each_transfer_up_to_the_total_of_a_cancelled_invoice_may_have_been_owed() {
     ",
     );
 }
+
+#[test]
+fn undoing_that_a_part_was_owed_asks_again_and_charges_nothing() {
+    check(
+        "
+        from release 6
+         0s  op submits inv of 80                                       => submitted
+         1s  clerk revokes inv                                          => CANCELLED
+         2s  clerk records transfer t1 of 30 on inv                     => REVIEW
+             alarm: inv t1: charged although cancelled
+         3s  clerk resolves inv/1 charged t1                            => CANCELLED
+         4s  clerk undoes 3 on inv                                      => REVIEW
+             alarm: inv t1: charged although cancelled
+         4s  step of inv                                                => KeepOrRefund 30, t1
+         4s  balance of inv                                             => REVIEW, paid 30
+    ",
+    );
+}

@@ -285,9 +285,7 @@ impl Source {
                 .is_none_or(|id| id.as_str() == row.id);
             let is_chargeable = match (&planned.step, known) {
                 (RowStep::Charge(_), Some(known)) => {
-                    known.has_status(InvoiceStatus::Pending)
-                        && known.facts.next_attempt_in_ms == 0
-                        && known.facts.deferral().is_none()
+                    known.has_status(InvoiceStatus::Pending) && known.facts.next_attempt_in_ms == 0
                 }
                 (step, known) => known.is_none() && step.changes_ledger(),
             };
@@ -295,7 +293,8 @@ impl Source {
                 if counts.wanted == 0 || lost.stop_repeat(&planned, debt).await? {
                     continue;
                 }
-                if is_wanted && self.can_pay(row, debt) {
+                let is_deferred = known.is_some_and(|known| known.facts.deferral().is_some());
+                if is_wanted && !is_deferred && self.can_pay(row, debt) {
                     counts.wanted -= 1;
                 }
             }

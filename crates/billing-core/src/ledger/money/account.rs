@@ -403,7 +403,9 @@ fn rule_change(journal: &[Fact], balance: &Balance) -> Option<RuleChange> {
             FactKind::RulesChanged { due, to_refund } => {
                 change = RuleChange::between(due, to_refund, balance);
             }
-            FactKind::RulesAccepted | FactKind::Accepted { .. } => change = None,
+            FactKind::RulesAccepted | FactKind::Accepted { .. } | FactKind::PartWasOwed => {
+                change = None
+            }
             _ => {}
         }
     }

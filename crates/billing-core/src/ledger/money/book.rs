@@ -307,6 +307,7 @@ impl Book {
             | FactKind::Requeued
             | FactKind::RowReturned
             | FactKind::Accepted { .. }
+            | FactKind::PartWasOwed
             | FactKind::RulesChanged { .. }
             | FactKind::RulesAccepted
             | FactKind::RiseAccepted(_)
@@ -515,6 +516,14 @@ impl Book {
                 self.cancellation.get_or_insert(first).by_row = by_row;
                 self.accepted = None;
             }
+            FactKind::PartWasOwed if self.is_unchanged_since(position) => {
+                self.cancellation = Some(Cancellation {
+                    position,
+                    at: fact.recorded_at,
+                    by_row: false,
+                    keeps_nothing: false,
+                });
+            }
             FactKind::Accepted { owed } if self.is_unchanged_since(position) => {
                 let later = self.credit_notes().filter(|note| note.position > position);
                 let credited: u64 = later.map(|note| note.amount).sum();
@@ -604,7 +613,8 @@ impl Book {
 
     /// Whether with this fact an operator vouches for all earlier entries.
     pub(super) fn confirms_entries(&self, fact: &Fact) -> bool {
-        matches!(fact.kind, FactKind::Accepted { .. }) || self.is_marked_paid_by(fact)
+        matches!(fact.kind, FactKind::Accepted { .. } | FactKind::PartWasOwed)
+            || self.is_marked_paid_by(fact)
     }
 
     /// Whether the fact has marked the invoice as paid, and that was not struck, undone or lowered.

@@ -441,11 +441,7 @@ impl Ledger {
         let kept = sums.covered.min(held.max(sums.whole));
         // The rest stays cancelled, so a further payment raises the same question.
         if is_late && kept < sums.whole && !is_about_closed_row {
-            let facts = [
-                FactKind::Accepted { owed: None },
-                FactKind::Cancelled { by_row: false },
-            ];
-            return self.append_facts(invoice, MoneyChangeCause::Other, facts);
+            return self.append_facts(invoice, MoneyChangeCause::Other, [FactKind::PartWasOwed]);
         }
         // Without a sum, the invoice still follows its row. A closed row would ask again.
         let owed = (kept != sums.whole || is_about_closed_row).then_some(kept);

@@ -67,6 +67,7 @@ fn is_plain(journal: &[Fact], account: &Account) -> bool {
         | FactKind::Split { .. }
         | FactKind::Kept { .. }
         | FactKind::Accepted { .. }
+        | FactKind::PartWasOwed
         | FactKind::RefundExplained { .. }
         | FactKind::RefundAssumed { .. }
         | FactKind::GiftConfirmed { .. }

@@ -253,6 +253,7 @@ impl<'a> Past<'a> {
             | FactKind::Requeued
             | FactKind::RowReturned
             | FactKind::Accepted { .. }
+            | FactKind::PartWasOwed
             | FactKind::RiseAccepted(_)
             | FactKind::VoidRowDecided(_)
             | FactKind::Total(_)

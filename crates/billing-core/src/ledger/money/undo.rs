@@ -474,6 +474,7 @@ fn action_of<'a>(
         }
         // Also while a bank has the payment, because a won dispute brings the decision back.
         FactKind::Accepted { owed } => Some((ActionKind::Keep, None, owed.unwrap_or(0))),
+        FactKind::PartWasOwed => Some((ActionKind::Keep, None, 0)),
         FactKind::Kept { payment } => Some((ActionKind::Keep, Some(payment), amount_of(payment))),
         FactKind::RefundExplained { refund, returned } => {
             Some((ActionKind::Answer, Some(refund), *returned))

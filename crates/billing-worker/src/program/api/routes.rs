@@ -289,7 +289,7 @@ async fn defer(State(api): State<Api>, id: Id, request: Request) -> Result<Respo
     Ok(json(status, &Invoice::new(state, api.now_ms())))
 }
 
-/// Lifts the deferral. The invoice goes on as it would have without it.
+/// Lifts the deferral. A charge call that it has ended or refused must be made again.
 #[utoipa::path(delete, path = "/v1/invoices/{id}/deferral", params(InvoicePath), responses(
     (status = 200, description = "The invoice has no deferral.", body = Invoice),
     (status = 404, description = "No invoice has this id.", body = Problem, content_type = "application/problem+json"),
