@@ -105,3 +105,21 @@ fn undoing_that_a_part_was_owed_asks_again_and_charges_nothing() {
     ",
     );
 }
+
+#[test]
+fn a_part_that_was_owed_brings_no_undone_cancellation_back() {
+    check(
+        "
+        from release 6
+         0s  op submits inv of 80                                       => submitted
+         1s  clerk revokes inv                                          => CANCELLED
+         2s  clerk records transfer t1 of 30 on inv                     => REVIEW
+             alarm: inv t1: charged although cancelled
+         3s  clerk resolves inv/1 charged t1                            => CANCELLED
+         4s  clerk amends t1 on inv to 20                               => REVIEW
+             alarm: inv t1: charged although cancelled
+         5s  clerk undoes 1 on inv                                      => PENDING
+         6s  clerk undoes 4 on inv                                      => PENDING
+    ",
+    );
+}

@@ -516,7 +516,9 @@ impl Book {
                 self.cancellation.get_or_insert(first).by_row = by_row;
                 self.accepted = None;
             }
-            FactKind::PartWasOwed if self.is_unchanged_since(position) => {
+            FactKind::PartWasOwed
+                if self.cancellation.is_some() && self.is_unchanged_since(position) =>
+            {
                 self.cancellation = Some(Cancellation {
                     position,
                     at: fact.recorded_at,
