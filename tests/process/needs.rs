@@ -64,6 +64,8 @@ async fn check_all_agree(test: &TestBed, needs: &Needs<'_>) -> Result<()> {
     let doctor: Value = serde_json::from_str(&doctor.stdout)?;
     let checks = doctor["checks"].as_array().context("no checks")?;
     let check = |name: &str| checks.iter().find(|check| check["check"] == name);
+    let report = test.cluster.client.collection_report(false).await?;
+    let groups = report.context("the cluster has no report")?.groups;
     let mut all = Vec::new();
     for (reason, ids) in needs {
         let ids: Vec<_> = ids.split(' ').collect();
@@ -91,7 +93,12 @@ async fn check_all_agree(test: &TestBed, needs: &Needs<'_>) -> Result<()> {
             .with_context(|| format!("the overview lacks {reason}"))?;
         let (line, _) = rest.split_once("</li>").context("no end of the line")?;
         let count = format!("\"count\">{}<", ids.len());
-        assert!(line.contains(&count) && line.contains(ids[0]), "{line}");
+        let oldest = (groups.iter())
+            .filter_map(|group| group.oldest_invoice_ids.first())
+            .find(|id| ids.contains(&id.as_str()))
+            .context("no oldest invoice")?;
+        let link = format!(">{oldest}</a>");
+        assert!(line.contains(&count) && line.contains(&link), "{line}");
         assert_eq!(downloaded(test, reason).await?, ids, "{reason}");
         all.extend(ids);
     }

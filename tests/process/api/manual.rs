@@ -53,5 +53,5 @@ async fn the_answers_fit_the_openapi_file() -> Result<()> {
     command.args(["--checks", "all"]);
     // No schema knows the currencies, the cursors or a declined card.
     command.args(["--exclude-checks", "positive_data_acceptance"]);
-    run(&mut command)?.expect(0, &["Tested: 7"]).map(drop)
+    run(&mut command)?.expect(0, &["Tested: 9"]).map(drop)
 }
