@@ -87,7 +87,7 @@ pub struct NewestPage {
     pub read_to: Option<ListPlace>,
 }
 
-/// Finds up to `max` wanted invoices behind `after`, of those that are archived in `ledger`.
+/// Finds up to `max` wanted invoices behind `after`. Reads only what `ledger` has archived.
 pub fn newest(
     archive: &Archive,
     ledger: &Ledger,

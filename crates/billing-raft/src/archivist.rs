@@ -370,8 +370,8 @@ impl Archivist {
             .await
     }
 
-    /// Finds up to `max` wanted invoices behind `after`, the newest first, of those that are archived
-    /// in `ledger`. The index must reach its last record.
+    /// Finds up to `max` wanted invoices behind `after`, the newest first. Reads only what `ledger`
+    /// has archived. The index must reach its last record.
     pub async fn newest(
         &self,
         ledger: Ledger,

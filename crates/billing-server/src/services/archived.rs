@@ -34,7 +34,7 @@ pub async fn invoices(
     matching(backend, stale_ok, ids, &InvoiceFilter::default()).await
 }
 
-/// Like [`invoices`], with the rows of those that match the filter now.
+/// Like [`invoices`], with a row for each invoice that matches the filter now.
 pub async fn matching<F: ListFilter>(
     backend: &Backend,
     stale_ok: bool,
