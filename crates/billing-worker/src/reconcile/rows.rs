@@ -26,7 +26,8 @@ const POLL_EVERY: Duration = Duration::from_millis(500);
 
 /// Returns the differences between the ledger and the database, and changes neither. Compares the
 /// invoices in `paid`, the PENDING and FAILED ones, all due rows, and all rows that a worker has
-/// marked as paid or that other money has paid lately. Workers get `wait` to write the results that are missing.
+/// marked as paid or that other money or a share has paid lately. Workers get `wait` to write the
+/// results that are missing.
 pub async fn compare_rows(
     (client, gate, source): (&Client, &Gate, &Source),
     paid: BTreeSet<String>,
@@ -61,11 +62,9 @@ pub async fn compare_rows(
             note(plans);
         }
     }
-    if source.config().has_total() {
-        let mut pages = pin!(rows.plan_paid_by_other_money());
-        while let Some(plans) = pages.try_next().await? {
-            note(plans);
-        }
+    let mut pages = pin!(rows.plan_paid_without_own_entry());
+    while let Some(plans) = pages.try_next().await? {
+        note(plans);
     }
     // A charge between two reads looks like a difference, so each one is read again.
     let ids: Vec<_> = differing.into_iter().collect();

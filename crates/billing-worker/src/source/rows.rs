@@ -224,15 +224,18 @@ impl<'a> RowPlanner<'a> {
         self.plan_listed_if(status, |_| true)
     }
 
-    /// Yields the plans of the PAID invoices that have only other money, and are no history yet. The
-    /// table of results does not mark their rows as paid.
-    pub fn plan_paid_by_other_money(
+    /// Yields the plans of the PAID invoices that have only other money or shares of another
+    /// invoice's payment, and are no history yet. The provider does not name them, and the table of
+    /// results need not mark their rows as paid.
+    pub fn plan_paid_without_own_entry(
         self,
     ) -> impl Stream<Item = Result<Vec<RowPlan>, SourceError>> + Send + 'a {
         let now_ms = self.client.env().clock.wall_ms();
         self.plan_listed_if(InvoiceStatus::Paid, move |ledger| {
             ledger.stated().is_some_and(|invoice| {
-                invoice.facts.payments.is_empty() && !is_history(invoice, now_ms)
+                let facts = &invoice.facts;
+                let shares = facts.receipts().filter(|entry| entry.split_from.is_some());
+                shares.count() == facts.payments.len() && !is_history(invoice, now_ms)
             })
         })
     }

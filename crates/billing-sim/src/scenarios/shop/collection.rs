@@ -403,12 +403,25 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
         PersonReason::Held => {
             let is_closed_too_early = ending.row_open == Some(0) && ending.truth.missing() > 0;
             let has_deposit = !debt.reported.is_empty() || payments().any(|payment| !payment.ours);
-            debt.has_bad_row || is_closed_too_early || (shop.lacks_total(nth) && has_deposit)
+            debt.has_bad_row
+                || is_closed_too_early
+                || (shop.lacks_total(nth) && has_deposit)
+                || void_row_with_transfer(shop, nth).is_some()
         }
         PersonReason::ApplicationSilent => debt.way == Way::Api,
         // The other reasons end with the faults.
         _ => false,
     }
+}
+
+/// Returns the customer's other debt if its row is void and counts a transfer. Only a person knows
+/// whether this debt replaces it.
+fn void_row_with_transfer(shop: &Shop, nth: usize) -> Option<usize> {
+    shop.debts[nth].sibling.filter(|other| {
+        let void = &shop.debts[*other];
+        let has_transfer = void.transfers.keys().any(|id| void.booked.contains(id));
+        void.closed_with.is_some() && has_transfer && !shop.lacks_total(*other)
+    })
 }
 
 /// Does what billingd's advice for this reason says.
@@ -431,6 +444,14 @@ fn take_step(shop: &mut Shop, nth: usize, reason: PersonReason) -> Result<()> {
                 shop.ask(nth, Request::CancelAsAdvised);
             }
             return InvoiceReview { shop, debt: nth }.correct_row();
+        }
+        if let Some(void) = void_row_with_transfer(shop, nth) {
+            let archived = Request::DecideVoidRow {
+                answer: v1::VoidRowAnswer::Archived,
+                to: String::new(),
+            };
+            shop.ask(void, archived);
+            return Ok(());
         }
         return InvoiceReview { shop, debt: nth }.state_total_unasked();
     }

@@ -187,9 +187,14 @@ impl Desk {
         let is_new = |action: &v1::UndoableAction| {
             (before.undoable.iter()).all(|known| known.number != action.number)
         };
+        // A transfer of a row's whole rest marks the invoice as paid.
+        let is_of_kind = |action: &v1::UndoableAction| {
+            action.kind() == kind
+                || (kind, action.kind()) == (ActionKind::Transfer, ActionKind::MarkPaid)
+        };
         let action = undoable
             .into_iter()
-            .find(|action| action.kind() == kind && is_new(action))?;
+            .find(|action| is_of_kind(action) && is_new(action))?;
         Some(MadeMistake {
             request,
             manner,

@@ -123,8 +123,10 @@ impl Shop<'_> {
     fn follow_move(&mut self, void: usize, payment: &str, amount: u64) {
         let is_mistake = self.customer_of(void).has_open_mistake;
         let may_take = |copy: &usize| {
-            (self.lacks_total(*copy) || self.debts[*copy].fees > 0)
-                && amount <= self.debts[*copy].total
+            let debt = &self.debts[*copy];
+            // No worker can read a discount on a bad row.
+            (debt.has_bad_row && amount <= debt.statements[0].amount)
+                || ((self.lacks_total(*copy) || debt.fees > 0) && amount <= debt.total)
         };
         let copy = self.debts[void].sibling.filter(may_take);
         let void = &mut self.debts[void];

@@ -256,8 +256,8 @@ impl InvoiceAndRow<'_> {
     }
 
     /// Returns the row's sums with the least other money that it may have. If the debt is covered
-    /// anyway and the row is overpaid, that would hide an excess, so it gets the most instead.
-    /// Those sums then stand while a person is asked.
+    /// anyway, and the row is overpaid once it has the payments that it lacks, that would hide an
+    /// excess. So it gets the most instead. Those sums then stand while a person is asked.
     fn sums_to_report(self, books: &BooksView, sums: &RowSums) -> billing_core::RowSums {
         let facts = &self.invoice.facts;
         let least = with_other_money(sums, &facts.entries);
@@ -272,7 +272,11 @@ impl InvoiceAndRow<'_> {
         let is_covered = held + least.other >= sums.total
             || self.invoice.has_status(InvoiceStatus::Paid)
             || books.reading.iter().any(|last| last.sums == Some(most));
-        if is_covered && sums.paid > sums.total {
+        let not_in_row: u64 = (facts.receipts())
+            .filter(|receipt| most_in_row(sums, receipt, &facts.entries) == 0)
+            .map(|receipt| facts.kept_minor(receipt).max(0).cast_unsigned())
+            .sum();
+        if is_covered && sums.paid + not_in_row > sums.total {
             most
         } else {
             least

@@ -40,7 +40,15 @@ impl Ending<'_> {
         let in_question = (self
             .step()
             .filter(|step| doubts_entry.contains(&step.kind())))
-        .map_or(0, |step| self.entry_amount(&step.entry_id));
+        .map_or(0, |step| {
+            // The step names one entry at a time, and the others are marked.
+            let entries = self.balance().entries;
+            let later: u64 = (entries.iter())
+                .filter(|entry| entry.doubtful && entry.struck && entry.entry_id != step.entry_id)
+                .map(|entry| self.entry_amount(&entry.entry_id))
+                .sum();
+            self.entry_amount(&step.entry_id) + later
+        });
         // While it asks for the total, the amount due is itself in question, and no worker charges it.
         // Nor does one charge a row that differs from the ledger, or that it cannot read.
         let asks_total = (self.step()).is_some_and(|step| step.kind() == NextStepKind::StateTotal);
