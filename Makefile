@@ -59,7 +59,7 @@ RUN_OPTIMIZED_TESTS = $(CARGO) $(TEST_RUNNER) --locked --no-fail-fast $(if $(NEX
 
 .PHONY: help example test cluster dev build check test-all sim debug quick fix demo pictures clean test-rest test-money test-packages \
 	test-programs test-stalls test-journal test-switches test-release test-stripe-types test-upgrade test-faults \
-	test-install sim-one sim-twice sim-events sim-canary sim-binary model bench bench-pace bench-peers bench-crowd \
+	test-install sim-one sim-twice sim-events sim-canary sim-binary model bench bench-cost bench-pace bench-peers bench-crowd \
 	bench-failover bench-join bench-binary peers profiled deb dist wheel wheel-version image image-files release-check \
 	checksums
 # Prerequisites run in their order. Cargo uses all cores by itself.
@@ -240,6 +240,9 @@ WITH_PEERS = PATH="$(CURDIR)/target/peers/usr/bin:$(CURDIR)/target/peers/usr/sbi
 bench: build bench-binary $(if $(filter all peers own-charges failover,$(firstword $(BENCH))),peers) ## every figure of docs/performance.md, in a quarter of an hour (BENCH='pairs --rounds 1' measures one thing)
 	@$(WITH_PEERS) target/release/billing-bench $(BENCH) --json target/bench.json
 
+bench-cost: build bench-binary ## fails if a lease costs the nodes a fifth more CPU time than in the last release
+	@target/release/billing-bench pairs --ways plain --callers 16,256 --rounds 9 --against last --fail-at-cost 1.2
+
 bench-pace: build bench-binary ## charges a second at Stripe's rate limits, with one worker and with three (PACE='--workers 8')
 	@target/release/billing-bench pace $(PACE) --json target/bench-pace.json
 
@@ -257,8 +260,9 @@ bench-failover: build bench-binary peers ## how long no lease is granted after t
 bench-join: build bench-binary ## a node that joins a cluster of a million invoices by snapshot, while acquires go on (INVOICES=1000000)
 	@target/release/billing-bench join --invoices $(if $(filter command line,$(origin INVOICES)),$(INVOICES),1000000) --json target/bench-join.json
 
+# With the features of the shipped programs, it compiles no library again.
 bench-binary:
-	$(CARGO) build --release --locked -p billing-bench
+	$(CARGO) build --release --locked $(SHIPPED) -p billing-bench --bin billing-bench
 
 peers: ## fetch etcd and NATS for the benchmarks into target/peers, from Debian's packages
 	@crates/billing-bench/fetch-peers.sh

@@ -33,9 +33,11 @@ impl CommonArgs {
     }
 }
 
-/// Parses a value of `--against`.
+/// Parses a value of `--against`. `last` is the newest release.
 pub fn release(name: &str) -> Result<&'static Release, String> {
-    let found = RELEASES.iter().find(|release| release.is_named(name));
+    let found = RELEASES
+        .iter()
+        .rfind(|release| name == "last" || release.is_named(name));
     found.ok_or_else(|| {
         let versions: Vec<_> = RELEASES.iter().map(|release| release.version).collect();
         format!("the releases are {}", versions.join(", "))

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use billing_testkit::harness::Release;
 use serde::Serialize;
 
@@ -40,10 +40,13 @@ pub struct Args {
     /// Also measure each way on a second cluster with mutual TLS and roles, as a `worker`
     #[arg(long)]
     tls: bool,
-    /// Also measure each way on these releases, such as 0.3. The first run builds their nodes from
-    /// the history, which takes minutes
+    /// Also measure each way on these releases, such as 0.3 or `last`. The first run builds their
+    /// nodes from the history, which takes minutes
     #[arg(long, value_delimiter = ',', value_name = "VERSION,...", value_parser = release)]
     against: Vec<&'static Release>,
+    /// Fail if a pair costs the servers this many times a release's CPU time, or more
+    #[arg(long, value_name = "RATIO", requires = "against")]
+    fail_at_cost: Option<f64>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -174,6 +177,9 @@ pub async fn run(common: &CommonArgs, args: &Args, peers: &[Peer]) -> Result<Rep
             &ratios.iter().map(Ratio::row).collect::<Vec<_>>(),
         );
         report.fact("ratios", serde_json::to_value(&ratios)?);
+    }
+    if let Some(limit) = args.fail_at_cost {
+        check_cost(&ratios, limit).inspect_err(|_| print!("{}", report.text))?;
     }
     report.fact("peers", running.versions);
     report.fact("figures", serde_json::to_value(&figures)?);
@@ -337,6 +343,21 @@ fn ratios(cells: &[Cell]) -> Vec<Ratio> {
     cells.iter().filter_map(compare).collect()
 }
 
+/// Fails if the median of a ratio of CPU times reaches `limit`.
+fn check_cost(ratios: &[Ratio], limit: f64) -> Result<()> {
+    ensure!(!ratios.is_empty(), "nothing was compared");
+    for ratio in ratios {
+        let cost = ratio.server_us.middle;
+        ensure!(
+            cost < limit,
+            "with {} callers, a pair costs {cost:.2} times as much as in release {}",
+            ratio.callers,
+            ratio.release
+        );
+    }
+    Ok(())
+}
+
 impl Ratio {
     fn row(&self) -> Vec<String> {
         let show = |ratio: &Median| {
@@ -399,6 +420,18 @@ mod tests {
             "0.50 (0.25 to 2.00)",
         ];
         assert_eq!(rows, [expected]);
+        Ok(())
+    }
+
+    #[test]
+    fn the_cost_of_most_rounds_decides_the_check() -> Result<(), String> {
+        for (pairs, passes) in [([85, 85, 10], true), ([83, 83, 200], false)] {
+            let cells = [
+                cell(Setup::default(), 16, pairs),
+                cell(Setup::of(release("last")?), 16, [100; 3]),
+            ];
+            assert_eq!(check_cost(&ratios(&cells), 1.2).is_ok(), passes);
+        }
         Ok(())
     }
 }
