@@ -162,16 +162,18 @@ impl Backend {
         let read = self
             .node
             .read(Consistency::Linearizable, Ledger::token_last);
-        let (newest, _) = read.await.map_err(call_failed)?;
+        let (newest, _) = Box::pin(read).await.map_err(call_failed)?;
         Ok(newest.min(highest))
     }
 
     async fn propose_checked(&self, actor: Actor, command: Command) -> Result<Reply, Failure> {
         let called_at = self.node.now();
+        // Each call allocates and copies its whole future, so the large and rare branches are
+        // boxed.
         let mut reply = match command {
             Command::AcquireLease(acquire) if acquire.wait.get() > 0 => tokio::select! {
                 biased;
-                answer = self.node.acquire_waiting(actor, acquire) => reply_to(answer),
+                answer = Box::pin(self.node.acquire_waiting(actor, acquire)) => reply_to(answer),
                 () = self.stop.cancelled() => Err(stopped_waiting()),
             },
             command => reply_to(self.node.propose(actor, command).await),

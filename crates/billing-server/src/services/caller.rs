@@ -3,6 +3,7 @@
 //! A proved identity is recorded as `ana (10.0.0.7)`. Every other name ends with `@10.0.0.7`, so a
 //! caller cannot choose a name that passes for a proved one.
 
+use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
@@ -52,11 +53,9 @@ impl Caller {
     /// its proved identity or `anonymous`. Otherwise it is `name`.
     pub fn actor(&self, name: &str) -> Actor {
         let make = || match self.principal().map(Principal::identity) {
-            Some(Some(identity)) => {
-                joined(identity.name(), self.address.map(|ip| format!(" ({ip})")))
-            }
-            Some(None) => joined("anonymous", self.address.map(|ip| format!("@{ip}"))),
-            None => joined(name, self.address.map(|ip| format!("@{ip}"))),
+            Some(Some(identity)) => joined(identity.name(), self.address, [" (", ")"]),
+            Some(None) => joined("anonymous", self.address, ["@", ""]),
+            None => joined(name, self.address, ["@", ""]),
         };
         if name == CLIENT || self.principal.is_some() {
             self.usual.get_or_init(make).clone()
@@ -71,17 +70,23 @@ pub fn actor(name: &str, extensions: &Extensions) -> Actor {
     Caller::new(extensions).actor(name)
 }
 
-/// Cuts the name short where both together would be too long.
-fn joined(name: &str, address: Option<String>) -> Actor {
-    let address = address.unwrap_or_default();
-    let bytes_left = TEXT_BYTES_MAX.saturating_sub(address.len());
+/// Joins the name and the address, which stands between `open` and `close`. Cuts the name short
+/// where both together would be too long. Each call comes here, so this builds only one string.
+fn joined(name: &str, address: Option<IpAddr>, [open, close]: [&str; 2]) -> Actor {
+    let mut text = String::with_capacity(TEXT_BYTES_MAX);
+    if let Some(address) = address {
+        // Writing to a string cannot fail.
+        let _ = write!(text, "{open}{address}{close}");
+    }
+    let bytes_left = TEXT_BYTES_MAX.saturating_sub(text.len());
     let mut end = name.len().min(bytes_left);
     while !name.is_char_boundary(end) {
         end -= 1;
     }
+    text.insert_str(0, &name[..end]);
     // A name with control characters is invalid; the bounds of its request refuse it a moment
     // later.
-    Actor::new(&format!("{}{address}", &name[..end])).unwrap_or_else(|_| Actor::ledger())
+    Actor::new(&text).unwrap_or_else(|_| Actor::ledger())
 }
 
 #[cfg(test)]

@@ -51,7 +51,9 @@ pub async fn check_grants(
         return;
     }
     let granted: Vec<_> = replies.iter().filter_map(granted_lease).cloned().collect();
-    let mut current = read_again(node, &granted).await.map(Vec::into_iter);
+    let mut current = Box::pin(read_again(node, &granted))
+        .await
+        .map(Vec::into_iter);
     for reply in replies {
         let Ok(Reply::Leased(leased)) = reply else {
             continue;

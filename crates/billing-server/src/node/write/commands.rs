@@ -26,7 +26,7 @@ impl Commands {
         }
         if self.node.leadership().is_some() {
             self.proposals.push(actor, command)
-        } else if self.node.leader().is_some() {
+        } else if self.node.leader_id().is_some() {
             self.forwards.push(actor, command)
         } else {
             Err(self.node.no_leader())
