@@ -460,6 +460,8 @@ impl From<&Ledger> for v1::GetLedgerResponse {
             live: ledger.is_live(),
             has_test_attempts: ledger.has_test_attempts(),
             sources: ledger.sources().iter().map(Into::into).collect(),
+            // The node adds it, because it may know of a restore before its ledger does.
+            replaced_by: None,
         }
     }
 }

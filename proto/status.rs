@@ -54,6 +54,10 @@ pub fn refused(rejection: &Rejection) -> Status {
     )
 }
 
+/// How an error's message begins while its node hears no majority. A client that gives up reports
+/// that message, because it says more than the errors of the nodes that are down.
+pub const NO_MAJORITY: &str = "no majority of the voters answers";
+
 /// Builds the UNAVAILABLE error for a request that certainly never reached the log, for example
 /// because no leader is known.
 #[must_use]
@@ -78,6 +82,13 @@ pub fn queue_full(queue: &str, max: usize) -> Status {
 #[must_use]
 pub fn disk_full(message: impl Into<String>) -> Status {
     with_details(Code::ResourceExhausted, message.into(), NOT_APPLIED, None)
+}
+
+/// Builds the FAILED_PRECONDITION error for a request that was not applied, and needs an operator's
+/// step first.
+#[must_use]
+pub fn unmet_condition(message: impl Into<String>) -> Status {
+    with_details(Code::FailedPrecondition, message, NOT_APPLIED, None)
 }
 
 /// Builds the UNKNOWN error for a request that reached Raft and whose result was lost.

@@ -158,6 +158,10 @@ class Machine:
         os.kill(int(self.init), signal.SIGKILL)
         self.nspawn.wait(timeout=TIMEOUT_S)
 
+    def restore_power(self):
+        run("ip", "-n", self.namespace, "link", "set", "eth0", "up")
+        self.boot()
+
     def run(self, command, code=0, typed=""):
         """Runs a command in the shell of the machine's user, who may use sudo. `typed` is its input."""
         script = "\n".join(["set -eo pipefail", *self.exports, command])

@@ -5,7 +5,8 @@ It also follows the checklist and the first run of go-live.md, and the restore o
 sandbox stands in for live Stripe. During the first run it cuts the power of the first machine,
 replaces that machine, upgrades another, and watches the web UI in Chromium. At the end it compares
 the ledger with the provider's books. Then it loses all voters during a second run, restores from
-the standby, and compares with the books and with a clerk's transfers. Needs root.
+the standby, and compares with the books and with a clerk's transfers. The old voters then come
+back, and must stop. Needs root.
 """
 
 import argparse
@@ -624,6 +625,22 @@ class Test:
         self.say(f"the standby had {len(kept)} of {len(transfers)} transfers; "
                  f"{LOST_RUN_INVOICES + CLERK_INVOICES} invoices were charged once each")
 
+    def bring_back(self, old_voters):
+        """Their ledger has unpaid invoices that the restored one has charged, and their key works."""
+        charges = self.charges()
+        for machine in old_voters:
+            machine.restore_power()
+        ctl = "billingctl --endpoints " + ",".join(f"{machine.address}:7101" for machine in old_voters)
+        wait_for("the old cluster's leader", lambda: self.desk.run(f"{ctl} invoice list --limit 1"))
+        expect_words(self.desk.run(f"! {ctl} doctor"), "FAIL  replaced")
+        for command in "lease acquire nightly", "invoice cancel clerk-1 --reason test":
+            expect_words(self.desk.run(f"! {ctl} {command} 2>&1"), "this cluster has stopped")
+        self.desk.run("billingctl lease acquire nightly -- true")
+        expect("the charges beside the old cluster", self.charges(), charges)
+        for machine in old_voters:
+            machine.cut_power()
+        self.say("the old voters came back, found the restore, and stopped")
+
     def grow_back(self):
         self.each += [self.add_machine(f"node{host}", host) for host in (6, 7)]
         self.follow("With new machines")
@@ -734,7 +751,9 @@ class Test:
         self.daily_tasks()
         self.add_worker()
         self.lose_disk()
+        old_voters = list(self.each)
         self.restore_standby(self.lose_all_voters())
+        self.bring_back(old_voters)
         self.grow_back()
         self.restore_on_new_machine()
         self.without_bundle()

@@ -9,6 +9,7 @@ use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
 use billing_core::rule;
 use billing_env::{BootTime, BoxFuture, Clock, MonoTime, within};
+use billing_proto::status::NO_MAJORITY;
 use billing_proto::{
     Failure,
     status::{never_connected, not_applied},
@@ -384,6 +385,7 @@ impl Client {
         let mut followed_leader = false;
         let mut was_refused = false;
         let mut failed_handshakes = BTreeMap::new();
+        let mut no_majority = None;
         loop {
             let left = time_left(clock, begun_at, limits.call);
             let timeout = match repeat {
@@ -412,6 +414,13 @@ impl Client {
                 }
                 Err(failure) => failure,
             };
+            // Only a node's own errors have details.
+            if let Failure::NotApplied(status) | Failure::Unknown(status) = &failure
+                && !status.details().is_empty()
+            {
+                let message = status.message();
+                no_majority = message.starts_with(NO_MAJORITY).then(|| message.to_owned());
+            }
             let last_failure = match failure {
                 Failure::Rejected(rejection) => {
                     return Err(match (repeat, doubt) {
@@ -475,13 +484,26 @@ impl Client {
                 Some(_) => Duration::ZERO,
             };
             if !has_time(pause + reserve.max(ATTEMPT_MIN)) {
-                return Err(doubt.map_or(last_failure, Failure::Unknown));
+                return Err(give_up(last_failure, doubt, no_majority));
             }
             clock.sleep(pause).await;
             if !has_time(reserve) {
-                return Err(doubt.map_or(last_failure, Failure::Unknown));
+                return Err(give_up(last_failure, doubt, no_majority));
             }
         }
+    }
+}
+
+/// Returns the failure of a call whose time is over. `doubt`: why an attempt may have been applied.
+/// `no_majority`: the message of the last node that has answered, if it hears no majority.
+fn give_up(last: Failure, doubt: Option<Status>, no_majority: Option<String>) -> Failure {
+    let reworded = |status: Status, message: String| {
+        Status::with_details(status.code(), message, status.details().to_vec().into())
+    };
+    match (doubt.map_or(last, Failure::Unknown), no_majority) {
+        (Failure::Unknown(status), Some(why)) => Failure::Unknown(reworded(status, why)),
+        (Failure::NotApplied(_), Some(why)) => Failure::NotApplied(not_applied(why)),
+        (failure, _) => failure,
     }
 }
 

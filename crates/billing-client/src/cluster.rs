@@ -28,6 +28,12 @@ crate::unary::unary! {
     }
 }
 
+crate::unary::unary! {
+    ReplacementService {
+        LiftStop(LiftStopRequest) -> LiftStopResponse,
+    }
+}
+
 impl Client {
     /// Returns a client for the nodes at `endpoints` (`host:port`), with the default settings, that
     /// has reached one of them. One endpoint is enough; with more, the client also works while a
@@ -174,6 +180,15 @@ impl Client {
         let request = v1::AllowChargesRequest {
             evidence: evidence.to_owned(),
         };
+        self.change(request).await?;
+        Ok(())
+    }
+
+    /// Ends the stop of a cluster that a later restore has replaced. Fails while that restore still
+    /// answers. Charges then wait for [`Client::allow_charges`]. Safe to repeat.
+    pub async fn lift_stop(&self, evidence: &str) -> Result<(), Failure> {
+        let mut request = v1::LiftStopRequest::default();
+        evidence.clone_into(&mut request.evidence);
         self.change(request).await?;
         Ok(())
     }

@@ -9,6 +9,7 @@ mod journal;
 mod older_form;
 mod orders;
 mod own_charge;
+mod replacement;
 mod rows;
 mod table;
 
@@ -37,6 +38,7 @@ pub use orders::{
 pub use own_charge::{
     BeginOwnCharge, FinishOwnCharge, OwnLease, OwnOutcome, OwnPayment, OwnRetry, OwnTimes,
 };
+pub use replacement::RestoredCluster;
 pub use rows::{ReportReading, ReportRise, ReportVoidRow};
 
 /// One change to the ledger. docs/internals/ledger.md has the rules. The log stores a variant by
@@ -137,6 +139,10 @@ pub enum Command {
     /// The bank has given a part of a lost dispute back.
     LowerDispute(Box<LowerDispute>),
     ReportDisputeStage(Box<ReportDisputeStage>),
+    /// A node has found this cluster, and proposes the command by itself.
+    StopAsReplaced(Box<RestoredCluster>),
+    /// An operator ends that stop. Safe to repeat.
+    LiftStop(Evidence),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

@@ -15,10 +15,13 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::books::Books;
 use crate::collection::{Deferral, PersonReason, TriedMethods, Unpaid, UnpaidCause, WorkerGroup};
+use crate::command::RestoredCluster;
 use crate::command::finding::OpenFinding;
 use crate::debt::{Awaited, FormerPayer, RegisteredSource, Sharing, Stated, StopReason};
 use crate::entry::Row;
-use crate::ids::{AmountMinor, ClusterTime, InvoiceId, ObjectId, Reference, RetryInMs, WallTime};
+use crate::ids::{
+    AmountMinor, ClusterTime, Detail, InvoiceId, ObjectId, Reference, RetryInMs, WallTime,
+};
 use crate::journal::Fact;
 use crate::legacy_entry::{Decision, Entry, KeptPayment};
 use crate::order::{
@@ -219,6 +222,10 @@ extension! {
         totals_since: WallTime = 6, since 6;
         /// How many of the alarms since release 6 were about money in excess.
         excess_alarms: u64 = 7, since 6;
+        /// The later restore for which this cluster has stopped.
+        replaced_by: Box<RestoredCluster> = 8, since 6;
+        /// The name of that restore, once an operator has lifted the stop.
+        given_up_cluster: Detail = 9, since 6;
     }
 }
 

@@ -101,6 +101,9 @@ mod switch {
         RestoreForbidsCharges,
         /// After a restore, new tokens are far above every token that was granted since the backup.
         RestoreSkipsTokens,
+        /// A cluster that finds a later restore of its ledger at a member's address grants no
+        /// lease.
+        ReplacedClusterStops,
         /// After a restore, a key may have been used before, so a decline under it is not final.
         RestoreDistrustsDeclines,
         /// A decline that claims "no provider object" is final only if the ledger has recorded

@@ -401,6 +401,30 @@ tests:
         exp_samples:
           - { labels: '{alertname="BillingdClustersMixed", ledger="ill"}', value: 1 }
 
+  - name: a replaced cluster raises one alert, and so does a disk that hangs
+    interval: 1m
+    input_series:
+      - series: billingd_node_info{ledger="ill", instance="1", cluster_id="eu"}
+        values: 1+0x90
+      - series: billingd_node_info{ledger="ill", instance="9", cluster_id="eu+1f"}
+        values: 1+0x90
+      - series: billingd_cluster_replaced{ledger="ill", instance="1"}
+        values: 1+0x90
+      - series: billingd_cluster_replaced{ledger="ill", instance="2"}
+        values: 1+0x90
+      - series: billingd_cluster_replaced{ledger="ok", instance="1"}
+        values: 0+0x90
+      - series: billingd_fsync_running_seconds{ledger="ill", instance="1"}
+        values: 0+60x90
+      - series: billingd_fsync_running_seconds{ledger="ok", instance="1"}
+        values: 2+0x90
+    promql_expr_test:
+      - expr: count by (alertname, ledger) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - { labels: '{alertname="BillingdClusterReplaced", ledger="ill"}', value: 1 }
+          - { labels: '{alertname="BillingdDiskHangs", ledger="ill"}', value: 1 }
+
   - name: a broken source and held rows alert, and a short outage does not
     interval: 1m
     input_series:

@@ -100,6 +100,7 @@ groups:
             and on (ledger, instance) ledger_instance:billingd_applied_index:top) == 0
           unless on (ledger)
             ledger_reason:billingd_invoices_needing_person:max{reason="charges_paused"} > 0
+          unless on (ledger) billingd_cluster_replaced == 1
         for: 30m
         labels: { severity: warning }
         annotations:
@@ -207,6 +208,14 @@ groups:
             Every commit waits for the disks of a majority. Stop other users of this disk, or move
             the data folder to a faster one.
 
+      - alert: BillingdDiskHangs
+        expr: billingd_fsync_running_seconds > 30
+        labels: { severity: critical }
+        annotations:
+          summary: A write on {{ $labels.instance }} has not returned for {{ $value | humanizeDuration }}.
+          description: >-
+            This node confirms no change. Restart no other node, and repair or replace its disk.
+
       - alert: BillingdDiskFull
         expr: billingd_disk_full == 1
         for: 1m
@@ -297,8 +306,19 @@ groups:
           description: >-
             `billingctl doctor` names them. Copy the right token file and ca.crt to every node.
 
+      - alert: BillingdClusterReplaced
+        expr: max by (ledger) (billingd_cluster_replaced) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: An old cluster has stopped, because a later restore has replaced it.
+          description: >-
+            Disable its nodes and workers, and give them no new key. Point applications and webhooks
+            at the restored cluster. `billingctl doctor` at an old node names its address.
+
       - alert: BillingdClustersMixed
-        expr: count by (ledger) (count by (ledger, cluster_id) (billingd_node_info)) > 1
+        expr: >-
+          count by (ledger) (count by (ledger, cluster_id) (billingd_node_info)) > 1
+          unless on (ledger) billingd_cluster_replaced == 1
         for: 10m
         labels: { severity: warning }
         annotations:

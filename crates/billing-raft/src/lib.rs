@@ -26,6 +26,7 @@ mod progress;
 mod replay;
 pub mod replica;
 pub mod restore;
+pub mod restored_peers;
 pub mod runtime;
 pub mod snapshot;
 pub mod snapshot_schedule;

@@ -31,6 +31,7 @@ use super::fail_stop::FailStop;
 use super::free_space::PeerFreeSpace;
 use super::links::{Lane, Link, Links, body, payload};
 use super::messages::{AppendAnswer, VoteMessage};
+use super::restored_peers::LatestRestore;
 use super::snapshot::{Snapshot, SnapshotDescription, SnapshotFile, SnapshotHeader};
 use super::transfers::Transfers;
 use super::types::{Peer, SnapshotMeta, TypeConfig, Vote};
@@ -65,6 +66,7 @@ pub struct Network {
     pub acknowledged: Acknowledgements,
     pub peer_free_space: PeerFreeSpace,
     pub silence: Silence,
+    pub latest_restore: LatestRestore,
     pub stragglers: Stragglers,
     pub fail_stop: FailStop,
 }
@@ -125,6 +127,7 @@ impl Network {
             link: self.links.to(target, &peer.raft, lane),
             network: self.clone(),
             target,
+            address: peer.raft.clone(),
             lane,
         }
     }
@@ -151,6 +154,7 @@ pub struct PeerClient {
     link: Result<Link, Status>,
     network: Network,
     target: u64,
+    address: String,
     lane: Lane,
 }
 
@@ -197,6 +201,7 @@ impl PeerClient {
             }
             Err(status) => {
                 free_by_node.did_not_answer(self.target);
+                (self.network.latest_restore).note_refusal(&self.address, &status);
                 Err(failure(status))
             }
         }

@@ -10,7 +10,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 /// The names for a health check; the empty name stands for the whole node.
-pub const SERVICES: [&str; 11] = [
+pub const SERVICES: [&str; 12] = [
     "billing.v1.LeaseService",
     "billing.v1.InvoiceService",
     "billing.v1.ChargeService",
@@ -21,6 +21,7 @@ pub const SERVICES: [&str; 11] = [
     "billing.v1.CollectionService",
     "billing.v1.ReportService",
     "billing.v1.NodeService",
+    "billing.v1.ReplacementService",
     "billing.v1.ClusterService",
 ];
 const HEALTH: &str = "grpc.health.v1.Health";

@@ -12,7 +12,8 @@ use billing_proto::v1::{
     cluster_service_server as cluster, collection_service_server as collection,
     debt_service_server as debt, invoice_service_server as invoice,
     journal_service_server as journal, lease_service_server as lease, node_service_server as node,
-    own_charge_service_server as own_charge, report_service_server as report,
+    own_charge_service_server as own_charge, replacement_service_server as replacement,
+    report_service_server as report,
 };
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
@@ -76,6 +77,7 @@ pub struct ClientServices {
     pub collections: Arc<dyn collection::CollectionService>,
     pub reports: Arc<dyn report::ReportService>,
     pub node: Arc<dyn node::NodeService>,
+    pub replacement: Arc<dyn replacement::ReplacementService>,
     pub cluster: ClusterHandler,
 }
 
@@ -106,6 +108,9 @@ pub fn client_routes(services: ClientServices) -> RoutesBuilder {
     ));
     add!(report::ReportServiceServer::new(services.reports));
     add!(node::NodeServiceServer::new(services.node));
+    add!(replacement::ReplacementServiceServer::new(
+        services.replacement
+    ));
     add!(cluster::ClusterServiceServer::new(services.cluster));
     routes
 }

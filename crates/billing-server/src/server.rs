@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use billing_access::{Access, OperatorListener, OperatorToken};
 use billing_env::{Env, Listener};
+use billing_proto::status::NO_MAJORITY;
 use billing_rpc::{
     Acceptor, Admission, CallSpan, ClientApi, Health, serve_clients, serve_operators,
 };
@@ -17,7 +18,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::node::bounds::{WATCH_LAG_MAX, WATCHERS_MAX};
-use crate::node::{Consistency, Node};
+use crate::node::{CallError, Consistency, Node};
 use crate::raft::runtime::spawn;
 use crate::readiness::STARTING;
 use crate::services::{self, Backend, Searches, Watchers};
@@ -236,6 +237,9 @@ async fn check_health(env: Env, node: Node, health: Health, readiness: watch::Se
             Ok((false, _)) => Err("the cluster is not bootstrapped yet"),
             Err(_) if status.receiving.is_some() => Err("the node is receiving a snapshot"),
             Err(_) if leader.is_none() => Err("the node knows no leader"),
+            Err(CallError::NotApplied { reason }) if reason.starts_with(NO_MAJORITY) => {
+                Err(NO_MAJORITY)
+            }
             Err(_) => Err("no quorum confirms the leader, or the node has not caught up"),
         };
         readiness.send_modify(|ready| *ready = able);

@@ -18,6 +18,8 @@ pub enum Barred {
     OldRelease(u32),
     /// The ledger comes from a backup, and may lack payments.
     Restored,
+    /// A later restore has replaced the cluster.
+    Replaced,
     /// The worker is in test mode, and the ledger is live. The worker may still finish the open
     /// attempts of its account, and cancel their provider objects, such as PaymentIntents.
     TestOnLiveLedger,
@@ -33,6 +35,9 @@ impl fmt::Display for Barred {
                 "the cluster runs release {release}, and this worker needs release {BALANCES}: upgrade every node"
             ),
             Barred::Restored => Rejection::ChargesNotAllowed.fmt(f),
+            Barred::Replaced => f.write_str(
+                "the cluster has stopped, because a later restore has replaced it: disable this worker, or name the restored cluster in --endpoints",
+            ),
             Barred::OtherLedger => f.write_str("the cluster's ledger is not that of --ledger-id"),
             Barred::TestOnLiveLedger => f.write_str(
                 "this ledger has charged real money, and the worker is in test mode: pass --live with a live key, or rehearse with another cluster",
@@ -52,6 +57,8 @@ pub async fn barred(client: &Client, live: bool) -> Result<Option<Barred>, Failu
     let waits = rule!(WorkerWaitsForAllowCharges);
     Ok(if ledger.release < BALANCES {
         Some(Barred::OldRelease(ledger.release))
+    } else if ledger.replaced_by.is_some() {
+        Some(Barred::Replaced)
     } else if !ledger.charges_allowed && waits && rule!(RestoreForbidsCharges) {
         Some(Barred::Restored)
     } else {
@@ -114,7 +121,9 @@ pub async fn wait(
         let is_over = |at_least| patience.is_some_and(|patience| waited >= patience.max(at_least));
         match &answer {
             Ok(None | Some(Barred::TestOnLiveLedger)) => return answer,
-            Ok(Some(Barred::Restored)) if patience.is_some() && waited >= NEW_CLUSTER_WAIT => {
+            Ok(Some(Barred::Restored | Barred::Replaced))
+                if patience.is_some() && waited >= NEW_CLUSTER_WAIT =>
+            {
                 return answer;
             }
             Ok(Some(_)) if is_over(NEW_CLUSTER_WAIT) => return answer,

@@ -88,6 +88,10 @@ pub async fn recover(
         .await
         .context("cannot reach the cluster")?;
     ensure!(
+        ledger.replaced_by.is_none(),
+        crate::admission::Barred::Replaced
+    );
+    ensure!(
         ledger.release >= BALANCES,
         "the cluster does not use this release yet: upgrade all nodes, then try again"
     );

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use crate::{
-    args::{ENDPOINTS_MAX, Global},
+    args::{ENDPOINTS_DEFAULT, ENDPOINTS_MAX, Global},
     failure::{LOAD_SETTINGS, Problem, io_message, one_line},
     http_port::is_http_port,
     text::span,
@@ -97,6 +97,13 @@ impl Cluster {
     /// from using it.
     pub fn was_denied(&self) -> bool {
         !self.denials.lock().is_empty()
+    }
+
+    /// Whether the silence of all endpoints may be the loss of an installed cluster. Without any
+    /// settings, the user has more likely not started one.
+    pub fn may_be_lost(&self) -> bool {
+        let is_configured = self.has_credentials || self.endpoints.join(",") != ENDPOINTS_DEFAULT;
+        is_configured && self.client.is_ok() && !self.was_denied()
     }
 
     /// Returns the next step after no endpoint could be used. None: the reasons name it already.

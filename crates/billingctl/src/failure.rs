@@ -7,6 +7,7 @@ use billing_core::Rejection;
 use billing_env::MissingPrograms;
 use billing_explain::refusal::in_words;
 use billing_proto::Failure;
+use billing_proto::status::NO_MAJORITY;
 use tonic::{Code, Status};
 
 use crate::{
@@ -170,6 +171,12 @@ impl From<Failure> for Problem {
                     }
                 };
                 Problem::failed(status_text(&status), next)
+            }
+            Failure::Unknown(status) if status.message().starts_with(NO_MAJORITY) => {
+                Problem::unknown(
+                    format!("{}; the change may have been made", status.message()),
+                    "`billingctl doctor` names the missing nodes; read the invoice or the lease before acting on it",
+                )
             }
             Failure::Unknown(status) => Problem::unknown(
                 format!("the change may have been made: {}", status_text(&status)),

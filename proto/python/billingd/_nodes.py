@@ -164,7 +164,9 @@ class Nodes:
             _raise_denial(method, replies)
         errors = dict.fromkeys(self.endpoints, "no answer")
         errors.update((self.endpoints[node], reply.message) for node, reply in replies.items())
-        raise Unavailable("; ".join(f"{endpoint}: {why}" for endpoint, why in errors.items()))
+        # A lost majority explains the other errors, so it comes first.
+        ordered = sorted(errors.items(), key=lambda error: not error[1].startswith("no majority"))
+        raise Unavailable("; ".join(f"{endpoint}: {why}" for endpoint, why in ordered))
 
     def _replies(
         self, method: str, request: Callable[[], bytes], folder: str, until: float, stop: Stop

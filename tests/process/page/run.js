@@ -177,11 +177,11 @@ test("the page says when its data is old, and recovers", async (t) => {
   const page = await open(t, "/");
   await page.clock.install();
   process.kill(otherNode, "SIGSTOP");
-  await sees(page, "No leader answers");
+  await sees(page, "No majority of the nodes answers");
   process.kill(ownNode, "SIGSTOP");
   await page.clock.runFor(10_000);
   await sees(page, "the node does not answer");
   for (const node of [ownNode, otherNode]) process.kill(node, "SIGCONT");
   await sees(page, /^Up to date$/);
-  assert.equal(await page.getByText("No leader answers").count(), 0);
+  assert.equal(await page.getByText("No majority of the nodes answers").count(), 0);
 });

@@ -320,6 +320,14 @@ command_table! {
         release: 6, work: Ongoing, calls: [],
         token: NONE, reads: report.invoice, sessions: (),
     }
+    StopAsReplaced(_) {
+        release: 6, work: Ongoing, calls: [],
+        token: NONE, reads: (), sessions: (),
+    }
+    LiftStop(_) {
+        release: 6, work: Ongoing, calls: ["LiftStop" => Operator],
+        token: NONE, reads: (), sessions: (),
+    }
     // The method `ClaimWork` sends it.
     ClaimRows(work) {
         release: 6, work: New, calls: [],

@@ -20,6 +20,7 @@ mod operator;
 mod own_charge;
 mod query;
 mod record;
+mod replacement;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -478,6 +479,8 @@ impl Ledger {
             }
             Command::PauseProvider(pause) => self.pause_provider(pause),
             Command::AllowCharges(allow) => Ok(self.allow_charges(allow)),
+            Command::StopAsReplaced(other) => Ok(self.stop_as_replaced(other)),
+            Command::LiftStop(evidence) => self.lift_stop(evidence),
             Command::Tick => Ok(Reply::Done),
             Command::AcquireLeases(items) => Ok(self.run_items(items, Self::acquire)),
             Command::RenewLeases(items) => Ok(self.run_items(items, Self::renew)),

@@ -134,9 +134,18 @@ impl Ledger {
         if rule!(RestoreSkipsTokens) {
             self.jump_tokens();
         }
+        self.extension.replaced_by = None;
+        self.extension.given_up_cluster = None;
         self.scalars.charges_allowed = false;
         self.scalars.grants_from = self.scalars.now.plus(self.config.ttl_max.get());
         self.scalars.old_keys_until = FOREVER;
+        self.end_all_sessions();
+        Ok(Reply::Restored { ledger_id })
+    }
+
+    /// Ends all waits, and then all sessions with their leases. Their holders are not told, so the
+    /// caller must hold new grants back for the longest TTL.
+    pub(super) fn end_all_sessions(&mut self) {
         let mut sessions: Vec<SessionId> = self.sessions.values().map(|open| open.id).collect();
         sessions.sort_unstable(); // The order is visible in the audit log.
         for session in &sessions {
@@ -145,7 +154,6 @@ impl Ledger {
         for session in sessions {
             self.end_session(session, &LeaseEnd::SessionClosed);
         }
-        Ok(Reply::Restored { ledger_id })
     }
 
     /// Raises the newest fencing token above every token that a lost log can have granted. See

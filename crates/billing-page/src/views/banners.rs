@@ -13,15 +13,23 @@ const DAY_S: u64 = 86_400;
 /// than this, it is too uncertain to show to every viewer.
 const DISK_LOW_BYTES: u64 = 10 << 30;
 
-/// Renders a banner for each present problem: no leader, unreachable voters, the disk, the clock,
-/// no ledger, and charges or leases that are held back.
+/// Renders a banner for each present problem: a later restore, no majority, unreachable voters, the
+/// disk, the clock, no ledger, and charges or leases that are held back.
 pub fn all(visit: &Visit<'_>) -> Markup {
     let node = &visit.node;
     let plain = |tone, title, text| banner(tone, title, text, html! {});
     html! {
+        @if let Some(other) = &visit.ledger.replaced_by {
+            @let text = format!(
+                "It charges nothing and takes no changes. Ask your operator for the page of the \
+                 restored cluster, {} at {}.", other.cluster, other.raft_address);
+            (banner("bad", "This cluster has stopped, because a restore has replaced it.", &text,
+                html! {}))
+        }
         @if !visit.is_current {
-            (plain("bad", "No leader answers this node.",
-                "These figures may be old. Open another node's page, or tell your operator."))
+            (plain("bad", "No majority of the nodes answers here.",
+                "Without one, nothing is charged or changed, and these figures may be old. Try \
+                 another node's page, and tell your operator."))
         }
         (missing_voters(visit))
         @if node.disk_full {
@@ -35,7 +43,7 @@ pub fn all(visit: &Visit<'_>) -> Markup {
         }
         @if node.ledger_id.is_empty() {
             (plain("warn", "This node has no ledger yet.", "An operator must start all nodes."))
-        } @else if !node.charges_allowed {
+        } @else if !node.charges_allowed && visit.ledger.replaced_by.is_none() {
             (banner("warn", "Charges are not allowed yet.",
                 "An operator must first record the payments that billingd may not know.",
                 button(visit, Action::Allow, "")))

@@ -71,7 +71,7 @@ fn members(visit: &Visit<'_>) -> Markup {
                                 "Node " (member.node_id) small { (clean(&member.client_address)) }
                             }
                             td {
-                                @if member.node_id == node.leader_id {
+                                @if member.node_id == node.leader_id && visit.is_current {
                                     span.badge.good { "Leader" }
                                 } @else if member.voter { span.badge { "Voter" } }
                                 @else { span.badge { "Learner" } }

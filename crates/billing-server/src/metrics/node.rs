@@ -30,6 +30,11 @@ pub(super) fn add(scrape: &mut Scrape, node: &Node) {
     if let Some(tls) = node.tls() {
         scrape.certificates(tls.certificate_expires_unix(), tls.authority_expires_unix());
     }
+    scrape.gauge(
+        "billingd_cluster_replaced",
+        "1 while the cluster has stopped because a later restore has replaced it",
+        node.replaced_by().is_some(),
+    );
     add_raft(scrape, &status);
     let lags = node.standby_lags().into_iter();
     scrape.gauges(
@@ -155,6 +160,11 @@ fn add_disk(scrape: &mut Scrape, node: &Node) {
         snapshots.is_postponed(),
     );
     let disk = node.disk();
+    scrape.gauge(
+        "billingd_fsync_running_seconds",
+        "For how long a write or sync of the log has been running",
+        disk.sync_running.as_secs_f64(),
+    );
     scrape.gauge(
         "billingd_data_size_bytes",
         "Size of the data folder",

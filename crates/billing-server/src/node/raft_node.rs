@@ -20,6 +20,7 @@ use super::counters::NodeCounters;
 use crate::raft::fail_stop::FailStop;
 use crate::raft::links::OwnIntroduction;
 use crate::raft::replica::Replica;
+use crate::raft::restored_peers::LatestRestore;
 use crate::raft::types::{LeaderId, Membership, Peer, Vote};
 use crate::raft::{Raft, error::CallError};
 
@@ -53,6 +54,9 @@ pub(crate) struct RaftNode {
     pub closing: watch::Sender<bool>,
     /// Notified again and again while this node is cut off from the majority.
     pub cut_off: Notify,
+    /// True while this node has not heard a majority for an election timeout. Only messages use it.
+    pub lacks_majority: AtomicBool,
+    pub latest_restore: LatestRestore,
     /// See [`RaftNode::role_changes`].
     pub role_changed: watch::Receiver<()>,
 }
@@ -181,7 +185,7 @@ impl RaftNode {
 
     /// Returns `NotApplied` with the message of [`RaftNode::why_no_leader`].
     pub fn no_leader(&self) -> CallError {
-        CallError::not_applied(self.why_no_leader())
+        self.with_cause(CallError::not_applied(self.why_no_leader()))
     }
 }
 

@@ -28,6 +28,7 @@ use super::membership::changes::MembershipChanges;
 use super::membership::removal::RemovalWatch;
 use super::membership::{hand_over, standby_lag};
 use super::peers::Peers;
+use super::peers::replacement;
 use super::peers::service::PeerService;
 use super::peers::{divergence, hello_rounds};
 use super::raft_node::{RaftNode, until_true};
@@ -52,6 +53,7 @@ use crate::raft::links::{Links, OwnIntroduction, PEER_MESSAGE_BYTES_MAX};
 use crate::raft::log::{APPEND_BYTES_MAX, LogStore};
 use crate::raft::network::{Network, Silence, Stragglers};
 use crate::raft::replica::Replica;
+use crate::raft::restored_peers::LatestRestore;
 use crate::raft::runtime::spawn;
 use crate::raft::snapshot_schedule::SnapshotSchedule;
 use crate::raft::state_machine::{StateMachine, Storage};
@@ -125,6 +127,7 @@ pub(super) async fn start(
     let succession = Succession::default();
     let transfers = Transfers::default();
     let silence = Silence::default();
+    let latest_restore = LatestRestore::default();
     let stragglers = Stragglers::default();
     let peer_free_space = PeerFreeSpace::default();
     let snapshot_schedule = SnapshotSchedule::new(disk.snapshots.clone());
@@ -137,6 +140,7 @@ pub(super) async fn start(
         acknowledged: Acknowledgements::default(),
         peer_free_space: peer_free_space.clone(),
         silence: silence.clone(),
+        latest_restore: latest_restore.clone(),
         stragglers: stragglers.clone(),
         fail_stop: fail_stop.clone(),
     };
@@ -186,6 +190,8 @@ pub(super) async fn start(
         leaving: AtomicBool::new(false),
         closing: watch::Sender::new(false),
         cut_off: Default::default(),
+        lacks_majority: AtomicBool::new(false),
+        latest_restore,
         role_changed,
     });
     node.raft.run();
@@ -243,7 +249,7 @@ pub(super) async fn start(
     let memory_limit = MemoryLimit::new(node.config.memory_max);
     let queues = vec![
         spawn(proposer::run(
-            node.clone(),
+            peers.clone(),
             in_flight,
             disk_limit,
             memory_limit.clone(),
@@ -285,6 +291,7 @@ pub(super) async fn start(
         spawn(upgrade::run(peers.clone(), commands.clone())),
         spawn(repair::run(archive.clone())),
         spawn(standby_lag::run(node.clone())),
+        spawn(replacement::run(commands.clone())),
     ];
     if let Some(every) = node.config.scrub_every {
         let scrub = Scrub {

@@ -117,7 +117,14 @@ impl BalanceService for Services {
         let read = self
             .backend
             .read(request.get_ref().stale_ok, |ledger| ledger.into());
-        Ok(Response::new(read.await?.value))
+        let mut response: v1::GetLedgerResponse = read.await?.value;
+        if let Some(other) = self.backend.node.replaced_by() {
+            response.charges_allowed = false;
+            let replacement = response.replaced_by.get_or_insert_default();
+            replacement.cluster = other.name.to_string();
+            replacement.raft_address = other.address.to_string();
+        }
+        Ok(Response::new(response))
     }
 }
 

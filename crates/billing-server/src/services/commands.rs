@@ -7,7 +7,7 @@ use billing_core::finding::{EndFinding, Finding};
 use billing_core::limits::ALL_PROVIDERS;
 use billing_core::{
     Act, AllowCharges, AttachProviderObject, BeginCharge, BeginOwnCharge, BeginPayment, CancelDebt,
-    CancelInvoice, ClaimInvoices, CloseSession, Command, FinishOwnCharge, ForceRelease,
+    CancelInvoice, ClaimInvoices, CloseSession, Command, Evidence, FinishOwnCharge, ForceRelease,
     ForgetObject, HoldInvoice, InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt,
     OutOfBounds, PauseProvider, PostponeInvoice, RegisterSource, ReleaseLease, RenewLease, Reply,
     ReportLostChange, ReportRepeat, ReportUnpaid, RequeueInvoice, ResolveCharge, RetryInvoice,
@@ -254,6 +254,10 @@ ledger_requests! {
     AllowChargesRequest => AllowChargesResponse, |_| OPERATOR,
         |request, _| AllowCharges::try_from(&request).map(Command::AllowCharges),
         Reply::Done => v1::AllowChargesResponse {};
+
+    LiftStopRequest => LiftStopResponse, |_| OPERATOR,
+        |request, _| Evidence::new(&request.evidence).map(Command::LiftStop),
+        Reply::Done => v1::LiftStopResponse::default();
 }
 
 /// Not in the table, because two kinds of reply answer it.

@@ -30,6 +30,7 @@ pub(crate) mod page;
 mod pipeline;
 mod preview;
 mod reads;
+mod replacement;
 mod report;
 mod searches;
 mod state;
@@ -78,6 +79,7 @@ pub fn routes(
         collections: services.clone(),
         reports: services.clone(),
         node: services.clone(),
+        replacement: services.clone(),
         cluster: services,
     })
 }

@@ -139,6 +139,8 @@ impl ReportService for Services {
         self.backend.node.check_small_files().await;
         let damage = self.backend.node.damage();
         let mut response = v1::GetDamageResponse::default();
+        let running = self.backend.node.disk().sync_running;
+        response.sync_running_ms = u64::try_from(running.as_millis()).unwrap_or(u64::MAX);
         response.found = damage.found;
         response.newest = damage.newest;
         // Without this flag, the `doctor` of version 0.3 calls any damage repaired.

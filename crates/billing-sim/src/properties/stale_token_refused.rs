@@ -24,8 +24,8 @@ impl Property for StaleTokenRefused {
                 .any(|attempt| attempt.token == token || attempt.earlier_tokens.contains(&token));
         let holders_only = match &step.record.what {
             AuditEvent::NotCharged { .. } | AuditEvent::Unknown { .. } if may_report_late => false,
-            // The ledger announces a need by itself.
-            _ if step.record.person_needed().is_some() => false,
+            // The ledger announces a need, or its own stop, by itself.
+            AuditEvent::Postponed { .. } if step.record.invoice.is_none() => false,
             // An operator needs no lease to state a total.
             _ if step.record.decision().is_some() => false,
             // This decline ends no attempt, and can only delay the next one.

@@ -22,6 +22,7 @@ mod queue;
 mod raw;
 mod refusing_provider;
 mod repeated_claims;
+mod replaced_cluster;
 mod restore;
 mod restored_decline;
 mod shop;
@@ -93,7 +94,7 @@ const fn in_fast_shop(name: &'static str, run: fn(&mut World) -> Result<()>) -> 
     }
 }
 
-pub const ALL: [Scenario; 44] = [
+pub const ALL: [Scenario; 45] = [
     scenario!(swarm),
     scenario!(swarm_changes),
     scenario!(swarm_restores),
@@ -131,6 +132,7 @@ pub const ALL: [Scenario; 44] = [
     scenario!(wall_jump),
     scenario!(wall_split, wall_jump::settings),
     scenario!(restored_decline),
+    scenario!(replaced_cluster),
     scenario!(committed_ahead, |_| callers(0)),
     scenario!(interrupted_join),
     scenario!(damaged_archive),

@@ -19,8 +19,10 @@ const FOLDER_SIZE_MAX_AGE: Duration = Duration::from_secs(5);
 pub struct DiskFigures {
     /// The median duration of the newest syncs. `None` before the first.
     pub sync_p50: Option<Duration>,
-    /// The 99th percentile of the same syncs.
+    /// The 99th percentile of the same syncs, or `sync_running` if that is longer.
     pub sync_p99: Option<Duration>,
+    /// For how long a write or sync of the log has been running. Zero on a simulated disk.
+    pub sync_running: Duration,
     /// The oldest entry in the log.
     pub first_index: Option<u64>,
     /// Disk space of the whole folder; up to five seconds old.
@@ -39,6 +41,7 @@ pub(crate) struct SyncTimes {
     /// A ring of the newest syncs. A reader may see a mixture of old and new values.
     micros: [AtomicU32; SYNCS_KEPT],
     recorded: AtomicU64,
+    running_since: Mutex<Option<Instant>>,
 }
 
 impl SyncTimes {
@@ -47,6 +50,7 @@ impl SyncTimes {
             seconds: Histogram::new(exponential_buckets(0.000_125, 2.0, 17)),
             micros: [const { AtomicU32::new(0) }; SYNCS_KEPT],
             recorded: AtomicU64::new(0),
+            running_since: Mutex::new(None),
         }
     }
 
@@ -57,6 +61,20 @@ impl SyncTimes {
         let micros = u32::try_from(took.as_micros()).unwrap_or(u32::MAX);
         self.micros[(nth % SYNCS_KEPT as u64) as usize].store(micros, Ordering::Relaxed);
         self.recorded.store(nth + 1, Ordering::Release);
+    }
+
+    /// Calls `write`, which counts for [`SyncTimes::running`] meanwhile.
+    pub(crate) fn while_running<T>(&self, write: impl FnOnce() -> T) -> T {
+        *self.running_since.lock() = Some(Instant::now());
+        let result = write();
+        *self.running_since.lock() = None;
+        result
+    }
+
+    /// For how long the current write has been running. A disk that hangs finishes no sync, so the
+    /// percentiles do not show it.
+    pub(crate) fn running(&self) -> Duration {
+        (self.running_since.lock()).map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Median and 99th percentile, by nearest rank.

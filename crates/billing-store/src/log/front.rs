@@ -294,9 +294,11 @@ impl LogDisk for LogFront {
         let first_index = self.shared.view_unchecked().first_kept();
         let (sync_p50, sync_p99) = self.shared.sync_times.percentiles().unzip();
         let space = LogDisk::space(self);
+        let sync_running = self.shared.sync_times.running();
         DiskFigures {
             sync_p50,
-            sync_p99,
+            sync_p99: sync_p99.map(|p99| p99.max(sync_running)),
+            sync_running,
             first_index,
             bytes: (self.bytes_on_disk)(),
             space,

@@ -173,6 +173,10 @@ impl<M: LogMedium> LogWriter<M> {
         }
     }
 
+    pub(crate) fn shared(&self) -> Arc<SharedLog> {
+        self.shared.clone()
+    }
+
     /// Returns the log's name, for messages.
     pub(crate) fn name(&self) -> &str {
         &self.records.name

@@ -71,6 +71,8 @@ fn serve<M: LogMedium>(
     writer: &mut LogWriter<M>,
     inbox: &Receiver<WriteRequest>,
 ) -> Result<(), StoreError> {
+    let shared = writer.shared();
+    let times = &shared.sync_times;
     loop {
         let first = match writer.high_due_in() {
             None => inbox.recv().ok(),
@@ -78,7 +80,7 @@ fn serve<M: LogMedium>(
                 Ok(request) => Some(request),
                 Err(RecvTimeoutError::Disconnected) => None,
                 Err(RecvTimeoutError::Timeout) => {
-                    block_on(writer.update_high())?;
+                    times.while_running(|| block_on(writer.update_high()))?;
                     continue;
                 }
             },
@@ -91,7 +93,7 @@ fn serve<M: LogMedium>(
             .chain(inbox.try_iter())
             .take(QUEUED_REQUESTS_MAX)
             .collect();
-        if block_on(writer.execute(requests))? {
+        if times.while_running(|| block_on(writer.execute(requests)))? {
             return Ok(());
         }
     }

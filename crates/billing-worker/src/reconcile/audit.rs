@@ -6,6 +6,7 @@ use std::pin::pin;
 
 use anyhow::{Context, ensure};
 use billing_client::{Client, v1};
+use billing_core::limits::TOKEN_MS_SHIFT;
 use billing_core::{Actor, AuditEvent, AuditRecord, CHAIN_START, InvoiceId, Reference};
 use billing_gate::ProviderCharge;
 use futures::TryStreamExt;
@@ -74,6 +75,10 @@ impl Restore {
                     has_client = false;
                     has_token = false;
                 } else if let Some(restore) = &mut found {
+                    if let Some(replaced_s) = second_of_replacement(record) {
+                        restore.backup_s = restore.backup_s.min(replaced_s);
+                        continue;
+                    }
                     if !has_client {
                         restore.backup_s = restore.backup_s.min(second);
                     }
@@ -101,6 +106,13 @@ impl Restore {
             .unsigned_abs()
             .saturating_sub(CLOCKS_APART_S_MAX)
     }
+}
+
+/// If the record says that the cluster has stopped for a later restore, returns the Unix second of
+/// that restore. The ledger lacks the other cluster's charges since then.
+fn second_of_replacement(record: &v1::AuditRecord) -> Option<i64> {
+    let is_stop = record.what == "postponed" && record.invoice_id.is_empty() && record.token > 0;
+    is_stop.then(|| ((record.token >> TOKEN_MS_SHIFT) / 1_000).cast_signed())
 }
 
 /// Returns the earliest Unix second at which a period may begin. The cluster has dropped the audit

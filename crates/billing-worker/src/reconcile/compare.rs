@@ -102,6 +102,11 @@ pub async fn compare(
         .ledger(false)
         .await
         .context("cannot read the ledger")?;
+    // A repair would cancel the PaymentIntents of the other cluster.
+    anyhow::ensure!(
+        !(options.fix && ledger.replaced_by.is_some()),
+        crate::admission::Barred::Replaced
+    );
     let restore = if ledger.charges_allowed {
         None
     } else {

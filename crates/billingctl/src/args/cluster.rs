@@ -179,6 +179,16 @@ pub enum Cluster {
         #[arg(long, value_name = "TEXT")]
         evidence: String,
     },
+    /// Go on with a cluster that has stopped because a later restore replaced it. Audited.
+    ///
+    /// Use it only if that restore was a mistake, and disable its nodes and workers first. This
+    /// cluster then goes on as after a restore, because it lacks the other one's changes: charges
+    /// wait for `allow-charges`.
+    LiftStop {
+        /// Why the other cluster is given up.
+        #[arg(long, value_name = "TEXT")]
+        evidence: String,
+    },
     /// Stop the charges of all providers until `resume-charges`. Audited.
     ///
     /// No charge begins or continues. The outcomes of requests that were sent before are still

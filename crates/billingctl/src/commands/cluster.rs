@@ -50,6 +50,19 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
                 .await?;
             context.print(switched(None, "allowed"))
         }
+        Verb::LiftStop { evidence } => {
+            let client = context.cluster.client().await?;
+            if client.ledger(false).await?.replaced_by.is_none() {
+                let what = "this cluster has not stopped, so nothing was changed";
+                return Err(Problem::failed(what, "billingctl doctor"));
+            }
+            client.lift_stop(&evidence).await?;
+            context.say(
+                "next: this cluster lacks the other one's charges and changes, so follow \
+                 `billingctl cluster allow-charges --help`",
+            );
+            context.print(switched(None, "not allowed"))
+        }
         Verb::PauseCharges { reason } => {
             let client = context.cluster.client().await?;
             client.pause_charges(true, &reason.reason).await?;

@@ -18,9 +18,9 @@ use crate::{
     args::{Doctor, Format},
     cluster::{self, Cluster},
     doctor::{
-        Certificate, Check, Expiries, Level, NAMED_MAX, Needs, NeedsRead, ObjectsToClose, Reviews,
-        TestPayments, access, damage_check, examine, go_live, replication, summary, table,
-        unmatched_money,
+        Certificate, Check, Expiries, Level, NAMED_MAX, NO_MAJORITY, Needs, NeedsRead,
+        ObjectsToClose, Reviews, TestPayments, access, damage_check, examine, go_live, replication,
+        summary, table, unmatched_money,
     },
     failure::{Exit, Problem, io_message, one_line},
     output::{InvoiceFacts, node::invoices_in},
@@ -38,12 +38,18 @@ const READY_ASK_EVERY: Duration = Duration::from_millis(200);
 pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Problem> {
     let survey = take_survey(context.cluster, &context.env).await;
     if survey.best().is_none() {
-        return Err(context.cluster.no_node_answers().await);
+        let problem = context.cluster.no_node_answers().await;
+        return Err(if context.cluster.may_be_lost() {
+            Problem::failed(problem.what(), NO_MAJORITY)
+        } else {
+            problem
+        });
     }
     let cluster = context.cluster;
     let stale_ok = survey.leader().is_none();
     let (reviews, needs) = tokio::join!(reviews(cluster, &survey), needs(cluster, stale_ok));
-    let mut checks = examine(&survey, &reviews, &needs);
+    let damage = damage(cluster, &survey).await;
+    let mut checks = examine(&survey, &damage, &reviews, &needs);
     let (test_payments, objects) = tokio::join!(
         test_payments(cluster, stale_ok),
         objects_to_close(cluster, stale_ok, context.env.clock.wall_ms())
@@ -60,13 +66,19 @@ pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Pr
     checks.extend(access::check(&ask_members(cluster, &survey).await));
     let replications = replications(cluster, &survey).await;
     checks.extend(replication::checks(&survey, &replications));
-    checks.extend(damage_check(&damage(cluster, &survey).await));
+    checks.extend(damage_check(&damage));
     if args.go_live {
         let more = go_live_checks(cluster, &survey, &args.totals).await;
         checks.extend(more.unwrap_or_else(|problem| {
             let said = format!("cannot read the ledger: {}", problem.what());
             vec![Check::fail("go-live", said, "repeat")]
         }));
+    }
+    if let Ok(client) = cluster.client().await
+        && let Ok(ledger) = client.ledger(true).await
+        && let Some(other) = &ledger.replaced_by
+    {
+        replication::add_replaced(&mut checks, other);
     }
     let failed = checks.iter().any(|check| check.level == Level::Fail);
     let (lines, summary) = summary(&checks);

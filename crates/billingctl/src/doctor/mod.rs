@@ -12,6 +12,8 @@ mod nodes;
 pub mod replication;
 mod reviews;
 
+use billing_proto::v1::GetDamageResponse;
+
 use crate::survey::Survey;
 
 pub use balances::{NAMED_MAX, ObjectsToClose, TestPayments, unmatched_money};
@@ -19,12 +21,18 @@ pub use certificates::{Certificate, Expiries};
 pub use check::{Check, Level, summary, table};
 pub use damage::damage_check;
 pub use needs::{Needs, NeedsRead};
+pub use nodes::NO_MAJORITY;
 pub use reviews::Reviews;
 
 /// Runs the checks of the nodes, of the ledger, and of the invoices that need a person. At least
 /// one node must have answered the survey.
-pub fn examine(survey: &Survey, reviews: &Reviews, needs: &NeedsRead) -> Vec<Check> {
-    let mut checks = nodes::checks(survey);
+pub fn examine(
+    survey: &Survey,
+    damage: &[(u64, GetDamageResponse)],
+    reviews: &Reviews,
+    needs: &NeedsRead,
+) -> Vec<Check> {
+    let mut checks = nodes::checks(survey, damage);
     checks.extend(ledger::checks(survey, reviews));
     checks.extend(reviews::changed_sums(reviews));
     if let Some(best) = survey.best() {

@@ -1,6 +1,6 @@
 //! Checks of the nodes: which ones answer, which one leads, and their versions, clocks and disks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use billing_proto::v1::{self, NodeRole};
 
@@ -26,23 +26,32 @@ const FSYNC_P99_WARN_US: u64 = 100_000;
 const DISK_FULL_IN_WARN_S: u64 = 24 * 60 * 60;
 /// A disk with less free space than this share of it.
 const DISK_FREE_WARN_PERCENT: u64 = 10;
-/// The shortest election timeout. A leader whose disk stalls for longer loses its leadership.
+/// The shortest TTL of a lease.
 const FSYNC_P99_FAIL_US: u64 = 1_000_000;
+/// A disk hangs once a write has been running for this long.
+const HANGS_AFTER_MS: u64 = 2_000;
+
+/// For each node whose disk hangs, for how many milliseconds it has.
+type HungDisks = BTreeMap<u64, u64>;
 
 /// The voters may be cut off from the operator, and still charge. So a restore comes last.
-const NO_MAJORITY: &str = "start the missing nodes, and check the network: from here a partition looks the same as their loss. \
-    Only if those machines are gone for good, revoke their workers' key and restore on a surviving node: billingd restore --help";
+pub const NO_MAJORITY: &str = "start the missing nodes, and check the network: from here a partition looks the same as their loss. \
+    Only if those machines are gone for good, revoke their workers' key and restore on the standby, on another survivor or from a backup: billingd restore --help";
 
 /// Checks which nodes answer, the quorum, the leader, the versions, the clocks, the speed of the
 /// disks, and their free space.
-pub fn checks(survey: &Survey) -> Vec<Check> {
+pub fn checks(survey: &Survey, damage: &[(u64, v1::GetDamageResponse)]) -> Vec<Check> {
+    let hung: HungDisks = (damage.iter())
+        .map(|(node, answer)| (*node, answer.sync_running_ms))
+        .filter(|(_, running_ms)| *running_ms >= HANGS_AFTER_MS)
+        .collect();
     vec![
         reach(survey),
-        votes(survey),
-        leader(survey),
+        votes(survey, &hung),
+        leader(survey, &hung),
         version(survey),
         clocks(survey),
-        disk(survey),
+        disk(survey, &hung),
         space(survey),
     ]
 }
@@ -54,6 +63,12 @@ fn reach(survey: &Survey) -> Check {
     let answering = voters.iter().filter(|asked| asked.answer.is_ok()).count() as u64;
     let count = voters.len() as u64;
     let has_majority = answering >= majority(count);
+    if !has_majority {
+        found.fail(
+            format!("{answering} of {count} voters answer: no majority, nothing can be changed"),
+            NO_MAJORITY,
+        );
+    }
     for asked in &members {
         let id = asked.member.node_id;
         let Err(error) = asked.answer else { continue };
@@ -66,12 +81,6 @@ fn reach(survey: &Survey) -> Check {
             let next = "start it again, or take the learner out: billingctl cluster remove ID";
             found.warn(said, next);
         }
-    }
-    if !has_majority {
-        found.fail(
-            format!("{answering} of {count} voters answer: no majority, nothing can be changed"),
-            NO_MAJORITY,
-        );
     }
     let addresses: BTreeSet<_> = members
         .iter()
@@ -106,12 +115,12 @@ fn reach(survey: &Survey) -> Check {
     found.check("reach", ok)
 }
 
-fn votes(survey: &Survey) -> Check {
+fn votes(survey: &Survey, hung: &HungDisks) -> Check {
     let voters = survey.voters().len() as u64;
-    let working = working_voters(survey);
+    let working = working_voters(survey, hung);
     if working < voters {
         let said = format!("{working} of {voters} voters work");
-        let next = "restart no other node; the checks reach, leader and space name the cause";
+        let next = "restart no other node; the checks reach, leader, disk and space name the cause";
         return match working.checked_sub(majority(voters)) {
             None => Check::fail("votes", format!("{said}: no majority"), next),
             Some(0) => Check::warn("votes", format!("{said}, no further one may fail"), next),
@@ -140,24 +149,29 @@ fn votes(survey: &Survey) -> Check {
     Check::ok("votes", said)
 }
 
-/// Voters that answer, have disk space, and are in contact with the leader if there is one.
-fn working_voters(survey: &Survey) -> u64 {
+/// Voters that answer, can write, and are in contact with the leader if there is one.
+fn working_voters(survey: &Survey, hung: &HungDisks) -> u64 {
     let leader = survey.leader().map(|leader| leader.status.node_id);
     (survey.voters().iter())
         .filter_map(|asked| Some(&asked.answer.ok()?.status))
         .filter(|status| {
             !status.disk_full
+                && !hung.contains_key(&status.node_id)
                 && leader.is_none_or(|id| status.leader_id == id && status.not_ready.is_empty())
         })
         .count() as u64
 }
 
-fn leader(survey: &Survey) -> Check {
+fn leader(survey: &Survey, hung: &HungDisks) -> Check {
     let nodes = survey.statuses();
     let mut leaders = nodes.clone();
     leaders.retain(|status| status.role() == NodeRole::Leader);
     leaders.sort_by_key(|status| status.term);
-    let again = "look again in a few seconds: an election takes one to two; if it stays, the nodes do not reach one another on their raft ports";
+    let again = if hung.is_empty() {
+        "look again in a few seconds: an election takes one to two; if it stays, the nodes do not reach one another on their raft ports"
+    } else {
+        "a disk hangs: see the check disk"
+    };
     let Some(newest) = leaders.last() else {
         return Check::fail("leader", "no node leads", again);
     };
@@ -319,10 +333,19 @@ fn clocks(survey: &Survey) -> Check {
     found.check("clocks", "within 1s of one another and of this machine")
 }
 
-fn disk(survey: &Survey) -> Check {
+fn disk(survey: &Survey, hung: &HungDisks) -> Check {
     let mut timed = survey.statuses();
-    timed.retain(|status| status.fsync_p50_us > 0);
+    timed.retain(|status| status.fsync_p50_us > 0 && !hung.contains_key(&status.node_id));
     let mut found = Findings::default();
+    for (node, running_ms) in hung {
+        found.fail(
+            format!(
+                "node {node}: a write has not returned for {}",
+                span(*running_ms)
+            ),
+            "that node confirms no change: repair its disk, or replace it: billingd join --help",
+        );
+    }
     let faster = "a disk of its own with a power-safe cache; no other writer beside billingd";
     for status in &timed {
         let said = format!(
@@ -332,10 +355,7 @@ fn disk(survey: &Survey) -> Check {
             tenths_of_ms(status.fsync_p99_us)
         );
         if status.fsync_p99_us > FSYNC_P99_FAIL_US {
-            found.fail(
-                said,
-                &format!("{faster}; while it stalls for more than 1s its node loses the lead"),
-            );
+            found.fail(said, faster);
         } else if status.fsync_p50_us > FSYNC_P50_WARN_US || status.fsync_p99_us > FSYNC_P99_WARN_US
         {
             found.warn(said, faster);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_proto::v1::GetReplicationResponse;
+use billing_proto::v1::{GetReplicationResponse, Replacement};
 
 use super::{Check, check::Findings};
 use crate::{survey::Survey, text::span};
@@ -20,6 +20,22 @@ pub fn checks(survey: &Survey, answers: &Answers) -> Vec<Check> {
     let ledger = survey.best().map(|best| best.status.ledger_id.as_str());
     let clusters = ledger.and_then(|ledger| clusters(ledger, answers));
     standby(answers).into_iter().chain(clusters).collect()
+}
+
+/// Puts the check `replaced` first. Removes the advice of all others, because nothing in a replaced
+/// cluster should be repaired.
+pub fn add_replaced(checks: &mut Vec<Check>, other: &Replacement) {
+    for check in checks.iter_mut() {
+        check.next.clear();
+    }
+    let said = format!(
+        "this cluster has stopped, because the restore {} at {} has replaced it",
+        other.cluster, other.raft_address
+    );
+    let next = "disable this cluster's nodes and workers, and give them no new key\n\
+        point applications, webhooks and --endpoints at the restored cluster\n\
+        only if that restore was a mistake: billingctl cluster lift-stop --help";
+    checks.insert(0, Check::fail("replaced", said, next));
 }
 
 fn standby(answers: &Answers) -> Option<Check> {

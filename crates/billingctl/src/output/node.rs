@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use billing_core::limits::ALL_PROVIDERS;
+use billing_proto::status::NO_MAJORITY;
 use billing_proto::v1::{self, GetStatusResponse, InvoiceStatus};
 
 use super::{
@@ -227,6 +228,13 @@ fn free_space(nodes: &[Node]) -> String {
 /// does not say how many invoices do. Its reviews count then.
 pub fn problems(nodes: &[Node], needing_person: Option<u64>) -> Vec<String> {
     let mut problems = Vec::new();
+    if answers(nodes).all(|(_, status)| !status.not_ready.is_empty())
+        && answers(nodes).any(|(_, status)| status.not_ready == NO_MAJORITY)
+    {
+        problems.push(format!(
+            "{NO_MAJORITY}: no lease is granted, and nothing is charged"
+        ));
+    }
     let newest = answers(nodes).max_by_key(|(_, status)| status.applied_index);
     let reviews = newest.map_or(0, |(_, status)| invoices_in(InvoiceStatus::Review, status));
     let list = "billingctl invoice list --needs-person";

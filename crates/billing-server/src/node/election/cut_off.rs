@@ -2,15 +2,36 @@
 //! ends its waits and open calls, so that their clients move to a node that can answer.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use billing_core::rule;
+use billing_proto::status;
 use openraft::Instant as _;
 
 use crate::node::raft_node::RaftNode;
+use crate::raft::error::CallError;
 
 /// Why a cut-off node ends a call.
-pub(crate) const NO_MAJORITY: &str = "this node hears no majority: try another one";
+pub(crate) const NO_MAJORITY: &str = "no majority of the voters answers this node: try another one";
+
+impl RaftNode {
+    /// Lets the error of a call begin with its cause, if this node hears no majority.
+    pub fn with_cause(&self, mut error: CallError) -> CallError {
+        if self.lacks_majority.load(Ordering::Relaxed)
+            && self.restore_meeting.is_over()
+            && let CallError::NotApplied { reason } | CallError::Unknown { reason } = &mut error
+            && !reason.starts_with(status::NO_MAJORITY)
+        {
+            *reason = format!(
+                "{} node {} ({reason})",
+                status::NO_MAJORITY,
+                self.config.node
+            );
+        }
+        error
+    }
+}
 
 /// Notifies `RaftNode::cut_off` again and again while this node hears no majority. The other nodes
 /// elect a leader within one election timeout of silence. This node waits for a second one, in
@@ -26,6 +47,7 @@ pub(crate) async fn run(node: Arc<RaftNode>) {
             Some(ago) if ago <= patience => Duration::ZERO,
             Some(_) | None => overdue + step,
         };
+        (node.lacks_majority).store(!overdue.is_zero(), Ordering::Relaxed);
         if overdue >= patience && rule!(CutOffNodeEndsCalls) {
             node.cut_off.notify_waiters();
         }

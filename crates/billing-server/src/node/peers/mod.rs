@@ -6,10 +6,12 @@
 //! - `hello_rounds.rs` compares wall clocks, and finds out whether this node was removed.
 //! - `divergence.rs` compares state hashes.
 //! - `reach.rs` tells the web UI which members answer.
+//! - `replacement.rs` stops a cluster that a restore has replaced.
 
 pub(super) mod divergence;
 pub(super) mod hello_rounds;
 pub(super) mod reach;
+pub(super) mod replacement;
 pub(super) mod service;
 
 use std::collections::BTreeMap;
@@ -28,7 +30,7 @@ use crate::node::raft_node::RaftNode;
 use crate::raft::fail_stop::EndReason;
 use crate::raft::folders::{FolderId, Folders};
 use crate::raft::links::{Introduction, Lane, Links, body, payload, release};
-use crate::raft::{Peer, StateHash};
+use crate::raft::{Peer, StateHash, restored_peers};
 
 /// A hello is small. A node that does not answer within this is asked again later.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
@@ -99,7 +101,8 @@ impl Peers {
         let wall = clock.wall_ms();
         let response = within(&**clock, HELLO_TIMEOUT, link.client.hello(request))
             .await
-            .ok_or_else(|| Status::deadline_exceeded("no answer in time"))??;
+            .ok_or_else(|| Status::deadline_exceeded("no answer in time"))?
+            .inspect_err(|status| self.node.latest_restore.note_refusal(&peer.raft, status))?;
         let mut answer: HelloResponse = body("greeting", response.get_ref())?;
         answer.is_standby = response.metadata().contains_key(STANDBY);
         // The other node read its clock about half a round trip ago.
@@ -153,18 +156,7 @@ impl Peers {
     pub async fn check_caller(&self, who: &Introduction) -> Result<(), Status> {
         let me = &self.node.me;
         if who.cluster != me.cluster {
-            let advice = if ledger_of(&me.cluster) == ledger_of(&who.cluster) {
-                "they are of one ledger and of different restores: make one of them again, into a new folder, with the file, the --peers and the --restore-id of the others"
-            } else {
-                "correct the peers or the data folder of one of them"
-            };
-            return Err(Status::failed_precondition(format!(
-                "node {} at {} belongs to cluster {}, not to {}: {advice}",
-                me.node,
-                me.raft(),
-                me.cluster,
-                who.cluster
-            )));
+            return Err(self.refuse_other_cluster(&who.cluster));
         }
         if who.from == me.node && who.folder == self.folders.own() {
             // A member is listed at this node's address. That is no reason to end this node.
@@ -216,6 +208,32 @@ impl Peers {
             return Err(Status::failed_precondition(reason));
         }
         Ok(())
+    }
+
+    /// Returns the refusal of a call from `other`. A restored node tells a cluster of the same
+    /// ledger about itself, so that an earlier one can stop.
+    fn refuse_other_cluster(&self, other: &str) -> Status {
+        let me = &self.node.me;
+        let ledger = &self.node.replica.state().ledger;
+        let is_same_ledger = ledger_of(&me.cluster) == ledger_of(other);
+        let is_restored = ledger_of(&me.cluster) != me.cluster && !ledger.awaits_restore();
+        let advice = if !is_same_ledger {
+            "correct the peers or the data folder of one of them"
+        } else if is_restored {
+            "they are of one ledger and of different restores: only the later one may run"
+        } else {
+            "they are of one ledger and of different restores: make one of them again, into a new folder, with the file, the --peers and the --restore-id of the others"
+        };
+        let mut refusal = Status::failed_precondition(format!(
+            "node {} at {} belongs to cluster {}, not to {other}: {advice}",
+            me.node,
+            me.raft(),
+            me.cluster,
+        ));
+        if is_same_ledger && is_restored {
+            restored_peers::announce(&mut refusal, &me.cluster, ledger.token_last());
+        }
+        refusal
     }
 
     /// Whether `node` was a member and was removed, by the log as far as this node has applied it.

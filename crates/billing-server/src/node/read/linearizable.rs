@@ -85,7 +85,9 @@ pub(crate) async fn run(peers: Arc<Peers>, mut pending: PendingReads) {
         if let Ok((_, Some(time))) = confirmed {
             *node.leader_time.lock() = Some((time, asked_at));
         }
-        let index = confirmed.map(|(index, _)| index);
+        let index = confirmed
+            .map(|(index, _)| index)
+            .map_err(|error| node.with_cause(error));
         for reply in waiting {
             let _ = reply.send(index.clone());
         }

@@ -95,7 +95,7 @@ impl Forwarder {
                 batch,
                 &CallError::unknown(format!("node {leader} gave {} answers", answers.len())),
             ),
-            Err(error) => refuse(batch, &error),
+            Err(error) => refuse(batch, &node.with_cause(error)),
         }
     }
 

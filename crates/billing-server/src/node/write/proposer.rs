@@ -13,6 +13,7 @@ use super::memory_limit::MemoryLimit;
 use super::proposals::{Answer, BatchReader, QueuedCommand, refuse};
 use super::record_retry::RecordRetry;
 use crate::node::election::cut_off::NO_MAJORITY;
+use crate::node::peers::{Peers, replacement};
 use crate::node::raft_node::RaftNode;
 use crate::node::upgrade::releases;
 use crate::raft::bounds::ENTRIES_IN_FLIGHT_MAX;
@@ -68,18 +69,21 @@ impl EntriesInFlight {
 }
 
 /// Proposes batches while this node leads, and sends each command's answer to its caller. First
-/// refuses the commands that come before the bootstrap or restore, that a member cannot read, or
-/// for which disk or memory is lacking. Repeats a command that needs an archived record. When the
-/// node stops, it proposes the queued commands and returns after the last answer.
+/// refuses the commands that come before the bootstrap or restore, that a replaced cluster does not
+/// take, that a member cannot read, or for which disk or memory is lacking. Repeats a command that
+/// needs an archived record. When the node stops, it proposes the queued commands and returns after
+/// the last answer.
 pub(crate) async fn run(
-    node: Arc<RaftNode>,
+    peers: Arc<Peers>,
     in_flight: Arc<EntriesInFlight>,
     disk_limit: DiskLimit,
     memory_limit: MemoryLimit,
     mut batches: BatchReader,
     record_retry: RecordRetry,
 ) {
+    let node = peers.node.clone();
     let mut closing = node.closing.subscribe();
+    replacement::greet_standbys(&peers).await;
     loop {
         // The permit is taken before the batch, so that the batch grows while no permit is free.
         let Ok(permit) = in_flight.permit().await else {
@@ -93,11 +97,12 @@ pub(crate) async fn run(
         let leadership = match ready_leadership(&node, &in_flight).await {
             Ok(leadership) => leadership,
             Err(error) => {
-                refuse(batch, &error);
+                refuse(batch, &node.with_cause(error));
                 continue;
             }
         };
         let batch = refuse_until_ready(&node, batch);
+        let batch = replacement::refuse_if_replaced(&node, batch);
         let batch = releases::as_every_node_understands(&node, batch);
         let batch = disk_limit.refuse_if_full(&node, batch);
         let batch = memory_limit.refuse_if_full(&node, batch);
