@@ -1,6 +1,6 @@
 //! Runs openraft's storage test suite on the log store and the state machine, on a real disk.
 //!
-//! The cases are those of `Suite::test_store`. They are listed here, because two of them need a
+//! The cases are those of `Suite::test_store`. They are listed here, because three of them need a
 //! setup of their own. Compare the lists when openraft's version changes.
 
 use std::io;
@@ -107,6 +107,7 @@ cases! {
     get_initial_state_with_state
     get_initial_state_last_log_gt_sm
     get_initial_state_last_log_lt_sm
+    get_initial_state_last_log_lt_sm_past_snapshot
     get_initial_state_inverted_log_order
     get_initial_state_conflict_at_same_index
     get_initial_state_re_apply_committed
@@ -143,6 +144,14 @@ async fn get_initial_state_log_ids() -> io::Result<()> {
     let folder = Folder::new()?;
     let other = Folder::new()?;
     Cases::get_initial_state_log_ids(folder.log().await, other.machine()).await
+}
+
+/// This case expects openraft's own refusal of such a log, which the node's refusal would precede.
+#[tokio::test]
+async fn get_initial_state_sm_lt_purged() -> io::Result<()> {
+    let folder = Folder::new()?;
+    let other = Folder::new()?;
+    Cases::get_initial_state_sm_lt_purged(folder.log().await, other.machine()).await
 }
 
 /// This case hands a snapshot from one state machine directly to another. Our snapshot only names
