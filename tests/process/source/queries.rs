@@ -499,3 +499,43 @@ async fn mariadb_with_tls_and_a_password_that_no_output_shows() -> Result<()> {
     }
     Ok(())
 }
+
+/// `.ci/databases` runs this behind PgBouncer, which hands each program the session of the last.
+#[tokio::test]
+#[ignore = "needs a database server"]
+async fn own_types_leave_no_statement_in_a_session_of_postgres() -> Result<()> {
+    let Some(shop) = Shop::postgres(None).await? else {
+        return Ok(());
+    };
+    shop.admin(
+        "CREATE TYPE status AS ENUM ('open', 'paid', 'void');
+        CREATE TYPE currency AS ENUM ('EUR');
+        CREATE DOMAIN number AS integer;
+        CREATE TABLE invoices (id number PRIMARY KEY, currency currency, status status);
+        INSERT INTO invoices SELECT generate_series(1, 12), 'EUR', 'open';
+        CREATE PROCEDURE book(paid number) LANGUAGE sql
+            AS $$ UPDATE invoices SET status = 'paid' WHERE id = paid $$",
+    )
+    .await?;
+    shop.write_queries(
+        r#"amounts = "minor"
+        owed = "SELECT id, id AS customer, 1999 AS amount, currency FROM invoices WHERE status = 'open'"
+        state = "SELECT status AS state FROM invoices WHERE id = CAST(:id AS number)"
+        on_paid = ["CALL book(:id)"]"#,
+    )?;
+    for _ in 0..2 {
+        shop.check(0, &["12 due"])?;
+        assert_eq!(
+            shop.sql("SELECT name FROM pg_prepared_statements").await?,
+            ""
+        );
+    }
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["charged=12 "]).await?;
+    assert_eq!(shop.count("status = 'paid'").await?, 12);
+    assert_eq!(
+        shop.sql("SELECT name FROM pg_prepared_statements").await?,
+        ""
+    );
+    Ok(())
+}

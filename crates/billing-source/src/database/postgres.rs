@@ -1,5 +1,9 @@
 //! The driver for PostgreSQL. Keeps no state in the server's session, so it works through
 //! PgBouncer.
+//!
+//! tokio-postgres looks up each type that is not built in, such as an enum, with named statements
+//! that it keeps for the connection's life. So only `describe` may call `Client::prepare`, and the
+//! result columns of a query must have built-in types.
 
 use std::error::Error as _;
 use std::net::IpAddr;
@@ -31,6 +35,20 @@ const DESCRIBE_COLUMN: &str = "
     LEFT JOIN pg_attribute a ON a.attrelid = $2::oid AND a.attnum = $3::smallint
     LEFT JOIN pg_class c ON c.oid = a.attrelid
     LEFT JOIN pg_namespace n ON n.oid = c.relnamespace";
+/// The schema and the name of each parameter's type in the statement `billingd_types`.
+const PARAMETER_TYPES: &str = "
+    SELECT n.nspname::text, t.typname::text
+    FROM pg_prepared_statements s
+    CROSS JOIN unnest(s.parameter_types) WITH ORDINALITY AS p (type_id, nth)
+    JOIN pg_type t ON t.oid = p.type_id::oid
+    JOIN pg_namespace n ON n.oid = t.typnamespace
+    WHERE s.name = 'billingd_types'
+    ORDER BY p.nth";
+/// A script that closes the statements that tokio-postgres has named, or NULL. A pooler that tracks
+/// statements gives them other names, and those must stay.
+const CLOSING_SCRIPT: &str = "
+    SELECT string_agg('DEALLOCATE ' || name, '; ')
+    FROM pg_prepared_statements WHERE name ~ '^s[0-9]+$' AND NOT from_sql";
 
 /// The settings in a URL.
 pub struct Server {
@@ -122,6 +140,7 @@ fn is_local(config: &tokio_postgres::Config) -> bool {
     config.get_hosts().iter().all(local) && config.get_hostaddrs().iter().all(IpAddr::is_loopback)
 }
 
+#[derive(Clone)]
 pub struct Postgres {
     config: tokio_postgres::Config,
     tls: MakeRustlsConnect,
@@ -145,6 +164,15 @@ impl Postgres {
         Ok(Postgres {
             config: server.config,
             tls: MakeRustlsConnect::new(tls),
+        })
+    }
+
+    async fn open(&self) -> Result<PostgresConnection, tokio_postgres::Error> {
+        let (client, socket) = self.config.connect(self.tls.clone()).await?;
+        Ok(PostgresConnection {
+            driver: self.clone(),
+            client,
+            task: tokio::spawn(socket).abort_handle(),
         })
     }
 }
@@ -177,13 +205,12 @@ impl Driver for Postgres {
     }
 
     async fn connect(&self) -> Result<Box<dyn Connection>, Error> {
-        let (client, socket) = self.config.connect(self.tls.clone()).await?;
-        let task = tokio::spawn(socket).abort_handle();
-        Ok(Box::new(PostgresConnection { client, task }))
+        Ok(Box::new(self.open().await?))
     }
 }
 
 struct PostgresConnection {
+    driver: Postgres,
     client: tokio_postgres::Client,
     task: AbortHandle,
 }
@@ -211,6 +238,14 @@ impl PostgresConnection {
         self.query(&Sql { text, parameters }, &mut keep).await?;
         let mut cells = first.into_iter();
         Ok(std::array::from_fn(|_| cells.next().flatten()))
+    }
+
+    async fn close_named_statements(&mut self) -> Result<(), Error> {
+        let [script] = self.first_row(CLOSING_SCRIPT, Cells::new()).await?;
+        match script {
+            Some(script) => self.script(&script).await,
+            None => Ok(()),
+        }
     }
 
     async fn result_columns(&mut self, sql: &str) -> Result<Vec<ResultColumn>, Error> {
@@ -269,25 +304,45 @@ impl Connection for PostgresConnection {
         Ok(self.client.execute_typed(&sql.text, &parameters).await?)
     }
 
+    /// Behind a pooler, a named statement must be closed in the transaction that made it.
+    /// tokio-postgres would use its closed statements again, so this takes a connection of its own.
     async fn describe(&mut self, sql: &str) -> Result<Vec<ResultColumn>, Error> {
-        // Behind PgBouncer, a prepared statement must be closed in the transaction that made it.
-        self.script("BEGIN").await?;
-        let columns = self.result_columns(sql).await;
-        self.script("ROLLBACK").await?;
+        // A refused login says nothing about the statement.
+        let unavailable = |error| Error::Unavailable(describe(&error));
+        let mut own = self.driver.open().await.map_err(unavailable)?;
+        own.script("BEGIN").await?;
+        // An earlier client of the pooler may have left statements with the same names.
+        own.close_named_statements().await?;
+        let columns = own.result_columns(sql).await;
+        if columns.is_ok() {
+            own.close_named_statements().await?;
+        }
+        own.script("ROLLBACK").await?;
         columns
     }
 
     async fn parameter_types(&mut self, sql: &str) -> Result<Vec<String>, Error> {
-        let name = |of: &Type| Dialect::Postgres.table(Some(of.schema()), of.name());
-        let statement = self.client.prepare(sql).await?;
-        Ok(statement.params().iter().map(name).collect())
+        let prepare = format!("PREPARE billingd_types AS {sql}");
+        self.client.execute_typed(&prepare, &[]).await?;
+        let read = async {
+            let rows = self.client.query_typed(PARAMETER_TYPES, &[]).await?;
+            self.client
+                .batch_execute("DEALLOCATE billingd_types")
+                .await?;
+            rows.iter()
+                .map(|row| Ok(Dialect::Postgres.table(Some(row.try_get(0)?), row.try_get(1)?)))
+                .collect::<Result<_, tokio_postgres::Error>>()
+        };
+        // A rollback would keep the statement. This error closes the connection.
+        read.await
+            .map_err(|error| Error::Unavailable(describe(&error)))
     }
 
     /// Only EXPLAIN checks privileges. It accepts no CALL.
     async fn validate(&mut self, sql: &Sql) -> Result<(), Error> {
         let verb = sql.text.get(..4).unwrap_or_default();
         if verb.eq_ignore_ascii_case("call") {
-            return Ok(self.client.prepare(&sql.text).await.map(drop)?);
+            return self.describe(&sql.text).await.map(drop);
         }
         let explain = Sql {
             text: format!("EXPLAIN {}", sql.text),

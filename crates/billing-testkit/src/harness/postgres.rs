@@ -117,7 +117,7 @@ impl Drop for Postgres {
     }
 }
 
-/// It resets the session after each transaction, so a client that keeps state there fails.
+/// With its default settings, it hands a session to the next client as the last one has left it.
 async fn start_pooler(folder: &Path, server_port: u16) -> Result<Option<(Process, u16)>> {
     let Some(program) = std::env::var_os("TEST_PGBOUNCER") else {
         return Ok(None);
@@ -132,8 +132,7 @@ async fn start_pooler(folder: &Path, server_port: u16) -> Result<Option<(Process
         listen_port = {port}
         auth_type = trust
         auth_file = users
-        pool_mode = transaction
-        server_reset_query_always = 1"
+        pool_mode = transaction"
     );
     fs::write(folder.join("pgbouncer.ini"), settings)?;
     fs::write(
