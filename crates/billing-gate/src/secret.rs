@@ -33,7 +33,7 @@ pub enum SecretError {
     )]
     Malformed,
     #[error(
-        "the provider's key is neither a test key (sk_test_, rk_test_) nor a live one (sk_live_, rk_live_)"
+        "the provider's key is neither a test key (sk_test_, rk_test_, rkcs_test_) nor a live one (sk_live_, rk_live_)"
     )]
     UnknownKind,
 }

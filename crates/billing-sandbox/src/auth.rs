@@ -7,7 +7,7 @@ use http::header::{AUTHORIZATION, HeaderMap};
 
 use crate::error::ApiError;
 
-const TEST_KEYS: [&str; 3] = ["sk_test_", "rk_test_", "pk_test_"];
+const TEST_KEYS: [&str; 4] = ["sk_test_", "rk_test_", "rkcs_test_", "pk_test_"];
 const LIVE_KEYS: [&str; 3] = ["sk_live_", "rk_live_", "pk_live_"];
 
 /// An accepted API key.
@@ -28,8 +28,7 @@ impl ApiKey {
     /// characters. The end of a short key is hidden too.
     pub fn masked(&self) -> String {
         const SHOWN: usize = 4;
-        // All prefixes have the same length.
-        let secret = self.account.get(TEST_KEYS[0].len()..).unwrap_or_default();
+        let secret = self.account.splitn(3, '_').nth(2).unwrap_or_default();
         let prefix = &self.account[..self.account.len() - secret.len()];
         let hidden = secret.chars().count().saturating_sub(SHOWN);
         // The end of a short key stays hidden, too: it would show most of the key.
@@ -92,10 +91,9 @@ pub fn api_key(headers: &HeaderMap, live_keys: bool) -> Result<ApiKey, ApiError>
             "You did not provide an API key. Provide it with Bearer or Basic authentication, e.g. sk_test_sandbox.",
         ));
     };
-    let has_prefix =
-        |prefixes: [&str; 3]| prefixes.iter().any(|prefix| account.starts_with(prefix));
-    let live = live_keys && has_prefix(LIVE_KEYS);
-    if !live && !has_prefix(TEST_KEYS) {
+    let has_prefix = |prefixes: &[&str]| prefixes.iter().any(|prefix| account.starts_with(prefix));
+    let live = live_keys && has_prefix(&LIVE_KEYS);
+    if !live && !has_prefix(&TEST_KEYS) {
         return Err(ApiError::unauthorized(
             "Invalid API Key provided: the sandbox takes test keys only (sk_test_...).",
         ));
@@ -142,6 +140,7 @@ mod tests {
             .masked()
         };
         assert_eq!(masked("sk_test_51AbcdefGhij"), "sk_test_********Ghij");
+        assert_eq!(masked("rkcs_test_ours"), "rkcs_test_********");
         assert_eq!(masked("rk_live_ours"), "rk_live_********");
         assert_eq!(masked("sk_test_\u{e4}\u{f6}\u{fc}"), "sk_test_********");
     }

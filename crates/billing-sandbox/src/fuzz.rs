@@ -80,7 +80,7 @@ pub fn header(bytes: &[u8]) {
                 let mode = if key.live { "live" } else { "test" };
                 let account = key.account;
                 assert!(
-                    ["sk", "rk", "pk"]
+                    ["sk", "rk", "rkcs", "pk"]
                         .iter()
                         .any(|kind| account.starts_with(&format!("{kind}_{mode}_")))
                 );

@@ -216,3 +216,12 @@ async fn an_interrupted_check_cleans_up() -> Result<()> {
     check.expect_exit(2, &["the check was stopped"]).await?;
     sandbox.expect_clean().await
 }
+
+#[tokio::test]
+#[ignore = "long"]
+async fn the_key_of_stripe_sandbox_create_is_a_test_key() -> Result<()> {
+    let sandbox = Sandbox::start("").await?;
+    let mut check = sandbox.check("")?;
+    run(check.env("BILLING_PROVIDER_KEY", "rkcs_test_made_up"))?.expect(0, &["0 fail"])?;
+    Ok(())
+}

@@ -14,12 +14,12 @@ impl SecretKey {
     }
 
     /// Returns whether this is a live or a test key of Stripe. None: the key does not have Stripe's
-    /// form.
+    /// form. `stripe sandbox create` gives the keys that begin with `rkcs_test_`.
     pub fn mode(&self) -> Option<KeyMode> {
-        let starts = |prefixes: [&str; 2]| prefixes.iter().any(|prefix| self.starts_with(prefix));
-        if starts(["sk_live_", "rk_live_"]) {
+        let starts = |prefixes: &[&str]| prefixes.iter().any(|prefix| self.starts_with(prefix));
+        if starts(&["sk_live_", "rk_live_"]) {
             Some(KeyMode::Live)
-        } else if starts(["sk_test_", "rk_test_"]) {
+        } else if starts(&["sk_test_", "rk_test_", "rkcs_test_"]) {
             Some(KeyMode::Test)
         } else {
             None

@@ -184,7 +184,9 @@ fn test_key(with_sandbox: bool) -> Result<String, Problem> {
         .to_string_lossy()
         .trim()
         .to_owned();
-    let is_test_key = given.starts_with("sk_test_") || given.starts_with("rk_test_");
+    let is_test_key = ["sk_test_", "rk_test_", "rkcs_test_"]
+        .iter()
+        .any(|prefix| given.starts_with(prefix));
     if !is_test_key && !given.is_empty() {
         return Err(Problem::refused(
             format!("{KEY_VARIABLE} is not a test key, and `billingctl dev` moves no real money"),
