@@ -34,6 +34,12 @@ until wait; do :; done
 sleep 1 &
 until wait; do :; done
 "#;
+/// A script that handles no signal. Its program logs each SIGTERM, and then finishes a step.
+const PROGRAM_BELOW: &str = r#"
+sh -c 'trap "echo TERM >>log" TERM; echo $$ >ready
+       until [ -e log ]; do sleep 0.05; done; sleep 1 && echo step >>log'
+echo next >>log
+"#;
 /// Handles no signal.
 const PLAIN: &str = "echo $$ >ready; until [ -e go ]; do sleep 0.05; done; echo finished >>log";
 /// Asks at the terminal, as `ssh` and `sudo` do for a password.
@@ -107,6 +113,29 @@ const fn prompt(line: &'static str, acts: &'static [Act]) -> Case {
         acts,
         outcomes: ["yes: 0"; 3],
         why: "",
+    }
+}
+
+/// SIGTERM to a script and to its program.
+const fn below_script(start: Start, acts: &'static [Act]) -> Case {
+    let (outcomes, why) = match start {
+        Terminal(_) => (["TERM step: 143"; 3], ""),
+        NoTerminal(_) => (
+            [
+                "TERM step: signal 15",
+                "TERM step: signal 15",
+                "TERM step: 143",
+            ],
+            "billingctl reports a signal as a shell does",
+        ),
+    };
+    Case {
+        name: "a program below a script gets one SIGTERM",
+        start,
+        job: PROGRAM_BELOW,
+        acts,
+        outcomes,
+        why,
     }
 }
 
@@ -264,6 +293,17 @@ const CASES: &[Case] = &[
         acts: &[CTRL_BACKSLASH],
         outcomes: ["QUIT: 0", "QUIT: 131", "QUIT: 0"],
         why: FLOCK_DIES,
+    },
+    below_script(NoTerminal("exec sh run"), &[Group(Signal::TERM)]),
+    below_script(NoTerminal("exec sh run"), &[Service(Signal::TERM)]),
+    below_script(Terminal("sh run"), &[Group(Signal::TERM)]),
+    Case {
+        name: "a script without #! runs, by its path and by its name",
+        start: NoTerminal("chmod +x job; $UNDER ./job a && PATH=$PATH:$PWD $UNDER job b"),
+        job: "echo $$ >ready; echo $1 >>log",
+        acts: &[],
+        outcomes: ["a b: 0"; 3],
+        why: "",
     },
     prompt("sh run", &[ANSWER]),
     prompt("sh run </dev/null", &[ANSWER]),

@@ -21,8 +21,18 @@ pub struct Descendants {
     spared: Vec<Pid>,
 }
 
+/// The descendants that have got a signal already.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Signalled {
+    None,
+    /// Those in this process group.
+    Group(i32),
+    All,
+}
+
 struct Descendant {
     id: Pid,
+    group: i32,
     is_zombie: bool,
 }
 
@@ -40,15 +50,23 @@ impl Descendants {
         })
     }
 
-    /// Signals each descendant, parents first. Returns whether that reached one that still ran.
-    fn signal(&self, signal: Signal) -> bool {
+    /// Signals each descendant but the `skipped` ones, parents first. Returns whether that reached
+    /// one that still ran.
+    fn signal(&self, signal: Signal, skipped: Signalled) -> bool {
         let mut children = children_by_parent();
         let mut next = children.remove(&getpid().as_raw_pid()).unwrap_or_default();
         next.retain(|child| !self.spared.contains(&child.id));
         let mut reached = false;
-        while let Some(Descendant { id, is_zombie }) = next.pop() {
-            // A process whose first thread has exited looks like a zombie, so those get it too.
-            reached |= kill_process(id, signal).is_ok() && !is_zombie;
+        while let Some(Descendant {
+            id,
+            group,
+            is_zombie,
+        }) = next.pop()
+        {
+            if skipped != Signalled::All && skipped != Signalled::Group(group) {
+                // A process whose first thread has exited looks like a zombie, so those get it too.
+                reached |= kill_process(id, signal).is_ok() && !is_zombie;
+            }
             next.extend(children.remove(&id.as_raw_pid()).unwrap_or_default());
         }
         reached
@@ -74,15 +92,22 @@ impl Descendants {
 
     /// Sends SIGTERM now and SIGKILL from `kill_at` on, until no descendant is left. False: some
     /// remain that this process may not signal.
-    pub async fn end(&mut self, clock: &dyn Clock, kill_at: BootTime) -> bool {
+    ///
+    /// The `terminated` ones get no second SIGTERM, at which many programs abandon their work.
+    pub async fn end(
+        &mut self,
+        clock: &dyn Clock,
+        kill_at: BootTime,
+        terminated: Signalled,
+    ) -> bool {
         if clock.boottime() < kill_at {
-            self.signal(Signal::TERM);
+            self.signal(Signal::TERM, terminated);
             // A stopped process handles SIGTERM only when it continues.
-            self.signal(Signal::CONT);
+            self.signal(Signal::CONT, Signalled::None);
         }
         let mut idle_searches = 0;
         while self.reap(|_, _| {}) {
-            if clock.boottime() < kill_at || self.signal(Signal::KILL) {
+            if clock.boottime() < kill_at || self.signal(Signal::KILL, Signalled::None) {
                 idle_searches = 0;
             } else if idle_searches == IDLE_SEARCHES_MAX {
                 return false;
@@ -118,10 +143,19 @@ fn children_by_parent() -> BTreeMap<i32, Vec<Descendant>> {
 /// The id of the parent, and the process. `None` for other entries of `/proc`.
 fn read_process(entry: &fs::DirEntry) -> Option<(i32, Descendant)> {
     let id = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
-    // `ID (NAME) STATE PARENT ...`. The name may have any bytes, also brackets.
+    // `ID (NAME) STATE PARENT GROUP ...`. The name may have any bytes, also brackets.
     let stat = fs::read(entry.path().join("stat")).ok()?;
     let stat = String::from_utf8_lossy(&stat);
     let mut fields = stat.rsplit_once(") ")?.1.split(' ');
     let is_zombie = fields.next()? == "Z";
-    Some((fields.next()?.parse().ok()?, Descendant { id, is_zombie }))
+    let parent = fields.next()?.parse().ok()?;
+    let group = fields.next()?.parse().ok()?;
+    Some((
+        parent,
+        Descendant {
+            id,
+            group,
+            is_zombie,
+        },
+    ))
 }

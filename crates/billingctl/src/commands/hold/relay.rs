@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 /// Reports of a signal that are at most this far apart count as one sending. A service manager
 /// signals its processes one after the other, and a busy machine runs them late.
-const WINDOW: Duration = Duration::from_millis(250);
+pub const WINDOW: Duration = Duration::from_millis(250);
 /// Further signals are dropped, as the kernel drops a signal that is pending already.
 const DELAYED_MAX: usize = 256;
 
@@ -87,6 +87,21 @@ impl Relay {
             }
         }
         None
+    }
+
+    /// Whether the reports show that this signal was sent to each process.
+    pub fn was_sent_to_all(&self, signal: Signal) -> bool {
+        [Receiver::Watchdog, Receiver::Bystander]
+            .into_iter()
+            .all(|receiver| self.reported_at.contains_key(&(signal.as_raw(), receiver)))
+    }
+
+    /// Whether the reports show that this signal was sent to billingctl's process group.
+    pub fn was_sent_to_group(&self, signal: Signal) -> bool {
+        let receiver = Receiver::Witness;
+        self.reported_at
+            .get(&(signal.as_raw(), receiver))
+            .is_some_and(|at| self.target(Arrival { signal, receiver }, *at) == Some(Target::Group))
     }
 
     /// Applies the module's table. Of the reports of one sending, at most one has a target.

@@ -9,7 +9,7 @@ use rustix::process::{Pid, getpgrp};
 use tokio::process::{Child, Command};
 
 use super::{
-    descendants::Descendants,
+    descendants::{Descendants, Signalled},
     helper::{PROGRAM, WATCHDOG},
     link::{Job, Link, Message, Report, WatchdogCommand},
     relay::{Arrival, Receiver},
@@ -285,7 +285,11 @@ impl Supervised {
             Some(Some(0)) => true,
             Some(Some(code)) if code == i32::from(OUT_OF_REACH) => false,
             None if may_stay => true,
-            Some(_) | None => self.descendants.end(clock, BootTime(0)).await,
+            Some(_) | None => {
+                self.descendants
+                    .end(clock, BootTime(0), Signalled::None)
+                    .await
+            }
         };
         if !settled {
             return Processes::OutOfReach;

@@ -3,23 +3,28 @@
 //! signals on to the command. It needs no network, and prints nothing.
 
 use std::{
-    io,
-    os::unix::process::CommandExt,
+    env,
+    ffi::OsStr,
+    fs::File,
+    io::{self, Read},
+    os::unix::{fs::PermissionsExt, process::CommandExt},
+    path::PathBuf,
     process::{Command, ExitCode, Stdio},
     time::Duration,
 };
 
 use billing_env::{BootTime, Clock};
+use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getpgid, getppid, kill_process, kill_process_group};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
     backstop::Backstop,
     bystander::Bystander,
-    descendants::{Descendants, own_children},
+    descendants::{Descendants, Signalled, own_children},
     helper::PROGRAM,
     link::{Job, Link, Message, Report, WatchdogCommand},
-    relay::{Arrival, Receiver, Relay, Target},
+    relay::{Arrival, Receiver, Relay, Target, WINDOW},
 };
 use crate::commands::signals::{Signals, is_interruption};
 
@@ -33,6 +38,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// The exit codes of a shell for a command that does not exist, and for one that is not executable.
 const NOT_FOUND: u8 = 127;
 const NOT_RUNNABLE: u8 = 126;
+/// A file with a zero among its first bytes is a binary, for example of another architecture.
+const SCRIPT_HEAD_BYTES: u64 = 128;
 
 /// When the descendants get their signals.
 pub struct Schedule {
@@ -121,10 +128,18 @@ async fn run(
     tell_backstop(Some(command));
     let mut is_running = true;
     let mut relay = Relay::default();
+    let mut has_terminated_group = false;
+    let mut delayed_report: Option<(BootTime, Report)> = None;
     loop {
         let now = clock.boottime();
+        if let Some((_, report)) = delayed_report.take_if(|(due_at, _)| *due_at <= now) {
+            link.send(&Message::Report(report)).await;
+        }
         let left = schedule.stop_at().since(now);
         let next_signal_in = relay.due_at().map_or(Duration::MAX, |at| at.since(now));
+        let report_in = delayed_report
+            .as_ref()
+            .map_or(Duration::MAX, |(at, _)| at.since(now));
         tokio::select! {
             biased;
             order = link.receive() => match order {
@@ -148,8 +163,12 @@ async fn run(
                     // The command's orphans are children of this process now.
                     if own_children().iter().any(|child| !helpers.contains(child)) {
                         link.send(&Message::LeftRunning).await;
+                        // A signal may have ended the command. Its reports show whether the orphans
+                        // have got it too, and billingctl sends none once it knows of the exit.
+                        delayed_report = Some((clock.boottime() + WINDOW.min(left / 4), report));
+                    } else {
+                        link.send(&Message::Report(report)).await;
                     }
-                    link.send(&Message::Report(report)).await;
                 }
             }
             signal = signals.next() => {
@@ -158,10 +177,11 @@ async fn run(
             Some(signal) = bystander.next() => {
                 relay.note(Arrival { signal, receiver: Receiver::Bystander }, clock.boottime());
             }
-            () = clock.sleep(left.min(next_signal_in).min(CHECK_EVERY)) => {
+            () = clock.sleep(left.min(next_signal_in).min(report_in).min(CHECK_EVERY)) => {
                 // Another process may get the id of a command that has exited.
                 while let Some((signal, target)) = relay.take_due(clock.boottime()) && is_running {
                     pass_on(signal, target, job, command, group);
+                    has_terminated_group |= signal == Signal::TERM && target == Target::Group;
                 }
             }
         }
@@ -169,7 +189,19 @@ async fn run(
     // Its shell is a descendant, and outlives SIGTERM.
     drop(bystander);
     let kill_at = schedule.kill_at(clock.boottime());
-    Ok(if descendants.end(clock, kill_at).await {
+    // With a terminal, the command shares billingctl's group.
+    has_terminated_group |= job.group.is_some() && relay.was_sent_to_group(Signal::TERM);
+    let terminated = if is_running {
+        // The lease ends, so a command that has outlived an earlier SIGTERM must stop now.
+        Signalled::None
+    } else if relay.was_sent_to_all(Signal::TERM) {
+        Signalled::All
+    } else if has_terminated_group {
+        Signalled::Group(group)
+    } else {
+        Signalled::None
+    };
+    Ok(if descendants.end(clock, kill_at, terminated).await {
         ExitCode::SUCCESS
     } else {
         ExitCode::from(OUT_OF_REACH)
@@ -204,12 +236,23 @@ fn new_group() -> io::Result<i32> {
     Ok(Pid::from_child(&leader.process_group(0).spawn()?).as_raw_pid())
 }
 
+/// Starts the command. As `execvp` does, it passes a script without `#!` to the shell.
 fn start(job: &Job, group: i32) -> Result<Pid, Report> {
-    let mut command = Command::new(&job.program);
-    command.args(&job.arguments).env(&job.marker, "1");
-    command
-        .process_group(group)
-        .spawn()
+    let spawn = |command: &mut Command| {
+        command
+            .args(&job.arguments)
+            .env(&job.marker, "1")
+            .process_group(group)
+            .spawn()
+    };
+    let mut started = spawn(&mut Command::new(&job.program));
+    if let Err(error) = &started
+        && Errno::from_io_error(error) == Some(Errno::NOEXEC)
+        && let Some(script) = find_script(&job.program)
+    {
+        started = spawn(Command::new("/bin/sh").arg("--").arg(script));
+    }
+    started
         .map(|child| Pid::from_child(&child))
         .map_err(|error| Report::NotStarted {
             code: match error.kind() {
@@ -218,6 +261,28 @@ fn start(job: &Job, group: i32) -> Result<Pid, Report> {
             },
             error: error.to_string(),
         })
+}
+
+/// Returns the file that a command's name stands for, unless it is a binary.
+fn find_script(program: &OsStr) -> Option<PathBuf> {
+    let is_executable = |path: &PathBuf| {
+        path.metadata()
+            .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
+    };
+    let path = if program.as_encoded_bytes().contains(&b'/') {
+        PathBuf::from(program)
+    } else {
+        env::split_paths(&env::var_os("PATH")?)
+            .map(|folder| folder.join(program))
+            .find(is_executable)?
+    };
+    let mut head = Vec::new();
+    File::open(&path)
+        .ok()?
+        .take(SCRIPT_HEAD_BYTES)
+        .read_to_end(&mut head)
+        .ok()?;
+    (!head.contains(&0)).then_some(path)
 }
 
 /// Collects the children that have exited. Returns a report if the command is among them.
