@@ -7,6 +7,7 @@ use billing_client::{AcquireOptions, Client, Session, SessionOptions, v1};
 use billing_testkit::harness::{Cluster, TIMEOUT, invoice, wait_for, wait_until};
 
 use crate::common::{TestBed, start_cluster};
+use crate::source::shop::{Billing, Shop};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 /// An idle worker with the default TTL sends a keep-alive every 5 s. A busy one does every 3.3 s.
@@ -91,6 +92,26 @@ async fn the_session_of_a_killed_idle_worker_ends_without_another_command() -> R
         Ok(test.cluster.view(1).await?.sessions == 0)
     })
     .await
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn an_idle_worker_logs_nothing() -> Result<()> {
+    /// Two periods of the progress line.
+    const WATCHED_MS: u64 = 20_000;
+    let shop = Shop::sqlite()?.with_invoices(1).await?;
+    let mut billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["charged=1 "]).await?;
+    let mut worker = billing.worker("--source billing.toml --api-listen 127.0.0.1:0")?;
+    worker.wait_for_words("session opened").await?;
+    let printed = worker.printed();
+    let since_ms = last_entry(&mut billing.cluster).await?.time_ms;
+    wait_until("the worker has idled", TIMEOUT, async || {
+        Ok(last_entry(&mut billing.cluster).await?.time_ms >= since_ms + WATCHED_MS)
+    })
+    .await?;
+    assert_eq!(worker.printed(), printed);
+    Ok(())
 }
 
 fn account() -> v1::ProviderAccount {

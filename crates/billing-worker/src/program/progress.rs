@@ -1,5 +1,6 @@
 //! Shows the progress of a run: one line that is redrawn on a terminal, or a log line every ten
-//! seconds. It says what limits the run, and how long the pending invoices will take.
+//! seconds if it has changed. It says what limits the run, and how long the pending invoices will
+//! take.
 
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
@@ -11,6 +12,7 @@ use billing_env::MonoTime;
 use billing_gate::Slowed;
 use indicatif::{ProgressBar, ProgressStyle};
 
+use crate::tally::Totals;
 use crate::worker::Handle;
 
 /// The name by which `--log` selects the progress lines.
@@ -65,6 +67,7 @@ impl Progress {
         {
             bar.set_prefix("\u{1b}[1;31mLIVE\u{1b}[0m ");
         }
+        let mut logged = Totals::default().to_string();
         let mut ticks = tokio::time::interval(every);
         ticks.tick().await;
         loop {
@@ -79,8 +82,11 @@ impl Progress {
                 }
                 None => {
                     let line = self.line();
-                    tracing::info!(target: LOG_TARGET, live = self.worker.gate.is_live(), "{line}");
                     super::systemd::status(&line);
+                    if line != logged {
+                        tracing::info!(target: LOG_TARGET, live = self.worker.gate.is_live(), "{line}");
+                        logged = line;
+                    }
                 }
             }
         }
