@@ -41,3 +41,5 @@ pub mod raft {
 
 /// The descriptors of all messages and services, with their comments, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.binpb"));
+/// The descriptors of `google.rpc`, which a client needs to decode the details of an error.
+pub const ERROR_DESCRIPTORS: &[u8] = tonic_types::pb::FILE_DESCRIPTOR_SET;

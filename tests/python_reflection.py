@@ -11,7 +11,7 @@ Exits 0 when all of that happened, 1 otherwise.
 import sys
 
 import grpc
-from google.protobuf import any_pb2, descriptor_pb2, descriptor_pool, message_factory
+from google.protobuf import descriptor_pool, message_factory
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
     ProtoReflectionDescriptorDatabase,
 )
@@ -42,38 +42,15 @@ class Node:
         response, call = stub.with_call(request, timeout=DEADLINE_S, wait_for_ready=True)
         return response, dict(call.initial_metadata())
 
-    def rejection(self, error):
-        """The billing.v1.Rejection among the details of an error."""
-        status = status_class()()
-        for key, value in error.trailing_metadata():
-            if key == "grpc-status-details-bin":
-                status.ParseFromString(value)
-        wanted = self.pool.FindMessageTypeByName("billing.v1.Rejection")
-        for detail in status.details:
-            if detail.type_url.endswith("/billing.v1.Rejection"):
-                return message_factory.GetMessageClass(wanted).FromString(detail.value)
-        raise AssertionError(f"no Rejection among the details of {error.details()}")
+    def decode(self, name, data):
+        """Decodes a message of the type with this full name."""
+        return message_factory.GetMessageClass(self.pool.FindMessageTypeByName(name)).FromString(data)
 
-
-def status_class():
-    """google.rpc.Status, which the protobuf package does not bring along."""
-    pool = descriptor_pool.DescriptorPool()
-    pool.AddSerializedFile(any_pb2.DESCRIPTOR.serialized_pb)
-    file = descriptor_pb2.FileDescriptorProto(name="status.proto", package="google.rpc", syntax="proto3")
-    file.dependency.append("google/protobuf/any.proto")
-    message = file.message_type.add(name="Status")
-    field = descriptor_pb2.FieldDescriptorProto
-    message.field.add(name="code", number=1, type=field.TYPE_INT32, label=field.LABEL_OPTIONAL)
-    message.field.add(name="message", number=2, type=field.TYPE_STRING, label=field.LABEL_OPTIONAL)
-    message.field.add(
-        name="details",
-        number=3,
-        type=field.TYPE_MESSAGE,
-        type_name=".google.protobuf.Any",
-        label=field.LABEL_REPEATED,
-    )
-    pool.Add(file)
-    return message_factory.GetMessageClass(pool.FindMessageTypeByName("google.rpc.Status"))
+    def details(self, error):
+        """The details of an error, by the full names of their types."""
+        status = self.decode("google.rpc.Status", dict(error.trailing_metadata())["grpc-status-details-bin"])
+        packed = {detail.type_url.rpartition("/")[2]: detail.value for detail in status.details}
+        return {name: self.decode(name, data) for name, data in packed.items()}
 
 
 def story(here, there, elsewhere, invoice):
@@ -89,7 +66,9 @@ def story(here, there, elsewhere, invoice):
         raise AssertionError(f"{invoice} was granted twice")
     except grpc.RpcError as error:
         assert error.code() == grpc.StatusCode.ABORTED, error
-        held = there.rejection(error).held_by_other
+        details = there.details(error)
+        assert details["google.rpc.ErrorInfo"].reason == "HELD_BY_OTHER", details
+        held = details["billing.v1.Rejection"].held_by_other
         assert held.holder == "ana" and 0 < held.remaining_ms <= TTL_MS, held
         assert any(key == "billing-leader-id" for key, _ in list(error.initial_metadata()) + list(error.trailing_metadata()))
 

@@ -77,6 +77,7 @@ mod deadline;
 mod debts;
 mod ending;
 mod guard;
+mod holders;
 mod invoices;
 mod journal;
 mod keeper;

@@ -3,14 +3,14 @@
 //! calls that they can.
 
 use billing_env::BoxFuture;
-use billing_proto::DESCRIPTORS;
+use billing_proto::{DESCRIPTORS, ERROR_DESCRIPTORS};
 use tonic::codec::CompressionEncoding;
 use tonic::service::RoutesBuilder;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 /// The names for a health check; the empty name stands for the whole node.
-pub const SERVICES: [&str; 11] = [
+pub const SERVICES: [&str; 12] = [
     "billing.v1.LeaseService",
     "billing.v1.InvoiceService",
     "billing.v1.ChargeService",
@@ -20,6 +20,7 @@ pub const SERVICES: [&str; 11] = [
     "billing.v1.JournalService",
     "billing.v1.CollectionService",
     "billing.v1.ReportService",
+    "billing.v1.HolderService",
     "billing.v1.NodeService",
     "billing.v1.ClusterService",
 ];
@@ -49,6 +50,7 @@ impl Health {
                 SERVICES.iter().chain([&HEALTH]).fold(
                     tonic_reflection::server::Builder::configure()
                         .register_encoded_file_descriptor_set(DESCRIPTORS)
+                        .register_encoded_file_descriptor_set(ERROR_DESCRIPTORS)
                         .register_encoded_file_descriptor_set(
                             tonic_health::pb::FILE_DESCRIPTOR_SET,
                         ),

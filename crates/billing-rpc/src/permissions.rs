@@ -46,6 +46,8 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
         | "GetStatus"
         | "GetLease"
         | "ListLeases"
+        | "GetLeaseAges"
+        | "ListWorkers"
         | "WatchLeases"
         | "GetInvoice"
         | "ListInvoices"
@@ -67,6 +69,7 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
         | "GetAccess"
         | "ReadAuditLog"
         | "ServerReflectionInfo" => &[Reader],
+        "AnnounceWorker" => &[Gate],
         // `billingd join` calls these.
         "AddLearner" | "PromoteMember" => &[Operator, Node],
         "RemoveMember" | "TransferLeader" | "TakeSnapshot" | REPLACED_PAYMENT => &[Operator],

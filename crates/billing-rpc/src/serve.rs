@@ -10,8 +10,9 @@ use billing_proto::raft::{Payload, Relayed, raft_service_server as raft};
 use billing_proto::v1::{
     self, balance_service_server as balance, charge_service_server as charge,
     cluster_service_server as cluster, collection_service_server as collection,
-    debt_service_server as debt, invoice_service_server as invoice,
-    journal_service_server as journal, lease_service_server as lease, node_service_server as node,
+    debt_service_server as debt, holder_service_server as holder,
+    invoice_service_server as invoice, journal_service_server as journal,
+    lease_service_server as lease, node_service_server as node,
     own_charge_service_server as own_charge, report_service_server as report,
 };
 use tonic::codec::CompressionEncoding;
@@ -74,6 +75,7 @@ pub struct ClientServices {
     pub debts: Arc<dyn debt::DebtService>,
     pub journals: Arc<dyn journal::JournalService>,
     pub collections: Arc<dyn collection::CollectionService>,
+    pub holders: Arc<dyn holder::HolderService>,
     pub reports: Arc<dyn report::ReportService>,
     pub node: Arc<dyn node::NodeService>,
     pub cluster: ClusterHandler,
@@ -104,6 +106,7 @@ pub fn client_routes(services: ClientServices) -> RoutesBuilder {
     add!(collection::CollectionServiceServer::new(
         services.collections
     ));
+    add!(holder::HolderServiceServer::new(services.holders));
     add!(report::ReportServiceServer::new(services.reports));
     add!(node::NodeServiceServer::new(services.node));
     add!(cluster::ClusterServiceServer::new(services.cluster));

@@ -20,7 +20,7 @@ use super::abandoned::DrawnIds;
 use super::commands::LedgerRequest;
 use super::failures::{call_failed, out_of_bounds, reply_to};
 use super::watchers::Watchers;
-use super::{caller::Caller, time_left, tokens};
+use super::{caller::Caller, expired, time_left, tokens};
 use crate::node::write::acquire_waiting;
 use crate::node::write::token_check::TokenCheck;
 use crate::node::{Consistency, Node};
@@ -115,18 +115,27 @@ impl Backend {
         drawn: Option<SessionId>,
     ) -> Result<Reply, Failure> {
         let needed = command.token_needed();
+        let renews = matches!(command, Command::RenewLease(_));
         if self.is_new_here(needed) {
             let check = TokenCheck {
                 owner: caller.owner(),
             };
             if let Some(answer) = self.node.forward_checked(&actor, &command, check).await {
-                return reply_to(answer);
+                let mut reply = reply_to(answer);
+                if renews && expired::is_ended(&reply) {
+                    Box::pin(expired::name_expiry(&self.node, &mut reply)).await;
+                }
+                return reply;
             }
         }
         tokens::check(needed, self.tokens_granted(needed).await?)
             .and_then(|()| caller.check_holder(&self.node, &command))
             .map_err(|out| Failure::Rejected(out.into()))?;
-        self.propose(actor, command, drawn).await
+        let mut reply = self.propose(actor, command, drawn).await;
+        if renews && expired::is_ended(&reply) {
+            Box::pin(expired::name_expiry(&self.node, &mut reply)).await;
+        }
+        reply
     }
 
     /// Proposes one command and waits until it is applied. An acquire also waits for its lease, for

@@ -16,7 +16,7 @@ use super::backend::{Backend, merge, separate};
 use super::caller::{CLIENT, Caller};
 use super::commands::LedgerRequest;
 use super::failures::out_of_bounds;
-use super::{time_left, tokens};
+use super::{expired, time_left, tokens};
 use crate::node::BATCH_BYTES_MAX;
 
 /// Bytes of a command beside its actor and its items: its kind and the number of items.
@@ -83,8 +83,19 @@ pub async fn renew(
         caller.check_lease(&backend.node, &renew.invoice, renew.token)?;
         Ok(renew)
     };
-    let propose = |actor, renewals: Vec<RenewLease>| {
-        backend.propose_batch(actor, renewals.len(), Command::RenewLeases(renewals))
+    let propose = |actor, renewals: Vec<RenewLease>| async move {
+        let mut replies = backend
+            .propose_batch(actor, renewals.len(), Command::RenewLeases(renewals))
+            .await;
+        // Together, so that a follower asks its leader once.
+        let mut ended = Vec::new();
+        for reply in &mut replies {
+            if expired::is_ended(reply) {
+                ended.push(expired::name_expiry(&backend.node, reply));
+            }
+        }
+        join_all(ended).await;
+        replies
     };
     let results = answer_each(backend, &request.items, read, caller.actor(CLIENT), propose).await?;
     let items = results.map(|result| Item {

@@ -15,8 +15,10 @@ mod cluster;
 mod collection;
 mod commands;
 mod debt;
+mod expired;
 mod failures;
 mod history;
+mod holder;
 mod invoice;
 mod journal;
 mod lease;
@@ -38,6 +40,7 @@ mod time_left;
 mod tokens;
 mod watch;
 mod watchers;
+mod workers;
 
 use std::sync::Arc;
 
@@ -66,6 +69,7 @@ pub fn routes(
         readiness,
         access,
         reporting: Mutex::default(),
+        workers: Default::default(),
     });
     billing_rpc::client_routes(billing_rpc::ClientServices {
         leases: services.clone(),
@@ -76,6 +80,7 @@ pub fn routes(
         debts: services.clone(),
         journals: services.clone(),
         collections: services.clone(),
+        holders: services.clone(),
         reports: services.clone(),
         node: services.clone(),
         cluster: services,

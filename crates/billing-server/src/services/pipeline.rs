@@ -27,7 +27,7 @@ use super::backend::Backend;
 use super::caller::Caller;
 use super::commands::LedgerRequest;
 use super::failures::{call_failed, reply_to};
-use super::{batch, reads, time_left};
+use super::{batch, expired, reads, time_left};
 use crate::node::write::proposals::PendingAnswer;
 
 /// Requests of one stream that may be in progress, without the acquires that wait; a batch counts
@@ -161,13 +161,19 @@ struct Responder {
     response: fn(Reply) -> Result<TaggedResult, Status>,
     /// The tag inside of a KeepAlive request, which its response repeats; zero for others.
     keep_alive_tag: u64,
+    /// The request is a RenewLease.
+    renews: bool,
 }
 
 impl Responder {
-    fn new<R: LedgerRequest<Response: PipelineResult>>(keep_alive_tag: u64) -> Responder {
+    fn new<R: LedgerRequest<Response: PipelineResult>>(
+        keep_alive_tag: u64,
+        renews: bool,
+    ) -> Responder {
         Responder {
             response: |reply| R::response(reply).map(PipelineResult::tagged),
             keep_alive_tag,
+            renews,
         }
     }
 
@@ -399,11 +405,12 @@ impl Pipeline {
         if let Err(out) = self.caller.check_holder(&backend.node, &command) {
             return self.refuse(tag, Failure::Rejected(out.into()));
         }
+        let renews = matches!(command, Command::RenewLease(_));
         match backend.node.push(actor, command) {
             Ok(asked) => {
                 let work = Work::Command {
                     asked,
-                    responder: Responder::new::<R>(keep_alive_tag),
+                    responder: Responder::new::<R>(keep_alive_tag, renews),
                     since: now,
                 };
                 self.keep(tag, 1, false, work);
@@ -472,6 +479,17 @@ impl Pipeline {
                     Ok(responder.result(reply))
                 };
                 let work = Work::Other(abortable(checked.boxed()).0);
+                self.in_flight.push(InFlight { slot, work });
+            }
+            Done::Command(mut reply, responder, _)
+                if responder.renews && expired::is_ended(&reply) =>
+            {
+                let node = node.clone();
+                let named = async move {
+                    expired::name_expiry(&node, &mut reply).await;
+                    Ok(responder.result(reply))
+                };
+                let work = Work::Other(abortable(named.boxed()).0);
                 self.in_flight.push(InFlight { slot, work });
             }
             Done::Command(reply, responder, _) => self.finish(slot, responder.result(reply)),

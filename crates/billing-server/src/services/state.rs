@@ -7,6 +7,7 @@ use tokio::sync::{Mutex, watch};
 
 use super::backend::Backend;
 use super::searches::Searches;
+use super::workers::AnnouncedWorkers;
 use crate::readiness::Readiness;
 
 /// One type implements all services, because that saves compile time. For each type with an
@@ -20,4 +21,5 @@ pub struct Services {
     pub access: Option<Arc<Access>>,
     /// Lets one collection report at a time keep a copy of the ledger.
     pub reporting: Mutex<()>,
+    pub workers: AnnouncedWorkers,
 }

@@ -4,12 +4,12 @@ use super::listing::{Group, Listing, SearchKey};
 use crate::command::ProviderAccount;
 use crate::currency::Currency;
 use crate::ids::{
-    ClusterTime, CustomerId, Evidence, FencingToken, HolderId, IdempotencyKey, InvoiceId, LedgerId,
-    ProviderId, Reference, WallTime,
+    Actor, ClusterTime, CustomerId, Evidence, FencingToken, HolderId, IdempotencyKey, InvoiceId,
+    LedgerId, ProviderId, Reference, WallTime,
 };
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
-use crate::ledger::record::audit::{AuditRecord, ChainHash};
+use crate::ledger::record::audit::{AuditEvent, AuditRecord, ChainHash};
 use crate::ledger::record::index::is_listed;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{ALL_PROVIDERS, PAGE_MAX};
@@ -236,6 +236,35 @@ impl Ledger {
     pub fn lease(&self, id: &InvoiceId) -> Option<LeaseView> {
         self.invoice(id)
             .and_then(|invoice| self.lease_view(invoice))
+    }
+
+    /// Returns the token of the invoice's current lease, and when it was granted.
+    #[must_use]
+    pub fn lease_grant(&self, id: &InvoiceId) -> Option<(FencingToken, WallTime)> {
+        let lease = self.invoice(id)?.lease.as_ref()?;
+        Some((lease.token, lease.granted_wall))
+    }
+
+    /// Whether the id's newest audit records in memory show that the lease with `token` has
+    /// expired. The ledger keeps nothing else of a free id that has no invoice.
+    #[must_use]
+    pub fn has_lease_expired(&self, id: &InvoiceId, token: FencingToken) -> bool {
+        /// Bounds the search for an id that many clients have leased since.
+        const RECORDS_MAX: usize = 16;
+        let end = self
+            .audit
+            .of_invoice(id, u64::MAX)
+            .rev()
+            .take(RECORDS_MAX)
+            .find(|record| record.token == token && record.what.lease().is_some());
+        // A session that its client closes leaves the same event, in that client's name.
+        end.is_some_and(|end| {
+            end.actor == Actor::ledger()
+                && matches!(
+                    end.what,
+                    AuditEvent::LeaseExpired { .. } | AuditEvent::SessionLost { .. }
+                )
+        })
     }
 
     /// Returns a page of the current leases, of one holder or of all. The page is ordered by

@@ -1,0 +1,48 @@
+//! Announces and lists workers, and reads the ages of leases. A node before version 0.6 refuses
+//! these calls with the code UNIMPLEMENTED.
+
+use billing_proto::{Failure, v1};
+
+use crate::{balances::if_known, client::Client};
+
+crate::unary::unary! {
+    HolderService {
+        AnnounceWorker(AnnounceWorkerRequest) -> AnnounceWorkerResponse,
+        ListWorkers(ListWorkersRequest) -> ListWorkersResponse,
+        GetLeaseAges(GetLeaseAgesRequest) -> GetLeaseAgesResponse,
+    }
+}
+
+impl Client {
+    /// Tells the node that this client uses now how a worker is set up. Makes one attempt, whose
+    /// failure does not move the client's other calls to another node.
+    pub async fn announce_worker(&self, request: v1::AnnounceWorkerRequest) -> Result<(), Failure> {
+        let node = self.inner.nodes.next();
+        self.call_node(&node.address, self.inner.attempt, request)
+            .await?;
+        Ok(())
+    }
+
+    /// Lists the workers that have announced themselves to the node at `address` (`host:port`).
+    /// A node before version 0.6 knows none.
+    pub async fn workers_of(&self, address: &str) -> Result<Vec<v1::AnnouncedWorker>, Failure> {
+        let request = v1::ListWorkersRequest::default();
+        let listed = self.call_node(address, self.inner.attempt, request).await;
+        Ok(if_known(listed.map_err(Failure::of_read))?
+            .unwrap_or_default()
+            .workers)
+    }
+
+    /// Returns the ages of the current leases on up to 1,000 invoices. A cluster before version 0.6
+    /// returns none. With `stale_ok`, any node answers from its own state.
+    pub async fn lease_ages(
+        &self,
+        invoice_ids: Vec<String>,
+        stale_ok: bool,
+    ) -> Result<Vec<v1::LeaseAge>, Failure> {
+        let mut request = v1::GetLeaseAgesRequest::default();
+        request.invoice_ids = invoice_ids;
+        request.stale_ok = stale_ok;
+        Ok(if_known(self.read(request).await)?.unwrap_or_default().ages)
+    }
+}
