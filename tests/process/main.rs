@@ -28,6 +28,7 @@ mod http_leases;
 mod idle;
 mod kills;
 mod like_flock;
+mod locks;
 mod manual;
 mod membership;
 mod metrics;

@@ -1,7 +1,10 @@
 //! `billingctl lease ...`
 
-use billing_client::{AcquireOptions, FencingToken};
+use std::collections::BTreeMap;
+
+use billing_client::{AcquireOptions, Client, FencingToken};
 use billing_proto::{Failure, v1};
+use futures::{StreamExt, stream};
 
 use super::{
     context::{Context, page_size},
@@ -12,7 +15,7 @@ use super::{
 use crate::{
     args::{Acquire, Lease as Verb},
     failure::{Exit, Problem},
-    output::lease,
+    output::lease::{self, ListedLease},
 };
 
 pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Problem> {
@@ -56,6 +59,10 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
                 page_token: String::new(),
                 stale_ok: read.stale,
             });
+            let leases = leases
+                .chunks(page_size(limit) as usize)
+                .then(|page| with_ages(&client, page, read.stale))
+                .flat_map(stream::iter);
             let empty = "no lease stands.";
             context.list("leases", empty, limit, leases).await
         }
@@ -65,6 +72,31 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
             context.print(lease::force_released(invoice_id, answer))
         }
     }
+}
+
+/// Adds its age to each lease of a page.
+async fn with_ages(
+    client: &Client,
+    page: Vec<Result<v1::Lease, Failure>>,
+    stale_ok: bool,
+) -> Vec<Result<ListedLease, Failure>> {
+    let ids: Vec<_> = page
+        .iter()
+        .flatten()
+        .map(|lease| lease.invoice_id.clone())
+        .collect();
+    let mut ages_ms = BTreeMap::new();
+    if !ids.is_empty() {
+        match client.lease_ages(ids, stale_ok).await {
+            Ok(ages) => ages_ms.extend(ages.iter().map(|age| (age.token, age.age_ms))),
+            Err(failure) => return vec![Err(failure)],
+        }
+    }
+    let listed = |lease: v1::Lease| ListedLease {
+        age_ms: ages_ms.get(&lease.token).copied(),
+        lease,
+    };
+    page.into_iter().map(|lease| lease.map(listed)).collect()
 }
 
 async fn acquire(mut context: Context<'_, '_>, acquire: Acquire) -> Result<Exit, Problem> {

@@ -26,6 +26,33 @@ impl Row for v1::Lease {
     }
 }
 
+/// A row of `lease list`.
+pub struct ListedLease {
+    pub lease: v1::Lease,
+    /// None: the lease has just ended, or the node is older than version 0.6.
+    pub age_ms: Option<u64>,
+}
+
+impl Row for ListedLease {
+    const HEADERS: &'static [&'static str] = &["INVOICE", "TOKEN", "HOLDER", "EXPIRES IN", "AGE"];
+    fn cells(&self) -> Vec<String> {
+        let mut cells = self.lease.cells();
+        cells.push(self.age_ms.map_or_else(|| "-".to_owned(), span));
+        cells
+    }
+    fn csv_cells(&self) -> Vec<String> {
+        let mut cells = self.lease.cells();
+        cells.push(self.age_ms.map(span).unwrap_or_default());
+        cells
+    }
+    fn name(&self) -> String {
+        self.lease.name()
+    }
+    fn json(self) -> Json {
+        self.lease.json().and("age_ms", self.age_ms)
+    }
+}
+
 /// A lease that was acquired or renewed. `open_attempt`: a charge attempt whose outcome is not
 /// known.
 pub fn granted(lease: v1::Lease, open_attempt: Option<v1::ChargeAttempt>) -> Card {
