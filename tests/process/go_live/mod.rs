@@ -238,16 +238,15 @@ async fn a_live_worker_takes_no_row_before_the_operator_has_confirmed_the_databa
     site.check(&format!("1$ {GO_LIVE} => 0"))?;
     site.eventually(1, "grep 'not confirmed yet' $ROOT/billing-worker.log")
         .await?;
-    site.eventually(
-        1,
-        "systemctl show --value --property ActiveState billing-worker | grep inactive",
-    )
-    .await?;
+    site.eventually(0, &are("PENDING", "")).await?;
     site.check(
         "1$ sed -i s/shop.db/real.db/ billing.toml => 0
-         1$ billingd-run --yes charge-one => 0 => 30.00 EUR => charged=1
-         1$ systemctl start billing-worker => 0",
+         1$ billingd-run --yes charge-one => 0 => 30.00 EUR => charged=1",
     )?;
+    // The worker has read the copy's name. systemd starts it again after this exit code.
+    let exit_code = "systemctl show --value --property ExecMainStatus billing-worker | grep -x 2";
+    site.eventually(1, exit_code).await?;
+    site.check("1$ systemctl start billing-worker => 0")?;
     site.eventually(0, &are("PENDING", "2")).await?;
     site.check("1$ billingd-go-live --total '30.00 EUR' => 0")?;
     site.eventually(0, &are("PAID", "1 2")).await

@@ -86,7 +86,7 @@ impl RunningCall {
         let charger = &self.worker.charger;
         let has_row = invoice.source.is_some() || invoice.owner == Some(Owner::Source);
         if has_row && charger.check.as_ref().is_some_and(|check| !check.is_open()) {
-            let why = "the invoice comes from a table, and this worker waits for its database";
+            let why = "the invoice comes from a table, and this worker waits for its database, or for the confirmation of its billing.toml";
             return Err(ApiError::new(Reason::Unavailable, why));
         }
         if let Some(source) = &invoice.source {

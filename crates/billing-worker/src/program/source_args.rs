@@ -9,6 +9,7 @@ use anyhow::{Result, ensure};
 use billing_source::Config;
 
 use crate::source::SourceOptions;
+use crate::source::error::Unconfirmed;
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Database")]
@@ -55,10 +56,7 @@ impl SourceArgs {
             }),
             confirm_later: Some(Arc::new(move |totals| {
                 eprintln!("{totals}");
-                ensure!(
-                    yes,
-                    "nothing was submitted: this mapping is not confirmed yet; check the totals, then start the worker again with --yes"
-                );
+                ensure!(yes, Unconfirmed);
                 Ok(())
             })),
             poll: self.source_poll,
@@ -68,10 +66,7 @@ impl SourceArgs {
 }
 
 fn ask() -> Result<()> {
-    ensure!(
-        io::stdin().is_terminal(),
-        "nothing was submitted: this mapping is not confirmed yet, and stdin is not a terminal; check the totals, then pass --yes"
-    );
+    ensure!(io::stdin().is_terminal(), Unconfirmed);
     eprint!("Charge these rows, and those that become due later? [y/N] ");
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;

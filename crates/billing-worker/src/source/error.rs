@@ -38,3 +38,12 @@ pub struct NameTaken {
     pub(super) name: String,
     pub(super) fingerprint: String,
 }
+
+/// The mapping needs a confirmation, and the worker cannot ask an operator. A worker that is not
+/// meant to end waits for the confirmation.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "nothing was submitted: this mapping is not confirmed yet, and the worker cannot ask on a terminal; \
+    check the totals, then run `charge-one` with this worker's settings on a terminal, or pass --yes"
+)]
+pub struct Unconfirmed;

@@ -17,6 +17,8 @@ const BACKLOG_MAX: usize = 2_000;
 /// The worker's recurring jobs in the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SourceJob {
+    /// The wait for the operator's confirmation.
+    Confirm,
     /// The start, which the worker repeats while the database is away.
     Open,
     Scan,
@@ -27,6 +29,7 @@ impl SourceJob {
     /// Returns the words that say that this job has failed.
     pub fn failure(self) -> &'static str {
         match self {
+            SourceJob::Confirm => "billing.toml is not confirmed",
             SourceJob::Open => "waiting for the database",
             SourceJob::Scan => "cannot submit the due rows",
             SourceJob::WriteBack => "cannot write the results",
@@ -63,6 +66,11 @@ impl Health {
             .map_or(Ok(()), |job| Err(job.failure()))
     }
 
+    /// Whether the worker waits for an operator to confirm its mapping.
+    pub fn is_unconfirmed(&self) -> bool {
+        self.0.lock().failing.contains(&SourceJob::Confirm)
+    }
+
     /// Returns how many problems with rows the worker met between the ends of its last two
     /// successful scans. A repeated problem counts each time.
     pub fn problems(&self) -> u64 {
@@ -96,7 +104,7 @@ impl Health {
         match (barred, job) {
             (None, _) => drop(jobs.remove(&job)),
             (Some(_), _) if !jobs.insert(job) => {}
-            (Some(why), SourceJob::Open | SourceJob::Scan) => {
+            (Some(why), SourceJob::Confirm | SourceJob::Open | SourceJob::Scan) => {
                 tracing::warn!("the due rows wait: {why}")
             }
             (Some(why), SourceJob::WriteBack) => tracing::warn!("the results wait: {why}"),

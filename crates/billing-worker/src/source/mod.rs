@@ -4,7 +4,8 @@
 //! ledger. It is called by `scan.rs` for all rows, by `row_check.rs` before a charge, and by
 //! `write_back.rs` before a result is written. `lost.rs` notices a restore of the database, and
 //! `void_rows.rs` a paid row that another one may replace. `start.rs` waits for a database that is
-//! away at the start. `uncharged.rs` tells a person of the due rows that no worker charges.
+//! away at the start, and for a confirmation. `uncharged.rs` tells a person of the due rows that no
+//! worker charges.
 //!
 //! A *scan* reads the due rows and submits them. The *write-back* writes each invoice's *result*,
 //! such as its payment, to the database. The *mapping* is the database's identity and the part of
@@ -199,6 +200,10 @@ impl Source {
         let mut lines = vec![summary.to_string()];
         lines.extend(summary.details());
         lines.extend(self.database.notes().await?);
+        if summary.totals.count() == 0 {
+            let note = "No row is due now, so these totals cannot show a mistake in the file.";
+            lines.push(note.to_owned());
+        }
         if let Some(limit) = self.options.limit {
             lines.push(format!("This run charges at most {limit} of them."));
         }
@@ -209,9 +214,7 @@ impl Source {
         };
         lines.push(mode.to_owned());
         confirm(&lines.join("\n"))?;
-        // Totals of no rows say nothing about the mapping.
-        state.confirmed = summary.totals.count() > 0;
-        state.write(&self.state_file)
+        state.confirm(&self.state_file)
     }
 
     /// Waits for the cluster, creates billingd's tables if they are missing, and scans all rows

@@ -1,12 +1,13 @@
-//! Lets a worker start while its database is away. Until [`Source::open`] has succeeded, with all
-//! of its checks and the operator's confirmation, the worker charges only for calls of the API.
+//! Lets a worker start while its database is away, or its mapping is not confirmed. Until
+//! [`Source::open`] has succeeded, with all of its checks and the operator's confirmation, the
+//! worker charges only for calls of the API.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use billing_client::{Client, LeaseGuard, v1};
 use billing_core::{Bill, InvoiceId, LedgerId};
 use billing_env::within;
@@ -14,8 +15,9 @@ use billing_gate::{Gate, PayerChoice, RowPayers};
 use billing_source::{Config, Error, Location};
 use futures::future::BoxFuture;
 
+use super::error::Unconfirmed;
 use super::health::SourceJob;
-use super::state::SourceState;
+use super::state::{SourceState, last_confirmed};
 use super::{ConfirmLater, FAILED_PAUSE, Health, Source, SourceOptions};
 use crate::check::ChargeCheck;
 use crate::run::RunOptions;
@@ -45,20 +47,22 @@ pub(crate) enum StartedSource {
     Away(Box<AwaitedSource>),
 }
 
-/// A source whose database was away at the worker's start.
+/// A source whose database was away at the worker's start, or whose mapping was not confirmed.
 pub(crate) struct AwaitedSource {
     opener: SourceOpener,
     config: Config,
     state_file: PathBuf,
     confirm: ConfirmLater,
+    /// The mapping that was confirmed last when the worker started.
+    confirmed_at_start: Option<String>,
     poll: Duration,
     trust_row_ids: bool,
 }
 
 impl SourceOpener {
-    /// Opens the source, or finds that its database is away. Fails as [`Source::open`] does for any
-    /// other cause, such as a wrong file or a refused login. A run that is meant to end also fails
-    /// without its database.
+    /// Opens the source, or finds that its database is away or its mapping is not confirmed. Fails
+    /// as [`Source::open`] does for any other cause, such as a wrong file or a refused login. A run
+    /// that is meant to end fails for every cause.
     pub async fn start(self, options: SourceOptions) -> Result<StartedSource> {
         let runs_on = !self.run.until_empty && self.run.limit.is_none();
         let Some(confirm) = options.confirm_later.clone().filter(|_| runs_on) else {
@@ -69,6 +73,7 @@ impl SourceOpener {
             config: options.config.clone(),
             state_file: options.state_file.clone(),
             confirm,
+            confirmed_at_start: last_confirmed(&options.state_file),
             poll: options.poll,
             trust_row_ids: options.trust_row_ids,
         };
@@ -79,6 +84,10 @@ impl SourceOpener {
         };
         match opened {
             Ok(source) => Ok(StartedSource::Open(source)),
+            Err(error) if error.is::<Unconfirmed>() => {
+                awaited.note_unconfirmed();
+                Ok(StartedSource::Away(Box::new(awaited)))
+            }
             Err(error) if awaited.is_away(&error) => {
                 awaited.opener.health.record(SourceJob::Open, false);
                 tracing::warn!(
@@ -107,17 +116,39 @@ impl SourceOpener {
 }
 
 impl AwaitedSource {
-    /// Tries to open the source until its database is back. Fails as a start does.
+    /// Tries to open the source until its database is back and its mapping is confirmed. Fails as
+    /// a start does. Also fails if the operator confirms another mapping, because only a new start
+    /// reads the edited settings.
     pub async fn open(&self) -> Result<Arc<Source>> {
         let opener = &self.opener;
         let mut logged = String::new();
         loop {
             opener.client.env().clock.sleep(FAILED_PAUSE).await;
+            let confirmed = last_confirmed(&self.state_file);
+            let is_newly_confirmed = confirmed.is_some() && confirmed != self.confirmed_at_start;
+            let was_unconfirmed = opener.health.is_unconfirmed();
+            // Each try would read all due rows, and print their totals.
+            if was_unconfirmed && !is_newly_confirmed {
+                continue;
+            }
             let error = match opener.open(self.options()).await {
                 Ok(source) => {
                     opener.health.record(SourceJob::Open, true);
-                    tracing::info!("the database is back");
+                    opener.health.record(SourceJob::Confirm, true);
+                    if was_unconfirmed {
+                        tracing::info!("the mapping is confirmed");
+                    } else {
+                        tracing::info!("the database is back");
+                    }
                     return Ok(source);
+                }
+                Err(error) if error.is::<Unconfirmed>() => {
+                    ensure!(
+                        !is_newly_confirmed,
+                        "an operator has confirmed other settings than this worker has read: start it again"
+                    );
+                    self.note_unconfirmed();
+                    continue;
                 }
                 Err(error) if self.is_away(&error) => format!("{error:#}"),
                 Err(error) => return Err(error),
@@ -127,6 +158,11 @@ impl AwaitedSource {
                 logged = error;
             }
         }
+    }
+
+    fn note_unconfirmed(&self) {
+        self.opener.health.record(SourceJob::Confirm, false);
+        tracing::warn!("due invoices and retries wait: {Unconfirmed}");
     }
 
     fn options(&self) -> SourceOptions {

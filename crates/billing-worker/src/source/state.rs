@@ -1,10 +1,13 @@
 //! The file in which a worker remembers the operator's confirmation and its position in the audit
 //! log. Without the file, the worker asks again and reads the log from its start.
+//!
+//! A second file beside it has the mapping that was confirmed last, because a worker that still
+//! runs with the previous mapping keeps replacing the first one.
 
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufReader, ErrorKind, Read, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
@@ -68,7 +71,8 @@ impl SourceState {
             Err(error) if error.kind() == ErrorKind::NotFound => 0,
             read => read.with_context(|| format!("cannot read {}", path.display()))?,
         };
-        Ok(match serde_json::from_slice::<SourceState>(&bytes) {
+        let is_confirmed = last_confirmed(path).as_ref() == Some(&mapping);
+        let mut state = match serde_json::from_slice::<SourceState>(&bytes) {
             Ok(state) if state.version == VERSION && state.mapping == mapping => state,
             Err(_) if !bytes.is_empty() => bail!(
                 "{} is not a worker's state: delete it, or name another file with --source-state",
@@ -90,7 +94,25 @@ impl SourceState {
                     ..SourceState::default()
                 }
             }
-        })
+        };
+        state.confirmed |= is_confirmed;
+        Ok(state)
+    }
+
+    /// Stores the operator's confirmation so that it survives a power failure. `path` is absolute.
+    pub fn confirm(&mut self, path: &Path) -> Result<()> {
+        self.confirmed = true;
+        self.write(path)?;
+        let folder = path.parent().unwrap_or(path);
+        let target = confirmation_file(path);
+        let store = || -> Result<()> {
+            let mut file = tempfile::NamedTempFile::new_in(folder)?;
+            file.write_all(self.mapping.as_bytes())?;
+            file.as_file().sync_all()?;
+            file.persist(&target)?;
+            Ok(File::open(folder)?.sync_all()?)
+        };
+        store().with_context(|| format!("cannot write {}", target.display()))
     }
 
     /// Whether the state file at `path` has a confirmed mapping for the SQLite file at the
@@ -119,6 +141,19 @@ impl SourceState {
             )
         })
     }
+}
+
+/// Returns the mapping that an operator has confirmed last. Deleting the state file withdraws it.
+pub fn last_confirmed(state_file: &Path) -> Option<String> {
+    if !state_file.exists() {
+        return None;
+    }
+    let file = File::open(confirmation_file(state_file)).ok()?;
+    std::io::read_to_string(file.take(BYTES_MAX)).ok()
+}
+
+fn confirmation_file(state_file: &Path) -> PathBuf {
+    state_file.with_added_extension("confirmed")
 }
 
 /// Returns the mode and the version of billing.toml. They stand before the mapping's JSON.
