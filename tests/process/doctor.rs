@@ -5,10 +5,10 @@ use std::{fs, os::unix::fs::FileExt, path::PathBuf};
 use anyhow::Result;
 use billing_testkit::harness::{Cluster, TIMEOUT, invoices, wait_until};
 
-use crate::common::{TestBed, back_up, billingctl, restore, start_cluster};
+use crate::common::{TestBed, back_up, billingctl, restore, run_in, start_cluster};
 
 /// Waits until `doctor` prints `line`, however wide its columns are.
-async fn check(cluster: &Cluster, line: &str) -> Result<()> {
+pub async fn check(cluster: &Cluster, line: &str) -> Result<()> {
     wait_until(line, TIMEOUT, async || {
         let printed = cluster.billingctl(&["doctor"]).await?.stdout;
         let words: Vec<&str> = printed.split_whitespace().collect();
@@ -98,4 +98,36 @@ async fn damage_to_the_log_is_found_while_the_nodes_run() -> Result<()> {
     let answer = cluster.client.damage_of(&cluster.endpoint(2)).await?;
     assert!(answer.repairing && !answer.obstacle.is_empty());
     cluster.all_running()
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_token_that_is_revoked_at_one_worker_only_is_named() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    let token =
+        |line: &str| run_in(&test.folder, &format!("billingctl token {line}"))?.expect(0, &[]);
+    token("create --hashes first --name shop --roles application")?;
+    token("create --hashes first --name agency --roles application")?;
+    let hashes = fs::read_to_string(test.folder.path().join("first"))?;
+    let start = |name: &str| {
+        let file = test.write(name, &hashes)?;
+        let flags = ["--api-listen=127.0.0.1:0", "--api-token-hashes", &file];
+        test.start_worker(name, &flags)
+    };
+    let mut first = start("first")?;
+    let mut second = start("second")?;
+    let cluster = &test.cluster;
+    check(cluster, "ok workers 2 running workers").await?;
+    token("revoke --hashes first --name agency")?;
+    check(cluster, "WARN workers the API tokens differ").await?;
+
+    // The node forgets a killed worker after a while, and a stopped one at once.
+    second.kill()?;
+    check(cluster, "ok workers 1 running worker").await?;
+    first.terminate(&[]).await?;
+    assert_eq!(
+        cluster.client.workers_of(&cluster.endpoints()[0]).await?,
+        []
+    );
+    Ok(())
 }

@@ -11,6 +11,7 @@ use billing_testkit::http::{Request, Response};
 use serde_json::json;
 use tokio::net::TcpListener;
 
+use crate::doctor;
 use crate::source::shop::{Billing, Shop};
 
 /// The default grace and the wrap-up take 8 s. The rest is for a busy machine.
@@ -171,8 +172,59 @@ async fn a_database_that_comes_late_still_needs_the_confirmation() -> Result<()>
 
     let mut worker = ServingWorker::start(&billing, "").await?;
     let _proxy = HoldingProxy::in_front_of(&server).await?;
-    let refusal = ["this mapping is not confirmed yet"];
-    worker.process.expect_exit(2, &refusal).await?;
+    worker
+        .process
+        .wait_for_words("this mapping is not confirmed yet")
+        .await?;
+    worker.process.terminate(&[]).await?;
     assert_eq!(billing.charges().await?, "");
     Ok(())
+}
+
+/// Confirms billing.toml, and charges nothing.
+async fn confirm(billing: &Billing<'_>) -> Result<()> {
+    let line = "--source billing.toml --yes charge-one --invoice 99";
+    billing.run(line, 1, &["no due row"]).await
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn an_unconfirmed_worker_serves_calls_shows_in_doctor_and_charges_no_row() -> Result<()> {
+    let shop = Shop::sqlite()?.with_invoices(1).await?;
+    let billing = Billing::with_sandbox(&shop, &SANDBOX).await?;
+    billing.submit_only(&[]).await?;
+    shop.lose_state_file()?;
+
+    let worker = ServingWorker::start(&billing, "--holder oak").await?;
+    worker.charge("order-1", "cus_42").await?.ok()?;
+    assert_eq!(worker.charge("1", "1").await?.status, 409);
+    let warning = "WARN workers billing.toml is not confirmed on oak";
+    doctor::check(&billing.cluster, warning).await?;
+    let readiness = Request::new("GET /readyz").send(&worker.probes).await?;
+    assert!(readiness.body.contains("not confirmed"), "{readiness}");
+    assert_eq!(billing.charges().await?, "order-1:1999");
+
+    confirm(&billing).await?;
+    shop.wait_for_row("status = 'paid'").await?;
+    doctor::check(&billing.cluster, "ok workers 1 running worker").await?;
+    assert_eq!(billing.charges().await?, "1:1999 order-1:1999");
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_confirmation_without_due_rows_outlasts_a_worker_with_the_previous_file() -> Result<()> {
+    let shop = Shop::sqlite()?.with_invoices(1).await?;
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["charged=1 "]).await?;
+    let previous = shop.read("billing.toml.state")?;
+    shop.edit_mapping("due = ", "# due = ")?;
+    let run = "--source billing.toml --until-empty";
+    billing
+        .run(run, 2, &["No row is due", "not confirmed"])
+        .await?;
+    confirm(&billing).await?;
+    shop.write("billing.toml.state", &previous)?;
+    shop.sql("INSERT INTO invoices (id) VALUES (2)").await?;
+    billing.run(run, 0, &["charged=1 "]).await
 }

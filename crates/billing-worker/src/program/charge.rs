@@ -16,6 +16,7 @@ use billing_explain::text::quoted;
 use billing_observe::HttpServer;
 use tokio::task::JoinSet;
 
+use super::announce::Announcer;
 use super::api::ApiMetrics;
 use super::args::Args;
 use super::progress::{self, Progress};
@@ -45,7 +46,10 @@ pub async fn run(args: &Args) -> Result<u8> {
         // The worker may wait for nodes that the operator starts only after this service.
         systemd::ready();
     }
-    let code = work(worker, api.into_iter().chain(http).collect()).await?;
+    let callers = api.as_ref().and_then(|api| api.callers.clone());
+    let announcer = Announcer::new(handle.clone(), args.holder(), callers);
+    let servers = api.map(|api| api.server).into_iter().chain(http).collect();
+    let code = announcer.during(Box::pin(work(worker, servers))).await?;
     print_last_line(&handle).await;
     Ok(code)
 }

@@ -1,5 +1,6 @@
 //! The process of `billing-worker`: flags, log, runtime and exit codes.
 
+mod announce;
 mod api;
 mod args;
 mod charge;

@@ -20,7 +20,7 @@ use crate::{
     doctor::{
         Certificate, Check, Expiries, Level, NAMED_MAX, Needs, NeedsRead, ObjectsToClose, Reviews,
         TestPayments, access, damage_check, examine, go_live, replication, summary, table,
-        unmatched_money,
+        unmatched_money, workers,
     },
     failure::{Exit, Problem, io_message, one_line},
     output::{InvoiceFacts, node::invoices_in},
@@ -58,6 +58,7 @@ pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Pr
     let expiries = expiries(&context, &survey).await;
     checks.extend(expiries.map(|expiries| expiries.check(context.env.clock.wall_ms())));
     checks.extend(access::check(&ask_members(cluster, &survey).await));
+    checks.extend(workers::check(&announced_workers(cluster, &survey).await));
     let replications = replications(cluster, &survey).await;
     checks.extend(replication::checks(&survey, &replications));
     checks.extend(damage_check(&damage(cluster, &survey).await));
@@ -169,6 +170,19 @@ async fn replications(cluster: &Cluster, survey: &Survey) -> replication::Answer
         let client = cluster.configured_client().ok()?;
         let answer = client.replication_of(&asked.address).await.ok()?;
         Some((asked.address.clone(), answer))
+    });
+    join_all(answers).await.into_iter().flatten().collect()
+}
+
+/// Asks each node for the workers that have announced themselves to it.
+async fn announced_workers(cluster: &Cluster, survey: &Survey) -> workers::Answers {
+    let answers = survey.answers().map(async |(asked, answer)| {
+        let client = cluster.configured_client().ok()?;
+        let workers = client.workers_of(&asked.address).await;
+        Some((
+            answer.status.node_id,
+            workers.map_err(|failure| one_line(&failure)),
+        ))
     });
     join_all(answers).await.into_iter().flatten().collect()
 }

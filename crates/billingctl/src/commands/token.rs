@@ -69,7 +69,7 @@ pub fn run(
     // If stderr is closed, the exit code still tells the outcome.
     let _ = writeln!(
         streams.stderr,
-        "{done}; copy the file of hashes to every node, also to a standby"
+        "{done}; copy the file of hashes to every node or worker that reads it, also to a standby"
     );
     Ok(Exit::Done)
 }

@@ -11,6 +11,7 @@ mod needs;
 mod nodes;
 pub mod replication;
 mod reviews;
+pub mod workers;
 
 use crate::survey::Survey;
 

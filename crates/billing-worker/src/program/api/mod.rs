@@ -69,6 +69,13 @@ pub struct ApiArgs {
     api_key: Option<PathBuf>,
 }
 
+/// The running API.
+pub struct ApiServer {
+    pub server: HttpServer,
+    /// The tokens that it accepts. `None`: it needs none.
+    pub callers: Option<Arc<Access>>,
+}
+
 impl ApiArgs {
     /// Whether the worker serves the API.
     pub fn is_on(&self) -> bool {
@@ -85,7 +92,7 @@ impl ApiArgs {
         worker: Handle,
         metrics: ApiMetrics,
         insecure: bool,
-    ) -> Result<Option<HttpServer>> {
+    ) -> Result<Option<ApiServer>> {
         let Some(address) = &self.api_listen else {
             return Ok(None);
         };
@@ -114,7 +121,7 @@ impl ApiArgs {
 
         let invoice_key = worker.gate.looks().invoice_key.clone();
         let is_ready = move || ready(readiness(&worker.tally, None));
-        let router = router(api, callers, invoice_key, metrics)?.merge(probes(is_ready));
+        let router = router(api, callers.clone(), invoice_key, metrics)?.merge(probes(is_ready));
         let accept = move |listener| {
             Acceptor::new(listener, clock, "API", CONNECTIONS_MAX)
                 .tls(tls, Port::Http)
@@ -126,7 +133,7 @@ impl ApiArgs {
                 format!("--api-listen {address}: give a free HOST:PORT, such as 127.0.0.1:7300")
             })?;
         tracing::info!("serving the API at {scheme}://{}", server.address());
-        Ok(Some(server))
+        Ok(Some(ApiServer { server, callers }))
     }
 
     /// Fails if the flags would allow live or remote calls without a token, or let tokens cross the
