@@ -20,3 +20,4 @@ configMapGenerator:
     literals:
       - BILLING_WORKER_PROVIDER_URL=https://api.stripe.com
       - BILLING_WORKER_PAYERS=stripe
+      # - BILLING_WORKER_SOURCE=/etc/billing-worker/billing.toml

@@ -42,3 +42,11 @@ spec:
       from:
         - namespaceSelector:
             matchLabels: { billingd/monitor: "true" }
+    - ports: [{ port: api }]
+      from:
+        - namespaceSelector:
+            matchLabels: { billingd/client: "true" }
+    - ports: [{ port: webhooks }]
+      from:
+        - namespaceSelector:
+            matchLabels: { billingd/ingress: "true" }

@@ -106,6 +106,9 @@ spec:
                 - { name: BILLING_WORKER_CERT, value: /etc/billing-worker/worker.crt }
                 - { name: BILLING_WORKER_KEY, value: /etc/billing-worker/worker.key }
                 - { name: BILLING_WORKER_PROVIDER_KEY_FILE, value: /etc/billing-worker/provider.key }
+                - name: DATABASE_URL
+                  valueFrom:
+                    secretKeyRef: { name: billing-worker, key: database-url, optional: true }
               resources:
                 requests: { cpu: 100m, memory: 128Mi }
                 limits: { memory: 1Gi }
