@@ -33,7 +33,9 @@ pub fn run(world: &mut World) -> Result<()> {
     submit(world, 8)?;
     world.run_between_ms(0, 1_500)?;
     let file = insist(world, "take a backup", take_backup)?;
-    world.run_between_ms(0, 3_000)?;
+    // Some of these are unpaid or in doubt when the power fails.
+    submit(world, 8)?;
+    world.run_between_ms(0, 300)?;
     let mut old = world.node_ids();
     for id in &old {
         world.crash(*id)?;
