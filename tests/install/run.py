@@ -449,7 +449,8 @@ class Test:
         self.provider("/_config/faults", "-d delay_ms=0")
         # The first live charge came before the run.
         self.paid = INVOICES + len(self.called) + 1
-        self.look(f"finished {self.paid}")
+        collected_minor = FILE_TOTAL_MINOR + (self.paid - INVOICES) * ORDER["amount_minor"]
+        self.look(f"finished {collected_minor / 100:,.2f}")
         paid = self.ask("invoice list --status PAID --limit 0")["invoices"]
         ledger = {row["invoice"]["invoice_id"]: [row["invoice"]["amount_minor"]] for row in paid}
         expect("paid invoices", len(ledger), self.paid)

@@ -49,9 +49,9 @@ async function watch(browser) {
       await overview.setViewportSize(DESKTOP);
       return progress.textContent();
     },
-    async finished(count) {
-      const all = Number(count).toLocaleString("en");
-      await overview.locator("#money").getByText(`${all} invoices`).waitFor({ timeout: 600_000 });
+    async finished(sum) {
+      const collected = overview.locator("#money td[data-key=COLLECTED]");
+      await collected.getByText(sum).waitFor({ timeout: 600_000 });
       // The run includes the first live charge only if the node had taken a sample before it.
       await progress.filter({ hasText: /(?<![\d,])([\d,]+) of \1 / }).waitFor();
       assert.equal(reloads, 0);
