@@ -153,7 +153,9 @@ pub fn last_confirmed(state_file: &Path) -> Option<String> {
 }
 
 fn confirmation_file(state_file: &Path) -> PathBuf {
-    state_file.with_added_extension("confirmed")
+    let mut path = state_file.as_os_str().to_owned();
+    path.push(".confirmed");
+    path.into()
 }
 
 /// Returns the mode and the version of billing.toml. They stand before the mapping's JSON.
