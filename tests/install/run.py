@@ -570,9 +570,10 @@ class Test:
         expect_words(refusal, "is in a running cluster")
         self.check_members([2, 3, 4], [9])
         self.submit("clerk", CLERK_INVOICES, "2099-01-01")
-        self.provider("/_config/faults", "-d 'lose_reply_every=40&delay_ms=2000..3000'")
         self.submit("lost", LOST_RUN_INVOICES, "2020-01-01")
+        # Each worker first lists the customer's 2,400 payments, which takes minutes with the delay.
         self.wait_for_more_charges()
+        self.provider("/_config/faults", "-d 'lose_reply_every=40&delay_ms=2000..3000'")
         acknowledged = {}
         with ThreadPoolExecutor() as pool:
             clerk = pool.submit(self.record_transfers, acknowledged)
