@@ -45,7 +45,7 @@ def frozen_node() -> Iterator[None]:
 @functools.cache
 def manuals_call() -> Any:
     """The function `call` of the manual's page on gRPC, with its channel to the test's nodes."""
-    page = (Path(__file__).parents[3] / "docs/clients/grpc.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/reference/grpc.md").read_text()
     example = next(block for block in page.split("```python\n") if "def call(" in block)
     set_up = re.sub(r'nodes = ".*"', f'nodes = "{ENDPOINTS}"', example.split("\nrequest = ")[0])
     names: dict[str, Any] = {}

@@ -17,7 +17,7 @@ use super::{acquire, call, held, lease_on, start};
 use crate::common::{code_block, start_in};
 use crate::metrics::http::wait_for_value;
 
-const PAGE: &str = include_str!("../../../docs/clients/leases.md");
+const PAGE: &str = include_str!("../../../docs/reference/http-leases.md");
 const DEFAULT_NODES: [&str; 3] = ["127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103"];
 /// The TTL in both examples.
 const TTL: Duration = Duration::from_secs(15);
