@@ -24,7 +24,6 @@ use crate::common::{code_block, python_with, python_with_client, run_in};
 use crate::python::python_test;
 
 const ANA: &str = "--cacert tls/ca.crt --cert tls/ana.crt --key tls/ana.key";
-const MANUAL: &str = include_str!("../../docs/operate/tls.md");
 const REFERENCE: &str = include_str!("../../docs/reference/certificates.md");
 const RELOADED: &str = "certificates reloaded";
 
@@ -588,7 +587,7 @@ async fn python_connects_with_a_certificate() -> Result<()> {
     let call = "print(channel.unary_unary('/billing.v1.ClusterService/GetIdentity')(b'', 60))";
     let program = format!(
         "import os, sys; os.chdir(sys.argv[2]){}{call}",
-        code_block(MANUAL, "python")?
+        code_block(REFERENCE, "python")?
     );
     let mut command = Command::new(python);
     command.args(["-c", &program, &cluster.endpoint(1)]);

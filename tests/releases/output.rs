@@ -308,7 +308,7 @@ fn a_bundle_keeps_its_files_and_settings() -> Result<()> {
 #[test]
 fn every_released_metric_keeps_its_name_and_labels() -> Result<()> {
     let mut facts = Facts::default();
-    for row in include_str!("../../docs/operate/monitor.md").lines() {
+    for row in include_str!("../../docs/reference/monitoring.md").lines() {
         let cells: Vec<_> = row
             .split('|')
             .map(|cell| cell.trim_matches([' ', '`']))

@@ -25,7 +25,7 @@ const MONITORING: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/crates/billing-observe/monitoring"
 );
-const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/operate/monitor.md");
+const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/monitoring.md");
 
 fn shipped(name: &str) -> Result<String> {
     Ok(fs::read_to_string(Path::new(MONITORING).join(name))?)
