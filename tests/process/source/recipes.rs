@@ -41,7 +41,7 @@ macro_rules! recipes {
 
         #[test]
         fn each_recipe_is_tested_and_listed() -> Result<()> {
-            let page = std::fs::read_to_string(Path::new(RECIPES).join("../operate/recipes.md"))?;
+            let page = std::fs::read_to_string(Path::new(RECIPES).join("../reference/recipes.md"))?;
             for folder in std::fs::read_dir(RECIPES)? {
                 let name = folder?.file_name().to_string_lossy().into_owned();
                 assert!([$(stringify!($name)),*].contains(&&*name), "{name} has no test");
