@@ -152,7 +152,13 @@ impl Ledger {
     pub(crate) fn shown_balance(&self, invoice: &Invoice, account: &Account) -> Balance {
         let mut balance = account.balance;
         let may_be_owed = self.takes_totals() && account.is_cancelled_debt_paid();
-        if self.hides_excess(invoice, account) || may_be_owed {
+        // The excess may be meant for the customer's other invoice.
+        let awaits_split = self.takes_totals()
+            && balance.to_refund > 0
+            && self
+                .next_step(invoice, account)
+                .is_some_and(|step| step.kind == NextStepKind::SplitPayment);
+        if self.hides_excess(invoice, account) || may_be_owed || awaits_split {
             balance.to_refund = 0;
         }
         balance
