@@ -282,7 +282,14 @@ impl Row {
     /// Whether the application has closed or deleted the row, and does not call it paid. In version
     /// 2, a closed row counts only if the query `state` has given its status.
     pub fn is_void(&self) -> bool {
-        let has_word = self.status.is_some() || self.debt.is_ok();
+        // Only version 1 reads the values of a closed row, and some of them may be invalid.
+        let has_values = self.debt.is_ok()
+            || self
+                .raw
+                .amount
+                .parse()
+                .is_ok_and(|amount: f64| amount > 0.0);
+        let has_word = self.status.is_some() || has_values;
         self.state == RowState::Missing || (!self.owed && self.state == RowState::Other && has_word)
     }
 

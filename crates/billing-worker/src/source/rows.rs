@@ -316,7 +316,12 @@ impl<'a> RowPlanner<'a> {
         &self,
         mut pairs: Vec<(InLedger, Row)>,
     ) -> Result<Vec<RowPlan>, SourceError> {
-        let is_new = |(ledger, row): &(InLedger, Row)| row.owed && ledger.stated().is_none();
+        let is_new = |(ledger, row): &(InLedger, Row)| match ledger {
+            InLedger::Nothing => row.owed && row.debt.is_ok(),
+            InLedger::Awaiting(..) if row.owed => row.debt.is_ok(),
+            InLedger::Awaiting(..) => !row.has_no_trace(),
+            InLedger::Stated(_) => false,
+        };
         let submits_totals = self.setup.has_total
             && pairs.iter().any(is_new)
             && self.client.ledger(false).await?.release >= TOTALS;
@@ -326,9 +331,8 @@ impl<'a> RowPlanner<'a> {
                 follows_readings(&self.setup, invoice)
                     && (pair.1.owed || !is_history(invoice, now_ms))
             };
-            let can_read = pair.1.debt.is_ok() && submits_totals;
             self.setup.compares_books
-                && (pair.0.stated().is_some_and(is_followed) || (is_new(pair) && can_read))
+                && (pair.0.stated().is_some_and(is_followed) || (is_new(pair) && submits_totals))
         };
         let has_books: Vec<_> = pairs.iter().map(reads_books).collect();
         let mut with_books = Vec::new();

@@ -119,13 +119,14 @@ impl Shop<'_> {
 
     /// The operator names no amount for the move of a void row's payment. If the copy's row may
     /// count other money or has risen, billingd moves up to the copy's price, and so the
-    /// overpayment too.
+    /// overpayment too. A copy whose total is in question after a mistake gets the whole payment.
     fn follow_move(&mut self, void: usize, payment: &str, amount: u64) {
         let is_mistake = self.customer_of(void).has_open_mistake;
         let may_take = |copy: &usize| {
             let debt = &self.debts[*copy];
             // No worker can read a discount on a bad row.
-            (debt.has_bad_row && amount <= debt.statements[0].amount)
+            let lacks_price = debt.has_bad_row || (self.lacks_total(*copy) && debt.had_mistake);
+            (lacks_price && amount <= debt.statements[0].amount)
                 || ((self.lacks_total(*copy) || debt.fees > 0) && amount <= debt.total)
         };
         let copy = self.debts[void].sibling.filter(may_take);

@@ -38,6 +38,30 @@ pub(super) fn first_report(
     Ok(RowStep::Report(report))
 }
 
+/// Adds the total to the first report of a row that is paid already, as after a restore. Without it
+/// the invoice would be settled at once, and `reconcile` would miss a later transfer.
+pub(super) fn add_reading_of_paid_row(
+    report: &mut v1::Row,
+    setup: &PlanSetup,
+    row: &Row,
+    debt: &Debt,
+) {
+    if let Ok(Some(sums)) = row.sums(debt.currency)
+        && sums.paid >= sums.total
+        && sums.total > 0
+        && !row.is_void()
+    {
+        let reading = RowReading {
+            open: 0,
+            sums: Some(with_other_money(&sums, &[])),
+            is_void: false,
+            listed: references(counted_ids(row, &[], |_| false)),
+            accepted_rise_max: setup.accepted_rise(debt.currency),
+        };
+        set_reading(report, &reading);
+    }
+}
+
 fn set_reading(report: &mut v1::Row, reading: &RowReading) {
     if let Some(sums) = reading.sums.filter(|sums| sums.total > 0) {
         report.invoice.get_or_insert_default().amount_minor = sums.total.cast_signed();

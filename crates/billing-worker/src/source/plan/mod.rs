@@ -222,6 +222,9 @@ fn report_as_charged(
     };
     let mut report = open_row_report(row, &debt, &[]);
     report.counted_payment_ids.clear();
+    if is_listed(row, first) {
+        books::add_reading_of_paid_row(&mut report, setup, row, &debt);
+    }
     Some(report)
 }
 
