@@ -56,6 +56,24 @@ fn the_sandbox_page_is_current() -> Result<()> {
     check("sandbox.md", &sandbox()?)
 }
 
+#[test]
+fn every_short_help_fits_one_screen() -> Result<()> {
+    const LINES_MAX: usize = 40;
+    let mut unchecked = PROGRAMS.map(|program| (program, String::new())).to_vec();
+    let mut long = Vec::new();
+    while let Some((program, words)) = unchecked.pop() {
+        let lines = help_text(program, &words, "-h")?.lines().count();
+        if lines > LINES_MAX {
+            long.push(format!("{program}{words} -h has {lines} lines"));
+        }
+        for (command, _) in Help::read(program, &words)?.list("Commands") {
+            unchecked.push((program, format!("{words} {command}")));
+        }
+    }
+    ensure!(long.is_empty(), "{}", long.join("\n"));
+    Ok(())
+}
+
 /// A user can paste each example into a shell, from a terminal of 80 columns or more.
 #[test]
 #[ignore = "long"]
@@ -115,7 +133,7 @@ fn examples(help: &str) -> Vec<String> {
     };
     let mut examples: Vec<String> = Vec::new();
     let blocks = help.split("\n\n");
-    for block in blocks.filter(|block| !block.starts_with("Commands:")) {
+    for block in blocks.filter(|block| !block.starts_with("Commands")) {
         for line in block.lines() {
             match examples.last_mut() {
                 Some(last) if last.ends_with('\\') => *last += &format!("\n{line}"),
@@ -372,7 +390,7 @@ fn api(files: &[ProtoFile<'_>]) -> String {
 # API
 
 The gRPC package `billing.v1`, as defined in [`proto/billing/v1`](../../proto/billing/v1).
-[gRPC from any language](../clients/grpc.md) shows how to call it, and [errors](errors.md) lists why
+[gRPC from any language](grpc.md) shows how to call it, and [errors](errors.md) lists why
 a call fails.
 
 Fields that end in `_ms` are milliseconds. Of the fields that are marked `one of` the same name, at
@@ -496,15 +514,22 @@ impl Help {
     /// `words` are the subcommands, separated by spaces.
     fn read(program: &str, words: &str) -> Result<Help> {
         let long = help_text(program, words, "--help")?;
-        let short = help_text(program, words, "-h")?;
-        let (about, _) = long.split_once("\nUsage: ").context("no usage")?;
-        let (_, rest) = short.split_once("\nUsage: ").context("no usage")?;
-        let mut blocks = rest.trim_end().split("\n\n").peekable();
+        let (about, rest) = long.split_once("\nUsage: ").context("no usage")?;
+        let mut blocks = blocks(rest).into_iter().peekable();
         let usage = format!("Usage: {}", blocks.next().unwrap_or_default());
-        let mut lists = BTreeMap::new();
+        let mut lists: BTreeMap<String, Vec<_>> = BTreeMap::new();
         while let Some(block) = blocks.next_if(|block| is_list(block)) {
             let (heading, rows) = block.split_once(":\n").context("no heading")?;
-            lists.insert(heading.to_owned(), list_rows(rows));
+            // Commands may be grouped under several headings.
+            let heading = if heading.starts_with("Commands") {
+                "Commands"
+            } else {
+                heading
+            };
+            lists
+                .entry(heading.to_owned())
+                .or_default()
+                .extend(list_rows(rows));
         }
         Ok(Help {
             about: about.trim().to_owned(),
@@ -537,17 +562,29 @@ fn help_in_columns(program: &str, words: &str, flag: &str, columns: u32) -> Resu
     run(&mut command)?.expect(0, &[])
 }
 
+/// Splits a help text before each paragraph that is not indented.
+fn blocks(help: &str) -> Vec<String> {
+    let mut blocks: Vec<String> = Vec::new();
+    for paragraph in help.trim_end().split("\n\n") {
+        match blocks.last_mut() {
+            Some(block) if paragraph.starts_with(' ') => *block += &format!("\n\n{paragraph}"),
+            _ => blocks.push(paragraph.to_owned()),
+        }
+    }
+    blocks
+}
+
 /// Whether a block of a help text lists commands, arguments or options, and not examples.
 fn is_list(block: &str) -> bool {
     let (heading, rows) = block.split_once(":\n").unwrap_or_default();
-    heading == "Commands" || rows.trim_start().starts_with(['-', '<', '['])
+    heading.starts_with("Commands") || rows.trim_start().starts_with(['-', '<', '['])
 }
 
 /// Splits a list into names and descriptions. A description begins beside its name or below it.
 fn list_rows(list: &str) -> Vec<(String, String)> {
     const NAME_INDENT_MAX: usize = 6; // Of an option without a short form.
     let mut rows: Vec<(String, String)> = Vec::new();
-    for line in list.lines() {
+    for line in list.lines().filter(|line| !line.trim().is_empty()) {
         let text = line.trim_start();
         if line.len() - text.len() <= NAME_INDENT_MAX {
             let (name, description) = text.split_once("  ").unwrap_or((text, ""));
@@ -605,7 +642,7 @@ fn take_note(description: &str, kind: &str) -> (String, Option<String>) {
 fn configuration() -> Result<String> {
     let help = Help::read("billingd", "")?;
     let options = help.list("Options");
-    ensure!(!options.is_empty(), "billingd -h lists no options");
+    ensure!(!options.is_empty(), "billingd --help lists no options");
     for (name, description) in options {
         ensure!(
             description.contains(" [env: "),
@@ -677,7 +714,7 @@ fn billingctl() -> Result<String> {
 
 fn worker() -> Result<String> {
     let introduction = "\
-[Charge with Stripe](../operate/charge.md) shows how to use it.
+[Connect Stripe](../operate/charge.md) shows how to use it.
 
 A setting with a key can also stand in the TOML file that `--config` names. Flags win over the
 environment, and the environment wins over the file. In the file, numbers, `true` and `false` stand
@@ -697,7 +734,7 @@ command.";
 fn sandbox() -> Result<String> {
     let introduction = "\
 [Rehearse with your real files](../operate/charge.md#rehearse-with-your-real-files) and
-[the verdict](../verdict.md) show how to use it.";
+[the verdict](verdict.md) show how to use it.";
     program("billing-sandbox", introduction, |rows| arguments(rows))
 }
 
@@ -711,7 +748,7 @@ fn program(
     let commands = help.lists.remove("Commands").context("no commands")?;
     let mut page = format!("# {name}\n\n{}\n\n{introduction}\n\n", help.about);
     // At the usual width, clap would break the commands of the examples.
-    let unwrapped = help_in_columns(name, "", "-h", 1_000)?;
+    let unwrapped = help_in_columns(name, "", "--help", 1_000)?;
     let (_, examples) = unwrapped
         .split_once("\nExamples:\n")
         .context("no examples")?;

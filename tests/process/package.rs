@@ -142,7 +142,7 @@ async fn the_archive_charges_from_any_folder_and_has_its_notices() -> Result<()>
         "README.md",
         "LICENSE-MIT",
         "LICENSE-APACHE",
-        "docs/start.md",
+        "docs/clients/http.md",
         "proto/billing/v1/lease.proto",
         "proto/python/pyproject.toml",
         "proto/python/billingd/py.typed",

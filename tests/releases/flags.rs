@@ -107,7 +107,7 @@ fn add_command(facts: &mut Facts, command: &str, program: &str) -> Result<()> {
     for (section, entry) in [entries(&help), global_entries(command, &help, program)?].concat() {
         let words: Vec<_> = entry.split(' ').collect();
         let (short, flag, next) = match (section, &words[..]) {
-            ("Commands:", [name, ..]) if *name != "help" => {
+            (_, [name, ..]) if section.starts_with("Commands") && *name != "help" => {
                 add_command(facts, &format!("{command} {name}"), program)?;
                 continue;
             }

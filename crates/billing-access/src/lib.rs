@@ -1,4 +1,4 @@
-//! Roles, identities and bearer tokens. docs/operate/roles.md describes them for operators.
+//! Roles, identities and bearer tokens. docs/reference/access.md describes them for operators.
 
 mod access;
 mod digest;

@@ -1,4 +1,4 @@
-//! Sets a cluster up as docs/operate/tls.md does: mutual TLS on all ports, which also switches
+//! Sets a cluster up as docs/reference/certificates.md does: mutual TLS on all ports, which also switches
 //! roles on.
 
 use std::{fs, process::Command};

@@ -137,5 +137,5 @@ pub mod types {
 
 /// Compiles the examples of the manual.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/clients/rust.md")]
+#[doc = include_str!("../../../docs/reference/rust.md")]
 mod manual {}

@@ -45,7 +45,7 @@ fn words(reason: PersonReason) -> Words {
                         until the bank has decided, unless the invoice shows only an inquiry.",
             for_operator: "answer the dispute at the provider before its deadline, and refund \
                            nothing until the bank has decided; a webhook or billing-worker \
-                           reconcile --fix records the decision",
+                           reconcile --fix --since 30d records the decision",
         },
         PersonReason::RepeatDiffers => Words {
             label: "Repeated call differs",

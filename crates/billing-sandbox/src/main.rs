@@ -14,7 +14,7 @@ use billing_env::{Env, loopback_or_insecure};
 use billing_sandbox::{
     CreatePayers, Defect, Faults, Limits, RequiredKey, Sandbox, Settings, Tls, WebhookEndpoint,
 };
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches, Parser};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
@@ -52,6 +52,18 @@ Declined cards: 4000000000000002 (always), ...9995 (insufficient funds), ...0341
 4000002760003184 needs authentication. pm_usBankAccount succeeds after --processing-ms; pm_usBankAccount_insufficientFunds, \
 _accountClosed, _noAccount and _debitNotAuthorized fail after it. These are Stripe's test cards and accounts.
 The sandbox adds pm_sandbox_detached (a removed card), _bankTransfer, _sepaDebit, _acssDebit, _paypal, _indianCard and _incorrectZip.";
+
+const DAILY_FLAGS: &[(&str, &str)] = &[
+    (
+        "billing-sandbox",
+        "--listen --state --webhooks-to --delay-ms --lose-reply-every --decline-share \
+         --ignore-keys --stripe-limits",
+    ),
+    (
+        "billing-sandbox verdict",
+        "--through-billingd --invoice-from --expire-keys --timeout --output",
+    ),
+];
 
 #[derive(Parser)]
 #[command(
@@ -228,7 +240,8 @@ fn settings(args: &Args) -> anyhow::Result<Settings> {
 }
 
 fn main() -> ExitCode {
-    let args = Args::parse();
+    let matches = billing_settings::with_short_help(Args::command(), DAILY_FLAGS).get_matches();
+    let args = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let result = match &args.command {
         Some(Command::Verdict(args)) => verdict::run(args),
         None => start(args).map(|()| ExitCode::SUCCESS),

@@ -1,5 +1,5 @@
 // Charges invoices once, however many copies of this program run. Needs Java 17, and no package.
-// Copy all but `charge` and `main`. docs/clients/leases.md explains it.
+// Copy all but `charge` and `main`. docs/reference/http-leases.md explains it.
 //
 //   BILLINGD_URLS=http://127.0.0.1:8101 PROVIDER_URL=http://127.0.0.1:9000 java ChargeOnce.java inv-7
 import java.io.IOException;

@@ -1,5 +1,5 @@
 // Charges invoices once, however many copies of this program run. Needs Node 20, and no package.
-// Copy `chargeOnce` and `call`. docs/clients/leases.md explains them.
+// Copy `chargeOnce` and `call`. docs/reference/http-leases.md explains them.
 //
 //   BILLINGD_URLS=http://127.0.0.1:8101 PROVIDER_URL=http://127.0.0.1:9000 node charge_once.mjs inv-7
 import { randomUUID } from "node:crypto";

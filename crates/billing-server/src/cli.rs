@@ -1,7 +1,7 @@
 //! The command line of `billingd`: its subcommands and the help that teaches them. `settings.rs`
 //! declares the settings.
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::config::NodeArgs;
 use crate::join::JoinArgs;
@@ -77,6 +77,27 @@ Three machines, a new folder on each; the first command prints a restore id:
 When a restored node has started and then loses its folder, do not restore that node again. If the
 others have a leader, replace it with `billingd join --replaces`; if not, restore all nodes anew.";
 
+const DAILY_FLAGS_OF_RUN: &str =
+    "--config --node-id --data-dir --peers --bootstrap --no-prior-charges";
+const DAILY_FLAGS: &[(&str, &str)] = &[
+    ("billingd", DAILY_FLAGS_OF_RUN),
+    ("billingd run", DAILY_FLAGS_OF_RUN),
+    (
+        "billingd restore",
+        "--config --node-id --data-dir --peers --restore-id --alone --old-data-dir",
+    ),
+    (
+        "billingd join",
+        "--config --node-id --data-dir --listen --raft-listen --cluster --replaces --voter",
+    ),
+    ("billingd check-config", "--config"),
+];
+
+/// Returns the clap command of [`Cli`], whose `-h` shows only the daily flags.
+pub fn command() -> clap::Command {
+    billing_settings::with_short_help(Cli::command(), DAILY_FLAGS)
+}
+
 /// A node of a cluster that makes sure an invoice is charged once.
 #[derive(Debug, Parser)]
 #[command(
@@ -99,10 +120,11 @@ pub enum CliCommand {
     /// Run the node (the default)
     #[command(after_help = AFTER_HELP)]
     Run(Box<NodeArgs>),
-    /// Create this node's data folder from a backup, offline. Run it once for every node of the new
-    /// cluster, with the same file, the same --peers and the same restore id; then start all nodes,
-    /// without --bootstrap. With --alone, one node is the whole new cluster, and its own old folder
-    /// can take the place of the backup
+    /// Create this node's data folder from a backup, offline
+    ///
+    /// Run it once for every node of the new cluster, with the same file, the same --peers and the
+    /// same restore id; then start all nodes, without --bootstrap. With --alone, one node is the
+    /// whole new cluster, and its own old folder can take the place of the backup
     ///
     /// The whole file is verified first, and a folder that holds a node is refused. The ledger
     /// keeps its id; the number of nodes and their addresses may differ from the old cluster's.
@@ -118,9 +140,11 @@ pub enum CliCommand {
         #[command(flatten)]
         node: Box<NodeArgs>,
     },
-    /// Add this node, with an empty folder, to a running cluster, and serve. It receives the ledger
-    /// and the log, and with --replaces or --voter it gets a vote once it has caught up. The
-    /// command can be repeated at any point; after it has finished, `run` is enough
+    /// Add this node, with an empty folder, to a running cluster, and serve
+    ///
+    /// It receives the ledger and the log, and with --replaces or --voter it gets a vote once it
+    /// has caught up. The command can be repeated at any point; after it has finished, `run` is
+    /// enough
     #[command(after_help = JOIN_HELP)]
     Join {
         #[command(flatten)]

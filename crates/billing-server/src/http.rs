@@ -1,5 +1,5 @@
 //! The HTTP port of a node: the health probes `/livez` and `/readyz` from the start of the process,
-//! and metrics, leases and the web UI once the node runs. See docs/operate/monitor.md.
+//! and metrics, leases and the web UI once the node runs. See docs/reference/monitoring.md.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

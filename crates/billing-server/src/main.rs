@@ -3,10 +3,10 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::FromArgMatches;
 
 use billing_env::Env;
-use billing_server::cli::{Cli, CliCommand};
+use billing_server::cli::{self, Cli, CliCommand};
 use billing_server::config::{Config, NodeArgs};
 use billing_server::exit::{self, Fatal};
 use billing_server::{access, process, restore};
@@ -17,7 +17,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     // The ledger is in this process's files: only their owner may read them.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
-    let Cli { command, node } = Cli::parse();
+    let matches = cli::command().get_matches();
+    let Cli { command, node } =
+        Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let ended = match command.unwrap_or_else(|| CliCommand::Run(Box::new(node))) {
         CliCommand::Run(node) => load(*node).and_then(|config| process::run(config, None)),
         CliCommand::Join { join, node } => load(*node).and_then(|config| {

@@ -6,6 +6,8 @@
 
 #![warn(missing_docs)]
 
+mod help;
+
 use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -19,6 +21,8 @@ use clap::error::{ContextKind, ContextValue};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use toml::Spanned;
+
+pub use help::with_short_help;
 
 /// The flag that names the file. It has a variable, and no key.
 const CONFIG_FLAG: &str = "config";

@@ -1,5 +1,5 @@
 //! TLS for clients and nodes, with certificates that are reloaded when their files change. See
-//! docs/operate/tls.md.
+//! docs/reference/certificates.md.
 
 #![warn(missing_docs)]
 

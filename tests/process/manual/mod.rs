@@ -35,33 +35,26 @@ const OWN_CHARGE: Page = Page {
     text: include_str!("../../../docs/clients/own-charge.md"),
     charges: &[],
 };
-const START: Page = Page {
-    text: include_str!("../../../docs/start.md"),
-    charges: &[
-        "inv-7",
-        "inv-000001",
-        "inv-000002",
-        "inv-000003",
-        "inv-000004",
-        "inv-000005",
-    ],
+const LEASES: Page = Page {
+    text: include_str!("../../../docs/clients/leases.md"),
+    charges: &[],
 };
 const HTTP: Page = Page {
     text: include_str!("../../../docs/clients/http.md"),
     charges: &["inv-7", "inv-8", "inv-9", "inv-10"],
 };
 const PYTHON: Page = Page {
-    text: include_str!("../../../docs/clients/python.md"),
+    text: include_str!("../../../docs/reference/python.md"),
     charges: &[],
 };
 /// Its program reports a payment at another provider, so the sandbox must not charge that invoice.
 const GRPC: Page = Page {
-    text: include_str!("../../../docs/clients/grpc.md"),
+    text: include_str!("../../../docs/reference/grpc.md"),
     charges: &[],
 };
 /// `http_leases/examples.rs` runs its clients for the shell and for Node.
-const LEASES: Page = Page {
-    text: include_str!("../../../docs/clients/leases.md"),
+const HTTP_LEASES: Page = Page {
+    text: include_str!("../../../docs/reference/http-leases.md"),
     charges: &[],
 };
 
@@ -232,22 +225,22 @@ async fn check(dev_flags: &str, pages: &[Page]) -> Result<()> {
 #[ignore = "needs Python"]
 async fn the_examples_run_in_the_order_of_the_pages() -> Result<()> {
     let flags = make_dev_flags(README.text).context("the README does not run `make dev`")?;
-    check(flags, &[README, OWN_CHARGE, START, HTTP, PYTHON, GRPC]).await
+    check(flags, &[README, LEASES, OWN_CHARGE, HTTP, PYTHON, GRPC]).await
 }
 
 #[tokio::test]
-#[ignore = "needs curl"]
-async fn the_start_page_works_alone() -> Result<()> {
-    check("", &[START]).await
+#[ignore = "needs Python"]
+async fn the_leases_page_works_alone() -> Result<()> {
+    check("", &[LEASES]).await
 }
 
 #[tokio::test]
 #[ignore = "needs jq"]
-async fn the_leases_page_works_alone() -> Result<()> {
+async fn the_http_leases_page_works_alone() -> Result<()> {
     if !require_command("jq", &["--version"]) {
         return Ok(());
     }
-    check("", &[LEASES]).await
+    check("", &[HTTP_LEASES]).await
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use crate::audience::Audience;
 use crate::choices::{Action, Amount, Confirmation, Event, RefundRoute, Statement};
 use crate::text::{decimal, quoted};
 
-const RECONCILE: &str = "billing-worker reconcile --fix";
+const RECONCILE: &str = "billing-worker reconcile --fix --since 30d";
 
 /// An inquiry gets no decision. It becomes a chargeback, or closes after 120 days. A refund of a part
 /// or by hand does not keep the bank from taking the whole payment.

@@ -1,5 +1,5 @@
 //! `billing-sandbox verdict`: runs a charge job under faults, and reports the invoices that it
-//! charged twice. See docs/verdict.md.
+//! charged twice. See docs/reference/verdict.md.
 
 mod billingd;
 mod evidence;
@@ -84,7 +84,9 @@ pub struct Args {
     /// Format of the verdict on stdout. The job's own output goes to stderr.
     #[arg(short, long, default_value = "text", value_name = "FORMAT")]
     output: Format,
-    /// The job: a command that charges the open invoices and then ends.
+    /// The job: a command that charges the open invoices and then ends. It must take Stripe's
+    /// address and key from STRIPE_API_BASE and STRIPE_API_KEY. It will mark invoices as paid, so
+    /// give it a copy of your database.
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }

@@ -1,4 +1,4 @@
-# Three nodes and their workers. docs/operate/kubernetes.md has the secrets and the first start.
+# Three nodes and their workers. docs/reference/kubernetes.md has the secrets and the first start.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

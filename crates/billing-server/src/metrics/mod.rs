@@ -1,5 +1,5 @@
 //! Answers `/metrics` from this node's own state, so a scrape needs no leader. Every label has a
-//! bounded set of values. docs/operate/monitor.md lists the metrics.
+//! bounded set of values. docs/reference/monitoring.md lists the metrics.
 
 mod ages;
 mod collection;

@@ -198,7 +198,9 @@ pub struct ProviderArgs {
     #[arg(long, env = "BILLING_WORKER_PROFILES", value_name = "FILE")]
     profiles: Option<PathBuf>,
     /// How each customer pays: a CSV file with the columns
-    /// customer_id,provider_customer,payment_method. The worker reads it again when it changes.
+    /// customer_id,provider_customer,payment_method.
+    ///
+    /// The worker reads it again when it changes.
     /// If payment_method is empty, the customer's default method at the provider is charged. The
     /// word `stripe` instead of a file means that the ledger's customer ids are Stripe's, and all
     /// customers pay with their default method.

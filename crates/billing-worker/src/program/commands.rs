@@ -60,17 +60,15 @@ const SHARED_FLAGS: &[&str] = &[
     "invoice_metadata_keys",
 ];
 
-/// The fields of `Args` that the help lists first.
-const EVERYDAY_FLAGS: &[&str] = &[
-    "config",
-    "endpoints",
-    "until_empty",
-    "provider_url",
-    "live",
-    "provider_key_file",
-    "payers",
-    "source",
-    "api_listen",
+/// `--help` lists these flags first.
+const DAILY_FLAGS_OF_RUN: &str = "--config --endpoints --until-empty --provider-url --live \
+    --provider-key-file --payers --source --api-listen";
+const DAILY_FLAGS: &[(&str, &str)] = &[
+    ("billing-worker", DAILY_FLAGS_OF_RUN),
+    (
+        "billing-worker reconcile",
+        "--since --until --fix --source --dismiss --output",
+    ),
 ];
 
 #[derive(Debug, clap::Parser)]
@@ -84,8 +82,10 @@ const EVERYDAY_FLAGS: &[&str] = &[
 pub struct Cli {
     #[command(subcommand)]
     pub command: Option<Command>,
-    /// Settings as TOML. Each of the worker's own flags with a variable has a key: the flag with
-    /// underscores. Flags and variables win over the file. Paths in it are relative to its folder.
+    /// Settings as TOML.
+    ///
+    /// Each of the worker's own flags with a variable has a key: the flag with underscores. Flags
+    /// and variables win over the file. Paths in it are relative to its folder.
     #[arg(
         long,
         global = true,
@@ -100,8 +100,9 @@ pub struct Cli {
 /// What to do instead of a charge run.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Charge one due invoice, and exit. Opens no port, so it can run beside a worker with the same
-    /// settings.
+    /// Charge one due invoice, and exit.
+    ///
+    /// Opens no port, so it can run beside a worker with the same settings.
     ChargeOne(ChargeOneArgs),
     /// Compare the provider's charges with the ledger.
     Reconcile(ReconcileArgs),
@@ -118,9 +119,11 @@ pub enum Command {
 /// sorted under headings. The help of a subcommand only names the global flags.
 pub fn command() -> clap::Command {
     let command = Cli::command().mut_args(|flag| {
-        let is_in = |flags: &[&str]| flags.contains(&flag.get_id().as_str());
-        let is_global = flag.is_global_set() || is_in(SHARED_FLAGS);
-        let flag = match (is_in(EVERYDAY_FLAGS), flag.get_help_heading()) {
+        let is_global = flag.is_global_set() || SHARED_FLAGS.contains(&flag.get_id().as_str());
+        let is_daily = DAILY_FLAGS_OF_RUN
+            .split(' ')
+            .any(|daily| daily.strip_prefix("--") == flag.get_long());
+        let flag = match (is_daily, flag.get_help_heading()) {
             (true, _) => flag.help_heading(None),
             (false, None) => flag.help_heading("The run"),
             (false, Some(_)) => flag,
@@ -138,7 +141,7 @@ pub fn command() -> clap::Command {
         .collect::<Vec<_>>()
         .join(", --");
     let note = format!("Global options (see `billing-worker --help`): --{names}");
-    command.mut_subcommands(|subcommand| {
+    let command = command.mut_subcommands(|subcommand| {
         let subcommand = subcommand.args(&hidden);
         let text = match (subcommand.get_name(), subcommand.get_after_help()) {
             // It connects to nothing.
@@ -147,7 +150,8 @@ pub fn command() -> clap::Command {
             (_, None) => note.clone(),
         };
         subcommand.after_help(text)
-    })
+    });
+    billing_settings::with_short_help(command, DAILY_FLAGS)
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! The worker's HTTP port: probes and metrics. It shows only counts, and changes nothing. See
-//! docs/operate/monitor.md.
+//! docs/reference/monitoring.md.
 
 use std::future::ready;
 

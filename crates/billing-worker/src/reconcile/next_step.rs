@@ -85,7 +85,7 @@ impl OperatorStep {
         let id = quoted(invoice_id);
         match self {
             OperatorStep::Ledger { step, currency } => billing_explain::advice_for_step(invoice_id, currency, step),
-            OperatorStep::Fix => "run `billing-worker reconcile --fix`. If this stays, its log says why".to_owned(),
+            OperatorStep::Fix => "run `billing-worker reconcile --fix --since 30d`. If this stays, its log says why".to_owned(),
             OperatorStep::Wait => "collect nothing and give nothing back until the running payment or the dispute has ended".to_owned(),
             OperatorStep::Strike { entry_id } => format!(
                 "check that the key belongs to the right account. If it does, remove {} from the balance, which moves no money (read billingctl charge strike --help first)",
@@ -129,7 +129,7 @@ impl OperatorStep {
 
 /// What to do about a running debit whose invoice a cluster before release 4 lacks. Such a cluster
 /// takes no entry, hold or cancellation before the debt, so the invoice's choices do not apply.
-pub(super) const SUBMIT_FOR_HOLD_ADVICE: &str = "nodes before 0.4 can hold only a submitted invoice, so before you allow charges, submit the invoice with its whole amount, and then run `billing-worker reconcile --fix`";
+pub(super) const SUBMIT_FOR_HOLD_ADVICE: &str = "nodes before 0.4 can hold only a submitted invoice, so before you allow charges, submit the invoice with its whole amount, and then run `billing-worker reconcile --fix --since 30d`";
 
 /// Returns the advice for a recorded payment that the provider shows for the invoice `other`. The
 /// money is real, so it names no command that strikes the payment.

@@ -159,7 +159,7 @@ pub async fn notice_restore(
         state.archives_paid_rows = true;
     } else {
         tracing::warn!(
-            "the database has lost the result of row {id:?}, as after a restore; `billing-worker reconcile --source` lists all differences"
+            "the database has lost the result of row {id:?}, as after a restore; `billing-worker reconcile --since 30d --source FILE` lists all differences"
         );
         if state.lost.len() + lost.len() > LOST_MAX {
             return Err(SourceError::Other(anyhow!(

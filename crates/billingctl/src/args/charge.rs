@@ -27,8 +27,6 @@ Examples:
 
 const STRIKE_EXAMPLES: &str = "\
 Examples:
-  billingctl charge strike inv-7 --reference \"bank transfer 4711\" \\
-      --evidence \"belongs to inv-8\"
   billingctl charge strike inv-7 --reference pi_3MtwBw \\
       --evidence \"a test payment\"";
 
@@ -61,7 +59,7 @@ pub enum Charge {
     /// List the charges whose outcome is not known yet: CHARGING, IN_DOUBT, WAITING and REVIEW.
     ///
     /// The flags select some of these statuses. For each invoice in REVIEW the column NEXT shows
-    /// the command that ends it.
+    /// the command that ends it. To find all work, use `invoice list --needs-person`.
     List {
         /// Charges with an open attempt that no worker is working on.
         #[arg(long)]

@@ -216,7 +216,7 @@ pub enum Invoice {
     ///
     /// This moves no money, and never makes the invoice chargeable. Refunding all that was paid too
     /// much ends the REVIEW. The same reference again changes nothing. Refunds at Stripe need no
-    /// command: webhooks and `billing-worker reconcile --fix` record them.
+    /// command: webhooks and `billing-worker reconcile --fix --since 30d` record them.
     #[command(after_help = REFUNDED_EXAMPLES)]
     Refunded(Refunded),
     /// Take back an operator's action on an invoice's money.
@@ -320,7 +320,7 @@ pub struct List {
     #[command(flatten)]
     pub zone: Zone,
     /// Do not read the audit log, which is faster. That leaves paid_at empty, and the dates of
-    /// payments that a version before 0.3 recorded.
+    /// payments that an early version of billingd recorded.
     #[arg(long, conflicts_with_all = ["paid_since", "paid_before", "payment_since", "payment_before"])]
     pub no_payment_dates: bool,
     #[command(flatten)]

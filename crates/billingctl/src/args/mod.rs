@@ -7,6 +7,7 @@ mod charge;
 mod cluster;
 mod dev;
 mod doctor;
+mod help;
 mod invoice;
 mod lease;
 mod movements;
@@ -70,6 +71,7 @@ Examples:
   billingctl invoice explain inv-7                    # what happened, and why
   billingctl invoice paid inv-7 --reference \"bank transfer 4711\"
   billingctl invoice list --needs-person              # what waits for you
+  billingctl invoice undo inv-7                       # take something back
   billingctl doctor
   billingctl charge run inv-8 --total 49.00 --currency EUR \\
       --customer cus_42 -- ./charge.sh                # your own charge, once
@@ -98,7 +100,7 @@ const COMPLETION_EXAMPLES: &str = r#"Examples:
     disable_help_subcommand = true,
     max_term_width = 100
 )]
-#[command(after_help = EXIT_CODES, after_long_help = format!("{EXIT_CODES}\n\n{LEARN_MORE}"))]
+#[command(after_long_help = format!("{EXIT_CODES}\n\n{LEARN_MORE}"))]
 pub struct Cli {
     #[command(flatten)]
     pub global: Global,
@@ -121,7 +123,7 @@ pub fn command() -> Command {
         .collect::<Vec<_>>()
         .join(", --");
     let note = format!("Global options (see `billingctl --help`): --{names}");
-    root.mut_subcommands(|noun| with_note(noun.args(&hidden), &note))
+    help::arrange(root.mut_subcommands(|noun| with_note(noun.args(&hidden), &note)))
 }
 
 /// Refuses `lease acquire ID -- $EMPTY`, which clap takes for the form without a command. That form

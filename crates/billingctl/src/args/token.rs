@@ -22,7 +22,7 @@ pub enum Token {
         #[arg(long)]
         name: String,
         /// reader, clerk, backup, worker, gate, operator or node, separated by commas.
-        /// billing-worker needs worker,gate. Use clerk only once all nodes have version 0.5.
+        /// billing-worker needs worker,gate. Use clerk only once all nodes are upgraded.
         #[arg(long, value_name = "LIST", value_delimiter = ',', required = true)]
         roles: Vec<Role>,
     },

@@ -91,7 +91,7 @@ pub async fn run(mut context: Context<'_, '_>, list: List) -> Result<Exit, Probl
         ready(paid.contains(row.paid_at) && made.contains(payment_time(row, &now)))
     });
     let exit = context
-        .list("invoices", "no such invoice.", limit, rows)
+        .list("invoices", "no invoice matches.", limit, rows)
         .await?;
     if filter.customer.is_none()
         && matches!(

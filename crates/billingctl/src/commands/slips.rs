@@ -59,7 +59,7 @@ fn reaction(slip: &Slip, overrides: Overrides) -> Reaction {
                 .to_owned(),
         ),
         Slip::RefundAtStripe { .. } => Reaction::Refuse(
-            "run billing-worker reconcile --fix; if the money went back another way, add \
+            "run billing-worker reconcile --fix --since 30d; if the money went back another way, add \
              --outside-stripe"
                 .to_owned(),
         ),
@@ -80,7 +80,7 @@ fn reaction(slip: &Slip, overrides: Overrides) -> Reaction {
         )),
         Slip::DebitRunning => Reaction::Warn(
             "once it is recorded, the invoice counts as paid until a webhook or billing-worker \
-             reconcile --fix reports such a failure"
+             reconcile --fix --since 30d reports such a failure"
                 .to_owned(),
         ),
         Slip::Replaces { .. } => Reaction::Warn("check that it counts after all".to_owned()),

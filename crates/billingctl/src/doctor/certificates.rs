@@ -28,7 +28,7 @@ impl Certificate {
             Certificate::Node(_) | Certificate::Own => {
                 "renew it with `billingctl cluster issue-cert --renew`, and replace its files"
             }
-            Certificate::Authority => "replace the CA as docs/operate/tls.md describes",
+            Certificate::Authority => "replace the CA as docs/reference/certificates.md describes",
         }
     }
 }

@@ -221,7 +221,7 @@ impl RowQuestion {
                 "if the row is right, cancel the invoice. Once it is CANCELLED, bill what is owed under a new id"
             }
             Self::OtherPaidDebt(..) => {
-                "run `billing-worker reconcile --fix`, which records disputes. If this stays, change the row back, and bill only the difference under a new id"
+                "run `billing-worker reconcile --fix --since 30d`, which records disputes. If this stays, change the row back, and bill only the difference under a new id"
             }
             Self::CorrectionNotInRow(_, due) => &lowered_row_advice(&due.to_string()),
             Self::Raised(_) => {
@@ -251,7 +251,7 @@ impl RowQuestion {
             Self::OpenAlthoughPaid => {
                 "`billingctl invoice explain` shows what has paid it. If that money has come, book it in the application. If not, undo its entry or total"
             }
-            Self::SumsChanged => "run `billing-worker reconcile --fix`",
+            Self::SumsChanged => "run `billing-worker reconcile --fix --since 30d`",
             Self::AsksLess(_) => "correct the row, or cancel the invoice",
             Self::MayCount(_) => {
                 "make sure that the application has booked it. Then let `payments` list it. Without that query, and only if the customer still owes the row's whole amount, run `billingctl source counted`"
@@ -271,7 +271,7 @@ impl RowQuestion {
                 "only if the payment has gone back and the customer owes it again, run `billingctl charge strike`"
             }
             Self::LedgerLacksPayment => {
-                "run `billing-worker reconcile --fix`, and do what it says about this row"
+                "run `billing-worker reconcile --fix --since 30d`, and do what it says about this row"
             }
             Self::ClosedWithoutPayment(_) => {
                 "book it in the application under its reference, unless it is there already"

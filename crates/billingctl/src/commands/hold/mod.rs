@@ -3,7 +3,7 @@
 //!
 //! billingctl keeps the lease alive. Its child, the [`watchdog`], is the command's parent. The
 //! [`backstop`] acts if both are killed. The [`relay`] sees to it that a signal reaches the command
-//! once, with reports of the [`witness`] and the [`bystander`]. docs/clients/shell.md describes the
+//! once, with reports of the [`witness`] and the [`bystander`]. docs/reference/shell.md describes the
 //! result.
 //!
 //! `billingctl charge run` uses the same processes: see [`charge`], [`script`] and [`outcome`].
