@@ -733,7 +733,7 @@ command.";
 
 fn sandbox() -> Result<String> {
     let introduction = "\
-[Rehearse with your real files](../operate/charge.md#rehearse-with-your-real-files) and
+[Connect Stripe](../operate/charge.md) and
 [the verdict](verdict.md) show how to use it.";
     program("billing-sandbox", introduction, |rows| arguments(rows))
 }

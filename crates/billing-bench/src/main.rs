@@ -62,8 +62,7 @@ struct Args {
 
 #[derive(Debug, Parser)]
 enum Bench {
-    /// Every figure of docs/performance.md, in a quarter of an hour. Needs etcd, NATS, PostgreSQL
-    /// and the history of the repository
+    /// Every figure of docs/performance.md, in half an hour. Needs etcd, NATS and PostgreSQL
     All,
     /// Acquire and release pairs: by plain calls, over the Pipeline, and a hundred at once
     Pairs(pairs::Args),
@@ -98,14 +97,13 @@ enum Bench {
 }
 
 /// The measurements of `all`, as their command lines.
-const ALL: [&str; 13] = [
+const ALL: [&str; 12] = [
     "own-charges --callers 1,16,64,256",
     "pace --workers 1 --invoices 1200",
     "api --idle-calls 10 --busy-calls 50",
     "burst --calls 750",
     "failover --kind kill,stop --runs 5",
     "peers --callers 1,16,64,256 --tls",
-    "pairs --ways plain --against last",
     "short-leases --leases 3000000",
     "idle --window 30",
     "provider --in-flight 1,64",
