@@ -88,7 +88,7 @@ pub fn checks(status: &GetStatusResponse, reviews: &Reviews) -> [Check; 2] {
                 "{} in REVIEW, and they could not be read: {error}",
                 invoices_in(InvoiceStatus::Review, status)
             );
-            let next = "billingctl invoice list --needs-person";
+            let next = "billingctl charge list --review";
             return [
                 Check::warn("alarms", said.clone(), next),
                 Check::warn("review", said, next),
@@ -116,7 +116,7 @@ pub fn checks(status: &GetStatusResponse, reviews: &Reviews) -> [Check; 2] {
         ([], unread) => Check::warn(
             "review",
             format!("{unread} more in REVIEW"),
-            "billingctl invoice list --needs-person --limit 0",
+            "billingctl charge list --review --limit 0",
         ),
         (unanswered, _) => waiting("review", Level::Warn, unanswered, "an unanswered charge"),
     };
@@ -135,7 +135,7 @@ fn waiting(check: &'static str, level: Level, invoices: &[&InvoiceFacts], why: &
     let notes = listed(notes, count);
     let said = format!("{all} in REVIEW for {why}: {notes}");
     if invoices.len() > NAMED_MAX {
-        next.push("the others: billingctl invoice list --needs-person".to_owned());
+        next.push("the others: billingctl charge list --review".to_owned());
     }
     Check {
         level,
@@ -256,10 +256,6 @@ mod tests {
             alarms.said
         );
         assert!(alarms.next.contains("inv-3:") && !alarms.next.contains("inv-4:"));
-        assert!(
-            alarms
-                .next
-                .ends_with("billingctl invoice list --needs-person")
-        );
+        assert!(alarms.next.ends_with("billingctl charge list --review"));
     }
 }

@@ -243,7 +243,7 @@ pub fn problems(nodes: &[Node], needing_person: Option<u64>) -> Vec<String> {
         (Some(1), _) => Some(format!("1 invoice needs a person: {list}")),
         (Some(many), _) => Some(format!("{many} invoices need a person: {list}")),
         (None, _) => Some(format!(
-            "{reviews} in REVIEW: billingctl invoice list --needs-person"
+            "{reviews} in REVIEW: billingctl charge list --review"
         )),
     });
     // Replicas that have applied the same entries have the same state. Different hashes at one
