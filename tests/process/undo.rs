@@ -443,3 +443,21 @@ async fn resolving_a_running_debit_as_charged_warns_and_goes_on() -> Result<()> 
     ctl(&test, resolve, 0, &["PAID", "a bank debit can fail"])?;
     Ok(())
 }
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_file_does_not_repeat_a_cancellation_that_was_undone() -> Result<()> {
+    let test = start(&["a"]).await?;
+    let file = test.cluster.folder().join("wrong.csv");
+    std::fs::write(&file, "invoice_id\na\n")?;
+    let cancel = format!(
+        "invoice cancel --file {} --reason slip --yes",
+        file.display()
+    );
+    ctl(&test, &cancel, 0, &[])?;
+    ctl(&test, &undo_newest(&test, "a")?, 0, &[])?;
+    ctl(&test, &cancel, 1, &["has undone its cancellation"])?;
+    check(&test, "a", ("PENDING", 8_000, 0))?;
+    ctl(&test, "invoice cancel a --reason waived", 0, &[])?;
+    check(&test, "a", ("CANCELLED", 0, 0))
+}

@@ -29,12 +29,15 @@ use crate::args::{InvoiceSheet, ItemAmounts};
 
 /// The rows at the top that decide the decimal mark and the order of day and month.
 const SAMPLE_ROWS: usize = 1_000;
+/// Stands for the customer of a payment or credit that names none. No customer has this id.
+pub const ANY_CUSTOMER: &str = "";
 
 #[derive(Serialize, Deserialize)]
 pub struct ParsedLine {
     pub number: u64,
     pub content: Content,
-    /// The line is a payment or a credit of this customer, and no amount has it deducted.
+    /// The line is a payment or a credit of this customer, and no amount has it deducted. It is
+    /// [`ANY_CUSTOMER`] if the line has a number and no readable customer.
     pub credited_customer: Option<String>,
 }
 
@@ -259,8 +262,13 @@ impl<R: Read> InvoiceLines<R> {
         if !self.settlement.is_loose_credit(is_credit, all) {
             return None;
         }
-        let customer = customer_id(&cells[CUSTOMER]).ok()?;
-        Some(customer.to_string())
+        if let Ok(customer) = customer_id(&cells[CUSTOMER]) {
+            return Some(customer.to_string());
+        }
+        // A line without a number is a total, or belongs to the invoice above it.
+        let id = &cells[0];
+        let has_number = !id.is_empty() && !is_total(id) && !self.may_be_label(id);
+        has_number.then(|| ANY_CUSTOMER.to_owned())
     }
 
     /// Chooses how several lines of one invoice make its amount. `amounts_differ` says that some

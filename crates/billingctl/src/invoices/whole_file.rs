@@ -13,7 +13,7 @@ use tempfile::SpooledTempFile;
 
 use super::{
     items::{Items, Rule},
-    reader::{Content, InvoiceLines, ParsedLine},
+    reader::{ANY_CUSTOMER, Content, InvoiceLines, ParsedLine},
 };
 
 /// More bytes of parsed lines go to a temporary file.
@@ -200,6 +200,11 @@ impl Invoices {
                 "invoice {id} is left out, because line {other} is a payment or credit of its customer: export each invoice's \"Open Amount\", or deduct that line from its invoice and delete it"
             ));
         }
+        if let Some(other) = self.loose_credits.get(&id_hash(ANY_CUSTOMER)) {
+            return broken(format!(
+                "invoice {id} is left out, because line {other} is a payment or credit that may belong to any customer: name the customer in that line, or export each invoice's \"Open Amount\""
+            ));
+        }
         let first = items.first_line;
         match items.invoice(&id, self.rule) {
             Err(fault) => broken(format!("invoice {id} {fault}")),
@@ -241,7 +246,10 @@ fn loose_credits(credits: &[Credit], groups: &HashMap<IdHash, Group>) -> HashMap
         let names_invoice = credit
             .invoice
             .and_then(|id| groups.get(&id)?.items.as_deref())
-            .is_some_and(|items| id_hash(items.customer_id()) == credit.customer);
+            .is_some_and(|items| {
+                credit.customer == id_hash(items.customer_id())
+                    || credit.customer == id_hash(ANY_CUSTOMER)
+            });
         if !names_invoice {
             loose.entry(credit.customer).or_insert(credit.line);
         }

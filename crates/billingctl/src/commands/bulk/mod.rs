@@ -168,6 +168,9 @@ pub async fn run(
             Vec::new(),
         )
     };
+    if matches!(action, Action::Cancel(_)) && selection.invoice_id.is_none() {
+        plan::refuse_undone_cancellations(&mut context, &mut changes).await?;
+    }
     confirm(&mut context, selection, action, &changes)?;
     if selection.dry_run {
         return report::print(&mut context, &changes, broken, true);

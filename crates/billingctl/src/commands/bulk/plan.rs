@@ -1,7 +1,8 @@
 //! Finds the invoices of a bulk change, and predicts from their state what happens to each. Changes
 //! nothing. The cluster checks each change again when it is made.
 
-use billing_proto::v1::InvoiceStatus;
+use billing_core::{ActionKind, AuditEvent, AuditRecord, CHAIN_START};
+use billing_proto::v1::{self, InvoiceStatus};
 use futures::TryStreamExt;
 
 use super::{Action, Change, ChangeOutcome, INVOICES_MAX, PAYS_A_PART};
@@ -87,6 +88,45 @@ pub async fn by_filter(
         ));
     }
     Ok(changes)
+}
+
+/// Refuses each planned cancellation of an invoice on which an operator has undone a cancellation,
+/// because an old file or a job may only be repeating that mistake.
+pub async fn refuse_undone_cancellations(
+    context: &mut Context<'_, '_>,
+    changes: &mut [Change],
+) -> Result<(), Problem> {
+    let client = &context.cluster.client().await?;
+    let planned = changes
+        .iter()
+        .enumerate()
+        .filter(|(_, change)| change.outcome == ChangeOutcome::Planned)
+        .map(|(index, change)| (index, change.invoice.invoice_id.clone()))
+        .collect();
+    let read = |(index, invoice_id): (usize, String)| async move {
+        let history = or_rejection(client.get_invoice_history(&invoice_id, false).await)?;
+        Ok((index, history.unwrap_or_default()))
+    };
+    call_each(planned, read, |(index, history)| {
+        if history.iter().any(undoes_cancellation) {
+            let reason =
+                "an operator has undone its cancellation: if it is not owed, cancel it by its id";
+            changes[index].outcome = ChangeOutcome::Refused(reason.to_owned());
+        }
+    })
+    .await
+}
+
+fn undoes_cancellation(record: &v1::AuditRecord) -> bool {
+    let event =
+        AuditRecord::from_canonical(&record.canonical, CHAIN_START).map(|parsed| parsed.what);
+    matches!(
+        event,
+        Ok(AuditEvent::Undone {
+            action: ActionKind::Cancellation,
+            ..
+        })
+    )
 }
 
 /// A filter overrides an operator's cancellation, or ends a review, only with `--status`.
