@@ -253,6 +253,10 @@ async fn an_invoice_waits_for_a_debit_of_the_lost_day_until_it_ends() -> Result<
         )
         .await?;
     }
+    test.worker("reconcile --since yesterday --wait 0s --fix")?;
+    test.expect_balances(&["begun PAID", "fails REVIEW due=500"])
+        .await?;
+    ctl(&test, "invoice answer fails --still-owed 5.00", 0, &[])?;
     test.reconcile("--since yesterday --wait 0s --fix", &[])?;
     assert_eq!(wait_ms().await?, 0);
     assert_eq!(test.intents("canceled").await?, ["fails"]);

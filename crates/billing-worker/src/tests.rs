@@ -15,6 +15,7 @@ use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 
 use crate::reconcile::{self, Period, Steps};
+use crate::source::rows::RowPlanner;
 use crate::source::{Confirm, SourceOptions};
 use crate::{Config, Ending, RunOptions, Stopper, WebhookOptions, Worker, start};
 
@@ -190,5 +191,23 @@ async fn a_worker_that_may_not_start_charges_nothing() -> Result<()> {
         "no error: Stopped"
     );
     assert_eq!((shop.provider.charged().await?, shop.paid_rows()?), (0, 0));
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_worker_reports_no_row_to_another_ledger() -> Result<()> {
+    let shop = Shop::start().await?;
+    let client = &shop.cluster.client;
+    let database = billing_source::Source::open(shop.source()?).await?;
+    database.create_tables().await?;
+    let expected = "another".parse()?;
+    let mut planner = RowPlanner::without_books(client, &database);
+    planner.is_worker = true;
+    planner.ledger_id = Some(&expected);
+    let mut plans = planner.plan_ids(&["inv-1"]).await?;
+    let refusal = planner.carry_out(&mut plans).await.expect_err("barred");
+    assert!(refusal.to_string().contains("--ledger-id"), "{refusal}");
+    assert!(client.get_balance("inv-1", false).await.is_err());
     Ok(())
 }

@@ -3,6 +3,7 @@
 
 use anyhow::{Context, Result};
 use billing_client::v1::{self, EntryKind, NextStepKind};
+use billing_testkit::harness::invoice;
 
 use super::balances::DECLINED;
 use super::shop::{Billing, Shop, on_all_databases};
@@ -522,4 +523,83 @@ async fn a_copy_waits_if_a_person_has_stated_other_money_for_its_void_row() -> R
     billing.charge_all(1, &["has counted 30.00 EUR"]).await?;
     assert_eq!(billing.charges().await?, "");
     Ok(())
+}
+
+/// Voids the row 1, issues it again as the row 2, and strikes its payment.
+async fn reissue_and_strike(shop: &Shop, billing: &Billing<'_>, payment: &str) -> Result<()> {
+    shop.sql(&format!(
+        "UPDATE invoices SET status = 'void';
+        INSERT INTO invoices (id, card) VALUES (2, '{VISA}')"
+    ))
+    .await?;
+    let strike = format!("charge strike 1 --reference {payment} --evidence slip");
+    billing.operator(&strike).await
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_copy_waits_if_another_customers_payment_was_accepted_and_struck() -> Result<()> {
+    for is_accepted in [true, false] {
+        let shop = Shop::sqlite()?;
+        let billing = declined(&shop, File::WithTotal).await?;
+        let mut payment = v1::RecordEntryRequest::new("1", "pi_ben", EntryKind::Payment);
+        payment.amount_minor = 8000;
+        payment.currency = "EUR".to_owned();
+        payment.test = true;
+        payment.paid_by.get_or_insert_default().provider_customer_id = "cus_ben".to_owned();
+        billing.cluster.client.record_entry(payment).await?;
+        if is_accepted {
+            billing
+                .operator("charge resolve 1 --charged pi_ben --evidence agreed")
+                .await?;
+        }
+        reissue_and_strike(&shop, &billing, "pi_ben").await?;
+        if is_accepted {
+            billing.charge_all(1, &["has struck pi_ben"]).await?;
+            assert_eq!(billing.charges().await?, "");
+        } else {
+            billing.charge_all(0, &["charged=1 "]).await?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_copy_waits_even_if_its_due_date_moves_far_from_the_payment() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    let billing = declined(&shop, File::WithTotal).await?;
+    billing
+        .operator("invoice paid 1 --reference t1 --amount 80.00 --date 2020-01-15")
+        .await?;
+    reissue_and_strike(&shop, &billing, "t1").await?;
+    let held = ["has struck t1", "has paid nothing, refund nothing"];
+    billing.charge_all(1, &held).await?;
+    shop.sql("UPDATE invoices SET due = '2021-01-01' WHERE id = 2")
+        .await?;
+    billing.operator("invoice retry 2").await?;
+    billing.charge_all(1, &held).await?;
+    let copy = billing.cluster.client.get_balance("2", false).await?;
+    assert_eq!(copy.revision, 2, "the ledger has the new date");
+    assert_eq!(billing.charges().await?, "");
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn reconcile_takes_no_payment_of_a_files_invoice_for_a_deposit() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    open_shop(&shop, File::WithoutTotal, VISA).await?;
+    let billing = Billing::start(&shop).await?;
+    let (payment, _) = billing.pay_in_shop(8000).await?;
+    book(&shop, &payment, 8000).await?;
+    // A deposit is older than our charge, and the provider counts whole seconds.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    let mut bill = invoice("1", "ana", 8000);
+    bill.currency = "EUR".to_owned();
+    billing.cluster.submit([bill]).await?;
+    billing
+        .run("--until-empty --skip-earlier-payments", 0, &["charged=1 "])
+        .await?;
+    billing.run(RECONCILE, 1, &["80.00 EUR too much"]).await
 }

@@ -673,6 +673,12 @@ impl Comparison<'_> {
     /// charge is no deposit.
     async fn remove_deposits(&self, id: &InvoiceId, case: &mut InvoiceCase) -> anyhow::Result<()> {
         let ledger = &case.ledger;
+        // The database has subtracted nothing from a debt that a file or an application has stated.
+        // Before 0.4, a row's invoice could lack its source too.
+        let predates_0_4 = ledger.has_due_date.is_none();
+        if ledger.bill.is_some() && ledger.source.is_none() && !predates_0_4 {
+            return Ok(());
+        }
         let charges = &mut case.charges;
         // No worker submits an open row that the lost log has called paid.
         let is_lost = self.judge.lost_since.is_some()

@@ -7,7 +7,10 @@ use std::time::Duration;
 use anyhow::Context;
 use billing_client::{AcquireOptions, Client, Failure, LeaseGuard, Rejection, v1};
 use billing_core::limits::TTL_MS_MIN;
-use billing_core::{AttemptNumber, CustomerId, IdempotencyKey, InvoiceId, ObjectId, OutOfBounds};
+use billing_core::{
+    AttemptNumber, CustomerId, IdempotencyKey, InvoiceId, LostChange, LostChangeKind, ObjectId,
+    OutOfBounds, Reference,
+};
 use billing_explain::prose::HOLD_REASON;
 use billing_gate::{BooksError, Closed, EventError, Gate};
 use billing_source::{Debt, RowState, Source};
@@ -98,14 +101,7 @@ impl Repairer<'_> {
                 .map(drop)
                 .map_err(Into::into),
             RepairAction::Hold(known) => self.hold(known).await,
-            RepairAction::EndHold => {
-                let reason = "the payment from before the restore has failed";
-                client
-                    .retry_waiting_invoice(invoice.as_str(), reason)
-                    .await
-                    .map(drop)
-                    .map_err(Into::into)
-            }
+            RepairAction::EndHold => self.end_hold().await,
         };
         match done {
             Err(error) if error.is_refusal() => {
@@ -285,6 +281,28 @@ impl Repairer<'_> {
         Ok(())
     }
 
+    /// Ends the wait for a debit. If the bank has refused it, first asks an operator, because
+    /// a debit may be presented only a few times. The first run after the answer ends the wait.
+    async fn end_hold(&self) -> Result<(), RepairError> {
+        let id = self.id.as_str();
+        if self.judge.has_journals()
+            && let Some(debit) = held_payment(&self.case.ledger.reason)
+            && self.gate.has_failed(debit).await?
+        {
+            let change = LostChange {
+                reference: Reference::new(debit)?,
+                kind: LostChangeKind::DebitRefused,
+            };
+            let report = v1::ReportLostChangeRequest::new(id, &change);
+            if self.client.report_lost_change(report).await? == v1::InvoiceStatus::Review {
+                return Ok(());
+            }
+        }
+        let reason = "the payment from before the restore has failed";
+        self.client.retry_waiting_invoice(id, reason).await?;
+        Ok(())
+    }
+
     /// Acquires the invoice's lease. Waits while a restored ledger grants none.
     async fn acquire(&self) -> Result<LeaseGuard, Failure> {
         let shortest = Duration::from_millis(TTL_MS_MIN);
@@ -308,6 +326,13 @@ impl Repairer<'_> {
             }
         }
     }
+}
+
+/// Returns the payment that [`Repairer::hold`] has named in its reason. The ledger has no other
+/// record of that payment.
+fn held_payment(reason: &str) -> Option<&str> {
+    let rest = reason.strip_prefix(HOLD_REASON)?.strip_prefix(": ")?;
+    rest.split_once(". ").map(|(payment, _)| payment)
 }
 
 /// Returns the debt that a payment waits for: one of the customer whom the charge names, from any

@@ -42,7 +42,7 @@ use billing_gate::Gate;
 use billing_source::{Config, Debt, Row, Survey};
 use parking_lot::Mutex;
 
-use crate::admission::{Barred, barred, other_ledger};
+use crate::admission::Barred;
 use crate::run::{Ending, Run, RunOptions};
 use crate::stop::StopSignal;
 use error::SourceError;
@@ -447,21 +447,14 @@ impl Source {
         let mut rows = RowPlanner::new(&self.client, &self.database, &self.gate);
         rows.setup.trust_row_ids = self.trust_row_ids;
         rows.is_worker = true;
+        rows.ledger_id = self.ledger_id.as_ref();
         rows
     }
 
     /// Fails with [`Barred`] unless the worker may change the ledger and the database. Call it
     /// between reading the ledger and acting on it: the cluster may have been restored meanwhile.
     async fn check_admitted(&self) -> Result<(), SourceError> {
-        if let Some(expected) = &self.ledger_id
-            && other_ledger(&self.client, expected).await?.is_some()
-        {
-            return Err(Barred::OtherLedger.into());
-        }
-        match barred(&self.client, self.gate.is_live()).await? {
-            Some(barred) => Err(barred.into()),
-            None => Ok(()),
-        }
+        self.rows().check_admitted().await
     }
 
     /// As [`RowPlanner::follow`]: brings the ledger in step with these rows. Also sets

@@ -69,3 +69,33 @@ pub async fn was_stopped_as_repeat(client: &Client, id: &str) -> Result<bool, Fa
         .iter()
         .any(|record| prose::stop_reason(&record.detail) == Some(StopReason::RowRepeated)))
 }
+
+/// Whether the audit log shows that a worker has held the invoice back because it may replace
+/// another row. The ledger stores that cause only in words.
+pub async fn was_held_as_copy(client: &Client, id: &str) -> Result<bool, Failure> {
+    let records = history(client, id).await?;
+    Ok(records
+        .iter()
+        .any(|record| record.what == "postponed" && is_about_copy(&record.detail)))
+}
+
+fn is_about_copy(reason: &str) -> bool {
+    reason.starts_with("it may replace ") || reason.starts_with("it looks like the paid row ")
+}
+
+#[test]
+fn each_question_about_a_copy_is_recognized_by_its_words() -> anyhow::Result<()> {
+    use super::plan::RowQuestion;
+
+    let id = || "1".to_owned();
+    let money = billing_core::Money::new(3_000, billing_core::Currency::new("EUR")?);
+    for question in [
+        RowQuestion::LooksLike(id()),
+        RowQuestion::MayBeVoid(id(), "a sign".to_owned()),
+        RowQuestion::MayReplaceStruck(id(), "t1".to_owned()),
+        RowQuestion::MayReplaceOtherMoney(id(), money),
+    ] {
+        assert!(is_about_copy(&question.with_advice()), "{question}");
+    }
+    Ok(())
+}

@@ -7,7 +7,7 @@ use billing_client::v1;
 use billing_client::{Client, Failure, Rejection};
 use billing_core::ledger::ROW_CLOSED;
 use billing_core::release::{BALANCES, DEBTS, TOTALS};
-use billing_core::{InvoiceId, InvoiceStatus};
+use billing_core::{InvoiceId, InvoiceStatus, LedgerId};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{BooksError, Gate};
 use billing_source::{BATCH_ROWS, Row, Source};
@@ -18,7 +18,7 @@ use super::error::SourceError;
 use super::ledger::{InLedger, StatedInvoice};
 use super::plan::{PlanSetup, RowQuestion, RowStep, follows_readings, open_row_report, plan};
 use super::released;
-use crate::admission::barred;
+use crate::admission::{Barred, barred, other_ledger};
 
 /// One step may lead to another, as a report leads to a requeue. The next scan takes further ones.
 const STEPS_MAX: usize = 2;
@@ -48,6 +48,8 @@ pub struct RowPlanner<'a> {
     /// The caller is a worker, and not `reconcile`. Only a worker requeues invoices, and only a
     /// worker changes nothing while the cluster forbids charges, as after a restore.
     pub is_worker: bool,
+    /// The only ledger that a worker may change. `None`: any.
+    pub ledger_id: Option<&'a LedgerId>,
 }
 
 /// A step, with the invoice and the row from which it follows.
@@ -169,6 +171,7 @@ impl<'a> RowPlanner<'a> {
             gate: None,
             setup,
             is_worker: false,
+            ledger_id: None,
         }
     }
 
@@ -456,6 +459,19 @@ impl<'a> RowPlanner<'a> {
         Ok((done, has_changed))
     }
 
+    /// Fails with [`Barred`] unless the cluster has the right ledger and lets a worker change it.
+    pub async fn check_admitted(&self) -> Result<(), SourceError> {
+        if let Some(expected) = self.ledger_id
+            && other_ledger(self.client, expected).await?.is_some()
+        {
+            return Err(Barred::OtherLedger.into());
+        }
+        match barred(self.client, self.setup.live).await? {
+            Some(barred) => Err(barred.into()),
+            None => Ok(()),
+        }
+    }
+
     /// Sends the plans' reports and cancellations to the ledger, and in a worker also their
     /// requeues. Returns whether the ledger has changed. A worker fails first if the cluster lets
     /// it change nothing.
@@ -464,11 +480,9 @@ impl<'a> RowPlanner<'a> {
     /// [`RowStep::Ask`], or [`RowStep::Nothing`] if the invoice is leased.
     pub async fn carry_out(&self, plans: &mut [RowPlan]) -> Result<bool, SourceError> {
         let client = self.client;
-        let must_ask_cluster =
-            self.is_worker && plans.iter().any(|planned| planned.step.changes_ledger());
-        // The cluster may have been restored since the invoices were read.
-        if must_ask_cluster && let Some(barred) = barred(client, self.setup.live).await? {
-            return Err(barred.into());
+        // The cluster may have been restored or replaced since the invoices were read.
+        if self.is_worker && plans.iter().any(|planned| planned.step.changes_ledger()) {
+            self.check_admitted().await?;
         }
         let mut reports = Vec::new();
         let mut has_changed = false;

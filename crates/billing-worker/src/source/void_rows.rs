@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use super::Source;
 use super::ledger::{StatedInvoice, is_payment};
 use super::plan::RowQuestion;
+use super::released::was_held_as_copy;
 
 /// A payment is recent if it came at most this long before the copy fell due. So it stays recent
 /// while the copy waits.
@@ -102,6 +103,7 @@ impl VoidRowFinder {
         if copy.journal.is_none() {
             return Ok(Vec::new());
         }
+        let since_ms = recent_since_ms(source, copy).await?;
         let customer = copy.customer_id();
         let known = self.0.lock().get(customer).cloned();
         let shared = match known {
@@ -109,14 +111,13 @@ impl VoidRowFinder {
             None => {
                 let invoices = list(source, customer, UNSHARED_INVOICES_MAX + 1).await?;
                 if invoices.len() <= UNSHARED_INVOICES_MAX {
-                    return void_rows_among(source, &invoices, copy).await;
+                    return void_rows_among(source, &invoices, copy, since_ms).await;
                 }
                 self.share(customer)
             }
         };
         let mut last = shared.lock().await;
         let began = source.client.env().clock.monotonic();
-        let since_ms = recent_since_ms(source, copy);
         // A copy that is newer than the search may be newer than its void row, too.
         let holds = |search: &&Search| {
             let is_listed = search.listed.contains(copy.invoice_id());
@@ -129,7 +130,7 @@ impl VoidRowFinder {
             return Ok(recent.cloned().collect());
         }
         let invoices = list(source, customer, INVOICES_MAX).await?;
-        let void_rows = void_rows_among(source, &invoices, copy).await?;
+        let void_rows = void_rows_among(source, &invoices, copy, since_ms).await?;
         let listed = invoices.iter().map(|facts| facts.invoice_id().to_owned());
         *last = Some(Search {
             began,
@@ -236,13 +237,13 @@ async fn void_rows_among(
     source: &Source,
     invoices: &[InvoiceFacts],
     copy: &InvoiceFacts,
+    since_ms: u64,
 ) -> Result<Vec<VoidRow>> {
     let database = &source.database;
     let names = [
         Some(database.source_name()),
         database.config().former_name(),
     ];
-    let since_ms = recent_since_ms(source, copy);
     let mut recent: Vec<_> = invoices
         .iter()
         .filter(|facts| facts.id != copy.id)
@@ -310,10 +311,16 @@ fn other_money(facts: &InvoiceFacts, row: &Row) -> Option<Money> {
 
 /// Returns the Unix time in milliseconds from which a payment is recent for this copy.
 /// The ledger's due date may still lie ahead if the row's has changed.
-fn recent_since_ms(source: &Source, copy: &InvoiceFacts) -> u64 {
+///
+/// Every payment is recent for a corrected copy that a worker has held back, because a later due
+/// date must not end the hold.
+async fn recent_since_ms(source: &Source, copy: &InvoiceFacts) -> Result<u64> {
+    if copy.revision > 1 && was_held_as_copy(&source.client, copy.invoice_id()).await? {
+        return Ok(0);
+    }
     let now_ms = source.client.env().clock.wall_ms();
     let due_ms = copy.bill.as_ref().map_or(0, |bill| bill.due_at.0);
-    due_ms.min(now_ms).saturating_sub(RECENT_MS)
+    Ok(due_ms.min(now_ms).saturating_sub(RECENT_MS))
 }
 
 /// Returns the Unix time in milliseconds of the invoice's newest payment that still has money, also
@@ -345,10 +352,21 @@ fn struck_payments(facts: &InvoiceFacts, live: bool) -> impl Iterator<Item = &En
             facts.entries.iter().find(is_struck)
         })
         .chain(shares)
-        .filter(|entry| entry.is_receipt() && !entry.is_of_other_customer())
+        .filter(|entry| entry.is_receipt())
+        .filter(|payment| !payment.is_of_other_customer() || was_accepted(facts, payment))
         .filter(|payment| payment.currency_code() == facts.currency_code())
         .filter(move |payment| !(live && payment.test))
         .filter(|payment| facts.kept_minor(payment) > 0)
+}
+
+/// Whether an operator has answered that this payment counts, and has not undone that answer.
+fn was_accepted(facts: &InvoiceFacts, payment: &EntryFacts) -> bool {
+    facts
+        .journal
+        .iter()
+        .flat_map(|journal| &journal.undoable)
+        .filter(|action| action.kind == v1::ActionKind::Answer)
+        .any(|action| action.entry.as_ref() == Some(&payment.id))
 }
 
 /// The holder of a lease may have read the row before it was voided.

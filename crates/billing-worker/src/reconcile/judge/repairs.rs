@@ -37,7 +37,7 @@ pub enum RepairAction<'a> {
     CancelStray(&'a ObjectId),
     /// Keeps workers from charging the invoice while this payment runs.
     Hold(&'a ChargeWithReturns),
-    /// Lets workers charge the invoice again, because that payment has failed.
+    /// Ends that hold, because the payment has failed. Asks an operator about a refused debit.
     EndHold,
 }
 

@@ -233,7 +233,7 @@ impl RowQuestion {
                 quoted(paid)
             ),
             Self::MayReplaceStruck(void, _) => &format!(
-                "a strike returns no money, so undo each one that was a mistake: billingctl invoice undo {0} lists them, and --action undoes one. Then decide about that row's money: billingctl invoice answer {0} with --move-to and the invoice that replaces it, with --refund, or with --archived if both are owed or the customer has really paid nothing. If right strikes make billingd refuse the answer, undo them, answer, and strike again",
+                "a strike returns no money, so undo each one that was a mistake: billingctl invoice undo {0} lists them, and --action undoes one. Then decide about that row's money: billingctl invoice answer {0} with --move-to and the invoice that replaces it, with --refund, or with --archived if both are owed. If the customer has paid nothing, refund nothing. billingd takes an answer only for a row with money, so in that case undo one strike, answer with --archived, and strike that payment again",
                 quoted(void)
             ),
             Self::VoidWithPayment(_) => {
