@@ -248,6 +248,11 @@ impl ComparedInvoice for InvoiceFacts {
     fn overpaid(&self) -> u64 {
         match &self.named_step {
             Some(step) if step.kind == NextStepKind::AwaitDispute => step.amount,
+            // The ledger names no refund before the split, but the invoice has too much.
+            Some(step) if step.kind == NextStepKind::SplitPayment => {
+                let sums = self.sums();
+                sums.paid.saturating_sub(sums.refunded + sums.owed)
+            }
             _ => self.sums().to_refund,
         }
     }

@@ -28,7 +28,7 @@ fn a_refund_is_advised_only_by_a_ledger_that_has_all_facts() -> Result<()> {
         REVIEW owed=80 a=80 b=80 absent REFUND    | a=80                   => Missing: Strike, NotPaid: Explain
         REVIEW owed=80 a=85 over=5 REFUND restored | a=85                  => OtherAmount 5: RepeatCorrection
         REVIEW owed=50 a=30 b=50 LIST_PAYMENT     | a=30 b=50              => NotPaid: ListPayment, NotPaid: ListPayment
-        REVIEW owed=80 a=130 over=50 SPLIT_PAYMENT | a=130                 => OtherAmount 50: SplitPayment
+        REVIEW owed=80 a=130 paid=130 SPLIT_PAYMENT | a=130                => OtherAmount 50: SplitPayment
         PAID owed=80 a=130 moved=50               | a=130                  =>
         PAID owed=50 a=50 share                   | b=50                   => Twice 50: Fix, record b
     ")
@@ -163,6 +163,7 @@ fn read_ledger(text: &str) -> Result<(InvoiceJudge, InvoiceCase)> {
                 ));
             }
             "over" => sums.to_refund_minor = number.into(),
+            "paid" => sums.paid_minor = number.into(),
             "gap" => sums.gap_minor = number.into(),
             "moved" => sums.entries[0].moved_minor = number.into(),
             "booked" => case.booked.push(last),
