@@ -590,7 +590,9 @@ fn list_rows(list: &str) -> Vec<(String, String)> {
             let (name, description) = text.split_once("  ").unwrap_or((text, ""));
             rows.push((name.to_owned(), description.trim().to_owned()));
         } else if let Some((_, description)) = rows.last_mut() {
-            *description = format!("{description} {text}").trim().to_owned();
+            let begins_line = text == "Possible values:" || text.starts_with("- ");
+            let gap = if begins_line { "<br>" } else { " " };
+            *description = format!("{description}{gap}{text}").trim().to_owned();
         }
     }
     rows.retain(|(name, _)| !["help", "-h, --help", "-V, --version"].contains(&name.as_str()));

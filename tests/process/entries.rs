@@ -75,7 +75,7 @@ async fn a_worker_charges_what_is_left_after_a_part_payment_and_a_credit_note() 
     let february = "invoice list --payment-before 2020-03 -o csv";
     let row = ",7000,1000,3000,0,0,4000,0,2020-02-03T00:00:00Z,";
     check(cluster, february, 0, &[row]).await?;
-    let since = ["no such invoice"];
+    let since = ["no invoice matches"];
     check(cluster, "invoice list --payment-since 2020-03", 0, &since).await?;
     check(
         cluster,

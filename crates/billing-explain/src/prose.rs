@@ -28,6 +28,17 @@ const TECHNICAL_WORDS: [&str; 6] = [
     "worker",
 ];
 
+/// Returns the payment that follows [`HOLD_REASON`]. The ledger has no other record of that payment.
+pub fn held_payment(reason: &str) -> Option<&str> {
+    let rest = reason.strip_prefix(HOLD_REASON)?.strip_prefix(": ")?;
+    rest.split_once(". ").map(|(payment, _)| payment)
+}
+
+/// Whether a worker has postponed a row with this reason because it may replace another row.
+pub fn is_about_copy(reason: &str) -> bool {
+    reason.starts_with("it may replace ") || reason.starts_with("it looks like the paid row ")
+}
+
 /// Returns the code of the newest decline, for a node before 0.6. Empty: there is none.
 pub(crate) fn decline_code(note: &str) -> &str {
     let last = note.rsplit("; ").next().unwrap_or_default();

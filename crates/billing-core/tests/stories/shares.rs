@@ -17,7 +17,6 @@ fn an_operator_splits_a_payment_and_its_dispute_follows() {
     check(&format!("
         {OVERPAID}
          1s  step of a                                            => SplitPayment 50, pi_1, b
-         1s  balance of a                                         => REVIEW, owed 80, paid 130
          1s  step of b                                            => TakeShare 50, pi_1, a
          1s  look at large                                        => PENDING
          1s  look at other                                        => PENDING

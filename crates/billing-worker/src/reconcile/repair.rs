@@ -11,7 +11,7 @@ use billing_core::{
     AttemptNumber, CustomerId, IdempotencyKey, InvoiceId, LostChange, LostChangeKind, ObjectId,
     OutOfBounds, Reference,
 };
-use billing_explain::prose::HOLD_REASON;
+use billing_explain::prose::{HOLD_REASON, held_payment};
 use billing_gate::{BooksError, Closed, EventError, Gate};
 use billing_source::{Debt, RowState, Source};
 
@@ -326,13 +326,6 @@ impl Repairer<'_> {
             }
         }
     }
-}
-
-/// Returns the payment that [`Repairer::hold`] has named in its reason. The ledger has no other
-/// record of that payment.
-fn held_payment(reason: &str) -> Option<&str> {
-    let rest = reason.strip_prefix(HOLD_REASON)?.strip_prefix(": ")?;
-    rest.split_once(". ").map(|(payment, _)| payment)
 }
 
 /// Returns the debt that a payment waits for: one of the customer whom the charge names, from any

@@ -76,11 +76,7 @@ pub async fn was_held_as_copy(client: &Client, id: &str) -> Result<bool, Failure
     let records = history(client, id).await?;
     Ok(records
         .iter()
-        .any(|record| record.what == "postponed" && is_about_copy(&record.detail)))
-}
-
-fn is_about_copy(reason: &str) -> bool {
-    reason.starts_with("it may replace ") || reason.starts_with("it looks like the paid row ")
+        .any(|record| record.what == "postponed" && prose::is_about_copy(&record.detail)))
 }
 
 #[test]
@@ -95,7 +91,7 @@ fn each_question_about_a_copy_is_recognized_by_its_words() -> anyhow::Result<()>
         RowQuestion::MayReplaceStruck(id(), "t1".to_owned()),
         RowQuestion::MayReplaceOtherMoney(id(), money),
     ] {
-        assert!(is_about_copy(&question.with_advice()), "{question}");
+        assert!(prose::is_about_copy(&question.with_advice()), "{question}");
     }
     Ok(())
 }

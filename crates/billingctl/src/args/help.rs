@@ -205,7 +205,8 @@ fn group_by_task(noun: Command, tasks: &[Task]) -> Command {
             template += &format!("\n  {literal}{name:width$}{literal:#}  {summary}");
         }
     }
-    noun.help_template(template + "{after-help}")
+    template += &format!("\n\n{header}Options:{header:#}\n");
+    noun.help_template(template + "{options}{after-help}")
 }
 
 #[cfg(test)]
@@ -217,7 +218,11 @@ mod tests {
         let root = crate::args::command();
         for (noun, tasks) in [("invoice", INVOICE_TASKS), ("cluster", CLUSTER_TASKS)] {
             let noun = root.find_subcommand(noun).unwrap();
-            let mut defined: Vec<_> = noun.get_subcommands().map(Command::get_name).collect();
+            let mut defined: Vec<_> = noun
+                .get_subcommands()
+                .filter(|verb| !verb.is_hide_set())
+                .map(Command::get_name)
+                .collect();
             let mut listed: Vec<_> = tasks
                 .iter()
                 .flat_map(|task| task.commands)

@@ -75,8 +75,18 @@ impl ReferenceModel for SplitModel {
     }
 
     fn compare(&self, play: &Play, story: &str) {
-        let excess = play.view("a").map(|view| view.balance.to_refund);
-        assert_eq!(excess, self.excess, "{story}");
+        let excess = self.excess;
+        // No sum to refund shows while another invoice waits for a share.
+        let awaits_split = self
+            .others
+            .values()
+            .any(|other| other.is_asked && other.due > 0);
+        let to_refund = excess.map(|excess| if awaits_split { 0 } else { excess });
+        assert_eq!(
+            play.view("a").map(|view| view.balance.to_refund),
+            to_refund,
+            "{story}"
+        );
         for (id, other) in &self.others {
             let status = match other.due {
                 0 => Paid,
