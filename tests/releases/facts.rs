@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use crate::table::{FACTS, Release, since};
 
 /// Changes that docs/CHANGELOG.md announces: subject, released fact, today's fact.
-const ANNOUNCED: [(&str, &str, &str); 6] = [
+const ANNOUNCED: [(&str, &str, &str); 9] = [
     ("billing-worker --concurrency", "default 16", "default 64"),
     ("billing-worker --grace", "default 30s", "default 5s"),
     // The released annotation was that of the generator under `@contextmanager`. Callers have
@@ -29,6 +29,14 @@ const ANNOUNCED: [(&str, &str, &str); 6] = [
     ),
     ("list row 18", "to_refund_minor=5300", "to_refund_minor=0"),
     ("list row 21", "to_refund_minor=5300", "to_refund_minor=0"),
+    // The excess of `march` waits for a split, because it may pay the customer's other invoice.
+    (
+        "/v1/invoices/march",
+        ".balance.to_refund_minor=5000",
+        ".balance.to_refund_minor=0",
+    ),
+    ("list row 19", "to_refund_minor=5000", "to_refund_minor=0"),
+    ("list row 22", "to_refund_minor=5000", "to_refund_minor=0"),
 ];
 
 /// Facts by subject. A file has one line for each subject, with a tab before each fact.
