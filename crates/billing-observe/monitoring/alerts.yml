@@ -405,7 +405,7 @@ groups:
           summary: Rows of the database need an operator.
           description: >-
             The log of {{ $labels.instance }} names each row once, with the reason. `billing-worker
-            reconcile --since 30d` lists the differences.
+            reconcile --since 30d --source FILE` lists the differences.
 
       - alert: BillingdProviderFailing
         # `rejected` is no failure: one deleted customer or removed card can cause every request of
