@@ -111,6 +111,17 @@ impl InvoiceFacts {
         entry.is_some_and(|entry| entry.is_typed && entry.kind == EntryKind::Transfer)
     }
 
+    /// Whether a person has marked the invoice as paid by this entry, and the ledger could not work
+    /// out its amount. For example, a card payment had paid all 80 when the debt was stated.
+    pub fn lacks_amount(&self, entry_id: &str) -> bool {
+        self.undoable().iter().any(|action| {
+            let entry = action.entry.as_ref();
+            action.kind == ActionKind::MarkPaid
+                && action.amount == 0
+                && entry.is_some_and(|id| id.as_str() == entry_id)
+        })
+    }
+
     /// Whether the invoice has this entry, and billingd has not made it.
     pub fn is_from_outside(&self, entry_id: &str) -> bool {
         self.entry(entry_id).is_some_and(|entry| !entry.own)

@@ -23,7 +23,7 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             Confirmation::KeepsPayment => "keep the payment".to_owned(),
         },
         Action::Strike { .. } => "void it".to_owned(),
-        Action::CorrectEntry { .. } => "correct the entry".to_owned(),
+        Action::CorrectEntry { .. } => "correct the entry to the amount that came".to_owned(),
         Action::ReplaceEntry { entry, .. } => format!(
             "void {}, and record what was really paid as a transfer with a new reference",
             name(entry)

@@ -22,6 +22,11 @@ pub(super) fn unexpected(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> 
             invoice: id(state),
             entry: entry_id.to_owned(),
         };
+        // The ledger confirms no entry without an amount.
+        if state.lacks_amount(entry_id) {
+            choices.push(Choice::otherwise(correct));
+            return choices;
+        }
         let entry = receipt(state, typed);
         choices.push(Choice::new(
             Condition::EntryAmountDiffers { entry },

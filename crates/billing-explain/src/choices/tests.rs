@@ -88,6 +88,10 @@ const TABLE: &[(NextStepKind, &str, &str, &[&str])] = {
             "PaidTooMuch: Refund up to 30 of t1 ByHand",
             "Always: Confirm Belongs, MayGiveUpRest",
         ]),
+        (ConfirmOrStrike, "t1 80", "outside pi_1 80, transfer t1 80, no amount", &[
+            "EntryNotForInvoice: Strike t1, RecordElsewhere",
+            "Always: CorrectEntry",
+        ]),
         (ConfirmOrStrike, "pi_1 30", "ours pi_1 30, before debt", &[
             "EntryNotForInvoice: Strike pi_1 without a command, RecordElsewhere",
             "EntriesMissing: RecordEntries",
@@ -298,6 +302,12 @@ fn given(kind: NextStepKind, step: &str, facts: &str) -> InvoiceFacts {
                 let mut dispute = entry(EntryKind::Dispute, "du_1", euros);
                 dispute.payment_id.clone_from(&entries[last].entry_id);
                 entries.push(dispute);
+            }
+            ["no", "amount"] => {
+                let mut action = v1::UndoableAction::default();
+                action.set_kind(v1::ActionKind::MarkPaid);
+                action.entry_id.clone_from(&entries[last].entry_id);
+                journal.undoable.push(action);
             }
             ["debit"] => entries[last].is_debit = true,
             ["dollars"] => entries[last].currency = "USD".to_owned(),

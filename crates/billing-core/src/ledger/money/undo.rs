@@ -4,7 +4,7 @@
 //! - A *correction* gives a typed entry another amount or date.
 //! - A *strike* voids any entry. It gives the sums of an undo, but starts no charge.
 
-use super::account::Account;
+use super::account::{Account, Question};
 use super::book::{Line, standing_facts};
 use super::status::MoneyChangeCause;
 use super::void_rows::splits_of_answer;
@@ -439,8 +439,12 @@ fn action_of<'a>(
                 EntryKind::Refund { .. } => ActionKind::Refund,
                 EntryKind::Dispute { .. } => ActionKind::Dispute,
             };
+            // The sums only assume an amount for such an entry. An operator must state it.
+            let lacks_amount = line.posting.amount.is_none()
+                && account.question_about(line.id()) == Some(Question::OtherDebt);
+            let amount = if lacks_amount { 0 } else { line.amount };
             // An entry that was undone and then corrected is undone with its correction.
-            Some((kind, Some(&posting.id), line.amount)).filter(|_| !line.was_retracted)
+            Some((kind, Some(&posting.id), amount)).filter(|_| !line.was_retracted)
         }
         FactKind::Corrected { entry, amount, .. } if fact.origin == Origin::Operator => {
             let line = book.line(entry)?;
