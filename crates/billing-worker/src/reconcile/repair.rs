@@ -271,7 +271,7 @@ impl Repairer<'_> {
             postpone.token = lease.token().0;
             postpone.retry_in_ms = HOLD_FOR.as_millis().try_into()?;
             postpone.reason = format!(
-                "{HOLD_REASON}: {payment}. `billing-worker reconcile --fix` records its outcome"
+                "{HOLD_REASON}: {payment}. `billing-worker reconcile --fix --since 30d` records its outcome"
             );
             hold.set_stop_reason(v1::StopReason::PaymentRunning);
             hold.awaited = Some(awaited(known));
