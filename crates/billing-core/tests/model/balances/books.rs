@@ -50,6 +50,17 @@ pub struct Books {
     pub refund_is_unclear: bool,
 }
 
+/// The sum to refund, or all that is too much while the ledger asks whether the merchant keeps it.
+pub fn named_excess(view: &InvoiceView) -> u64 {
+    let balance = view.balance;
+    match &view.next_step {
+        Some(step) if step.kind == NextStepKind::KeepOrRefund => {
+            balance.paid.saturating_sub(balance.refunded + balance.owed)
+        }
+        _ => balance.to_refund,
+    }
+}
+
 impl Books {
     /// Over the payments that the ledger or the table has shown.
     fn sum(&self, part: impl Fn(&Payment) -> u64) -> u64 {
@@ -73,6 +84,13 @@ impl Books {
     pub fn excess(&self) -> u64 {
         let owed = self.cancelled_at.unwrap_or(self.debt).min(self.debt);
         (self.paid() - self.refunded()).saturating_sub(owed)
+    }
+
+    /// Whether a transfer has come, and all money would be owed without a cancellation.
+    fn may_keep_transfer(&self) -> bool {
+        let is_transfer =
+            |payment: &Payment| payment.way == PaymentChannel::Transfer && payment.reported;
+        self.payments.iter().any(is_transfer) && self.paid() - self.refunded() <= self.debt
     }
 
     /// The most that billingd may charge now.
@@ -131,10 +149,15 @@ impl Books {
             (self.paid(), self.refunded())
         );
         match self.cancelled_at {
+            // The question about a transfer waits for the end of the attempt.
+            Some(_) if attempt.is_some() && self.may_keep_transfer() => {}
+            Some(_) if self.may_keep_transfer() => {
+                assert!(named_excess(view) >= self.excess(), "{view:?}")
+            }
             Some(_) => assert!(balance.to_refund >= self.excess(), "{balance:?}"),
             None => assert_eq!(balance.to_refund, self.excess(), "{balance:?}"),
         }
-        let is_needless = view.status == InvoiceStatus::Review && balance.to_refund == 0;
+        let is_needless = view.status == InvoiceStatus::Review && named_excess(view) == 0;
         assert!(!is_needless, "REVIEW without a reason");
     }
 }

@@ -3,7 +3,7 @@
 
 use billing_core::*;
 
-use super::books::{Books, Payment, PaymentChannel, PaymentState};
+use super::books::{Books, Payment, PaymentChannel, PaymentState, named_excess};
 use super::story::Story;
 use crate::dice::Dice;
 
@@ -426,7 +426,7 @@ impl Shop<'_> {
                     }
                     self.state_total_if_asked();
                     for nth in 0..self.books.payments.len() {
-                        self.refund(nth, self.view().balance.to_refund);
+                        self.refund(nth, named_excess(&self.view()));
                     }
                 }
                 _ => {

@@ -27,6 +27,8 @@ pub struct Entry {
     pub doubt: Option<Question>,
     /// An operator keeps it, although it was reported after the cancellation.
     pub is_kept: bool,
+    /// It came after the cancellation that stands, and is not kept. From release 5 on.
+    pub is_after_cancellation: bool,
     /// Only an operator says that this money has come.
     pub is_typed: bool,
     /// The attempt number under which a payment or transfer is recorded.
@@ -154,6 +156,23 @@ impl Invoice {
             return 0;
         }
         self.paid_sum().saturating_sub(self.owed())
+    }
+
+    /// Whether it is cancelled, all its money would be owed otherwise, and nothing else is unclear.
+    pub fn fits_cancelled_debt(&self) -> bool {
+        let is_clear =
+            |entry: &Entry| matches!(entry.question, None | Some(Question::BeforeCancellation));
+        self.is_cancelled() && self.paid_sum() <= self.debt() && self.entries.iter().all(is_clear)
+    }
+
+    /// Whether only typed transfers have come since the cancellation, and the debt has room for
+    /// them. From release 6 on, the ledger then names no sum to refund.
+    pub fn may_keep_transfers(&self) -> bool {
+        let has_only_transfers = self
+            .counted()
+            .filter(|entry| entry.is_after_cancellation && entry.kind != EntryKind::CreditNote)
+            .all(|entry| entry.kind == EntryKind::Transfer && entry.is_typed);
+        has_only_transfers && self.fits_cancelled_debt()
     }
 
     /// The amount of the unresolved attempt, or else of the next one.

@@ -29,6 +29,7 @@ impl Model {
             question: None,
             doubt: None,
             is_kept: false,
+            is_after_cancellation: false,
             is_typed: kind == EntryKind::Transfer,
             number: None,
         }
@@ -244,12 +245,20 @@ impl Model {
         let mut questions = invoice.entries.iter().map(|entry| entry.question);
         let is_part =
             invoice.due() > 0 && questions.any(|question| question == Some(Question::TooLittle));
-        let is_second = invoice.charges.len() > 1 && invoice.to_refund() > 0;
+        let was_owed = self.release >= 6 && invoice.fits_cancelled_debt();
+        let is_second = invoice.charges.len() > 1 && invoice.to_refund() > 0 && !was_owed;
+        let keeps_part =
+            self.release >= 6 && invoice.is_cancelled() && invoice.paid_sum() < invoice.debt();
+        let wall = self.wall_low;
         let awaits_operator =
             invoice.is_in_review() && invoice.live().is_none() && invoice.bill.is_some();
         if awaits_operator && is_early {
             self.change_money(id, Change::Other, |invoice| {
                 invoice.entry_mut(&charged.reference).is_kept = true;
+            });
+        } else if awaits_operator && keeps_part && !is_second {
+            self.change_money(id, Change::Other, |invoice| {
+                invoice.take_step(Step::KeepPart(invoice.entries.len(), wall));
             });
         } else if awaits_operator && !is_part && !is_second {
             self.change_money(id, Change::Other, |invoice| {

@@ -14,6 +14,8 @@ pub enum Step {
     Requeue,
     /// The payments pay the invoice. With a sum, that is owed in place of the debt.
     Accept(usize, Option<u64>),
+    /// The payments so far were owed, and the rest stays cancelled. With its wall time.
+    KeepPart(usize, u64),
     /// The entry with this index pays the rest.
     MarkPaid(usize),
     /// The entry with this index was struck, and still is.
@@ -62,15 +64,17 @@ impl Invoice {
                 }
                 Step::Accept(known, owed) => {
                     confirmed = known;
-                    let is_lost = |later: &Step| {
-                        matches!(*later, Step::Strike(at) | Step::Amend(at)
-                            if at < known && self.entries[at].kind != EntryKind::CreditNote)
-                    };
-                    if !steps[nth..].iter().any(is_lost) {
+                    if self.payments_stand(known, &steps[nth..]) {
                         cancelled = None;
                         let credited = self
                             .sum_of(|at, entry| at >= known && entry.kind == EntryKind::CreditNote);
                         accepted = owed.map(|owed| owed.saturating_sub(credited));
+                    }
+                }
+                Step::KeepPart(known, wall) => {
+                    confirmed = known;
+                    if cancelled.is_some() && self.payments_stand(known, &steps[nth..]) {
+                        cancelled = Some((known, wall));
                     }
                 }
                 Step::MarkPaid(_) | Step::Strike(_) | Step::Amend(_) => {}
@@ -85,8 +89,19 @@ impl Invoice {
         self.decision = kept.map(|kept| Decision::Cancelled { kept }).or(accepted);
         for at in 0..self.entries.len() {
             let question = self.open_question(at, at >= confirmed, cancelled);
-            self.entries[at].question = question.filter(|_| !self.entries[at].struck);
+            let entry = &mut self.entries[at];
+            entry.question = question.filter(|_| !entry.struck);
+            entry.is_after_cancellation =
+                cancelled.is_some_and(|(known, _)| at >= known) && !entry.is_kept;
         }
+    }
+
+    /// Whether none of these steps strikes or amends a payment among the first `known` entries.
+    fn payments_stand(&self, known: usize, steps: &[Step]) -> bool {
+        !steps.iter().any(|step| {
+            matches!(*step, Step::Strike(at) | Step::Amend(at)
+                if at < known && self.entries[at].kind != EntryKind::CreditNote)
+        })
     }
 
     fn sum_of(&self, is_wanted: impl Fn(usize, &Entry) -> bool) -> u64 {

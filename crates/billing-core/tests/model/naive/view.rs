@@ -94,14 +94,16 @@ impl Model {
         })
     }
 
-    fn balance_view(invoice: &Invoice) -> Balance {
+    fn balance_view(&self, invoice: &Invoice) -> Balance {
         let mut balance = Balance::default();
         if invoice.bill.is_some() {
             balance.owed = invoice.owed();
             balance.credited = invoice.credited();
             balance.paid = invoice.paid_sum();
             balance.due = invoice.due();
-            balance.to_refund = invoice.to_refund();
+            if self.release < 6 || !invoice.may_keep_transfers() {
+                balance.to_refund = invoice.to_refund();
+            }
         }
         balance
     }
@@ -147,7 +149,7 @@ impl Model {
             attempts: invoice.highest,
             balance: match told {
                 Some(told) if !has_balances => told.balance,
-                _ => Self::balance_view(invoice),
+                _ => self.balance_view(invoice),
             },
             entries,
             object: invoice.payable_object().map(|object| object.id.clone()),
