@@ -317,6 +317,24 @@ fn a_row_that_lacks_its_total_is_not_marked_as_paid_with_a_guessed_amount() {
 }
 
 #[test]
+fn a_closed_row_with_a_new_payment_after_a_loss_needs_its_total() {
+    for (listed, step) in [("pi_1", "none"), ("pi_1/t1", "StateTotal 0")] {
+        check(&format!(
+            "
+        from release 6
+         0s  db reports inv of 80 remainder                           => submitted
+         0s  ana acquires inv for 60s                                 => token 1
+         0s  ana begins inv with token 1 lookup                       => L.1.inv within 3600000 ms
+         0s  ana settles inv/1 with token 1 charged pi_1              => PAID
+         1s  hook records dispute du_1 of 80 from pi_1 on inv         => FAILED
+         2s  db reports inv of 80 remainder closed counting {listed}  => corrected
+         2s  step of inv                                              => {step}
+    "
+        ));
+    }
+}
+
+#[test]
 fn a_first_total_above_every_remainder_is_a_rise() {
     check(
         "

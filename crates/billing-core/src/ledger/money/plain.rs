@@ -82,7 +82,19 @@ fn is_plain(journal: &[Fact], account: &Account) -> bool {
     // win.
     let is_closed = account.row().is_some_and(|row| row.closed_by.is_some());
     let is_rise_unclear = is_closed && account.rise.is_some() && account.has_lost_money();
-    !is_rise_unclear && journal.iter().enumerate().all(is_plain_fact)
+    !is_rise_unclear
+        && !may_have_paid_loss(account)
+        && journal.iter().enumerate().all(is_plain_fact)
+}
+
+/// Whether a loss has left money due, while the closed row lists a new payment that the ledger
+/// lacks. For example, a bank takes our 80 back, and the customer transfers 80 before the next scan.
+fn may_have_paid_loss(account: &Account) -> bool {
+    let has_new_payment = account.row().is_some_and(|row| {
+        let mut listed = row.closed_by.iter().flatten();
+        listed.any(|id| account.book.line(id).is_none() && !row.counted.contains(id))
+    });
+    has_new_payment && account.has_lost_money() && account.balance.due > 0
 }
 
 /// Whether all money before the dispute at this position was ours, and is lost in full. A returned
