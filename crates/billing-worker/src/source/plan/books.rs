@@ -26,13 +26,7 @@ pub(super) fn first_report(
     let Some(sums) = row.sums(debt.currency).map_err(RowQuestion::Unusable)? else {
         return Ok(RowStep::Report(open_row_report(row, debt, entries)));
     };
-    let reading = RowReading {
-        open: debt.amount.get(),
-        sums: Some(with_other_money(&sums, &[])),
-        is_void: false,
-        listed: references(counted_ids(row, &[], |_| false)),
-        accepted_rise_max: setup.accepted_rise(debt.currency),
-    };
+    let reading = first_reading(setup, row, debt, &sums);
     let mut report = v1::Row::new(open_row_report(row, debt, &[]).invoice.unwrap_or_default());
     set_reading(&mut report, &reading);
     Ok(RowStep::Report(report))
@@ -53,12 +47,20 @@ pub(super) fn add_reading_of_paid_row(
     {
         let reading = RowReading {
             open: 0,
-            sums: Some(with_other_money(&sums, &[])),
-            is_void: false,
-            listed: references(counted_ids(row, &[], |_| false)),
-            accepted_rise_max: setup.accepted_rise(debt.currency),
+            ..first_reading(setup, row, debt, &sums)
         };
         set_reading(report, &reading);
+    }
+}
+
+/// Returns the reading of an open row that the ledger does not have yet.
+fn first_reading(setup: &PlanSetup, row: &Row, debt: &Debt, sums: &RowSums) -> RowReading {
+    RowReading {
+        open: debt.amount.get(),
+        sums: Some(with_other_money(sums, &[])),
+        is_void: false,
+        listed: references(counted_ids(row, &[], |_| false)),
+        accepted_rise_max: setup.accepted_rise(debt.currency),
     }
 }
 
