@@ -116,7 +116,7 @@ impl InvoiceFacts {
     pub fn lacks_amount(&self, entry_id: &str) -> bool {
         self.undoable().iter().any(|action| {
             let entry = action.entry.as_ref();
-            action.kind == ActionKind::MarkPaid
+            matches!(action.kind, ActionKind::MarkPaid | ActionKind::Transfer)
                 && action.amount == 0
                 && entry.is_some_and(|id| id.as_str() == entry_id)
         })

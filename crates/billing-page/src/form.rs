@@ -121,7 +121,9 @@ impl Form {
             Action::Charged => self.reference = state.object_id().to_owned(),
             Action::Correct => {
                 if let Some(entry) = self.picked_entry(state) {
-                    self.amount = decimal(entry.amount.cast_signed(), entry.currency_code());
+                    if !state.lacks_amount(entry.id.as_str()) {
+                        self.amount = decimal(entry.amount.cast_signed(), entry.currency_code());
+                    }
                     self.date = entry_day(entry, now.time_zone());
                 }
             }
