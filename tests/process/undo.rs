@@ -8,7 +8,7 @@ use billing_core::WallTime;
 use billing_testkit::harness::invoice;
 use serde_json::Value;
 
-use crate::common::{TestBed, Worker};
+use crate::common::{TestBed, Worker, back_up, restore};
 use crate::debts::{charged, ctl, submit};
 
 async fn start(ids: &[&str]) -> Result<TestBed> {
@@ -425,6 +425,42 @@ async fn an_operator_keeps_a_payment_from_before_the_cancellation() -> Result<()
     )?;
     ctl(&test, keep, 0, &[])?;
     check(&test, "a", ("CANCELLED", 0, 0))
+}
+
+#[tokio::test]
+async fn confirming_a_transfer_that_a_restore_has_lost_invents_no_payment() -> Result<()> {
+    let mut test = start(&["a"]).await?;
+    ctl(
+        &test,
+        "invoice paid a --reference t1 --amount 30.00",
+        0,
+        &[],
+    )?;
+    back_up(&test.cluster).await?;
+    test.cluster.kill(1)?;
+    test.cluster = restore(&test.cluster, "restored").await?;
+    let confirm = "charge resolve a --charged t2 --evidence again";
+    ctl(&test, confirm, 1, &["has no entry t2"])?;
+    check(&test, "a", ("PENDING", 5_000, 0))
+}
+
+#[tokio::test]
+async fn an_early_transfer_without_an_amount_gets_one_before_its_confirmation() -> Result<()> {
+    let test = start(&["other"]).await?;
+    let early = "invoice paid a --even-if-unknown --reference";
+    ctl(&test, &format!("{early} t1 --amount '80.00 EUR'"), 0, &[])?;
+    ctl(&test, &format!("{early} t2"), 0, &[])?;
+    test.cluster.submit([invoice("a", "ana", 8_000)]).await?;
+    let confirm = "charge resolve a --charged t2";
+    let correct = "invoice correct a --reference t2 --amount";
+    let advice = json(&test, "invoice explain a")?.to_string();
+    assert!(
+        advice.contains(correct) && !advice.contains(confirm),
+        "{advice}"
+    );
+    ctl(&test, &format!("{correct} 80.00"), 0, &[confirm])?;
+    ctl(&test, &format!("{confirm} --evidence statement"), 0, &[])?;
+    check(&test, "a", ("REVIEW", 0, 8_000))
 }
 
 #[tokio::test]

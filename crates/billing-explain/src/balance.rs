@@ -283,8 +283,13 @@ impl InvoiceFacts {
         let is_share =
             |entry: &EntryFacts| entry.id.as_str() == payment_id && entry.split_from.is_some();
         matches!(payment_id.split_once('_'), Some(("pi" | "ch" | "py", _)))
-            && !self.has_own_charges()
             && !self.entries.iter().any(is_share)
+            && self.may_use_stripe()
+    }
+
+    /// Whether workers charge the invoice, and its newest attempt, if any, used Stripe.
+    pub fn may_use_stripe(&self) -> bool {
+        !self.has_own_charges()
             && self.newest_account().is_none_or(|account| {
                 matches!(account.provider.as_str(), "stripe" | "stripe-charges")
             })

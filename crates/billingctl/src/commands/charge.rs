@@ -19,7 +19,10 @@ use crate::{
     args::{Charge as Verb, Resolve},
     cluster::{Cluster, invoices},
     failure::{Exit, Problem},
-    output::invoice::{self, ChargeRow, advice_for},
+    output::{
+        InvoiceFacts,
+        invoice::{self, ChargeRow, advice_for},
+    },
     text::quoted,
 };
 
@@ -252,6 +255,9 @@ async fn check_payment(
         Err(_) if other_reference => return Ok(()),
         Err(unread) => return Err(unread),
     };
+    if key.is_none() && new.amount == 0 && !other_reference {
+        refuse_lost_entry(context.cluster, &state, new.reference).await?;
+    }
     // `key` may name an earlier attempt, whose object the cluster does not show.
     state
         .open_attempt
@@ -261,6 +267,38 @@ async fn check_payment(
         ..Overrides::default()
     };
     heed(context, &slips(&state, new), overrides)
+}
+
+/// Until charges are allowed after a restore, refuses a reference that is neither an entry nor an
+/// attempt's payment. For example, the restore has lost a transfer of 30, and its repeated
+/// confirmation would record a payment of all 80.
+async fn refuse_lost_entry(
+    cluster: &Cluster,
+    state: &InvoiceFacts,
+    reference: &str,
+) -> Result<(), Problem> {
+    let is_recorded = state.entry(reference).is_some() || state.has_payment(reference);
+    let may_be_charge = if state.may_use_stripe() {
+        state.is_at_stripe(reference)
+    } else {
+        state.open_attempt.is_some()
+    };
+    // An older cluster may show neither all entries nor the provider.
+    if is_recorded || may_be_charge || state.journal.is_none() {
+        return Ok(());
+    }
+    if cluster.client().await?.ledger(false).await?.charges_allowed {
+        return Ok(());
+    }
+    let id = quoted(state.invoice_id());
+    let reference = quoted(reference);
+    Err(Problem::refused(
+        format!("invoice {id} has no entry {reference}, which a restore may have lost"),
+        format!(
+            "record it first: billingctl invoice paid {id} --reference {reference} --amount AMOUNT; \
+             if it is the payment of an attempt, add that attempt's --key"
+        ),
+    ))
 }
 
 /// The key of the open attempt, or else of the last one. The ledger records a payment under a key

@@ -233,7 +233,7 @@ fn repeat_corrections(shop: &mut Shop) -> Result<()> {
 
 /// Repeats the lost requests. The totals come last, and from today's books.
 fn repeat(shop: &mut Shop, requests: Vec<(String, Request)>) -> Result<()> {
-    use Request::{ForceRelease, ReportFromOtherTable, Retry, StateTotal, Submit};
+    use Request::{Confirm, ForceRelease, ReportFromOtherTable, Retry, StateTotal, Submit};
     let mut with_total = BTreeSet::new();
     for (invoice, request) in requests {
         let debt = shop.debt_of(&invoice).context("an unknown invoice")?;
@@ -241,6 +241,13 @@ fn repeat(shop: &mut Shop, requests: Vec<(String, Request)>) -> Result<()> {
             Retry | ForceRelease | Submit(_) | ReportFromOtherTable(_) => {}
             StateTotal { .. } => {
                 with_total.insert(debt);
+            }
+            // `billingctl` refuses to confirm a transfer that the ledger lacks.
+            Confirm { ref entry, .. } if shop.payments.find(entry).is_none() => {
+                shop.wait_for_operator()?;
+                if has_entry(shop.read_invoices()?[debt].as_ref(), entry) {
+                    shop.ask(debt, request);
+                }
             }
             request => {
                 let request = with_todays_share(shop, debt, request)?;
