@@ -27,6 +27,8 @@ pub struct Payment {
     pub amount: u64,
     pub money: PaymentState,
     pub reported: bool,
+    /// It was reported before the last cancellation.
+    pub known_at_cancellation: bool,
     /// The last report of the row has subtracted it.
     pub booked: bool,
     pub struck: bool,
@@ -50,14 +52,11 @@ pub struct Books {
     pub refund_is_unclear: bool,
 }
 
-/// The sum to refund, or all that is too much while the ledger asks whether the merchant keeps it.
+/// The sum to refund, or the one about which the ledger asks whether the merchant keeps it.
 pub fn named_excess(view: &InvoiceView) -> u64 {
-    let balance = view.balance;
     match &view.next_step {
-        Some(step) if step.kind == NextStepKind::KeepOrRefund => {
-            balance.paid.saturating_sub(balance.refunded + balance.owed)
-        }
-        _ => balance.to_refund,
+        Some(step) if step.kind == NextStepKind::KeepOrRefund => step.amount,
+        _ => view.balance.to_refund,
     }
 }
 
@@ -86,11 +85,19 @@ impl Books {
         (self.paid() - self.refunded()).saturating_sub(owed)
     }
 
-    /// Whether a transfer has come, and all money would be owed without a cancellation.
-    fn may_keep_transfer(&self) -> bool {
-        let is_transfer =
-            |payment: &Payment| payment.way == PaymentChannel::Transfer && payment.reported;
-        self.payments.iter().any(is_transfer) && self.paid() - self.refunded() <= self.debt
+    /// Whether only transfers are left of the money since the cancellation, and the debt has room
+    /// for them. The ledger then names no sum to refund.
+    fn may_keep_transfers(&self) -> bool {
+        let at_provider = self.sum(|payment| {
+            if payment.way == PaymentChannel::Transfer || payment.known_at_cancellation {
+                0
+            } else {
+                payment
+                    .amount
+                    .saturating_sub(payment.refunded + payment.disputed)
+            }
+        });
+        at_provider == 0 && self.paid() - self.refunded() <= self.debt
     }
 
     /// The most that billingd may charge now.
@@ -149,10 +156,11 @@ impl Books {
             (self.paid(), self.refunded())
         );
         match self.cancelled_at {
-            // The question about a transfer waits for the end of the attempt.
-            Some(_) if attempt.is_some() && self.may_keep_transfer() => {}
-            Some(_) if self.may_keep_transfer() => {
-                assert!(named_excess(view) >= self.excess(), "{view:?}")
+            Some(_) if self.may_keep_transfers() && self.excess() > 0 => {
+                let held = balance.paid - balance.refunded;
+                assert!(held >= balance.owed + self.excess(), "{balance:?}");
+                // The question waits for the end of an attempt.
+                assert!(attempt.is_some() || named_excess(view) > 0, "{view:?}");
             }
             Some(_) => assert!(balance.to_refund >= self.excess(), "{balance:?}"),
             None => assert_eq!(balance.to_refund, self.excess(), "{balance:?}"),

@@ -106,6 +106,7 @@ impl Shop<'_> {
             amount,
             money,
             reported: false,
+            known_at_cancellation: false,
             booked: false,
             struck: false,
             refunded: 0,
@@ -372,6 +373,9 @@ impl Shop<'_> {
         };
         if self.view().balance.due > 0 && self.story.say(line) {
             self.books.cancelled_at = Some(self.books.covered());
+            for payment in &mut self.books.payments {
+                payment.known_at_cancellation = payment.reported;
+            }
         }
     }
 
