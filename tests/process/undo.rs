@@ -446,7 +446,7 @@ async fn confirming_a_transfer_that_a_restore_has_lost_invents_no_payment() -> R
 
 #[tokio::test]
 async fn an_early_transfer_without_an_amount_gets_one_before_its_confirmation() -> Result<()> {
-    let test = start(&["other"]).await?;
+    let test = TestBed::start(&[]).await?;
     let early = "invoice paid a --even-if-unknown --reference";
     ctl(&test, &format!("{early} t1 --amount '80.00 EUR'"), 0, &[])?;
     ctl(&test, &format!("{early} t2"), 0, &[])?;
