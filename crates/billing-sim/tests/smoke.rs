@@ -149,7 +149,8 @@ fn check_events(runs: Vec<(&str, u64)>, expected: &str) -> Result<()> {
         let stderr = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "{stderr}");
         for line in std::fs::read_to_string(&trace)?.lines() {
-            if let Some((_, counted)) = line.split_once(" counted ") {
+            let after_time = line.trim_start_matches(|c: char| c == ' ' || c.is_ascii_digit());
+            if let Some(counted) = after_time.strip_prefix("counted ") {
                 let (event, count) = counted.split_once(": ").context("a count")?;
                 *counts.entry(event.to_owned()).or_default() += count.parse::<u64>()?;
             }
