@@ -295,7 +295,8 @@ async fn refuse_lost_entry(
     Err(Problem::refused(
         format!("invoice {id} has no entry {reference}, which a restore may have lost"),
         format!(
-            "record it first: billingctl invoice paid {id} --reference {reference} --amount AMOUNT; \
+            "see its entries: billingctl invoice get {id}; only if that money has come and is not \
+             among them: billingctl invoice paid {id} --reference {reference} --amount AMOUNT; \
              if it is the payment of an attempt, add that attempt's --key"
         ),
     ))
