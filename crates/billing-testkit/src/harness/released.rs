@@ -186,7 +186,7 @@ fn compile_programs(source: &Path, own_target: &Path) -> Result<PathBuf> {
         // Cargo caches what a wrapper compiles under other names. So the release's crates do not
         // overwrite ours.
         .env("RUSTC_WORKSPACE_WRAPPER", "env")
-        // Our manifest's profiles replace the release's. Cargo ignores its other tables here.
+        // Cargo merges our manifest's profiles into the release's, and ignores its other tables.
         .args(["--config", &format!("{REPOSITORY}/Cargo.toml")])
         .env("CARGO_INCREMENTAL", "0");
     Ok(compile(build, source)?.join("debug"))
