@@ -85,9 +85,13 @@ pub enum Charge {
     /// key may still succeed. A search before that time proves nothing: search again, then repeat
     /// the command.
     ///
-    /// --charged also confirms a payment that is recorded for an invoice in REVIEW: what was paid
-    /// counts as what was owed, and the invoice is PAID. A reference is refused if it has paid
-    /// another invoice, or if it is another payment (pi_...) than the attempt's own.
+    /// --charged also confirms a payment that is recorded for an invoice in REVIEW. That can close
+    /// the invoice even if less was paid than was owed. Copy the command from `invoice explain`,
+    /// because an unknown reference records a new payment. After a restore, record a lost transfer
+    /// with `invoice paid` before you confirm it.
+    ///
+    /// A reference is refused if it has paid another invoice, or if it is another payment (pi_...)
+    /// than the attempt's own.
     ///
     /// Do not resolve a running bank debit as charged: billingd learns its outcome by itself. If
     /// you do and the debit fails, its amount is open again.

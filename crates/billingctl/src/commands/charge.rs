@@ -297,7 +297,7 @@ async fn refuse_lost_entry(
         format!(
             "see its entries: billingctl invoice get {id}; only if that money has come and is not \
              among them: billingctl invoice paid {id} --reference {reference} --amount AMOUNT; \
-             if it is the payment of an attempt, add that attempt's --key"
+             if it is the payment of an attempt, repeat charge resolve with that attempt's --key"
         ),
     ))
 }
