@@ -2,8 +2,8 @@
 //! The test reports what a gate would. Each invoice is for 80.00 EUR unless a test says otherwise.
 
 use anyhow::{Context, Result};
-use billing_client::AttemptOutcome;
 use billing_client::v1::{self, EntryKind, PaymentNews};
+use billing_client::{AttemptOutcome, Terms};
 use billing_core::WallTime;
 use billing_testkit::harness::invoice;
 use serde_json::Value;
@@ -442,6 +442,26 @@ async fn confirming_a_transfer_that_a_restore_has_lost_invents_no_payment() -> R
     let confirm = "charge resolve a --charged t2 --evidence again";
     ctl(&test, confirm, 1, &["has no entry t2"])?;
     check(&test, "a", ("PENDING", 5_000, 0))
+}
+
+#[tokio::test]
+async fn after_a_restore_the_key_of_an_attempt_admits_a_reference_that_is_no_stripe_id()
+-> Result<()> {
+    let mut test = start(&["a"]).await?;
+    let worker = Worker::start(&test.cluster).await?;
+    let terms = v1::ChargeTerms {
+        provider: "stripe".into(),
+        ..(&Terms::manual()).into()
+    };
+    let (lease, key) = worker.begin("a", Some(terms)).await?;
+    lease.release().await?;
+    back_up(&test.cluster).await?;
+    test.cluster.kill(1)?;
+    test.cluster = restore(&test.cluster, "restored").await?;
+    let resolve = "charge resolve a --charged receipt-7 --evidence dashboard";
+    ctl(&test, resolve, 1, &["has no entry receipt-7", "--key"])?;
+    ctl(&test, &format!("{resolve} --key {key}"), 0, &[])?;
+    check(&test, "a", ("PAID", 0, 0))
 }
 
 #[tokio::test]
