@@ -38,6 +38,11 @@ impl InvoiceNextStep {
 }
 
 impl Ledger {
+    /// Whether every node knows rows with a total.
+    pub(super) fn takes_totals(&self) -> bool {
+        self.extension.totals_since.is_some()
+    }
+
     /// Creates or corrects the invoice of a row, and stores the reading. Ignores a reading that rests
     /// on another version of the invoice. Refuses an invoice of an application or of another table,
     /// and another customer or currency once the invoice has an attempt or an entry.

@@ -134,11 +134,6 @@ impl Account {
 }
 
 impl Ledger {
-    /// Whether every node knows rows with a total.
-    pub(super) fn takes_totals(&self) -> bool {
-        self.extension.totals_since.is_some()
-    }
-
     /// Whether the invoice's row has no total, and a history that is not plain. An invoice that was
     /// settled before the upgrade needs none until its journal grows.
     pub(super) fn needs_total(&self, invoice: &Invoice, account: &Account) -> bool {
