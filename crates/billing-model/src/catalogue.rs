@@ -8,7 +8,8 @@
 //! SOLE_SEND that no other request was sent under that key.
 
 use crate::config::{
-    KeyRetention, MissingRules, OwnChargeSettings, Rule, SearchConfig, SearchResult,
+    KeyRetention, LookUpSettings, MissingRules, NewsSettings, OwnChargeSettings, PaymentModel,
+    Rule, SearchConfig, SearchResult, Warning,
 };
 
 /// Allows everything that can go wrong with any profile.
@@ -18,6 +19,7 @@ pub const BASE: SearchConfig = SearchConfig {
     expected: SearchResult::Safe,
     balance: false,
     own_charge: None,
+    own_payment: None,
     workers: 3,
     abandoned_max: 3,
     keys: KeyRetention::UntilDrained,
@@ -173,6 +175,30 @@ const OWN_SAME_IDS: SearchConfig = own(OwnChargeSettings {
     lost_begins: false,
     ..OWN_SETTINGS
 });
+
+const LOOK_UP: SearchConfig = look_up(false);
+const LOOK_UP_KEYS: SearchConfig = look_up(true);
+const NEWS: SearchConfig = news(true, Warning::Clear);
+const NEWS_UNDATED: SearchConfig = news(false, Warning::Clear);
+const GIVE_BACK: SearchConfig = own_payment(PaymentModel::GiveBack);
+
+const fn look_up(keys: bool) -> SearchConfig {
+    own_payment(PaymentModel::LookUp(LookUpSettings { keys }))
+}
+
+const fn news(all_dated: bool, warning_needed: Warning) -> SearchConfig {
+    own_payment(PaymentModel::News(NewsSettings {
+        all_dated,
+        warning_needed,
+    }))
+}
+
+const fn own_payment(model: PaymentModel) -> SearchConfig {
+    SearchConfig {
+        own_payment: Some(model),
+        ..BASE
+    }
+}
 
 const fn own(settings: OwnChargeSettings) -> SearchConfig {
     SearchConfig {
@@ -853,6 +879,11 @@ pub const SEARCHES: &[SearchConfig] = &[
         without(OWN_KEYS, Rule::FinalNeedsSoleHolder),
     ),
     double(
+        "own-keys/not-sent-repeated",
+        "a repeated not sent ends the attempt that the next holder has opened again",
+        without(OWN_KEYS, Rule::ReopeningDropsHolder),
+    ),
+    double(
         "own-keys/old-key",
         "a holder continues an attempt whose key the provider may forget",
         without(OWN_KEYS, Rule::KeyLifeBoundsHolders),
@@ -884,5 +915,200 @@ pub const SEARCHES: &[SearchConfig] = &[
             at_limit: true,
             ..OWN_KEYS_SETTINGS
         }),
+    ),
+    safe(
+        "look-up",
+        "debits, disordered news and lagging look-ups at a provider without keys",
+        LOOK_UP,
+    ),
+    misleading(
+        "look-up/newest-attempt",
+        "news without a reference belongs to the newest attempt",
+        without(LOOK_UP, Rule::NewsIsNotForNewest),
+    ),
+    misleading(
+        "look-up/always-a-person",
+        "no payment never ends an attempt",
+        without(LOOK_UP, Rule::NoPaymentEndsAttempt),
+    ),
+    double(
+        "look-up/frozen-holder",
+        "no payment ends an attempt whose holder has not reported",
+        without(LOOK_UP, Rule::NoPaymentNeedsEnds),
+    ),
+    double(
+        "look-up/cancelled-function",
+        "any report counts as the end of its holder's function",
+        without(LOOK_UP, Rule::EndIsStated),
+    ),
+    double(
+        "look-up/early-ticket",
+        "no payment counts before the time in flight is over",
+        without(LOOK_UP, Rule::TicketAfterWait),
+    ),
+    double(
+        "look-up/wait-runs-once",
+        "the time in flight does not start again with a report",
+        without(LOOK_UP, Rule::ReportRestartsWait),
+    ),
+    double(
+        "look-up/outdated-ticket",
+        "an answer counts although the state has changed",
+        without(LOOK_UP, Rule::AnswerNeedsSameState),
+    ),
+    misleading(
+        "look-up/earlier-decline",
+        "any failure that a look-up finds ends the attempt",
+        without(LOOK_UP, Rule::OtherFailureIsNoPayment),
+    ),
+    misleading(
+        "look-up/failure-joins",
+        "a failed payment joins the attempt whose look-up has found it",
+        without(LOOK_UP, Rule::FoundFailureJoinsNothing),
+    ),
+    safe(
+        "look-up-keys",
+        "the same with keys, and a library that retries and raises only its last error",
+        LOOK_UP_KEYS,
+    ),
+    double(
+        "look-up-keys/not-sent-new-key",
+        "not sent draws a new key",
+        without(LOOK_UP_KEYS, Rule::NotSentKeepsKey),
+    ),
+    misleading(
+        "look-up-keys/reopened-at-once",
+        "the next holder is declined while the request before not sent is in flight",
+        without(LOOK_UP_KEYS, Rule::ReopeningWaits),
+    ),
+    double(
+        "look-up-keys/old-key-not-looked-up",
+        "limit for callers without a look-up: the key is too old after a false not sent",
+        without(LOOK_UP_KEYS, Rule::OldKeyIsLookedUp),
+    ),
+    misleading(
+        "look-up-keys/any-failure",
+        "a failed debit ends an attempt with a frozen holder",
+        without(LOOK_UP_KEYS, Rule::FailureNeedsLastRequest),
+    ),
+    misleading(
+        "look-up-keys/key-still-honoured",
+        "the same, but only while the provider honours the key",
+        without(LOOK_UP_KEYS, Rule::HonouredKeyIsNoProof),
+    ),
+    misleading(
+        "look-up-keys/reopened-is-sole",
+        "the same, but only if the frozen holder has opened the attempt again",
+        without(LOOK_UP_KEYS, Rule::ReopenedIsNotSole),
+    ),
+    safe(
+        "news",
+        "dated news and lagging look-ups of a debit that fails or is returned, and is presented again",
+        NEWS,
+    ),
+    double(
+        "news/pending-permits",
+        "an attempt begins while the debit is presented again",
+        without(NEWS, Rule::PendingBlocks),
+    ),
+    double(
+        "news/dates-ignored",
+        "late news counts",
+        without(NEWS, Rule::LateNewsIsDropped),
+    ),
+    double(
+        "news/date-of-change-only",
+        "news that changes no status leaves the date",
+        without(NEWS, Rule::AllNewsRaisesDate),
+    ),
+    misleading(
+        "news/late-return-dropped",
+        "a return is dropped like other late news",
+        without(NEWS, Rule::ReturnIsNeverDropped),
+    ),
+    misleading(
+        "news/early-return-dropped",
+        "a return before its success is dropped",
+        without(NEWS, Rule::ReturnProvesSuccess),
+    ),
+    double(
+        "news/return-overtaken",
+        "a late return hides the second presentation",
+        without(NEWS, Rule::LaterStatusOutlivesReturn),
+    ),
+    misleading(
+        "news/second-success-dropped",
+        "a success after a failure or a return is dropped",
+        without(NEWS, Rule::SuccessAfterLossCounts),
+    ),
+    double(
+        "news/lagging-failure",
+        "a look-up's failure waits only if the ledger has heard of the first failure",
+        without(NEWS, Rule::FoundFailureWaits),
+    ),
+    double(
+        "news/outdated-ticket",
+        "an answer counts although the state has changed",
+        without(NEWS, Rule::AnswerNeedsSameState),
+    ),
+    double(
+        "news/unannounced",
+        "limit: the next attempt begins before any news of a second presentation",
+        news(true, Warning::None),
+    ),
+    safe(
+        "news-undated",
+        "the same, but any news may lack its date",
+        NEWS_UNDATED,
+    ),
+    misleading(
+        "news-undated/stale-success",
+        "a success after a return raises no question",
+        without(NEWS_UNDATED, Rule::SuccessAfterLossAsks),
+    ),
+    double(
+        "news-undated/stale-failure",
+        "an undated failure ends a debit that is presented again",
+        without(NEWS_UNDATED, Rule::UndatedFailureIsUnclear),
+    ),
+    double(
+        "news-undated/dated-copy",
+        "the dated copy of an undated failure counts as a later failure",
+        without(NEWS_UNDATED, Rule::LaterDateNeedsDatedFailure),
+    ),
+    misleading(
+        "news-undated/blind-retry",
+        "an operator retries after a return without a look at the provider",
+        without(NEWS_UNDATED, Rule::RetryLooksFirst),
+    ),
+    double(
+        "news-undated/overtaken",
+        "limit: undated news of a second presentation overtakes the failure",
+        news(false, Warning::LikeRepeat),
+    ),
+    safe(
+        "give-back",
+        "copies and answers of Begin are lost or late, and callers give their permissions back",
+        GIVE_BACK,
+    ),
+    double(
+        "give-back/any-request",
+        "GiveBack ends another request's attempt",
+        without(GIVE_BACK, Rule::GiveBackNamesRequest),
+    ),
+    misleading(
+        "give-back/needs-lease",
+        "GiveBack works only while the lease stands",
+        without(GIVE_BACK, Rule::GiveBackOutlivesLease),
+    ),
+    misleading(
+        "give-back/late-copy",
+        "a copy of a Begin opens an attempt after its GiveBack",
+        without(GIVE_BACK, Rule::GiveBackUsesId),
+    ),
+    misleading(
+        "give-back/refused-copy",
+        "a copy of a refused Begin opens an attempt",
+        without(GIVE_BACK, Rule::RefusalUsesId),
     ),
 ];

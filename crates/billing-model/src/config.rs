@@ -155,11 +155,81 @@ pub enum Rule {
     SecondIdIsQuestion,
     /// An unresolved attempt that no caller can continue goes to REVIEW when its lease ends.
     UnansweredIsListed,
+    /// Once another holder has opened an attempt again, the earlier "not sent" no longer counts.
+    ReopeningDropsHolder,
+
+    // The rules of `look_up`.
+    /// News without a reference belongs to no attempt until a report names its payment.
+    NewsIsNotForNewest,
+    /// A look-up that finds no payment can end an attempt.
+    NoPaymentEndsAttempt,
+    /// It does so only if each holder has reported that its function has ended.
+    NoPaymentNeedsEnds,
+    /// A report without `function_ended` never means that.
+    EndIsStated,
+    /// The time in flight must have been over when the look-up's ticket was issued.
+    TicketAfterWait,
+    /// The time in flight starts again with each holder's report.
+    ReportRestartsWait,
+    /// An answer counts only for the state of its ticket, unless it brings a new payment.
+    AnswerNeedsSameState,
+    /// A look-up's failure that names no pending payment counts as "no payment".
+    OtherFailureIsNoPayment,
+    /// A look-up's failure joins no payment to the attempt that was looked up.
+    FoundFailureJoinsNothing,
+    /// A failed payment ends its attempt only if no other request with the key can charge.
+    FailureNeedsLastRequest,
+    /// A key that is still honoured does not prove that, because a frozen holder can outlast it.
+    HonouredKeyIsNoProof,
+    /// Nor does a sole holder, if the attempt was opened again after "not sent".
+    ReopenedIsNotSole,
+    /// With honoured keys, the Begin after "not sent" opens the same attempt again.
+    NotSentKeepsKey,
+    /// That Begin waits for the time in flight.
+    ReopeningWaits,
+    /// A new key after "not sent" needs a look-up of the old one.
+    OldKeyIsLookedUp,
+
+    // The rules of `news`.
+    /// No attempt begins while a payment that was presented again is pending.
+    PendingBlocks,
+    /// News that is dated before the payment's latest news changes nothing.
+    LateNewsIsDropped,
+    /// News raises that date even if it changes no status.
+    AllNewsRaisesDate,
+    /// A return is recorded whatever its date is.
+    ReturnIsNeverDropped,
+    /// A return is recorded even if its success is not.
+    ReturnProvesSuccess,
+    /// The status of news that has overtaken a return stands after the return.
+    LaterStatusOutlivesReturn,
+    /// A success after a failure or a return is recorded.
+    SuccessAfterLossCounts,
+    /// Such a success raises a question.
+    SuccessAfterLossAsks,
+    /// An undated failure does not end a payment that is pending after a failure.
+    UndatedFailureIsUnclear,
+    /// A dated failure ends such a payment only if the earlier failure had a date too.
+    LaterDateNeedsDatedFailure,
+    /// A look-up's failure counts only a time in flight after the last news of "pending".
+    FoundFailureWaits,
+    /// If news can lack dates, the operator looks at the provider before retrying after a return.
+    RetryLooksFirst,
+
+    // The rules of `give_back`.
+    /// GiveBack ends only the permission of the request that it names.
+    GiveBackNamesRequest,
+    /// GiveBack also works after the lease has ended.
+    GiveBackOutlivesLease,
+    /// No copy of a Begin gets a permission after its GiveBack.
+    GiveBackUsesId,
+    /// No copy of a refused Begin gets a permission.
+    RefusalUsesId,
 }
 
 /// The rules that a search leaves out, as a bit set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct MissingRules(u64);
+pub struct MissingRules(u128);
 
 impl MissingRules {
     #[must_use]
@@ -189,8 +259,8 @@ pub enum SearchResult {
     Double,
     /// Some reachable state has two open attempts, but none has two successful charges.
     TwoOpen,
-    /// Some reachable state of `balance` has too high a payment, or one of `balance` or
-    /// `own_charge` has a status that hides the truth.
+    /// Some reachable state of `balance` has too high a payment, or a state of any model
+    /// has a status that hides the truth, or needs a person without cause.
     WrongMoney,
 }
 
@@ -215,6 +285,41 @@ pub struct OwnChargeSettings {
     pub at_limit: bool,
 }
 
+/// The assumptions of a search in [`crate::look_up`].
+#[derive(Clone, Copy, Debug)]
+pub struct LookUpSettings {
+    /// The provider honours keys for a limited time, and its library may raise "not sent" after a
+    /// request.
+    pub keys: bool,
+}
+
+/// What the ledger has heard of a second presentation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Warning {
+    None,
+    /// A report that has overtaken the failure or the return, and that dates cannot put in order.
+    LikeRepeat,
+    /// A report after the failure or the return, or any news if all news has dates.
+    Clear,
+}
+
+/// The assumptions of a search in [`crate::news`].
+#[derive(Clone, Copy, Debug)]
+pub struct NewsSettings {
+    /// All news has a date. Otherwise each copy may have one or not. Look-ups never have one.
+    pub all_dated: bool,
+    /// The ledger must prevent a second charge after this warning. After less, it must list it.
+    pub warning_needed: Warning,
+}
+
+/// A model of what follows an application's own call to its provider.
+#[derive(Clone, Copy, Debug)]
+pub enum PaymentModel {
+    LookUp(LookUpSettings),
+    News(NewsSettings),
+    GiveBack,
+}
+
 /// One search.
 #[derive(Clone, Copy, Debug)]
 pub struct SearchConfig {
@@ -226,6 +331,8 @@ pub struct SearchConfig {
     pub balance: bool,
     /// Search the model in [`crate::own_charge`]. Of the settings below, it reads only `missing`.
     pub own_charge: Option<OwnChargeSettings>,
+    /// Search this model. Of the settings below, it reads only `missing`.
+    pub own_payment: Option<PaymentModel>,
     /// At most [`crate::state::WORKERS`].
     pub workers: u8,
     /// Requests that may still arrive although their sender has stopped waiting; at most

@@ -5,7 +5,8 @@
 //!
 //! `config` holds what a search assumes and which rules it leaves out, `catalogue` lists the
 //! searches, `search` runs one. `balance` is a second model, of amounts and of the customer.
-//! `own_charge` is a third, of applications that call their provider themselves.
+//! `own_charge` is a third, of applications that call their provider themselves. `look_up`, `news`
+//! and `give_back` are small models of what follows such a call.
 //! Results: docs/internals/model.md.
 
 pub mod balance;
@@ -13,8 +14,11 @@ pub mod catalogue;
 pub mod config;
 mod describe;
 mod gate;
+pub mod give_back;
 mod ledger;
+pub mod look_up;
 pub mod model;
+pub mod news;
 mod normalize;
 mod operators;
 pub mod own_charge;

@@ -21,6 +21,7 @@ use clap::{Parser, Subcommand};
 ///
 /// The searches named `balance` add amounts and the customer, and look for any wrong money. Those
 /// named `own` are of applications that call their provider themselves, between Begin and Finish.
+/// `look-up`, `news` and `give-back` add payments that take time, come back or get lost.
 #[derive(Debug, Parser)]
 #[command(
     name = "billing-model",

@@ -7,9 +7,12 @@ use std::time::Instant;
 use stateright::{Checker, Expectation, HasDiscoveries, Path};
 
 use crate::balance::{BalanceModel, RIGHT_MONEY};
-use crate::config::{SearchConfig, SearchResult};
+use crate::config::{PaymentModel, SearchConfig, SearchResult};
 use crate::describe::Described;
+use crate::give_back::GiveBackModel;
+use crate::look_up::LookUpModel;
 use crate::model::{InvoiceModel, ONE_CHARGE, ONE_OPEN_ATTEMPT};
+use crate::news::NewsModel;
 use crate::own_charge::OwnChargeModel;
 
 /// The result, with one line for each step of the shortest way there. An error: another property
@@ -56,11 +59,33 @@ pub fn search(config: &SearchConfig) -> SearchOutcome {
         }
         return outcome;
     }
+    if let Some(model) = config.own_payment {
+        return search_own_payment(model, config);
+    }
     let model = InvoiceModel {
         config: *config,
         normalized: true,
     };
     search_for(model, ONE_CHARGE, SearchResult::Double)
+}
+
+/// Searches for the expected fault first, because only the main property ends a search early.
+fn search_own_payment(model: PaymentModel, config: &SearchConfig) -> SearchOutcome {
+    let missing = config.missing;
+    let (property, failed) = if config.expected == SearchResult::WrongMoney {
+        (RIGHT_MONEY, SearchResult::WrongMoney)
+    } else {
+        (ONE_CHARGE, SearchResult::Double)
+    };
+    match model {
+        PaymentModel::LookUp(settings) => {
+            search_for(LookUpModel { settings, missing }, property, failed)
+        }
+        PaymentModel::News(settings) => {
+            search_for(NewsModel { settings, missing }, property, failed)
+        }
+        PaymentModel::GiveBack => search_for(GiveBackModel { missing }, property, failed),
+    }
 }
 
 /// Searches until `property` fails. The search is breadth first on one thread, so that the first

@@ -33,6 +33,8 @@ pub enum AttemptState {
     Closing,
     Charged,
     NotCharged,
+    /// It has ended as not sent, and the next Begin opens it again while its key is honoured.
+    NotSent,
 }
 
 /// A request id is good for one lease, so here it also stands for the token and the holder's name.
@@ -151,7 +153,11 @@ impl Ledger {
             return self.may_continue(&self.attempts[at]).then_some(at);
         }
         let is_used = |attempt: &&Attempt| attempt.state != AttemptState::Unused;
-        Some(self.attempts.iter().filter(is_used).count())
+        let used = self.attempts.iter().filter(is_used).count();
+        let keeps_key = self.attempts[..used]
+            .last()
+            .is_some_and(|last| last.state == AttemptState::NotSent && !last.is_key_old);
+        Some(if keeps_key { used - 1 } else { used })
     }
 
     /// Returns the attempt that the caller may send, or None for a refusal.
@@ -205,6 +211,22 @@ impl Ledger {
             self.attempts[at].end(AttemptState::NotCharged);
         } else if let Some(state) = otherwise {
             self.attempts[at].state = state;
+        }
+    }
+
+    /// Takes "not sent". A late repeat of it must not end the attempt that another holder has
+    /// opened again.
+    pub fn not_sent(&mut self, at: usize, id: u8) {
+        if !self.attempts[at].is_unresolved() {
+            return;
+        }
+        if !self.attempts[at].holders.contains(id) && self.has(Rule::ReopeningDropsHolder) {
+            return;
+        }
+        self.no_charge(at, None);
+        let attempt = &mut self.attempts[at];
+        if self.has_keys && attempt.state == AttemptState::NotCharged {
+            attempt.state = AttemptState::NotSent;
         }
     }
 

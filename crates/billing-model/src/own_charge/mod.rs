@@ -14,7 +14,8 @@ use crate::config::{MissingRules, OwnChargeSettings, Rule};
 use crate::describe::Described;
 use crate::model::ONE_CHARGE;
 use crate::state::only_if;
-use ledger::{ATTEMPTS, AttemptState, IdSet, Ledger};
+pub(crate) use ledger::IdSet;
+use ledger::{ATTEMPTS, AttemptState, Ledger};
 
 const INSTANCES_MAX: usize = 3;
 /// A second name for a payment, such as the id of its bank transaction. The other payment ids count
@@ -338,7 +339,7 @@ impl OwnChargeModel {
         match outcome {
             Outcome::Charged(charge) => state.report_charge(at, charge, naming),
             Outcome::Declined => state.ledger.no_charge(at, Some(AttemptState::Closing)),
-            Outcome::NotSent => state.ledger.no_charge(at, None),
+            Outcome::NotSent => state.ledger.not_sent(at, self.request_id(who)),
             Outcome::Unknown => state.ledger.unknown(at),
         }
         if state.ledger.lease == Some(self.request_id(who)) {

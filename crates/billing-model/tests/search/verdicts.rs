@@ -64,6 +64,28 @@ fn holders_share_a_key_safely_while_the_provider_honours_it() {
 }
 
 #[test]
+fn a_look_up_ends_only_an_attempt_that_cannot_charge() {
+    check("look-up");
+}
+
+#[test]
+#[ignore = "long"]
+fn a_key_is_given_up_only_when_no_request_with_it_can_charge() {
+    check("look-up-keys");
+}
+
+#[test]
+fn news_in_any_order_gives_the_right_money_or_a_question() {
+    check("news");
+    check("news-undated");
+}
+
+#[test]
+fn a_permission_that_never_arrived_needs_no_person() {
+    check("give-back");
+}
+
+#[test]
 fn names_are_unique_and_slow_ones_exist() {
     let names: BTreeSet<&str> = SEARCHES.iter().map(|config| config.name).collect();
     assert_eq!(names.len(), SEARCHES.len());
