@@ -97,6 +97,11 @@ fn clients_can_believe_what_they_are_told_about_leases() -> Result<()> {
 }
 
 #[test]
+fn a_refused_item_does_not_stop_its_batch() -> Result<()> {
+    run("batches", &[1]).map(drop)
+}
+
+#[test]
 fn a_story_of_the_fast_shop_is_paid() -> Result<()> {
     run("shop_stories", &[1]).map(drop)
 }

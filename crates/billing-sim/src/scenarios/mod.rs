@@ -1,5 +1,6 @@
 //! The scenarios, one file each. `ALL` lists them.
 
+mod batches;
 mod broken_disk;
 mod committed_ahead;
 mod copies;
@@ -94,7 +95,7 @@ const fn in_fast_shop(name: &'static str, run: fn(&mut World) -> Result<()>) -> 
     }
 }
 
-pub const ALL: [Scenario; 45] = [
+pub const ALL: [Scenario; 46] = [
     scenario!(swarm),
     scenario!(swarm_changes),
     scenario!(swarm_restores),
@@ -140,4 +141,5 @@ pub const ALL: [Scenario; 45] = [
     scenario!(waits, |_| callers(0)),
     scenario!(tunnel, |_| callers(0)),
     scenario!(own_charges),
+    scenario!(batches, |_| callers(1)),
 ];
