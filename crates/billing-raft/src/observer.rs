@@ -6,9 +6,11 @@ use billing_core::{Applied, Ledger};
 
 use crate::types::Batch;
 
-/// A batch that a node has applied, with the state hashes before and after it.
+/// A batch that a node has applied, with its result and the state hashes before and after it.
 pub struct ObservedBatch<'a> {
     pub batch: &'a Batch,
+    /// The replies to its commands, and the answers to waiting requests.
+    pub applied: &'a Applied,
     /// The ledger was read from a backup, and its restore was not complete before this batch.
     pub awaited_restore: bool,
     pub hash_before: [u8; 32],
@@ -38,6 +40,7 @@ pub(crate) fn apply(ledger: &mut Ledger, batch: &Batch) -> Applied {
         let applied = ledger.apply(batch.stamp, &batch.commands);
         observer(ObservedBatch {
             batch,
+            applied: &applied,
             awaited_restore,
             hash_before,
             hash_after: ledger.state_hash(),

@@ -1,5 +1,5 @@
-//! Records the log entries that the nodes apply in one run, with the state hash after each. It only
-//! observes, so the run has the same trace with and without it.
+//! Records the log entries that the nodes apply in one run, with the state hash after each and a
+//! digest of each reply. It only observes, so the run has the same trace with and without it.
 //!
 //! `tests/released/README.md` describes the format, and billing-core's `tests/old_logs/` reads it.
 
@@ -8,12 +8,14 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use anyhow::{Result, bail, ensure};
-use billing_core::{Actor, Command, Config, Ledger, Stamp};
+use billing_core::{Actor, Applied, Command, Config, Ledger, Stamp};
 use billing_server::raft::{ObservedBatch, observe_this_thread};
 use serde::{Deserialize, Serialize};
 
 /// The first bytes of a state hash.
 type ShortHash = [u8; 8];
+/// The first bytes of the hash of a reply.
+type ReplyDigest = [u8; 4];
 
 /// The log of one run. It begins with an empty ledger.
 #[derive(Serialize, Deserialize)]
@@ -21,6 +23,8 @@ pub struct LedgerLog {
     /// The scenario and the seed.
     name: String,
     pub entries: Vec<LogEntry>,
+    /// For each entry, the digests of its replies.
+    replies: Vec<Vec<ReplyDigest>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -37,6 +41,7 @@ pub struct LogRecorder(Rc<RefCell<Recording>>);
 
 struct Recording {
     entries: Vec<LogEntry>,
+    replies: Vec<Vec<ReplyDigest>>,
     /// The hash after each entry. The state counts its entries, so a known hash means that a node
     /// has applied a recorded entry.
     hashes: BTreeSet<[u8; 32]>,
@@ -50,6 +55,7 @@ impl LogRecorder {
     pub fn start() -> LogRecorder {
         let recording = Rc::new(RefCell::new(Recording {
             entries: Vec::new(),
+            replies: Vec::new(),
             hashes: BTreeSet::new(),
             hash_last: Ledger::new(Config::default()).state_hash(),
             first_gap: None,
@@ -66,8 +72,11 @@ impl LogRecorder {
         if let Some(nth) = recording.first_gap {
             bail!("entry {nth} of {name} follows neither the entry before nor a restore");
         }
-        let entries = std::mem::take(&mut recording.entries);
-        Ok(LedgerLog { name, entries })
+        Ok(LedgerLog {
+            name,
+            entries: std::mem::take(&mut recording.entries),
+            replies: std::mem::take(&mut recording.replies),
+        })
     }
 }
 
@@ -87,9 +96,21 @@ impl Recording {
             batch: observed.batch.commands.clone(),
             hash_after: shorten(&observed.hash_after),
         });
+        self.replies.push(reply_digests(observed.applied));
     }
 }
 
-fn shorten(hash: &[u8; 32]) -> ShortHash {
+/// Returns a digest for the result of each command, and then for each answer to a waiting request.
+fn reply_digests(applied: &Applied) -> Vec<ReplyDigest> {
+    let results = applied.results.iter().map(digest);
+    results.chain(applied.answers.iter().map(digest)).collect()
+}
+
+fn digest(reply: &impl Serialize) -> ReplyDigest {
+    let bytes = postcard::to_extend(reply, Vec::new()).expect("postcard encodes every reply");
+    shorten(blake3::hash(&bytes).as_bytes())
+}
+
+fn shorten<const BYTES: usize>(hash: &[u8; 32]) -> [u8; BYTES] {
     std::array::from_fn(|nth| hash[nth])
 }

@@ -3,8 +3,9 @@
 use std::process;
 
 use billing_core::release::{DEBTS, JOURNAL};
-use billing_core::{Actor, Command, Stamp};
+use billing_core::{Actor, Applied, Command, Stamp};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use crate::replica::Replica;
 
@@ -30,9 +31,14 @@ pub struct LogEntry {
     hash_after: ShortHash,
 }
 
-/// Returns the logs that were recorded under this release.
+/// Returns the shop's logs that were recorded under release 4 or 5.
 pub fn read(release: u32) -> Vec<Log> {
-    let path = format!("{FOLDER}/shop_logs_{release}.xz");
+    read_file(&format!("shop_logs_{release}.xz"))
+}
+
+/// Decodes the file with this name in `tests/released/`.
+pub fn read_file<T: DeserializeOwned>(name: &str) -> T {
+    let path = format!("{FOLDER}/{name}");
     let xz = process::Command::new("xz")
         .args(["--decompress", "--stdout", &path])
         .output()
@@ -47,13 +53,18 @@ impl Log {
     /// # Panics
     /// If a state does not have its recorded hash.
     pub fn replay(&self) -> Vec<Replica> {
+        self.replay_with(|_, _| {})
+    }
+
+    /// Like [`Log::replay`], and calls `inspect` with the position and the result of each entry.
+    pub fn replay_with(&self, mut inspect: impl FnMut(usize, Applied)) -> Vec<Replica> {
         let mut states: Vec<Replica> = Vec::new();
         for (nth, entry) in self.entries.iter().enumerate() {
             let mut replica = match entry.restored {
                 Some(hash) => restore(&states, hash),
                 None => states.last().cloned().unwrap_or_else(Replica::new),
             };
-            replica.apply(entry.stamp, &entry.batch);
+            inspect(nth, replica.apply(entry.stamp, &entry.batch));
             assert!(
                 replica
                     .ledger

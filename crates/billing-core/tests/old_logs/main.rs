@@ -1,4 +1,4 @@
-//! Replays logs that the simulated shop wrote under earlier releases, and upgrades their ledgers.
+//! Replays logs that the simulation wrote under earlier releases, and upgrades their ledgers.
 //! `tests/released/README.md` describes the logs.
 
 #![allow(
@@ -10,4 +10,5 @@
 mod audit_bound;
 mod conversion;
 mod logs;
+mod release_6;
 mod replica;

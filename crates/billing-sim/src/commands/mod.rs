@@ -3,7 +3,7 @@
 
 #[cfg(feature = "sabotage")]
 mod canary;
-mod shop_logs;
+mod logs;
 mod sweep;
 mod timeline;
 
@@ -55,8 +55,8 @@ enum Command {
     /// Switch off each safety rule in turn, and check that a named property fails.
     #[cfg(feature = "sabotage")]
     Canary(canary::Canary),
-    /// Record the log entries of the simulated shop, for later releases to replay.
-    ShopLogs(shop_logs::ShopLogs),
+    /// Record the log entries of some runs, for later releases to replay.
+    Logs(logs::Logs),
     /// The names of the scenarios.
     List,
 }
@@ -75,7 +75,7 @@ struct Run {
     /// Write the whole trace there, one event a line.
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
-    /// Write the log entries that the nodes applied there, with their state hashes, as postcard.
+    /// Write the log entries that the nodes applied there, with state hashes and digests of replies.
     #[arg(long, value_name = "FILE")]
     log: Option<PathBuf>,
     /// Ask no property but this one.
@@ -98,7 +98,7 @@ pub fn main() -> ExitCode {
         Command::Twice(twice) => twice.run(),
         #[cfg(feature = "sabotage")]
         Command::Canary(canary) => canary.run(),
-        Command::ShopLogs(shop_logs) => shop_logs.run(),
+        Command::Logs(logs) => logs.run(),
         Command::List => {
             for scenario in &scenarios::ALL {
                 println!("{}", scenario.name);

@@ -1,4 +1,4 @@
-//! Records the logs of the simulated shop in one file, so that later releases can replay them. See
+//! Records the logs of simulated runs in one file, so that later releases can replay them. See
 //! `tests/released/README.md`.
 
 use std::path::PathBuf;
@@ -10,32 +10,36 @@ use crate::ledger_log::LedgerLog;
 use crate::scenarios::story_count;
 
 #[derive(clap::Args)]
-pub struct ShopLogs {
+pub struct Logs {
     /// Where to write the logs, not compressed.
     file: PathBuf,
-    /// How many seeds of `shop_stories`, from 1. By default, one for each story.
-    #[arg(long)]
-    stories: Option<u64>,
-    /// How many seeds of `shop`, from 1.
-    #[arg(long, default_value_t = 16)]
-    seeds: u64,
+    /// A scenario and how many of its seeds to run, from 1. `shop_stories` alone runs every story.
+    #[arg(required = true, value_name = "SCENARIO=SEEDS")]
+    runs: Vec<String>,
 }
 
-impl ShopLogs {
+/// Returns the scenario and the number of seeds that an argument names.
+fn parse_runs(argument: &str) -> Result<(&str, u64)> {
+    let usage = || format!("{argument}: expected a scenario and a number, as in swarm=8");
+    match argument.split_once('=') {
+        Some((scenario, seeds)) => Ok((scenario, seeds.parse().with_context(usage)?)),
+        None => Ok((argument, story_count(argument)?.with_context(usage)?)),
+    }
+}
+
+impl Logs {
     /// Runs the seeds, and writes their logs in the order of the seeds. If a run fails, prints why,
     /// writes nothing, and returns false.
     pub fn run(&self) -> Result<bool> {
         let folder = tempfile::tempdir().context("a folder for logs")?;
-        let count = self.stories.or(story_count("shop_stories")?);
-        let stories = (1..=count.unwrap_or(0)).map(|seed| ("shop_stories", seed));
-        let shops = (1..=self.seeds).map(|seed| ("shop", seed));
-        let jobs: Vec<_> = stories
-            .chain(shops)
-            .map(|(scenario, seed)| Job {
+        let mut jobs = Vec::new();
+        for argument in &self.runs {
+            let (scenario, seeds) = parse_runs(argument)?;
+            jobs.extend((1..=seeds).map(|seed| Job {
                 log: Some(folder.path().join(format!("{scenario}-{seed}"))),
                 ..Job::new(scenario, seed)
-            })
-            .collect();
+            }));
+        }
         let mut all_held = true;
         run_all(jobs.clone(), cores(), |end| {
             if end.held {
