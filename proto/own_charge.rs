@@ -4,19 +4,53 @@
 
 use billing_core::limits::{
     EVIDENCE_BYTES_MAX, KEY_RETENTION_MS_MAX, OWN_IN_FLIGHT_MS, OWN_NOT_SENT_WAIT_MS,
-    OWN_SEND_WINDOW_MS, TEXT_BYTES_MAX,
+    OWN_SEND_WINDOW_MS, PENDING_MS_MAX, TEXT_BYTES_MAX,
 };
 use billing_core::{
-    BeginOwnCharge, Currency, CustomerId, DeclineCode, Detail, Evidence, FencingToken,
-    FinishOwnCharge, HolderId, IdempotencyKey, InFlightMs, InvoiceId, OutOfBounds, OwnChargeState,
-    OwnChargeView, OwnLease, OwnOutcome, OwnPayment, OwnPermission, OwnRetry, OwnTimes, Reference,
-    RequestId, RetryInMs, TtlMs, ValidForMs, fit_line,
+    BeginOwnAttempt, BeginOwnCharge, Command, Currency, CustomerId, DeclineCode, Detail, Evidence,
+    FencingToken, FinishOwnCharge, HolderId, IdempotencyKey, InFlightMs, InvoiceId, OutOfBounds,
+    OwnCaller, OwnChargeState, OwnChargeView, OwnLease, OwnOutcome, OwnPayment, OwnPending,
+    OwnPermission, OwnRetry, OwnTimes, Reference, RequestId, RetryInMs, TtlMs, ValidForMs,
+    fit_line,
 };
 
-use crate::convert::{amount_from_wire, amount_to_wire, in_field, value_or_none};
+use crate::convert::{
+    amount_from_wire, amount_to_wire, in_field, text_or_empty, timestamp, value_or_none,
+};
 use crate::v1::begin_response::Answer;
-use crate::v1::finish_request::{Declined, Outcome};
+use crate::v1::finish_request::{Charged, Declined, Outcome, Pending};
 use crate::v1::{self, ChargeReason};
+
+/// Returns the command of a Begin. Refuses a look-up without a stated time in flight, because a
+/// provider's search can lag far longer than the default.
+pub fn begin_command(request: &v1::BeginRequest) -> Result<Command, OutOfBounds> {
+    let caller = OwnCaller {
+        sends_reference: request.sends_reference,
+        has_look_up: request.has_look_up,
+        states_in_flight: request.in_flight_ms != 0,
+    };
+    if caller.has_look_up && !caller.states_in_flight {
+        let bound =
+            "set with a look-up: the longest time until the provider's search shows a payment";
+        return Err(OutOfBounds::new("in_flight_ms", bound));
+    }
+    let begin = BeginOwnCharge::try_from(request)?;
+    Ok(if caller == OwnCaller::default() {
+        Command::BeginOwnCharge(Box::new(begin))
+    } else {
+        Command::BeginOwnAttempt(Box::new(BeginOwnAttempt { begin, caller }))
+    })
+}
+
+/// Returns the command of a Finish.
+pub fn finish_command(request: &v1::FinishRequest) -> Result<Command, OutOfBounds> {
+    let finish = Box::new(FinishOwnCharge::try_from(request)?);
+    Ok(if request.function_ended {
+        Command::EndOwnFunction(finish)
+    } else {
+        Command::FinishOwnCharge(finish)
+    })
+}
 
 impl TryFrom<&v1::BeginRequest> for BeginOwnCharge {
     type Error = OutOfBounds;
@@ -67,7 +101,7 @@ fn times(request: &v1::BeginRequest) -> Result<OwnTimes, OutOfBounds> {
     })
 }
 
-fn or_default(ms: u64, default_ms: u64) -> u64 {
+pub(crate) fn or_default(ms: u64, default_ms: u64) -> u64 {
     if ms == 0 { default_ms } else { ms }
 }
 
@@ -75,11 +109,13 @@ impl TryFrom<&v1::FinishRequest> for FinishOwnCharge {
     type Error = OutOfBounds;
     fn try_from(request: &v1::FinishRequest) -> Result<Self, OutOfBounds> {
         let outcome = match &request.outcome {
-            Some(Outcome::Charged(charged)) => OwnOutcome::Charged(OwnPayment {
-                id: Reference::new(charged.payment_id.trim()).ok(),
-                amount: charged.amount_minor.map(amount_from_wire).transpose()?,
-                currency: value_or_none(&charged.currency, Currency::new)?,
-            }),
+            Some(Outcome::Charged(charged)) => OwnOutcome::Charged(payment(charged)?),
+            Some(Outcome::Pending(accepted)) => match pending(accepted) {
+                Ok(accepted) => OwnOutcome::Pending(accepted),
+                Err(_) => OwnOutcome::Unknown {
+                    detail: detail("a payment is pending, and was reported without a usable id"),
+                },
+            },
             Some(Outcome::Declined(declined)) => decline(declined)?,
             Some(Outcome::NotSent(not_sent)) => OwnOutcome::NotSent {
                 detail: detail(&not_sent.detail),
@@ -98,30 +134,55 @@ impl TryFrom<&v1::FinishRequest> for FinishOwnCharge {
             },
             None => OwnOutcome::Unknown { detail: None },
         };
-        let key = IdempotencyKey::parse(&request.key)
-            .map_err(|_| OutOfBounds::new("key", "one that Begin has returned"))?;
         Ok(Self {
-            key,
+            key: key(&request.key)?,
             token: FencingToken(request.token),
             outcome,
         })
     }
 }
 
+pub(crate) fn key(text: &str) -> Result<IdempotencyKey, OutOfBounds> {
+    IdempotencyKey::parse(text).map_err(|_| OutOfBounds::new("key", "one that Begin has returned"))
+}
+
+pub(crate) fn payment(charged: &Charged) -> Result<OwnPayment, OutOfBounds> {
+    Ok(OwnPayment {
+        id: Reference::new(charged.payment_id.trim()).ok(),
+        amount: charged.amount_minor.map(amount_from_wire).transpose()?,
+        currency: value_or_none(&charged.currency, Currency::new)?,
+    })
+}
+
+pub(crate) fn pending(accepted: &Pending) -> Result<OwnPending, OutOfBounds> {
+    Ok(OwnPending {
+        id: Reference::new(accepted.payment_id.trim()).map_err(in_field("payment_id"))?,
+        expected_in_ms: expected_in_ms(accepted.expected_in_ms),
+    })
+}
+
+pub(crate) fn expected_in_ms(ms: u64) -> Option<u64> {
+    (ms != 0).then_some(ms.min(PENDING_MS_MAX))
+}
+
+pub(crate) fn decline_code(text: &str) -> Result<DeclineCode, OutOfBounds> {
+    let code = fit_line(text, TEXT_BYTES_MAX);
+    DeclineCode::new(if code.is_empty() { "declined" } else { &code })
+}
+
 fn decline(declined: &Declined) -> Result<OwnOutcome, OutOfBounds> {
-    let code = fit_line(&declined.code, TEXT_BYTES_MAX);
     let retry = match declined.retry_in_ms {
         _ if declined.never => OwnRetry::Never,
         0 => OwnRetry::BackOff,
         ms => OwnRetry::After(RetryInMs::nearest(ms)),
     };
     Ok(OwnOutcome::Declined {
-        code: DeclineCode::new(if code.is_empty() { "declined" } else { &code })?,
+        code: decline_code(&declined.code)?,
         retry,
     })
 }
 
-fn detail(text: &str) -> Option<Detail> {
+pub(crate) fn detail(text: &str) -> Option<Detail> {
     Detail::new(&fit_line(text, EVIDENCE_BYTES_MAX)).ok()
 }
 
@@ -134,6 +195,7 @@ impl From<OwnPermission> for v1::BeginResponse {
             send_within_ms: permission.send_within_ms,
             expires_in_ms: permission.expires_in_ms,
             continued: permission.is_continued,
+            reference: permission.key.reference(),
         };
         Self {
             answer: Some(Answer::Permission(permission)),
@@ -188,6 +250,7 @@ impl From<OwnChargeState> for v1::ChargeState {
                 look_up_in_ms,
             } => Self {
                 key: key.to_string(),
+                reference: key.reference(),
                 holder,
                 wait_ms: look_up_in_ms,
                 ..with(ChargeReason::OutcomeUnknown)
@@ -199,16 +262,53 @@ impl From<OwnChargeState> for v1::ChargeState {
                 due_minor: i64::try_from(due).unwrap_or(i64::MAX),
                 ..with(ChargeReason::OtherAmount)
             },
+            OwnChargeState::Pending { key, payment } => Self {
+                key: text_or_empty(key.as_ref()),
+                reference: key.map(|key| key.reference()).unwrap_or_default(),
+                payment_id: payment.to_string(),
+                ..with(ChargeReason::Pending)
+            },
+            OwnChargeState::LookUp { state, ticket } => Self {
+                look_up_ticket: ticket.to_string(),
+                ..Self::from(*state)
+            },
         }
     }
 }
 
 impl From<&OwnChargeView> for v1::OwnCharge {
     fn from(view: &OwnChargeView) -> Self {
+        let attempts = view.attempts.iter().map(|attempt| v1::OwnAttempt {
+            key: attempt.key.to_string(),
+            reference: attempt.key.reference(),
+            began_at: attempt.began_at.map(timestamp),
+            payment_ids: attempt.payments.iter().map(ToString::to_string).collect(),
+        });
+        let pending = view.pending.iter().map(|pending| v1::PendingPayment {
+            payment_id: pending.payment.to_string(),
+            key: text_or_empty(pending.key.as_ref()),
+            since: Some(timestamp(pending.since)),
+            expected_at: pending.expected_at.map(timestamp),
+            presented_again: pending.is_again,
+            unclear: pending.is_unclear,
+        });
+        let doubted = view.doubted.iter().map(|doubted| v1::DoubtedPayment {
+            entry_id: doubted.entry.to_string(),
+            payment_id: doubted.payment.to_string(),
+            other_invoice_id: text_or_empty(doubted.other_invoice.as_ref()),
+        });
         Self {
             holder: view.holder.clone(),
             has_keys: view.has_keys,
             payment_id: (view.payment_id.as_ref()).map_or_else(String::new, ToString::to_string),
+            running_holders: view.running_holders.clone(),
+            holders_ended: view.holders_ended,
+            has_look_up: view.has_look_up,
+            sends_reference: view.sends_reference,
+            in_flight_until: view.in_flight_until.map(timestamp),
+            attempts: attempts.collect(),
+            pending: pending.collect(),
+            doubted: doubted.collect(),
         }
     }
 }
@@ -216,13 +316,14 @@ impl From<&OwnChargeView> for v1::OwnCharge {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::v1::finish_request::{Charged, Unknown};
+    use crate::v1::finish_request::Unknown;
 
     fn outcome_of(outcome: Option<Outcome>) -> OwnOutcome {
         let request = v1::FinishRequest {
             key: "L.1.inv".into(),
             token: 7,
             outcome,
+            function_ended: false,
         };
         FinishOwnCharge::try_from(&request).unwrap().outcome
     }
@@ -237,6 +338,21 @@ mod tests {
             let outcome = outcome_of(Some(Outcome::Charged(charged)));
             assert!(matches!(outcome, OwnOutcome::Charged(payment) if payment.id.is_none()));
         }
+    }
+
+    #[test]
+    fn a_pending_payment_without_an_id_is_unknown() {
+        let outcome = outcome_of(Some(Outcome::Pending(Pending::default())));
+        assert!(matches!(outcome, OwnOutcome::Unknown { .. }));
+    }
+
+    #[test]
+    fn a_look_up_needs_a_stated_time_in_flight() {
+        let request = v1::BeginRequest {
+            has_look_up: true,
+            ..v1::BeginRequest::default()
+        };
+        assert_eq!(begin_command(&request).unwrap_err().field, "in_flight_ms");
     }
 
     #[test]

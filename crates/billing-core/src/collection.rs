@@ -75,10 +75,12 @@ pub enum PersonReason {
     ReconcileFinding,
     /// A refund has failed, so the customer lacks money that the merchant has promised.
     RefundFailed,
+    /// A pending payment of an own charge is overdue, unclear, or one too many.
+    PendingPayment,
 }
 
 impl PersonReason {
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Question,
         Self::OpenDispute,
         Self::RepeatDiffers,
@@ -96,6 +98,7 @@ impl PersonReason {
         Self::ApplicationSilent,
         Self::ReconcileFinding,
         Self::RefundFailed,
+        Self::PendingPayment,
     ];
 
     /// Returns the reason's name in the audit log, JSON, flags and metrics. It never changes.
@@ -119,6 +122,7 @@ impl PersonReason {
             Self::ApplicationSilent => "application_silent",
             Self::ReconcileFinding => "reconcile_finding",
             Self::RefundFailed => "refund_failed",
+            Self::PendingPayment => "pending_payment",
         }
     }
 

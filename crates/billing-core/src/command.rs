@@ -9,6 +9,7 @@ mod journal;
 mod older_form;
 mod orders;
 mod own_charge;
+mod own_payment;
 mod replacement;
 mod rows;
 mod table;
@@ -36,7 +37,12 @@ pub use orders::{
     ReportRepeat, RequestAmount, RequestCharge, UNKNOWN_CUSTOMER,
 };
 pub use own_charge::{
-    BeginOwnCharge, FinishOwnCharge, OwnLease, OwnOutcome, OwnPayment, OwnRetry, OwnTimes,
+    BeginOwnAttempt, BeginOwnCharge, FinishOwnCharge, OwnCaller, OwnLease, OwnOutcome, OwnPayment,
+    OwnPending, OwnRetry, OwnTimes,
+};
+pub use own_payment::{
+    AnswerLookUp, GiveBack, LookUpAnswer, MoneyBack, PaymentFailure, PaymentStatus,
+    QuestionPayment, ReportPayment, ResolveByExport,
 };
 pub use replacement::RestoredCluster;
 pub use rows::{ReportReading, ReportRise, ReportVoidRow};
@@ -143,6 +149,19 @@ pub enum Command {
     StopAsReplaced(Box<RestoredCluster>),
     /// An operator ends that stop. Safe to repeat.
     LiftStop(Evidence),
+    /// Like [`Command::BeginOwnCharge`], with what the caller sends and can look up.
+    BeginOwnAttempt(Box<BeginOwnAttempt>),
+    /// Like [`Command::FinishOwnCharge`], by a holder whose function has ended.
+    EndOwnFunction(Box<FinishOwnCharge>),
+    ReportPayment(Box<ReportPayment>),
+    AnswerLookUp(Box<AnswerLookUp>),
+    GiveBack(GiveBack),
+    ResolveByExport(Box<ResolveByExport>),
+    /// The leader proposes it by itself.
+    QuestionPayment(Box<QuestionPayment>),
+    /// The leader has looked for the ids of the own payments up to this audit record on other
+    /// invoices. Safe to repeat.
+    PaymentsChecked(u64),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

@@ -37,6 +37,7 @@ pub(crate) enum Tag {
     Ended = 4,
     Outcome = 5,
     ExtendedInvoice = 6,
+    Ticket = 7,
 }
 
 struct Canonical<'a> {

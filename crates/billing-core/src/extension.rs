@@ -20,14 +20,17 @@ use crate::command::finding::OpenFinding;
 use crate::debt::{Awaited, FormerPayer, RegisteredSource, Sharing, Stated, StopReason};
 use crate::entry::Row;
 use crate::ids::{
-    AmountMinor, ClusterTime, Detail, InvoiceId, ObjectId, Reference, RetryInMs, WallTime,
+    AmountMinor, ClusterTime, Detail, FencingToken, InvoiceId, ObjectId, Reference, RetryInMs,
+    WallTime,
 };
 use crate::journal::Fact;
 use crate::legacy_entry::{Decision, Entry, KeptPayment};
 use crate::order::{
     BeforeCustomer, EarlyAttempts, Order, RecentDeclines, Repeats, SuspendedSchedule,
 };
-use crate::own_charge::OwnAttempt;
+use crate::own_charge::{OwnAttempt, RunningHolder};
+use crate::own_payment::TrackedPayment;
+use crate::payment_check::UncheckedPayments;
 use crate::row_question::{AwaitedVoidRow, Rise};
 
 /// Declares a struct of optional fields. A line is `name: Type = tag, since release;`.
@@ -175,6 +178,12 @@ extension! {
         slips_from: u32 = 42, since 6;
         /// The refunds that have failed, until a person has checked them.
         failed_refunds: Vec<Reference> = 43, since 6;
+        /// The own payments that are pending, have failed or were returned.
+        payments: Vec<TrackedPayment> = 44, since 7;
+        /// How many attempts in a row a look-up has ended without a payment.
+        lost_attempts: u32 = 45, since 7;
+        /// A bank has returned an own payment since the last retry.
+        awaits_retry: () = 46, since 7;
         #[cfg(test)]
         test_text: String = 1_000_001, since 2;
         #[cfg(test)]
@@ -200,6 +209,20 @@ extension! {
         cause: UnpaidCause = 6, since 5;
         /// Set if an application calls the provider itself.
         own: Box<OwnAttempt> = 7, since 6;
+        /// The holders of an own attempt that have not reported their end. None: any of them may run.
+        running_holders: Vec<RunningHolder> = 8, since 7;
+        /// The provider knows the attempt by its reference, and not by its key.
+        sends_reference: () = 9, since 7;
+        /// A caller with a look-up has asked for the attempt.
+        has_look_up: () = 10, since 7;
+        /// A look-up has found no payment since the newest permission.
+        was_looked_up: () = 11, since 7;
+        /// The name of the newest holder is not that of an earlier one.
+        has_new_holder: () = 12, since 7;
+        /// Set if the attempt has opened again after "not sent": the token of its first holder.
+        first_token: FencingToken = 13, since 7;
+        /// The time of the first permission.
+        began_at: WallTime = 14, since 7;
         #[cfg(test)]
         test_number: u64 = 1_000_000, since 2;
     }
@@ -226,6 +249,8 @@ extension! {
         replaced_by: Box<RestoredCluster> = 8, since 6;
         /// The name of that restore, once an operator has lifted the stop.
         given_up_cluster: Detail = 9, since 6;
+        /// The audit records with own payments whose ids the leader may not have checked.
+        unchecked_payments: UncheckedPayments = 10, since 7;
     }
 }
 

@@ -682,6 +682,21 @@ impl IdempotencyKey {
             invoice: InvoiceId(Arc::from(&*invoice)),
         })
     }
+
+    /// Returns a short name of the attempt, for a provider that would cut the key: 20 capital
+    /// letters and digits, with 99 bits of the key's hash. It begins with a letter, so that no
+    /// spreadsheet takes it for a number. Providers store it, so it never changes.
+    #[must_use]
+    pub fn reference(&self) -> String {
+        const ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
+        let hash = blake3::hash(self.to_string().as_bytes());
+        let bytes = hash.as_bytes().iter().take(crate::limits::REFERENCE_LENGTH);
+        bytes
+            .enumerate()
+            .map(|(nth, byte)| if nth == 0 { byte % 16 } else { byte % 32 })
+            .map(|index| char::from(ALPHABET[usize::from(index)]))
+            .collect()
+    }
 }
 
 impl std::str::FromStr for IdempotencyKey {

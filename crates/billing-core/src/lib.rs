@@ -30,6 +30,8 @@ pub mod lost_change;
 pub mod money;
 pub mod order;
 pub mod own_charge;
+pub mod own_payment;
+pub mod payment_check;
 pub mod rejection;
 pub mod release;
 pub mod reply;
@@ -67,7 +69,10 @@ pub use ledger::{
 pub use lost_change::{LostChange, LostChangeKind};
 pub use money::Money;
 pub use order::OrderView;
-pub use own_charge::{OwnChargeState, OwnChargeView, OwnPermission};
+pub use own_charge::{
+    DoubtedPaymentView, LookUpTicket, OwnAttemptView, OwnChargeState, OwnChargeView, OwnPermission,
+    PendingPaymentView,
+};
 pub use refusal::{RefusalKind, refusal_kind};
 pub use rejection::{Bound, MembershipReason, Rejection};
 pub use reply::*;

@@ -64,6 +64,18 @@ pub const OWN_IN_FLIGHT_MS: u64 = 300_000;
 pub const OWN_NOT_SENT_WAIT_MS: u64 = 10_000;
 /// The holders of one attempt whose provider honours keys. After that many, it needs a person.
 pub const OWN_HOLDERS_MAX: usize = 7;
+/// The wait after a pending payment has failed. Some providers present it again within a day.
+pub const OWN_FAILURE_WAIT_MS: u64 = DAY_MS;
+/// A pending payment needs a person this long after its expected end.
+pub const PENDING_OVERDUE_MS: u64 = 3 * DAY_MS;
+/// Attempts in a row that a look-up may end without a payment. The invoice then becomes FAILED.
+pub const LOST_ATTEMPTS_MAX: u32 = 3;
+/// Payments that an invoice tracks beside its journal. The oldest failure is forgotten.
+pub const TRACKED_PAYMENTS_MAX: usize = 32;
+/// How far below and above an invoice's newest attempt the ledger looks for the reference of news.
+pub const REFERENCES_TRIED: u64 = 32;
+/// The length of an attempt's reference. Authorize.net takes no longer one.
+pub const REFERENCE_LENGTH: usize = 20;
 /// The code under which the audit log records an attempt that was not sent.
 pub const NOT_SENT: &str = "not_sent";
 

@@ -6,8 +6,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{
-    AmountMinor, ClusterTime, FencingToken, HolderId, IdempotencyKey, Reference, RequestId,
-    WallTime,
+    AmountMinor, ClusterTime, FencingToken, HolderId, IdempotencyKey, InvoiceId, OutOfBounds,
+    Reference, RequestId, WallTime,
 };
 use crate::rejection::Rejection;
 use crate::status::InvoiceStatus;
@@ -29,6 +29,15 @@ pub struct OwnAttempt {
     pub(crate) is_contradicted: bool,
     /// Set once a report has named a payment that was recorded under the id derived from the key.
     pub(crate) alias: Option<PaymentAlias>,
+}
+
+/// A holder that has not reported the end of its function.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunningHolder {
+    pub(crate) token: FencingToken,
+    pub(crate) name: HolderId,
+    /// The Begin that has got its permission.
+    pub(crate) request: RequestId,
 }
 
 /// Two ids of one payment. They stay one payment also after a strike or a dispute.
@@ -106,6 +115,45 @@ pub enum OwnChargeState {
     OtherAmount {
         due: u64,
     },
+    Pending {
+        /// None: no known attempt has made the payment.
+        key: Option<IdempotencyKey>,
+        payment: Reference,
+    },
+    /// The caller is to look up the attempt of this state, which is unknown or pending.
+    LookUp {
+        state: Box<OwnChargeState>,
+        ticket: LookUpTicket,
+    },
+}
+
+/// Ties the answer of a look-up to the state in which the ledger has asked for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LookUpTicket {
+    /// The look-up has begun after this time.
+    pub(crate) asked_at: ClusterTime,
+    /// A digest of that time, the attempt and the invoice's tracked payments.
+    pub(crate) state: u64,
+}
+
+impl fmt::Display for LookUpTicket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x}-{:016x}", self.asked_at.0, self.state)
+    }
+}
+
+impl std::str::FromStr for LookUpTicket {
+    type Err = OutOfBounds;
+    fn from_str(text: &str) -> Result<Self, OutOfBounds> {
+        let number = |digits| u64::from_str_radix(digits, 16).ok();
+        let ticket = text.split_once('-').and_then(|(asked_at, state)| {
+            Some(Self {
+                asked_at: ClusterTime(number(asked_at)?),
+                state: number(state)?,
+            })
+        });
+        ticket.ok_or_else(|| OutOfBounds::new("ticket", "one that Begin has returned"))
+    }
 }
 
 impl fmt::Display for OwnChargeState {
@@ -135,6 +183,12 @@ impl fmt::Display for OwnChargeState {
                 "{due} minor units are due: name that amount if your books agree, or else record \
                  the payment or credit note that the ledger lacks"
             ),
+            Self::Pending { key, payment } => {
+                write!(f, "the payment {payment} is pending")?;
+                key.iter()
+                    .try_for_each(|key| write!(f, " under the key {key}"))
+            }
+            Self::LookUp { state, .. } => state.fmt(f),
         }
     }
 }
@@ -150,4 +204,53 @@ pub struct OwnChargeView {
     pub has_keys: bool,
     /// The provider's id of the newest attempt's payment, if that is recorded under its key.
     pub payment_id: Option<Reference>,
+    /// The holders of the unresolved attempt that may still send, separated by commas.
+    pub running_holders: String,
+    /// Each holder of the unresolved attempt has reported that its function has ended.
+    pub holders_ended: bool,
+    pub has_look_up: bool,
+    pub sends_reference: bool,
+    /// The latest end of the unresolved attempt's time in flight.
+    pub in_flight_until: Option<WallTime>,
+    /// The oldest first.
+    pub attempts: Vec<OwnAttemptView>,
+    pub pending: Vec<PendingPaymentView>,
+    pub doubted: Vec<DoubtedPaymentView>,
+}
+
+/// What clients see of an own attempt.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OwnAttemptView {
+    pub key: IdempotencyKey,
+    /// The time of its first permission, if that is known.
+    pub began_at: Option<WallTime>,
+    /// The provider's ids of its payments that are pending or have succeeded.
+    pub payments: Vec<Reference>,
+}
+
+/// What clients see of a pending payment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PendingPaymentView {
+    pub payment: Reference,
+    /// None: no known attempt has made it.
+    pub key: Option<IdempotencyKey>,
+    pub since: WallTime,
+    pub expected_at: Option<WallTime>,
+    /// It had failed or was returned before.
+    pub is_again: bool,
+    /// Its news may be late, or belong elsewhere.
+    pub is_unclear: bool,
+}
+
+/// A payment that was recorded again after a return or a strike, or whose id another invoice has.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DoubtedPaymentView {
+    /// The id of its newest entry.
+    pub entry: Reference,
+    /// The provider's id.
+    pub payment: Reference,
+    pub other_invoice: Option<InvoiceId>,
 }

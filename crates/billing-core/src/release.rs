@@ -16,7 +16,7 @@ pub struct Formats {
 }
 
 /// Release 1 first. Lower format numbers were never released. The formats and rules of releases
-/// 1 to 5 are frozen: a change needs a new entry.
+/// 1 to 6 are frozen: a change needs a new entry.
 const RELEASES: &[Formats] = &[
     // 1: version 0.1.
     Formats {
@@ -48,6 +48,11 @@ const RELEASES: &[Formats] = &[
         log_entry: 9,
         ledger: 10,
     },
+    // 7: version 0.7. Own payments that are pending, are returned, or are looked up.
+    Formats {
+        log_entry: 10,
+        ledger: 11,
+    },
 ];
 
 /// The first release in which an invoice has a balance.
@@ -64,6 +69,9 @@ pub const COMPRESSED_ARCHIVE: u32 = 5;
 
 /// The first release in which a row can state its total.
 pub const TOTALS: u32 = 6;
+
+/// The first release in which an own payment can be pending.
+pub const OWN_PAYMENTS: u32 = 7;
 
 /// The newest release that this program understands.
 pub const RELEASE: u32 = RELEASES.len() as u32;

@@ -117,6 +117,42 @@ mod switch {
         /// keys.
         OwnAttemptSentOnce,
 
+        // The ledger: own payments.
+        /// A look-up that finds nothing does not end a pending payment.
+        OnlyOutcomeEndsPending,
+        /// A payment that is pending after the end of its attempt blocks attempts and retries.
+        PresentedAgainBlocks,
+        /// News belongs to the attempt of its payment or reference, and never to the newest one.
+        NewsNamesItsPayment,
+        /// A failure that may be a repeat does not end a payment that was presented again.
+        OldFailureEndsNothing,
+        /// A failure does not end an attempt of which another holder may still charge.
+        FailureWaitsForOtherHolders,
+        /// The failure of a payment that has succeeded is a question.
+        FailureOfPaidIsQuestion,
+        /// The success of a payment that was returned or struck is a question.
+        SuccessAfterReturnIsQuestion,
+        /// Returned money is charged again only after a retry.
+        ReturnWaitsForRetry,
+        /// Only a caller that sends the same text continues an attempt or looks it up.
+        SameSettingContinues,
+        /// With honoured keys, the next permission after "not sent" has the same key.
+        NotSentKeepsKey,
+        /// "No payment" counts only if the time in flight was over before the look-up began.
+        LookUpWaitsForFlight,
+        /// "No payment" counts only if each holder has reported that its function has ended.
+        LookUpWaitsForHolders,
+        /// The answer of a look-up counts only for the state in which it was asked.
+        AnswerCountsForItsState,
+        /// A failure that does not name the pending payment counts only as "no payment".
+        OtherFailureIsNoPayment,
+        /// The longer of two stated times in flight holds.
+        LongerTimeInFlightHolds,
+        /// The third attempt in a row that a look-up ends is the last.
+        LostAttemptsAreLimited,
+        /// A Begin that was refused or given back gets no permission later.
+        RefusalUsesUpRequest,
+
         // The ledger: leases, sessions, waiters and repeated requests.
         /// ReleaseLease ends the lease only if it presents the current token.
         TokenCheckedAtRelease,

@@ -9,7 +9,7 @@ use tonic::Status;
 /// The methods that a clerk may call, besides the role that their command needs. They record money
 /// on an invoice, or decide about it. None of them states a debt, reports for a worker, or concerns
 /// a lease or the cluster.
-const CLERK_METHODS: [&str; 17] = [
+const CLERK_METHODS: [&str; 19] = [
     "Act",
     "Act other than a new entry",
     "RecordEntry",
@@ -20,6 +20,8 @@ const CLERK_METHODS: [&str; 17] = [
     "StrikePayment",
     "ResolveCharge",
     "ResolveCharge with not_charged",
+    "ReportPayment",
+    "ReportPayment with checked",
     "CancelInvoice",
     "CancelDebt",
     "WithdrawInvoice",
@@ -117,6 +119,8 @@ pub fn stricter_name(command: &Command) -> Option<&'static str> {
         Command::ReportOnPayment(report) if report.news.reversal(&report.payment).is_some() => {
             Some("ReportOnPayment of a reversal")
         }
+        Command::ReportPayment(news) if news.is_checked => Some("ReportPayment with checked"),
+        Command::ReportPayment(_) => Some("ReportPayment without checked"),
         Command::LowerDispute(_) => Some("ReportOnPayment of a reversal"),
         _ => None,
     }

@@ -185,20 +185,24 @@ impl NamesSessions for SessionId {
     }
 }
 
+impl NamesSessions for RequestId {
+    fn rename_sessions(&mut self, rename: &impl Fn([u8; 16]) -> [u8; 16]) {
+        *self = Self::new(rename(*self.as_bytes()));
+    }
+}
+
 impl NamesSessions for AcquireLease {
     fn rename_sessions(&mut self, rename: &impl Fn([u8; 16]) -> [u8; 16]) {
         match &mut self.requester {
             Requester::Session { session, .. } => session.rename_sessions(rename),
-            Requester::Implicit { request, .. } => {
-                *request = RequestId::new(rename(*request.as_bytes()));
-            }
+            Requester::Implicit { request, .. } => request.rename_sessions(rename),
         }
     }
 }
 
 impl NamesSessions for BeginOwnCharge {
     fn rename_sessions(&mut self, rename: &impl Fn([u8; 16]) -> [u8; 16]) {
-        self.request = RequestId::new(rename(*self.request.as_bytes()));
+        self.request.rename_sessions(rename);
     }
 }
 

@@ -2,8 +2,8 @@
 //! translated outcome never proves more than the original one.
 
 use super::{
-    Action, AttemptOutcome, Charged, Command, Finality, MarkInvoicePaid, NotCharged, RecordEntry,
-    Retry, SettleCharge, StrikePayment,
+    Action, AttemptOutcome, Charged, Command, Finality, MarkInvoicePaid, NotCharged, OwnOutcome,
+    RecordEntry, Retry, SettleCharge, StrikePayment,
 };
 use crate::entry::EntryKind;
 use crate::ids::Detail;
@@ -54,6 +54,20 @@ impl Command {
                 })
             }
             Self::ReportUnpaid(report) => report.step.command().in_release(release)?,
+            // Release 6 would let a caller with the other setting continue the attempt.
+            Self::BeginOwnAttempt(own) if !own.caller.sends_reference => {
+                Self::BeginOwnCharge(Box::new(own.begin))
+            }
+            Self::FinishOwnCharge(mut finish) | Self::EndOwnFunction(mut finish) => {
+                if let OwnOutcome::Pending(pending) = &finish.outcome {
+                    let detail =
+                        Detail::new(&format!("the payment {} is pending", pending.id)).ok();
+                    finish.outcome = OwnOutcome::Unknown { detail };
+                }
+                Self::FinishOwnCharge(finish)
+            }
+            // The reply says that nothing was given back. The client then repeats its Begin.
+            Self::GiveBack(_) => Self::Tick,
             // Waiting is safe for every command.
             _ => return None,
         };

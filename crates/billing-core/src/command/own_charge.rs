@@ -8,6 +8,7 @@ use crate::ids::{
     AmountMinor, CustomerId, DeclineCode, Detail, Evidence, FencingToken, HolderId, IdempotencyKey,
     InFlightMs, InvoiceId, Reference, RequestId, RetryInMs, TtlMs, ValidForMs,
 };
+use crate::release::OWN_PAYMENTS;
 
 /// States an invoice if it is new, takes or checks its lease, and permits one request to the
 /// provider.
@@ -27,6 +28,23 @@ pub struct BeginOwnCharge {
     pub times: OwnTimes,
 }
 
+/// A Begin whose caller says more about itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BeginOwnAttempt {
+    pub begin: BeginOwnCharge,
+    pub caller: OwnCaller,
+}
+
+/// What the caller of Begin sends and can look up. The default is a caller of release 6.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnCaller {
+    /// It gives the provider the attempt's reference, and not its key.
+    pub sends_reference: bool,
+    pub has_look_up: bool,
+    /// [`OwnTimes::in_flight`] is the caller's word, and no default.
+    pub states_in_flight: bool,
+}
+
 /// The lease under which an own charge runs. The log stores a variant by its position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OwnLease {
@@ -39,7 +57,7 @@ pub enum OwnLease {
     Held(FencingToken),
 }
 
-/// The times of an own attempt. Its first Begin fixes them.
+/// The times of an own attempt. Its first Begin fixes them, but a longer time in flight holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnTimes {
     /// How long after its permission a holder may send.
@@ -79,6 +97,15 @@ pub enum OwnOutcome {
         stopped_holder: Detail,
         evidence: Evidence,
     },
+    Pending(OwnPending),
+}
+
+/// A payment that the provider has accepted, and not decided yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnPending {
+    pub id: Reference,
+    /// The time until its expected end.
+    pub expected_in_ms: Option<u64>,
 }
 
 /// The payment of an own attempt.
@@ -108,6 +135,21 @@ impl BeginOwnCharge {
         match self.lease {
             OwnLease::New { .. } => FencingToken::NONE,
             OwnLease::Held(token) => token,
+        }
+    }
+}
+
+impl OwnOutcome {
+    /// Returns the first release that can read this outcome.
+    #[must_use]
+    pub fn min_release(&self) -> u32 {
+        match self {
+            Self::Charged(_)
+            | Self::Declined { .. }
+            | Self::NotSent { .. }
+            | Self::Unknown { .. }
+            | Self::NotCharged { .. } => 6,
+            Self::Pending(_) => OWN_PAYMENTS,
         }
     }
 }

@@ -42,6 +42,10 @@ impl Command {
             Self::PauseProvider(pause) | Self::PauseCharges(pause) => pause.paused,
             Self::SettleCharge(_)
             | Self::FinishOwnCharge(_)
+            | Self::EndOwnFunction(_)
+            | Self::ReportPayment(_)
+            | Self::AnswerLookUp(_)
+            | Self::GiveBack(_)
             | Self::ReportOnPayment(_)
             | Self::ReportDisputeStage(_)
             | Self::LowerDispute(_)

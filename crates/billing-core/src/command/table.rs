@@ -293,7 +293,7 @@ command_table! {
     }
     // A payment is recorded from every client, also with a wrong token.
     FinishOwnCharge(finish) {
-        release: 6, work: Ongoing, calls: ["Finish" => WorkerAndGate],
+        release: finish.outcome.min_release(), work: Ongoing, calls: ["Finish" => WorkerAndGate],
         token: NONE, reads: finish.key.invoice, sessions: (),
     }
     // The method `ReportRows` sends it.
@@ -332,5 +332,46 @@ command_table! {
     ClaimRows(work) {
         release: 6, work: New, calls: [],
         token: NONE, reads: (), sessions: work.claim.session,
+    }
+    // The method `Begin` sends it.
+    BeginOwnAttempt(own) {
+        release: 7, work: New, calls: [],
+        token: own.begin.token(), reads: own.begin.invoice, sessions: own.begin,
+    }
+    // The method `Finish` sends it.
+    EndOwnFunction(finish) {
+        release: 7, work: Ongoing, calls: [],
+        token: NONE, reads: finish.key.invoice, sessions: (),
+    }
+    ReportPayment(news) {
+        release: 7, work: Ongoing,
+        calls: [
+            "ReportPayment" => Gate,
+            "ReportPayment without checked" => WorkerAndGate,
+            "ReportPayment with checked" => Operator
+        ],
+        token: NONE, reads: news.invoice, sessions: (),
+    }
+    AnswerLookUp(found) {
+        release: 7, work: Ongoing, calls: ["AnswerLookUp" => WorkerAndGate],
+        token: NONE, reads: found.key.invoice, sessions: (),
+    }
+    // An archived invoice has no open attempt, so this reads no record.
+    GiveBack(back) {
+        release: 7, work: Ongoing, calls: ["GiveBack" => WorkerAndGate],
+        token: NONE, reads: (), sessions: back.request,
+    }
+    // It allows a new charge without proof.
+    ResolveByExport(export) {
+        release: 7, work: Ongoing, calls: ["ResolveByExport" => Operator],
+        token: NONE, reads: export.key.invoice, sessions: (),
+    }
+    QuestionPayment(question) {
+        release: 7, work: Ongoing, calls: [],
+        token: NONE, reads: question.invoice, sessions: (),
+    }
+    PaymentsChecked(_) {
+        release: 7, work: Ongoing, calls: [],
+        token: NONE, reads: (), sessions: (),
     }
 }

@@ -4,7 +4,7 @@
 //! Start reading at `lease/`, which decides who may work on an invoice. `attempt/` decides when
 //! that holder may charge, and `money/` how much is due. `collection/` says how a debt gets paid, or
 //! why it needs a person. `record/` holds and stores the state, and `query/` answers reads.
-//! `own_charge/` has the two commands of an application that calls its provider itself, and
+//! `own_charge/` has the commands of an application that calls its provider itself, and
 //! `operator.rs` the operator's commands for the whole ledger.
 //!
 //! A *release* with a number is a version of the cluster's rules and formats: see `release.rs`.
@@ -29,7 +29,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::{Command, StateDebt};
+use crate::command::{Command, OwnCaller, StateDebt};
 use crate::day::Day;
 use crate::debt::Owner;
 use crate::extension::LedgerExtension;
@@ -456,8 +456,18 @@ impl Ledger {
             }
             Command::BeginCharge(begin) => self.begin(begin, None),
             Command::BeginPayment(payment) => self.begin(&payment.begin, Some(payment.amount)),
-            Command::BeginOwnCharge(begin) => self.begin_own_charge(begin),
-            Command::FinishOwnCharge(finish) => self.finish_own_charge(finish),
+            Command::BeginOwnCharge(begin) => self.begin_own_charge(begin, OwnCaller::default()),
+            Command::BeginOwnAttempt(own) => self.begin_own_charge(&own.begin, own.caller),
+            Command::FinishOwnCharge(finish) => self.finish_own_charge(finish, false),
+            Command::EndOwnFunction(finish) => self.finish_own_charge(finish, true),
+            Command::ReportPayment(news) => self.report_payment(news),
+            Command::AnswerLookUp(found) => self.answer_look_up(found),
+            Command::GiveBack(back) => self.take_permission_back(back),
+            Command::ResolveByExport(export) => self.resolve_by_export(export),
+            Command::QuestionPayment(question) => {
+                self.on_invoice(&question.invoice, &**question, Self::question_shared_id)
+            }
+            Command::PaymentsChecked(index) => Ok(self.note_payments_checked(*index)),
             Command::RequestCharge(request) => self.request_charge(request, None),
             Command::RequestAmount(exact) => {
                 self.request_charge(&exact.request, Some(exact.amount))

@@ -24,6 +24,8 @@ mod collection;
 mod commands;
 #[path = "check/own_charge.rs"]
 mod own_charge;
+#[path = "check/own_payment.rs"]
+mod own_payment;
 #[path = "check/words.rs"]
 mod words;
 
@@ -81,6 +83,8 @@ pub struct Play {
     wall_jumped_ms: i64,
     now_ms: u64,
     requests: BTreeMap<String, u8>,
+    /// The newest ticket for a look-up of each caller.
+    tickets: BTreeMap<String, LookUpTicket>,
     batch: Vec<(Actor, Command)>,
     expected: Vec<String>,
     others: Vec<String>,
@@ -99,6 +103,7 @@ impl Play {
             wall_jumped_ms: 0,
             now_ms: 0,
             requests: BTreeMap::new(),
+            tickets: BTreeMap::new(),
             batch: Vec::new(),
             expected: Vec::new(),
             others: Vec::new(),
@@ -273,6 +278,7 @@ impl Play {
         };
         let batch = std::mem::take(&mut self.batch);
         let mut applied = self.apply_entry(stamp, &batch);
+        self.keep_tickets(&batch, &applied);
         // The leader repeats a command on archived invoices with their records.
         for (nth, (actor, command)) in batch.into_iter().enumerate() {
             if applied.results[nth] == Ok(Reply::RecordNeeded) {

@@ -312,6 +312,19 @@ fn a_holders_late_unknown_is_a_question_also_after_the_next_attempt() {
 }
 
 #[test]
+fn release_6_drops_the_success_of_a_struck_id_unless_a_holder_reports_it() {
+    check(
+        "
+        from release 6 until 6
+         0s  ana asks inv of 80                 => L.1.inv of 80 within 60000 ms, token 1
+        40s  ben finishes inv/1 charged         => paid by L.1.inv
+        41s  op strikes L.1.inv of inv          => FAILED
+        42s  ben finishes inv/1 charged         => needs a person: FAILED
+    ",
+    );
+}
+
+#[test]
 fn a_holders_payment_under_a_struck_id_opens_the_attempt_again() {
     check(
         "
@@ -319,7 +332,6 @@ fn a_holders_payment_under_a_struck_id_opens_the_attempt_again() {
          0s  ana asks inv of 80                 => L.1.inv of 80 within 60000 ms, token 1
         40s  ben finishes inv/1 charged         => paid by L.1.inv
         41s  op strikes L.1.inv of inv          => FAILED
-        42s  ben finishes inv/1 charged         => needs a person: FAILED
         43s  ana finishes inv/1 charged token 1 => unknown: L.1.inv of ana, look up in 317000 ms
         44s  op retries inv                     => refused: attempt 1 of invoice inv is still open
         45s  op resolves inv/1 charged pay_1    => PAID
@@ -628,7 +640,7 @@ fn with_keys_the_next_holder_continues_under_the_first_holders_times() {
          10s  case of inv                              => awaits its application
          11s  cyd asks inv                             => unknown: L.1.inv of ana, look up in 3229000 ms
         900s  ben asks inv keys 9d window 9min         => L.1.inv of 500 within 60000 ms, token 2, continued
-        901s  ben finishes inv/1 unsent token 2        => not before 2000 ms
+        901s  ben finishes inv/1 unknown token 2       => not before 2000 ms
        2000s  cyd finishes inv/1 none stopped ana/ben  => refused: the provider may still complete a request for invoice inv for another 1240000 ms
        3239s  cyd asks inv keys 1h                     => L.1.inv of 500 within 60000 ms, token 3, continued
        3240s  cyd finishes inv/1 unknown token 3       => unknown: L.1.inv of ana, ben, cyd, look up in 359000 ms

@@ -6,14 +6,14 @@
 use billing_core::finding::{EndFinding, Finding};
 use billing_core::limits::ALL_PROVIDERS;
 use billing_core::{
-    Act, AllowCharges, AttachProviderObject, BeginCharge, BeginOwnCharge, BeginPayment, CancelDebt,
-    CancelInvoice, ClaimInvoices, CloseSession, Command, Evidence, FinishOwnCharge, ForceRelease,
-    ForgetObject, HoldInvoice, InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt,
+    Act, AllowCharges, AnswerLookUp, AttachProviderObject, BeginCharge, BeginPayment, CancelDebt,
+    CancelInvoice, ClaimInvoices, CloseSession, Command, Evidence, ForceRelease, ForgetObject,
+    GiveBack, HoldInvoice, InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt,
     OutOfBounds, PauseProvider, PostponeInvoice, RegisterSource, ReleaseLease, RenewLease, Reply,
-    ReportLostChange, ReportRepeat, ReportUnpaid, RequeueInvoice, ResolveCharge, RetryInvoice,
-    RetryWithNewMethod, SettleCharge, SplitPayment, StrikePayment,
+    ReportLostChange, ReportPayment, ReportRepeat, ReportUnpaid, RequeueInvoice, ResolveByExport,
+    ResolveCharge, RetryInvoice, RetryWithNewMethod, SettleCharge, SplitPayment, StrikePayment,
 };
-use billing_proto::{debt, request, v1};
+use billing_proto::{debt, own_charge, request, v1};
 use futures::future::BoxFuture;
 use tonic::{Response, Status};
 
@@ -201,7 +201,19 @@ ledger_requests! {
         Reply::Begun(attempt) => v1::BeginChargeResponse { attempt: Some((*attempt).into()) };
 
     FinishRequest => FinishResponse, |_| CLIENT,
-        |request, _| FinishOwnCharge::try_from(&request).map(|finish| Command::FinishOwnCharge(Box::new(finish))),
+        |request, _| own_charge::finish_command(&request),
+        Reply::OwnChargeState(state) => (*state).into();
+
+    ReportPaymentRequest => ChargeStateResponse, |request| if request.checked { OPERATOR } else { CLIENT },
+        |request, _| ReportPayment::try_from(&request).map(|news| Command::ReportPayment(Box::new(news))),
+        Reply::OwnChargeState(state) => (*state).into();
+
+    AnswerLookUpRequest => ChargeStateResponse, |_| CLIENT,
+        |request, _| AnswerLookUp::try_from(&request).map(|found| Command::AnswerLookUp(Box::new(found))),
+        Reply::OwnChargeState(state) => (*state).into();
+
+    ResolveByExportRequest => ChargeStateResponse, |_| OPERATOR,
+        |request, _| ResolveByExport::try_from(&request).map(|export| Command::ResolveByExport(Box::new(export))),
         Reply::OwnChargeState(state) => (*state).into();
 
     RequestChargeRequest => RequestChargeResponse, |_| CLIENT,
@@ -273,13 +285,34 @@ impl LedgerRequest for v1::BeginRequest {
     }
 
     fn command(self, _: &dyn Fn() -> [u8; 16]) -> Result<Command, OutOfBounds> {
-        BeginOwnCharge::try_from(&self).map(|begin| Command::BeginOwnCharge(Box::new(begin)))
+        own_charge::begin_command(&self)
     }
 
     fn response(reply: Reply) -> Result<Self::Response, Status> {
         match reply {
             Reply::Permitted(permission) => Ok((*permission).into()),
             Reply::OwnChargeState(refusal) => Ok((*refusal).into()),
+            other => Err(wrong_reply(&other)),
+        }
+    }
+}
+
+/// Not in the table either.
+impl LedgerRequest for v1::GiveBackRequest {
+    type Response = v1::GiveBackResponse;
+
+    fn caller_name(&self) -> &str {
+        CLIENT
+    }
+
+    fn command(self, _: &dyn Fn() -> [u8; 16]) -> Result<Command, OutOfBounds> {
+        GiveBack::try_from(&self).map(Command::GiveBack)
+    }
+
+    fn response(reply: Reply) -> Result<Self::Response, Status> {
+        match reply {
+            Reply::OwnChargeState(state) => Ok((*state).into()),
+            Reply::Done => Ok(v1::GiveBackResponse::default()),
             other => Err(wrong_reply(&other)),
         }
     }

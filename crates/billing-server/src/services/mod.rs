@@ -77,6 +77,7 @@ pub fn routes(
         invoices: services.clone(),
         charges: services.clone(),
         own_charges: services.clone(),
+        own_payments: services.clone(),
         balances: services.clone(),
         debts: services.clone(),
         journals: services.clone(),

@@ -86,6 +86,7 @@ fn command(change: Option<Change>, draw_id: &dyn Fn() -> [u8; 16]) -> Result<Com
         Some(Change::RetryWithDefaultMethod(request)) => request.command(draw_id),
         Some(Change::ForceRelease(request)) => request.command(draw_id),
         Some(Change::Act(request)) => request.command(draw_id),
+        Some(Change::ReportPayment(request)) => request.command(draw_id),
         Some(Change::StateDebts(request)) => only(debt::statements(request)?),
         Some(Change::ReportRows(request)) => only(balance::rows(request)?),
         _ => Err(OutOfBounds::new("change", "set")),

@@ -42,7 +42,8 @@ impl Ledger {
     }
 
     /// Ends the wait before the invoice's next attempt, unless the invoice is leased. Requeues a
-    /// FAILED invoice, unless `only_waiting` is set. Refuses a PAID, CANCELLED or REVIEW invoice.
+    /// FAILED invoice, unless `only_waiting` is set. Refuses a PAID, CANCELLED or REVIEW invoice,
+    /// and one with a pending own payment.
     ///
     /// The wait for the provider or for a customer attempt ends too, but `only_waiting` leaves a
     /// customer attempt alone. The invoice goes to REVIEW if only an operator can then resolve its
@@ -54,6 +55,9 @@ impl Ledger {
     ) -> Result<Reply, Rejection> {
         let id = &retry.invoice;
         let now = self.scalars.now;
+        if !retry.only_waiting {
+            invoice.check_nothing_pending()?;
+        }
         match invoice.phase {
             Phase::Ready => {}
             Phase::Failed if retry.only_waiting => return invoice.status_reply(),

@@ -5,7 +5,7 @@
 //! replicas with and without it stay equal. It does not panic, because a panic would stop every
 //! replica at the same log entry.
 
-use crate::command::Command;
+use crate::command::{BeginOwnCharge, Command};
 use crate::ids::{AmountMinor, FencingToken, InvoiceId};
 use crate::ledger::Ledger;
 use crate::ledger::record::state::Invoice;
@@ -39,15 +39,20 @@ impl Beginning<'_> {
                 token: None,
                 amount: None,
             }),
-            Command::BeginOwnCharge(begin) => match reply {
-                Reply::Permitted(permission) => Some(Beginning {
-                    invoice: &begin.invoice,
-                    token: Some(permission.token),
-                    amount: Some(begin.amount),
-                }),
-                _ => None,
-            },
+            Command::BeginOwnCharge(begin) => Beginning::of_own(begin, reply),
+            Command::BeginOwnAttempt(own) => Beginning::of_own(&own.begin, reply),
             Command::WithRecords(with) => Beginning::of(&with.command, reply),
+            _ => None,
+        }
+    }
+
+    fn of_own<'a>(begin: &'a BeginOwnCharge, reply: &Reply) -> Option<Beginning<'a>> {
+        match reply {
+            Reply::Permitted(permission) => Some(Beginning {
+                invoice: &begin.invoice,
+                token: Some(permission.token),
+                amount: Some(begin.amount),
+            }),
             _ => None,
         }
     }

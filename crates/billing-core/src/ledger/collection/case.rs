@@ -10,11 +10,13 @@ use crate::ledger::Ledger;
 use crate::ledger::attempt::attempts::MANUAL;
 use crate::ledger::legacy::Addition;
 use crate::ledger::query::ages::attempted_or_due_at;
-use crate::ledger::record::state::{Invoice, Phase};
+use crate::ledger::record::state::{Attempt, Invoice, Phase};
 use crate::limits::{
-    APPLICATION_AWAITED_MS, OTHER_PAYMENT_AWAITED_MS, REQUEST_DECLINES_MAX, STALLED_AFTER_MS,
+    APPLICATION_AWAITED_MS, OTHER_PAYMENT_AWAITED_MS, PENDING_OVERDUE_MS, REQUEST_DECLINES_MAX,
+    STALLED_AFTER_MS,
 };
 use crate::order::{Order, OrderStage};
+use crate::own_payment::{Pending, TrackedPayment};
 use crate::reply::InvoiceStatus;
 
 impl Ledger {
@@ -36,6 +38,11 @@ impl Ledger {
         match invoice.phase {
             Phase::Paid | Phase::Cancelled => None,
             Phase::Review(_) => Some(Collection::NeedsPerson(PersonReason::Question)),
+            // It becomes FAILED when its attempt ends.
+            Phase::Ready if invoice.extension.awaits_retry.is_some() => {
+                Some(Collection::NeedsPerson(PersonReason::MoneyReturned))
+            }
+            Phase::Ready if invoice.has_pending_payment() => Some(pending_case(invoice, wall)),
             Phase::Ready | Phase::Failed if is_deferred => Some(Collection::NotDue {
                 due_at: invoice.not_before(),
             }),
@@ -47,13 +54,19 @@ impl Ledger {
 
     /// Returns the case of an open invoice that its application charges itself.
     fn own_case(&self, invoice: &Invoice, wall: WallTime) -> Collection {
-        if let Some(reason) = invoice
-            .obstacle(wall)
-            .or(running_case(invoice, wall).reason())
-        {
+        let looked_up = invoice
+            .unresolved_attempt()
+            .filter(|attempt| attempt.has_look_up());
+        let overdue = match looked_up {
+            Some(attempt) => {
+                (attempt.look_up_overdue_at() <= self.scalars.now).then_some(PersonReason::Stalled)
+            }
+            None => running_case(invoice, wall).reason(),
+        };
+        if let Some(reason) = invoice.obstacle(wall).or(overdue) {
             return Collection::NeedsPerson(reason);
         }
-        if invoice.lease.is_some() {
+        if invoice.lease.is_some() || looked_up.is_some() {
             return Collection::Running;
         }
         let due_at = invoice.submission.as_ref().map(|debt| debt.due_at);
@@ -140,6 +153,32 @@ fn running_case(invoice: &Invoice, wall: WallTime) -> Collection {
     }
 }
 
+/// A pending own payment runs, unless it is overdue, its news is unclear, or the customer may pay
+/// twice. A look-up gets a day to clear unclear news.
+fn pending_case(invoice: &Invoice, wall: WallTime) -> Collection {
+    let open = invoice.unresolved_attempt().map(|attempt| attempt.number);
+    let needs_person = |(payment, pending): (&TrackedPayment, &Pending)| {
+        let attempt = payment.attempt.and_then(|number| invoice.attempt(number));
+        let patience_ms = match attempt {
+            _ if !pending.is_unclear => OTHER_PAYMENT_AWAITED_MS,
+            Some(attempt) if attempt.has_look_up() => {
+                attempt.in_flight_ms().max(pending.in_flight_ms) + STALLED_AFTER_MS
+            }
+            Some(_) | None => 0,
+        };
+        let is_beside_attempt =
+            open.is_some() && payment.attempt.is_some() && payment.attempt != open;
+        is_beside_attempt
+            || pending.since.plus(patience_ms) <= wall
+            || (pending.expected_at).is_some_and(|at| at.plus(PENDING_OVERDUE_MS) <= wall)
+    };
+    if invoice.pending_payments().count() > 1 || invoice.pending_payments().any(needs_person) {
+        Collection::NeedsPerson(PersonReason::PendingPayment)
+    } else {
+        Collection::Running
+    }
+}
+
 fn failed_case(invoice: &Invoice, wall: WallTime) -> Collection {
     let may_call = |order: &Order| order.caller_retries && order.stage != OrderStage::Closed;
     if invoice.extension.order.as_deref().is_some_and(may_call)
@@ -149,7 +188,8 @@ fn failed_case(invoice: &Invoice, wall: WallTime) -> Collection {
         let obstacle = invoice.lasting_obstacle();
         return obstacle.map_or_else(|| application_case(invoice, wall), Collection::NeedsPerson);
     }
-    let is_returned = invoice.has_journal() && invoice.account().is_stopped_by_loss;
+    let is_returned = invoice.extension.awaits_retry.is_some()
+        || (invoice.has_journal() && invoice.account().is_stopped_by_loss);
     let reason = if is_returned {
         Some(PersonReason::MoneyReturned)
     } else {
@@ -178,7 +218,9 @@ impl Invoice {
         let finding =
             (self.extension.has_finding).filter(|()| !matches!(self.phase, Phase::Review(_)));
         let failed_refunds = self.extension.failed_refunds.as_ref();
+        let is_one_too_many = self.is_settled() && self.has_pending_payment();
         self.money_matter()
+            .or(is_one_too_many.then_some(PersonReason::PendingPayment))
             .or(repeats.map(|_| PersonReason::RepeatDiffers))
             .or(finding.map(|()| PersonReason::ReconcileFinding))
             .or(failed_refunds.map(|_| PersonReason::RefundFailed))
@@ -219,7 +261,9 @@ impl Invoice {
     /// Returns why further attempts are unlikely to succeed before a person has acted.
     fn obstacle(&self, wall: WallTime) -> Option<PersonReason> {
         let is_held_up = self.extension.unpaid.is_some_and(|unpaid| {
-            let is_temporary = unpaid.cause == UnpaidCause::Temporary;
+            // The wait for a look-up can be longer than a day, and has a limit of its own.
+            let is_temporary = unpaid.cause == UnpaidCause::Temporary
+                && !self.unresolved_attempt().is_some_and(Attempt::has_look_up);
             let held_up_ms = unpaid.held_up_since.map_or(0, |since| since.ms_until(wall));
             held_up_ms >= OTHER_PAYMENT_AWAITED_MS
                 || (is_temporary && unpaid.since.ms_until(wall) >= STALLED_AFTER_MS)

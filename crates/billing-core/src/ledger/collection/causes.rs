@@ -60,7 +60,10 @@ impl Ledger {
                 self.note_call(&request.submit.invoice);
             }
             Command::BeginOwnCharge(begin) => self.note_statement(&begin.invoice),
-            Command::FinishOwnCharge(finish) => self.note_own_outcome(finish),
+            Command::BeginOwnAttempt(own) => self.note_statement(&own.begin.invoice),
+            Command::FinishOwnCharge(finish) | Command::EndOwnFunction(finish) => {
+                self.note_own_outcome(finish);
+            }
             Command::RequestAmount(exact) => self.note_call(&exact.request.submit.invoice),
             _ => {}
         }
@@ -149,7 +152,7 @@ impl Ledger {
             OwnOutcome::NotSent { .. }
             | OwnOutcome::Unknown { .. }
             | OwnOutcome::NotCharged { .. } => self.note_cause(id, UnpaidCause::Temporary, None),
-            OwnOutcome::Charged(_) => {}
+            OwnOutcome::Charged(_) | OwnOutcome::Pending(_) => {}
         }
     }
 
@@ -251,6 +254,7 @@ impl Invoice {
         self.extension.retried_at = None;
         self.extension.called_at = None;
         self.extension.recent_declines = None;
+        self.extension.lost_attempts = None;
     }
 }
 

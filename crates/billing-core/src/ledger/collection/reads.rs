@@ -21,7 +21,7 @@ impl Ledger {
             tried_methods: invoice.awaits_new_method(self.wall_latest()).cloned(),
             findings: self.finding_details(invoice),
             found_payments: self.found_payments(invoice),
-            own_charge: invoice.own_charge_view(),
+            own_charge: self.own_charge_view(invoice),
             deferral: (invoice.extension.deferral.as_deref())
                 .filter(|deferral| deferral.until > self.wall_earliest() && !invoice.is_settled())
                 .cloned(),

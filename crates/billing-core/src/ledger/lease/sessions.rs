@@ -220,7 +220,7 @@ impl Ledger {
 
     /// Remembers the id of an ended session. `how` decides the answer to a late request with that
     /// id.
-    pub(super) fn remember_ended(&mut self, id: SessionId, how: EndedKind) {
+    pub(in crate::ledger) fn remember_ended(&mut self, id: SessionId, how: EndedKind) {
         let at = self.scalars.now;
         let ended = EndedSession { id, at, how };
         let fresh = digest(Tag::Ended, &ended, &mut self.context.scratch);

@@ -21,7 +21,7 @@ use super::Ledger;
 use crate::command::Command;
 use crate::extension::LedgerExtension;
 use crate::rejection::Rejection;
-use crate::release::{BALANCES, DEBTS, JOURNAL, TOTALS};
+use crate::release::{BALANCES, DEBTS, JOURNAL, OWN_PAYMENTS, TOTALS};
 use crate::reply::Reply;
 
 /// A feature that a later release has added to a shared rule. [`Ledger::has`] says whether it is
@@ -58,6 +58,9 @@ pub(super) enum Addition {
     MissingMethods,
     /// An operator can keep each late payment of a cancelled invoice, up to its total.
     OwedAfterCancellation,
+    /// An own attempt follows its holders and keeps its key after "not sent", a refused Begin uses
+    /// up its request id, and no report that contradicts a payment is dropped.
+    OwnPayments,
     /// The quick correction of a slip counts on the slip's date.
     SlipDates,
     /// Recording a payment also stores the owner of an invoice that an earlier release has created.
@@ -125,6 +128,7 @@ impl Ledger {
             Addition::GradualAuditArchiving => JOURNAL,
             Addition::ExcessAlarms | Addition::FailedRefunds | Addition::MissingMethods => TOTALS,
             Addition::OwedAfterCancellation | Addition::SlipDates => TOTALS,
+            Addition::OwnPayments => OWN_PAYMENTS,
             Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
         };
         self.release >= since

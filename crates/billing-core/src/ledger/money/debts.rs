@@ -10,6 +10,7 @@ use crate::debt::{FormerPayer, Owner, Stated};
 use crate::ids::{AmountMinor, CustomerId};
 use crate::journal::FactKind;
 use crate::ledger::attempt::invoices::check_same_bill;
+use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase, Submission};
@@ -204,6 +205,9 @@ impl Ledger {
         if is_late && self.scalars.charges_allowed {
             Self::check_not_charged(invoice)?;
         }
+        if !is_only_lower && self.scalars.charges_allowed {
+            invoice.check_nothing_pending()?;
+        }
         // A credit note in question gives up no debt. A job may have lowered 80 to 40 for that 40.
         let is_credit_asked = account.book.cancellation.is_none()
             && account.asked(Question::MaybeSubtracted).next().is_some();
@@ -249,6 +253,11 @@ impl Ledger {
         let now = self.scalars.now;
         // A waiting request ends, because a call that has asked for 80 must not get a charge of 85.
         self.end_request(invoice);
+        let is_same_payer =
+            (&before.customer, before.currency) == (&submit.customer, submit.currency);
+        if !is_same_payer && self.has(Addition::OwnPayments) {
+            invoice.change().expire_kept_key();
+        }
         // The whole debt answers the question about an open amount, and workers go on.
         let is_answer = invoice.extension.open_amount_at.is_some()
             && (invoice.account().asked(Question::MaybeSubtracted).next()).is_some();
@@ -418,6 +427,7 @@ impl Invoice {
         let extension = &self.extension;
         self.number_last == 0
             && !has_money
+            && !self.has_pending_payment()
             && extension.order.is_none()
             && extension.sharing.is_none()
     }

@@ -10,6 +10,7 @@ use crate::ids::{AttemptNumber, ClusterTime, FencingToken, Reference};
 use crate::journal::{FactKind, Origin};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
+use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
@@ -86,6 +87,9 @@ impl Ledger {
                 return invoice.status_reply();
             }
             AttemptState::Open | AttemptState::Withdrawn => {}
+            // It may wait days for its payment or its look-up.
+            AttemptState::Closing if attempt.own().is_some() && self.has(Addition::OwnPayments) => {
+            }
             AttemptState::Closing
             | AttemptState::Settled
             | AttemptState::Declined
@@ -229,6 +233,7 @@ impl Ledger {
     }
 
     fn check_requeue(invoice: &Invoice, is_about_disputes: bool) -> Result<(), Rejection> {
+        invoice.check_nothing_pending()?;
         let is_checked = match invoice.unresolved_attempt() {
             Some(_) => rule!(RequeueWaitsForAttempt),
             None => !is_about_disputes,
@@ -275,6 +280,10 @@ impl Ledger {
         let number = resolve.key.number;
         // Only the operator says that this payment has succeeded.
         self.context.origin = Origin::Operator;
+        if self.has(Addition::OwnPayments) && self.resolve_own_charged(invoice, number, charged)? {
+            self.audit_resolved(invoice, resolve, Some(number));
+            return invoice.status_reply();
+        }
         let account = invoice.account();
         let mut audited = Some(number);
         match (account.book.line(id), account.book.void_of(id)) {

@@ -197,8 +197,20 @@ impl Ledger {
     pub(crate) fn record_money_in(
         &mut self,
         invoice: &mut InvoiceHandle,
+        payment: Posting,
+        keyed: Option<ReportedAttempt>,
+    ) -> Result<Reply, Rejection> {
+        self.record_doubted_money_in(invoice, payment, keyed, None)
+    }
+
+    /// Like [`Ledger::record_money_in`]. A new entry also gets the caller's `doubt`, which comes
+    /// before any that the journal shows.
+    pub(crate) fn record_doubted_money_in(
+        &mut self,
+        invoice: &mut InvoiceHandle,
         mut payment: Posting,
         keyed: Option<ReportedAttempt>,
+        doubt: Option<Doubt>,
     ) -> Result<Reply, Rejection> {
         if let Some(keyed) = keyed {
             payment.id = self.id_of_own_payment(invoice, keyed.number, payment.id);
@@ -229,8 +241,8 @@ impl Ledger {
         payment.own = keyed.is_some() || invoice.is_object(&payment.id);
         payment.test |=
             attempt.is_some_and(|attempt| attempt.terms.as_ref().is_some_and(|terms| !terms.live));
-        let doubt = invoice
-            .doubt_about(&account, &payment, keyed, made_by)
+        let doubt = doubt
+            .or_else(|| invoice.doubt_about(&account, &payment, keyed, made_by))
             .filter(|_| !payment.pays_rest);
         let cause = match doubt {
             Some(Doubt::Unexpected | Doubt::UnexplainedAmount | Doubt::MaybeSubtracted) | None => {
@@ -273,6 +285,7 @@ impl Ledger {
                 _ => AuditEvent::Charged { reference },
             };
             ledger.append_audit(what, Some(&invoice.id), token, Some(number));
+            ledger.note_unchecked_payment(invoice);
             let is_whole = invoiced.is_some() && payment.amount == invoiced;
             if !is_whole || !(payment.own || payment.kind == EntryKind::Transfer) {
                 ledger.audit_entry(invoice, &payment);
@@ -449,6 +462,10 @@ impl Ledger {
                 "entry_id",
                 "new: it names the payment of the open attempt",
             ));
+        }
+        if invoice.is_pending(&record.id) {
+            let bound = "new: it names a pending payment, which may still fail";
+            return Err(invalid("entry_id", bound));
         }
         let mut transfer = self.posting(record);
         if record.amount.is_none() {

@@ -446,6 +446,7 @@ impl Ledger {
         if fails && invoice.phase == Phase::Ready {
             self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
         }
+        self.stop_after_return(invoice);
         self.reopen_contradicted_attempt(invoice);
     }
 
@@ -598,6 +599,8 @@ impl Invoice {
         self.next_try = now;
         self.extension.early_attempts = None;
         self.extension.recent_declines = None;
+        self.extension.lost_attempts = None;
+        self.extension.awaits_retry = None;
         if let Some(order) = &mut self.extension.order {
             order.declines.clear();
         }

@@ -20,7 +20,7 @@ impl Ledger {
     /// Records a refund or a lost dispute. It counts for at most what such entries have left of the
     /// payment, and an operator cannot type more.
     /// `is_old`: the ledger has only just heard of the payment, so a row may know more.
-    pub(super) fn record_return(
+    pub(crate) fn record_return(
         &mut self,
         invoice: &mut InvoiceHandle,
         record: &RecordEntry,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::command::{
-    AcquireLease, BeginCharge, BeginOwnCharge, OwnLease, OwnTimes, Requester, StateDebt,
+    AcquireLease, BeginCharge, BeginOwnCharge, OwnCaller, OwnLease, OwnTimes, Requester, StateDebt,
     SubmitInvoice, Terms,
 };
 use crate::debt::{Owner, StopReason};
@@ -11,11 +11,12 @@ use crate::ids::{
     AccountId, ClusterTime, FencingToken, Priority, TtlMs, ValidForMs, WaitMs, WallTime,
 };
 use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase, Submission};
-use crate::own_charge::{OwnAttempt, OwnChargeState, OwnPermission};
+use crate::own_charge::{OwnAttempt, OwnChargeState, OwnPermission, RunningHolder};
 use crate::rejection::{Rejection, invalid};
-use crate::reply::{AttemptState, Reply, ReviewReason};
+use crate::reply::{AttemptState, InvoiceStatus, Reply, ReviewReason};
 use crate::rule;
 
 /// The account in the terms of an own attempt. Its provider is `manual`, because the ledger cannot
@@ -27,8 +28,12 @@ impl Ledger {
     /// caller gets none. A permission comes with the lease and an open attempt.
     ///
     /// Refuses an invoice that workers charge, another total, currency or customer than the
-    /// recorded one, a stale token, and a request id whose lease has ended.
-    pub(crate) fn begin_own_charge(&mut self, begin: &BeginOwnCharge) -> Result<Reply, Rejection> {
+    /// recorded one, a stale token, and a request id that is used up.
+    pub(crate) fn begin_own_charge(
+        &mut self,
+        begin: &BeginOwnCharge,
+        caller: OwnCaller,
+    ) -> Result<Reply, Rejection> {
         let id = &begin.invoice;
         let known = self.invoice(id);
         if let Some(invoice) = known {
@@ -43,9 +48,12 @@ impl Ledger {
             self.state_own_debt(begin)?;
         }
         let answer = self.with_existing_invoice(id, |ledger, invoice| {
-            ledger.answer_without_new_permission(invoice, begin)
+            ledger.answer_without_new_permission(invoice, begin, caller)
         });
         if let Some(answer) = answer {
+            if !matches!(answer, Reply::Permitted(_)) {
+                self.use_up_request(begin.request);
+            }
             return Ok(answer);
         }
         self.check_own_lease(begin)?;
@@ -61,17 +69,23 @@ impl Ledger {
                 wait: WaitMs::new(0)?,
             })?;
         }
-        self.with_existing_invoice(id, |ledger, invoice| ledger.permit(invoice, begin))
+        self.with_existing_invoice(id, |ledger, invoice| ledger.permit(invoice, begin, caller))
     }
 
     /// Refuses a token that does not hold the lease, and a request that cannot get a new lease.
     ///
-    /// A request id is good for one lease. A delayed copy of a Begin would otherwise open an
+    /// A request id is good for one answer. A delayed copy of a Begin would otherwise open an
     /// attempt that no client waits for.
     fn check_own_lease(&self, begin: &BeginOwnCharge) -> Result<(), Rejection> {
         let invoice = &begin.invoice;
+        let session = begin.request.session();
+        let is_used_up = self.ended.contains(&session);
         match &begin.lease {
             OwnLease::Held(token) => match self.invoice(invoice) {
+                Some(known) if is_used_up && self.has(Addition::OwnPayments) => {
+                    self.check_token(known, *token)?;
+                    Err(invalid("request_id", "drawn at random for each Begin"))
+                }
                 Some(known) => self.check_token(known, *token),
                 None => Err(Rejection::LeaseEnded {
                     invoice: invoice.clone(),
@@ -79,8 +93,7 @@ impl Ledger {
                 }),
             },
             OwnLease::New { ttl, .. } => {
-                let session = begin.request.session();
-                if self.ended.contains(&session) {
+                if is_used_up {
                     return Err(Rejection::LeaseEnded {
                         invoice: invoice.clone(),
                         token: FencingToken::NONE,
@@ -120,22 +133,33 @@ impl Ledger {
         &mut self,
         invoice: &mut InvoiceHandle,
         begin: &BeginOwnCharge,
+        caller: OwnCaller,
     ) -> Option<Reply> {
         if invoice.is_repeated_by(begin)
             && let Some(permission) = self.own_permission(invoice)
         {
             return Some(Reply::Permitted(Box::new(permission)));
         }
+        self.take_callers_terms(invoice, begin, caller);
         // After an outage, the wall clock ends a key's life before the cluster time does.
-        let is_free = invoice.phase == Phase::Ready && invoice.lease.is_none();
-        let attempt = invoice.unresolved_attempt();
-        if is_free && attempt.is_some_and(|attempt| !self.may_continue(attempt)) {
+        let is_unanswered =
+            |attempt: &Attempt| !self.may_continue(attempt) && !attempt.has_look_up();
+        if invoice.status() == InvoiceStatus::InDoubt
+            && invoice.unresolved_attempt().is_some_and(is_unanswered)
+        {
             self.put_in_review(invoice, ReviewReason::Unanswered);
         }
-        let has_keys = keys_honoured(&begin.times).is_some();
-        let refusal = self
-            .own_refusal(invoice, begin.token(), has_keys)
-            .or_else(|| self.refusal_of_terms(invoice, begin))?;
+        let can_continue = keys_honoured(&begin.times).is_some()
+            && invoice.unresolved_attempt().is_some_and(|attempt| {
+                attempt.has_setting_of(caller) && !self.awaits_look_up(attempt, caller)
+            });
+        let mut refusal = self
+            .own_refusal(invoice, begin.token(), can_continue)
+            .or_else(|| self.refusal_of_terms(invoice, begin));
+        if refusal.is_none() && self.look_up_unsent(invoice, begin, caller) {
+            refusal = self.own_refusal(invoice, FencingToken::NONE, false);
+        }
+        let refusal = self.with_ticket(invoice, caller, refusal?);
         Some(Reply::OwnChargeState(Box::new(refusal)))
     }
 
@@ -147,7 +171,7 @@ impl Ledger {
         begin: &BeginOwnCharge,
     ) -> Option<OwnChargeState> {
         let apart_ms = self.wall_earliest().ms_until(self.wall_latest());
-        let fixed = invoice.unresolved_attempt().and_then(send_window_ms);
+        let fixed = invoice.unresolved_attempt().map(Attempt::send_window_ms);
         if apart_ms >= fixed.unwrap_or(begin.times.send_window.get()) {
             let why = Rejection::ClocksDisagree { apart_ms };
             return Some(OwnChargeState::Paused(why));
@@ -156,12 +180,13 @@ impl Ledger {
         (begin.amount.get() != due).then_some(OwnChargeState::OtherAmount { due })
     }
 
-    /// Opens an attempt for the holder of the invoice's lease, or lets it continue the open one
-    /// with a new send window.
+    /// Opens an attempt for the holder of the invoice's lease, or lets it continue the open or the
+    /// unsent one with a new send window.
     fn permit(
         &mut self,
         invoice: &mut InvoiceHandle,
         begin: &BeginOwnCharge,
+        caller: OwnCaller,
     ) -> Result<Reply, Rejection> {
         let lease = (self.lease_view(invoice)).ok_or_else(|| self.held_by_other(invoice))?;
         let charge = BeginCharge {
@@ -176,15 +201,27 @@ impl Ledger {
         };
         if invoice.unresolved_attempt().is_some() {
             self.take_over(invoice, &charge)?;
-            let attempt = invoice.change_attempt();
-            let window_ms = send_window_ms(attempt).unwrap_or_default();
-            attempt.not_after = self.scalars.now.plus(window_ms);
-            attempt.not_after_wall = self.wall_earliest().plus(window_ms);
+            self.start_send_window(invoice.change_attempt());
+        } else if let Some(number) = self.kept_key(invoice, begin, caller) {
+            self.resume_unsent(invoice, number, lease.token);
+            self.start_send_window(invoice.change_attempt());
+            self.take_callers_terms(invoice, begin, caller);
         } else {
             self.open_attempt(invoice, &charge, begin.amount)?;
-            invoice.adopt(Owner::Api);
-            invoice.change().extension.own_charges = Some(());
+            invoice.give_to_application();
+            if self.has(Addition::OwnPayments) {
+                let extension = &mut invoice.change_attempt().extension;
+                extension.running_holders = Some(Vec::new());
+                extension.sends_reference = caller.sends_reference.then_some(());
+                extension.has_look_up = caller.has_look_up.then_some(());
+                extension.began_at = Some(self.wall_earliest());
+            }
         }
+        invoice.change_attempt().add_running_holder(RunningHolder {
+            token: lease.token,
+            name: lease.holder.clone(),
+            request: begin.request,
+        });
         let extension = &mut invoice.change_attempt().extension;
         let own = extension.own.get_or_insert_with(|| {
             Box::new(OwnAttempt {
@@ -193,12 +230,20 @@ impl Ledger {
             })
         });
         own.request = begin.request;
+        let is_new = !own.holders.is_empty() && !own.holders.contains(&lease.holder);
         own.holders.retain(|earlier| *earlier != lease.holder);
         own.holders.push(lease.holder);
+        extension.has_new_holder = (is_new && self.has(Addition::OwnPayments)).then_some(());
         let permission = self.own_permission(invoice);
         permission
             .map(|permission| Reply::Permitted(Box::new(permission)))
             .ok_or_else(|| self.held_by_other(invoice))
+    }
+
+    fn start_send_window(&self, attempt: &mut Attempt) {
+        let window_ms = attempt.send_window_ms();
+        attempt.not_after = self.scalars.now.plus(window_ms);
+        attempt.not_after_wall = self.wall_earliest().plus(window_ms);
     }
 
     /// Returns until when a further holder may be permitted: its send window and the time in flight
@@ -219,14 +264,15 @@ impl Ledger {
         let send_within_ms = attempt.send_within_ms(self.scalars.now, self.wall_latest());
         let may_send = attempt.token == lease.token
             && attempt.state == AttemptState::Open
-            && send_within_ms > 0;
+            && send_within_ms > 0
+            && (!invoice.has_pending_payment() || !rule!(PresentedAgainBlocks));
         may_send.then_some(OwnPermission {
             key: self.own_key(invoice, attempt.number),
             token: lease.token,
             amount: invoice.amount_of_attempt(attempt)?,
             send_within_ms,
             expires_in_ms: lease.expires_in_ms,
-            is_continued: attempt.taken_over,
+            is_continued: attempt.has_had_other_holders(),
         })
     }
 }
@@ -238,10 +284,6 @@ fn keys_honoured(times: &OwnTimes) -> Option<ValidForMs> {
     } else {
         Some(ValidForMs::MANUAL)
     }
-}
-
-fn send_window_ms(attempt: &Attempt) -> Option<u64> {
-    attempt.terms.as_ref().map(|terms| terms.valid_for.get())
 }
 
 /// Refuses another total, currency or customer than the recorded one, and names the way to correct
@@ -278,7 +320,7 @@ fn check_same_debt(
 impl Invoice {
     /// Refuses an invoice that a worker charges, or on which a payment may run that Begin cannot
     /// see.
-    fn check_not_for_workers(&self) -> Result<(), Rejection> {
+    pub(super) fn check_not_for_workers(&self) -> Result<(), Rejection> {
         let attempt = self.unresolved_attempt();
         let why = if self.extension.row.is_some() || self.owner() == Some(Owner::Source) {
             "it comes from a table"

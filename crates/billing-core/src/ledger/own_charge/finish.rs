@@ -1,28 +1,33 @@
 //! Records the outcome of an own attempt, and ends the attempt if it has not charged. Opens none.
 
+use super::tracked::{Report, Source};
 use crate::command::{Finality, FinishOwnCharge, OwnOutcome, OwnRetry, Resolution, ResolveCharge};
 use crate::digest::{Tag, digest};
-use crate::ids::{DeclineCode, Detail, Evidence, FencingToken, RetryInMs};
+use crate::ids::{
+    DeclineCode, Detail, Evidence, FencingToken, IdempotencyKey, Reference, RetryInMs,
+};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::settle::{NextAttempt, decline_is_final, record_decline};
 use crate::ledger::lease::leases::backoff_ms;
+use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Decline, Invoice, LastSettlement, Phase, Proof};
 use crate::limits::NOT_SENT;
-use crate::own_charge::{OwnAttempt, OwnChargeState};
+use crate::own_charge::OwnAttempt;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::{AttemptState, Reply, ReviewReason};
 
 impl Ledger {
     /// Records the outcome of an own attempt, and ends the sender's lease if that still stands.
-    /// Replies with what Begin would answer now.
+    /// Replies with what Begin would answer now. `has_ended`: the sender's function has ended.
     ///
     /// A payment is recorded even for an unknown invoice, because a restore may have lost its
     /// attempt. Refuses the key of an attempt that a gate has begun.
     pub(crate) fn finish_own_charge(
         &mut self,
         finish: &FinishOwnCharge,
+        has_ended: bool,
     ) -> Result<Reply, Rejection> {
         let id = &finish.key.invoice;
         self.check_key(id, &finish.key)?;
@@ -30,10 +35,13 @@ impl Ledger {
         if attempt.is_some_and(|attempt| attempt.terms.is_some() && attempt.own().is_none()) {
             return Err(invalid("key", "one that Begin has returned"));
         }
+        let rule = |ledger: &mut Self, invoice: &mut InvoiceHandle, finish: &FinishOwnCharge| {
+            ledger.finish_attempt(invoice, finish, has_ended)
+        };
         if matches!(finish.outcome, OwnOutcome::Charged(_)) {
-            self.on_invoice_or_new(id, finish, Self::finish_attempt)
+            self.on_invoice_or_new(id, finish, rule)
         } else {
-            self.on_record(id, finish, Self::finish_attempt)
+            self.on_record(id, finish, rule)
         }
     }
 
@@ -41,13 +49,21 @@ impl Ledger {
         &mut self,
         invoice: &mut InvoiceHandle,
         finish: &FinishOwnCharge,
+        has_ended: bool,
     ) -> Result<Reply, Rejection> {
+        // A late copy of "unknown" must not contradict the look-up that has followed the first.
+        let is_late_copy = has_ended
+            && matches!(finish.outcome, OwnOutcome::Unknown { .. })
+            && invoice.attempt_of_holder(finish)?.is_running(finish.token) == Some(false);
+        if has_ended {
+            self.note_function_ended(invoice, finish.key.number, finish.token);
+        }
         let report = LastSettlement {
             token: finish.token,
             number: finish.key.number,
             outcome: digest(Tag::Outcome, &finish.outcome, &mut self.context.scratch),
         };
-        if invoice.last_settlement.as_deref() != Some(&report) {
+        if invoice.last_settlement.as_deref() != Some(&report) && !is_late_copy {
             self.record_own_outcome(invoice, finish)?;
             // A repeat changes no PAID invoice, so most records need not keep the report.
             if invoice.phase != Phase::Paid {
@@ -59,10 +75,7 @@ impl Ledger {
         if is_holder && invoice.lease.is_some() && invoice.lease_token() == finish.token {
             self.end_lease_by_command(invoice);
         }
-        self.review_if_unanswered(invoice);
-        let state = self.own_refusal(invoice, FencingToken::NONE, true);
-        let state = state.unwrap_or(OwnChargeState::NotBefore { wait_ms: 0 });
-        Ok(Reply::OwnChargeState(Box::new(state)))
+        Ok(self.own_reply(invoice))
     }
 
     fn record_own_outcome(
@@ -92,12 +105,20 @@ impl Ledger {
                 stopped_holder,
                 evidence,
             } => self.record_look_up(invoice, finish, stopped_holder, evidence),
+            OwnOutcome::Pending(pending) => {
+                let report = invoice.report_of(finish, &pending.id)?;
+                self.record_pending(invoice, report, pending.expected_in_ms)
+            }
         }
     }
 
     /// Returns the wait after a decline, or None if no attempt follows. The ledger's limit on
     /// retries also holds for a caller that names its waits, so that a person is told in the end.
-    fn wait_after_own_decline(&self, invoice: &Invoice, retry: OwnRetry) -> Option<RetryInMs> {
+    pub(super) fn wait_after_own_decline(
+        &self,
+        invoice: &Invoice,
+        retry: OwnRetry,
+    ) -> Option<RetryInMs> {
         let config = &self.config;
         match retry {
             _ if invoice.retries + 1 >= config.retries_max => None,
@@ -112,7 +133,8 @@ impl Ledger {
     }
 
     /// Records a holder's word that its request was declined or not sent. That ends the attempt
-    /// only if no other request with the key can exist. `next.counted` is false for "not sent".
+    /// only if no other request with the key can exist, and no payment is pending. `next.counted`
+    /// is false for "not sent".
     fn record_no_charge(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -136,13 +158,16 @@ impl Ledger {
             code: code.clone(),
             retryable: next.retry_in.is_some(),
         });
-        let proof = record_decline(invoice, token, Finality::SoleSend, decline);
-        // The wait also holds if a look-up ends the attempt, or its amount has changed. No later
-        // decline shortens it.
+        let finality = match invoice.awaited_payment() {
+            Some(_) => Finality::None,
+            None => Finality::SoleSend,
+        };
+        let proof = record_decline(invoice, token, finality, decline);
+        let attempt = invoice.change_attempt();
         if next.counted {
-            let wait = &mut invoice.change_attempt().extension.wait_after_decline;
-            let both = wait.unwrap_or(next.retry_in).zip(next.retry_in);
-            *wait = Some(both.map(|(earlier, new)| earlier.max(new)));
+            attempt.keep_wait(next.retry_in);
+        } else if attempt.token == token {
+            attempt.forget_newest_holder();
         }
         if reason.is_some() || invoice.notes.is_some() {
             invoice.change().notes_mut().reason = reason.clone();
@@ -150,7 +175,7 @@ impl Ledger {
         let what = AuditEvent::NotCharged {
             code: code.clone(),
             reason,
-            finality: Finality::SoleSend,
+            finality,
             proven: proof.is_some(),
             retry_in: next.retry_in,
             counted: next.counted,
@@ -181,6 +206,10 @@ impl Ledger {
         if attempt.is_unresolved() {
             let attempt = invoice.change_attempt();
             attempt.note_holder_ran_until(self.scalars.now);
+            attempt
+                .extension
+                .has_new_holder
+                .take_if(|()| attempt.token == finish.token);
             if let Some(own) = &mut attempt.extension.own {
                 own.was_unknown = true;
             }
@@ -192,7 +221,7 @@ impl Ledger {
     }
 
     /// Ends the attempt because the application has found no payment, and confirms that the
-    /// holders have stopped. Changes nothing if the attempt has ended before.
+    /// holders have stopped. If the attempt has a payment, an operator must say which is true.
     fn record_look_up(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -200,45 +229,56 @@ impl Ledger {
         stopped_holder: &Detail,
         evidence: &Evidence,
     ) -> Result<(), Rejection> {
-        let attempt = invoice.own_attempt(finish)?;
+        let attempt = invoice.own_attempt(&finish.key)?;
         if !attempt.is_unresolved() {
+            if self.has(Addition::OwnPayments)
+                && let Some(payment) = invoice.payment_of_attempt(attempt.number).cloned()
+            {
+                self.question_payment(invoice, payment);
+            }
             return Ok(());
         }
-        let (holder, seconds) = self.check_no_request_runs(invoice)?;
+        let seconds = self.check_no_request_runs(invoice)?;
+        let holder = attempt
+            .own()
+            .map(OwnAttempt::holder_names)
+            .unwrap_or_default();
         if holder != stopped_holder.as_str() {
             let bound = format!(
                 "{holder}, once you know that no such process has run for the last {seconds} s"
             );
             return Err(invalid("stopped_holder", bound));
         }
-        self.end_by_look_up(invoice, evidence);
+        self.end_by_person(invoice, evidence);
         Ok(())
     }
 
     /// Ends the unresolved own attempt because an operator has found no payment. The operator must
-    /// confirm that the holders have stopped.
+    /// confirm the stop of the holders that have not reported their end.
     pub(crate) fn resolve_own_not_charged(
         &mut self,
         invoice: &mut InvoiceHandle,
         resolve: &ResolveCharge,
     ) -> Result<Reply, Rejection> {
-        let (holder, seconds) = self.check_no_request_runs(invoice)?;
-        if !self.context.act.confirmed {
+        let seconds = self.check_no_request_runs(invoice)?;
+        let attempt = invoice.require_unresolved_attempt()?;
+        if !self.context.act.confirmed && !attempt.have_holders_ended() {
+            let holder = attempt.running_holder_names();
             let bound = format!(
                 "set: {holder} was permitted to charge, and must have stopped {seconds} s before \
                  your look-up. If it can still send its request, the customer pays twice"
             );
             return Err(invalid("confirmed", bound));
         }
-        self.end_by_look_up(invoice, &resolve.evidence);
+        self.end_by_person(invoice, &resolve.evidence);
         invoice.status_reply()
     }
 
-    /// Refuses a look-up without a payment while the invoice is leased, or a request may still
-    /// succeed. Returns what the sender must confirm: the names of the attempt's holders, and for
-    /// how many seconds they must have been stopped.
-    fn check_no_request_runs(&self, invoice: &Invoice) -> Result<(String, u64), Rejection> {
+    /// Refuses a look-up without a payment while a payment is pending, the invoice is leased, or a
+    /// request may still succeed. Returns for how many seconds the holders must have been stopped.
+    fn check_no_request_runs(&self, invoice: &Invoice) -> Result<u64, Rejection> {
         let attempt = invoice.require_unresolved_attempt()?;
+        invoice.check_nothing_pending()?;
         if invoice.lease.is_some() {
             return Err(self.held_by_other(invoice));
         }
@@ -247,14 +287,11 @@ impl Ledger {
             let invoice = invoice.id.clone();
             return Err(Rejection::TooEarly { invoice, in_ms });
         }
-        let holders = attempt.own().map(OwnAttempt::holder_names);
-        Ok((
-            holders.unwrap_or_default(),
-            attempt.in_flight_ms().div_ceil(1_000),
-        ))
+        Ok(attempt.in_flight_ms().div_ceil(1_000))
     }
 
-    fn end_by_look_up(&mut self, invoice: &mut InvoiceHandle, evidence: &Evidence) {
+    /// Ends the unresolved attempt because a person's search has found no payment.
+    pub(super) fn end_by_person(&mut self, invoice: &mut InvoiceHandle, evidence: &Evidence) {
         let what = AuditEvent::Resolved {
             verdict: Resolution::NotCharged,
             evidence: evidence.clone(),
@@ -273,8 +310,8 @@ impl Ledger {
     }
 
     /// Ends the unresolved attempt without a charge, and the review that has only asked for its
-    /// outcome. The application's time for its next call counts from the end of the wait.
-    fn end_own_attempt(
+    /// outcome.
+    pub(super) fn end_own_attempt(
         &mut self,
         invoice: &mut InvoiceHandle,
         state: AttemptState,
@@ -284,7 +321,15 @@ impl Ledger {
         if invoice.phase == Phase::Review(ReviewReason::Unanswered) {
             self.close_invoice(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
         }
+        if invoice.change_attempt().decline.is_some() {
+            invoice.change().extension.lost_attempts = None;
+        }
         self.end_without_charge(invoice, state, proof, Some(next));
+        self.await_next_call(invoice);
+    }
+
+    /// Lets the application's time for its next call count from the end of the invoice's wait.
+    pub(super) fn await_next_call(&self, invoice: &mut InvoiceHandle) {
         if !invoice.is_settled() {
             let wait_ms = self.scalars.now.ms_until(invoice.chargeable_from());
             invoice.change().extension.called_at = Some(self.wall_earliest().plus(wait_ms));
@@ -292,20 +337,54 @@ impl Ledger {
     }
 }
 
+impl Attempt {
+    /// Stores the wait after a decline. It also holds if a look-up ends the attempt, or its amount
+    /// has changed. No later decline shortens it.
+    pub(super) fn keep_wait(&mut self, retry_in: Option<RetryInMs>) {
+        let wait = &mut self.extension.wait_after_decline;
+        let both = wait.unwrap_or(retry_in).zip(retry_in);
+        *wait = Some(both.map(|(earlier, new)| earlier.max(new)));
+    }
+}
+
 impl Invoice {
-    /// Returns the own attempt that the report names, whether or not it has ended.
-    fn own_attempt(&self, finish: &FinishOwnCharge) -> Result<&Attempt, Rejection> {
-        self.attempt(finish.key.number)
+    /// Returns the own attempt with this key, whether or not it has ended.
+    pub(super) fn own_attempt(&self, key: &IdempotencyKey) -> Result<&Attempt, Rejection> {
+        self.attempt(key.number)
             .filter(|attempt| attempt.own().is_some())
             .ok_or_else(|| Rejection::WrongKey {
                 invoice: self.id.clone(),
-                presented: finish.key.clone(),
+                presented: key.clone(),
             })
+    }
+
+    /// Builds the report of a Finish about this payment. Only the holder of the unresolved attempt
+    /// can take a payment from an earlier one, because its request may have presented it again.
+    pub(super) fn report_of<'a>(
+        &self,
+        finish: &FinishOwnCharge,
+        payment: &'a Reference,
+    ) -> Result<Report<'a>, Rejection> {
+        let attempt = self.own_attempt(&finish.key)?;
+        let is_holder = attempt.was_permitted_to(finish.token);
+        let earlier = self
+            .attempt_of(payment)
+            .filter(|_| !is_holder || !attempt.is_unresolved());
+        let source = if is_holder {
+            Source::Holder
+        } else {
+            Source::News
+        };
+        Ok(Report::new(
+            payment,
+            earlier.or(Some(attempt.number)),
+            source,
+        ))
     }
 
     /// Like `own_attempt`, and refuses a token that cannot be one of its holders'.
     fn attempt_of_holder(&self, finish: &FinishOwnCharge) -> Result<&Attempt, Rejection> {
-        let attempt = self.own_attempt(finish)?;
+        let attempt = self.own_attempt(&finish.key)?;
         if attempt.was_permitted_to(finish.token) {
             Ok(attempt)
         } else {

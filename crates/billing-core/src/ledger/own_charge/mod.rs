@@ -9,9 +9,29 @@
 //! - `finish.rs` records outcomes, and ends attempts that have not charged.
 //! - `payment.rs` makes one payment of all reports that an attempt has charged.
 //! - `reopen.rs` asks again where a holder's late report contradicts a person.
+//! - `holders.rs` knows which holders may still send, and takes a permission back.
+//! - `unsent.rs` keeps the key of a request that was not sent.
+//! - `view.rs` builds what clients see.
+//!
+//! These files follow a payment after its request. See docs/internals/own-payments.md.
+//!
+//! - `news.rs` finds the attempt that news belongs to.
+//! - `look_up.rs` asks for a look-up, and decides what its answer proves.
+//! - `pending.rs` records pending and failed payments, and `success.rs` the money that has moved.
+//! - `tracked.rs` keeps the payments that the journal does not have.
+//! - `shared_ids.rs` lets the leader find one payment id on two invoices.
 
 mod begin;
 mod finish;
+mod holders;
+mod look_up;
+mod news;
 mod payment;
+mod pending;
 mod reopen;
+mod shared_ids;
 mod state;
+mod success;
+mod tracked;
+mod unsent;
+mod view;

@@ -3,12 +3,16 @@
 
 use std::borrow::Cow;
 
+use super::tracked::{Report, Source, usable_id};
 use crate::command::{Charged, FinishOwnCharge, OwnPayment, RecordEntry};
 use crate::entry::EntryKind;
-use crate::ids::{AttemptNumber, Evidence, FencingToken, IdempotencyKey, Reference, RequestId};
+use crate::ids::{
+    AttemptNumber, Evidence, FencingToken, IdempotencyKey, Reference, RequestId, WallTime,
+};
 use crate::journal::{Doubt, FactKind};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
+use crate::ledger::legacy::Addition;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Charge, Invoice, Proof};
@@ -28,18 +32,43 @@ impl Ledger {
         if self.is_from_lost_log(invoice, finish) {
             return self.record_lost_payment(invoice, finish, payment);
         }
-        let charged = Charged {
-            reference: (payment.id.clone()).unwrap_or_else(|| derived_id(&finish.key)),
-            amount: payment.amount,
-            currency: payment.currency,
-        };
+        if self.has(Addition::OwnPayments)
+            && let Some(id) = invoice.id_of(number, payment)
+            && let Ok(report) = invoice.report_of(finish, &id)
+            && invoice.has_history(&report)
+        {
+            return self.record_success(invoice, report, payment.amount, payment.currency);
+        }
         let keyed = ReportedAttempt {
             number,
             token: finish.token,
             as_outcome: true,
         };
+        self.record_attempts_payment(invoice, keyed, payment, None, None)
+    }
+
+    /// Records a payment as the outcome of this attempt, with the provider's date `at`.
+    pub(super) fn record_attempts_payment(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        keyed: ReportedAttempt,
+        payment: &OwnPayment,
+        at: Option<WallTime>,
+        doubt: Option<Doubt>,
+    ) -> Result<(), Rejection> {
+        let number = keyed.number;
+        let derived = || derived_id(&self.own_key(invoice, number));
+        let charged = Charged {
+            reference: payment.id.clone().unwrap_or_else(derived),
+            amount: payment.amount,
+            currency: payment.currency,
+        };
+        let mut record = RecordEntry::new(&invoice.id, &charged.reference, EntryKind::Payment);
+        record.amount = payment.amount;
+        record.currency = payment.currency;
+        record.at = at;
         let before = invoice.attempt(number).map(|attempt| attempt.state);
-        self.record_outcome(invoice, keyed, &charged)?;
+        self.record_doubted_money_in(invoice, self.posting(&record), Some(keyed), doubt)?;
         let contradicted = match before {
             None => {
                 invoice.change().adopt_lost_attempt(number);
@@ -51,7 +80,7 @@ impl Ledger {
         };
         if let Some(payment) = contradicted.or(invoice.payment_contradicted_by(number, &charged)) {
             self.question_payment(invoice, payment);
-        } else if (invoice.attempt(number)).is_some_and(|own| own.was_permitted_to(finish.token)) {
+        } else if (invoice.attempt(number)).is_some_and(|own| own.was_permitted_to(keyed.token)) {
             // An operator may have struck this id, so that the report has recorded nothing.
             self.contradict_person(invoice, number);
         }
@@ -64,7 +93,7 @@ impl Ledger {
         let attempt = invoice.attempt(finish.key.number);
         self.scalars.now < self.scalars.old_keys_until
             && finish.token != FencingToken::NONE
-            && attempt.is_some_and(|attempt| finish.token < attempt.opened_by)
+            && attempt.is_some_and(|attempt| finish.token < attempt.first_token())
     }
 
     /// Records a payment that no known attempt has made. Its derived id includes the token, because
@@ -90,7 +119,7 @@ impl Ledger {
     /// For example, the holder reports 80 without an id, and a look-up reports `pay_7`. The
     /// customer has paid 80, and not 160.
     pub(crate) fn id_of_own_payment(
-        &self,
+        &mut self,
         invoice: &mut InvoiceHandle,
         number: AttemptNumber,
         reported: Reference,
@@ -115,6 +144,7 @@ impl Ledger {
                 provider_id: reported,
             });
         }
+        self.audit_named_payment(invoice, &first);
         first
     }
 
@@ -134,6 +164,53 @@ impl Ledger {
 }
 
 impl Invoice {
+    /// Returns the provider's id of a payment of attempt `number`. A report without one means the
+    /// attempt's pending payment, or the one that it has lost.
+    pub(super) fn id_of(&self, number: AttemptNumber, payment: &OwnPayment) -> Option<Reference> {
+        let pending = self.pending_of(number).map(|pending| &pending.id);
+        let lost = match self
+            .attempt(number)
+            .and_then(|attempt| attempt.proof.as_ref())
+        {
+            Some(Proof::Struck { reference, .. }) => Some(self.provider_id_of(reference)),
+            _ => None,
+        };
+        payment.id.as_ref().or(pending).or(lost).cloned()
+    }
+
+    /// Whether the payment was pending, has failed or has lost money. A holder's word against a strike
+    /// does not count, because it opens the attempt again: see `reopen.rs`.
+    fn has_history(&self, report: &Report<'_>) -> bool {
+        let is_lost = self.loss_of(report.payment).is_some();
+        let is_against_strike = || {
+            let entry = self.entry_of(report.payment);
+            report.source == Source::Holder && self.account().book.is_void(&entry)
+        };
+        self.tracked(report.payment).is_some() || (is_lost && !is_against_strike())
+    }
+
+    /// Returns the entry of the attempt's payment, if no report has named the provider's id.
+    pub(super) fn unnamed_payment_of(&self, number: Option<AttemptNumber>) -> Option<Reference> {
+        let number = number?;
+        let entry = self.payment_of_attempt(number)?;
+        let key = IdempotencyKey::parse(entry.as_str()).ok()?;
+        let is_unnamed = key.invoice == self.id && self.provider_id_of(entry) == entry;
+        is_unnamed.then(|| entry.clone())
+    }
+
+    /// Whether the report names another amount or currency than this entry has.
+    pub(super) fn has_other_sum(&self, entry: &Reference, report: &Charged) -> bool {
+        let recorded = self
+            .charges
+            .iter()
+            .find(|charge| charge.reference == *entry);
+        recorded.is_some_and(|recorded| {
+            let currency = recorded.currency.or(self.currency());
+            (report.amount.is_some() && report.amount != recorded.amount)
+                || (report.currency.is_some() && report.currency != currency)
+        })
+    }
+
     /// Returns the first payment of this attempt that still counts.
     pub(super) fn payment_of_attempt(&self, number: AttemptNumber) -> Option<&Reference> {
         let mut references = self.charges.iter().map(|charge| &charge.reference);
@@ -157,7 +234,7 @@ impl Invoice {
 
     /// Returns the derived id of the payment that a later report has named by this id of the
     /// provider.
-    fn recorded_id_of(&self, named: &Reference) -> Option<&Reference> {
+    pub(super) fn recorded_id_of(&self, named: &Reference) -> Option<&Reference> {
         let mut aliases =
             (self.attempts.iter()).filter_map(|attempt| attempt.own()?.alias.as_ref());
         let alias = aliases.find(|alias| alias.provider_id == *named)?;
@@ -234,9 +311,7 @@ impl Invoice {
                 let payment = self.payment_of_attempt(number)?;
                 (self.charges.iter()).find(|charge| charge.reference == *payment)
             })?;
-        let currency = recorded.currency.or(self.currency());
-        let is_other_sum = (report.amount.is_some() && report.amount != recorded.amount)
-            || (report.currency.is_some() && report.currency != currency);
+        let is_other_sum = self.has_other_sum(&recorded.reference, report);
         let is_other_attempt = self.attempt(number).is_some_and(|attempt| {
             matches!(
                 attempt.state,
@@ -250,12 +325,4 @@ impl Invoice {
 /// Returns the id of a payment that was reported without one.
 fn derived_id(key: &IdempotencyKey) -> Reference {
     usable_id(&key.to_string())
-}
-
-/// Returns the text as an id, or its hash if the text is too long.
-fn usable_id(text: &str) -> Reference {
-    Reference::new(text).unwrap_or_else(|_| {
-        let hash = blake3::hash(text.as_bytes()).to_hex();
-        Reference::new(&hash).expect("64 hexadecimal digits")
-    })
 }

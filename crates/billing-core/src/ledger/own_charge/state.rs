@@ -1,23 +1,54 @@
 //! Says why an application may not charge an invoice now, and which invoices and attempts are its
 //! own.
 
+use crate::command::OwnCaller;
+use crate::debt::Owner;
 use crate::ids::{AttemptNumber, ClusterTime, FencingToken, IdempotencyKey, ProviderId, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::attempts::MANUAL;
+use crate::ledger::record::audit::AuditEvent;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase};
 use crate::limits::OWN_HOLDERS_MAX;
-use crate::own_charge::{OwnAttempt, OwnChargeState, OwnChargeView};
+use crate::own_charge::{OwnAttempt, OwnChargeState};
 use crate::rejection::{Rejection, invalid};
-use crate::reply::AttemptState;
+use crate::reply::{AttemptState, Reply, ReviewReason};
+use crate::rule;
 
 impl Ledger {
+    /// Ends a report: brings the review in line with the attempt, and replies with what Begin would
+    /// answer a caller that can continue it.
+    pub(super) fn own_reply(&mut self, invoice: &mut InvoiceHandle) -> Reply {
+        self.update_own_review(invoice);
+        let state = self.own_refusal(invoice, FencingToken::NONE, true);
+        let state = state.unwrap_or(OwnChargeState::NotBefore { wait_ms: 0 });
+        Reply::OwnChargeState(Box::new(state))
+    }
+
+    /// Asks a person for the outcome of the unresolved attempt if nothing else can bring it. Takes
+    /// that question back if the payment is pending, or a look-up can now end the attempt.
+    pub(super) fn update_own_review(&mut self, invoice: &mut InvoiceHandle) {
+        let is_awaited = |attempt: &Attempt| {
+            let awaits_look_up = attempt.has_look_up()
+                && attempt.have_holders_ended()
+                && self.scalars.now < attempt.look_up_overdue_at();
+            (awaits_look_up || invoice.awaited_payment().is_some()) && invoice.fits_balance(attempt)
+        };
+        if invoice.phase == Phase::Review(ReviewReason::Unanswered)
+            && invoice.unresolved_attempt().is_some_and(is_awaited)
+        {
+            self.close_invoice(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
+        }
+        self.review_if_unanswered(invoice);
+    }
+
     /// Returns why a caller gets no permission now, whatever amount it names. `token` is that of
-    /// the caller's lease, or NONE. `has_keys`: the caller sends idempotency keys.
+    /// the caller's lease, or NONE. `can_continue`: the caller would send the open attempt's key.
     pub(super) fn own_refusal(
         &self,
         invoice: &Invoice,
         token: FencingToken,
-        has_keys: bool,
+        can_continue: bool,
     ) -> Option<OwnChargeState> {
         let attempt = invoice.unresolved_attempt();
         if let Some(lease) = self.lease_view(invoice) {
@@ -29,9 +60,16 @@ impl Ledger {
                 });
             }
         }
+        if let Some(payment) = invoice.awaited_payment().filter(|_| !invoice.is_settled()) {
+            return Some(OwnChargeState::Pending {
+                key: payment.attempt.map(|number| self.own_key(invoice, number)),
+                payment: payment.id.clone(),
+            });
+        }
+        let is_open = invoice.phase == Phase::Ready && !invoice.has_pending_payment();
         if let Some(attempt) = attempt
             && let Some(own) = attempt.own()
-            && !(has_keys && invoice.phase == Phase::Ready && self.may_continue(attempt))
+            && !(can_continue && is_open && self.may_continue(attempt))
         {
             return Some(OwnChargeState::OutcomeUnknown {
                 key: self.own_key(invoice, attempt.number),
@@ -76,20 +114,34 @@ impl Ledger {
         self.check_not_paused(&ProviderId::new(MANUAL)?)
     }
 
-    /// Whether the provider will still honour the attempt's key for one more holder, by both
-    /// clocks.
+    /// Whether a further holder may send the key of this unresolved attempt.
     pub(super) fn may_continue(&self, attempt: &Attempt) -> bool {
-        attempt
-            .continued_until()
-            .is_some_and(|(cluster, wall)| self.scalars.now < cluster && self.wall_latest() < wall)
+        attempt.continued_until().is_some() && self.is_key_honoured(attempt)
+    }
+
+    /// Whether the provider will still honour the attempt's key for one more request, by both
+    /// clocks.
+    pub(super) fn is_key_honoured(&self, attempt: &Attempt) -> bool {
+        self.is_key_honoured_after(attempt, attempt.in_flight_ms())
+    }
+
+    /// Like [`Ledger::is_key_honoured`], for a request that may be in flight for longer.
+    pub(super) fn is_key_honoured_after(&self, attempt: &Attempt, in_flight_ms: u64) -> bool {
+        let added_ms = in_flight_ms.saturating_sub(attempt.in_flight_ms());
+        let until = attempt.own().and_then(|own| own.continued_until);
+        until.is_some_and(|(cluster, wall)| {
+            self.scalars.now.plus(added_ms) < cluster && self.wall_latest().plus(added_ms) < wall
+        })
     }
 
     /// Returns how long a request with the key of this own attempt may still succeed, or a further
     /// holder may still get a permission. An earlier look-up that finds nothing can be outdated.
     pub(crate) fn own_look_up_in_ms(&self, invoice: &Invoice, attempt: &Attempt) -> u64 {
-        let review_at = (attempt.own_review_at()).filter(|_| invoice.phase == Phase::Ready);
-        let at = attempt.in_flight_until().max(review_at.unwrap_or_default());
-        self.scalars.now.ms_until(at)
+        let continued = (attempt.continued_until()).filter(|_| invoice.phase == Phase::Ready);
+        let (continued_until, _) = continued.unwrap_or_default();
+        self.scalars
+            .now
+            .ms_until(attempt.in_flight_until().max(continued_until))
     }
 
     /// Returns the key of one of the invoice's attempts.
@@ -122,23 +174,17 @@ impl Invoice {
         Ok(())
     }
 
-    /// Returns what clients see of the invoice's own charges, or None if it has none.
-    pub(crate) fn own_charge_view(&self) -> Option<OwnChargeView> {
-        let attempts = self.attempts.iter().rev();
-        let newest = (self.unresolved_attempt().into_iter().chain(attempts)).find_map(Attempt::own);
-        let paid = (self.attempts.iter().rev())
-            .find_map(|attempt| attempt.own().zip(self.payment_of_attempt(attempt.number)));
-        self.has_own_charges().then(|| OwnChargeView {
-            holder: newest.map(OwnAttempt::holder_names).unwrap_or_default(),
-            has_keys: newest.is_some_and(|own| own.continued_until.is_some()),
-            payment_id: paid.and_then(|(own, payment)| own.provider_id_of(payment).cloned()),
-        })
+    /// Whether the invoice can be open with this unresolved attempt. One that has opened again on a
+    /// paid invoice cannot.
+    fn fits_balance(&self, attempt: &Attempt) -> bool {
+        let amount = self.amount_of_attempt(attempt).map(|amount| amount.get());
+        attempt.state != AttemptState::Open
+            || (amount == Some(self.balance().due) && !self.needs_review())
     }
 
     /// Returns the fields of the own attempt `number` for a change.
     pub(super) fn own_attempt_mut(&mut self, number: AttemptNumber) -> Option<&mut OwnAttempt> {
-        let attempt = (self.attempts.iter_mut()).find(|attempt| attempt.number == number)?;
-        attempt.extension.own.as_deref_mut()
+        self.attempt_mut(number)?.extension.own.as_deref_mut()
     }
 
     /// Names the first payment, by the provider's id if a later report has brought that.
@@ -146,9 +192,19 @@ impl Invoice {
         let payment = self.charges.first().map(|charge| {
             let own = self.attempt(charge.number).and_then(Attempt::own);
             let named = own.and_then(|own| own.provider_id_of(&charge.reference));
-            named.unwrap_or(&charge.reference).clone()
+            named
+                .unwrap_or_else(|| self.repeated_payment(&charge.reference))
+                .clone()
         });
         OwnChargeState::Paid { payment }
+    }
+}
+
+impl InvoiceHandle {
+    /// Keeps workers from charging the invoice from now on.
+    pub(super) fn give_to_application(&mut self) {
+        self.adopt(Owner::Api);
+        self.change().extension.own_charges = Some(());
     }
 }
 
@@ -160,15 +216,47 @@ impl Attempt {
 
     /// Whether this token can be that of one of the attempt's holders.
     pub(super) fn was_permitted_to(&self, token: FencingToken) -> bool {
-        token != FencingToken::NONE && (self.opened_by..=self.token).contains(&token)
+        token != FencingToken::NONE && (self.first_token()..=self.token).contains(&token)
+    }
+
+    /// Returns the token of the attempt's first permission.
+    pub(super) fn first_token(&self) -> FencingToken {
+        self.extension.first_token.unwrap_or(self.opened_by)
+    }
+
+    /// Whether the attempt had a holder before its newest one, even one that reported "not sent".
+    pub(super) fn has_had_other_holders(&self) -> bool {
+        self.taken_over || self.extension.first_token.is_some()
+    }
+
+    /// Returns the time of the first permission. Release 6 has kept it only for a sole holder.
+    pub(super) fn began_at(&self) -> Option<WallTime> {
+        let is_sole = !self.has_had_other_holders() && self.terms.is_some();
+        let permitted_at = WallTime(self.not_after_wall.0.saturating_sub(self.send_window_ms()));
+        self.extension.began_at.or(is_sole.then_some(permitted_at))
+    }
+
+    pub(super) fn send_window_ms(&self) -> u64 {
+        self.terms.as_ref().map_or(0, |terms| terms.valid_for.get())
+    }
+
+    pub(super) fn sends_reference(&self) -> bool {
+        self.extension.sends_reference.is_some()
+    }
+
+    /// Whether the caller gives the provider the same text as the attempt's holders: the key, or the
+    /// reference. The provider would take the other one for a new payment, and find nothing by it.
+    pub(super) fn has_setting_of(&self, caller: OwnCaller) -> bool {
+        self.sends_reference() == caller.sends_reference || !rule!(SameSettingContinues)
     }
 
     /// Returns when this own attempt needs a person unless a lease stands: as soon as no holder can
-    /// continue it. Returns None if it is no own attempt.
+    /// continue it, and any look-up is overdue. Returns None if it is no own attempt.
     pub(crate) fn own_review_at(&self) -> Option<ClusterTime> {
         self.own()?;
         let (until, _) = self.continued_until().unwrap_or_default();
-        Some(until)
+        let overdue_at = self.has_look_up().then(|| self.look_up_overdue_at());
+        Some(until.max(overdue_at.unwrap_or_default()))
     }
 
     /// Notes that a holder of this own attempt has run until now. It may have sent its request

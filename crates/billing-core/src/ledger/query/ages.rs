@@ -2,7 +2,7 @@
 
 use crate::ids::{FencingToken, InvoiceId, WallTime};
 use crate::ledger::Ledger;
-use crate::ledger::record::state::Invoice;
+use crate::ledger::record::state::{Attempt, Invoice};
 use crate::limits::PAGE_MAX;
 use crate::reply::{InvoiceStatus, ScanPage};
 
@@ -13,7 +13,8 @@ impl Ledger {
     /// The ledger does not store when a status began. A PENDING invoice counts from its due date,
     /// unless it waits for a retry. A PROCESSING one counts from the grant of its lease. The others
     /// count from the start of their last attempt, or from their due date if they have none. PAID
-    /// and CANCELLED invoices do not wait.
+    /// and CANCELLED invoices do not wait. An attempt that waits for its look-up is left out, because
+    /// it needs a person when that is overdue.
     ///
     /// For PENDING, the page has at most one time: that of the invoice which is claimed next. It
     /// may be in the future, and is 0 for an invoice with a waiting charge request.
@@ -40,8 +41,13 @@ impl Ledger {
                     .map(|(key, _)| key.0),
             ),
             InvoiceStatus::Processing => page(|invoice| Some(invoice.lease.as_ref()?.granted_wall)),
+            InvoiceStatus::InDoubt => page(|invoice| {
+                let awaits_look_up = invoice
+                    .unresolved_attempt()
+                    .is_some_and(Attempt::has_look_up);
+                attempted_or_due_at(invoice).filter(|_| !awaits_look_up)
+            }),
             InvoiceStatus::Charging
-            | InvoiceStatus::InDoubt
             | InvoiceStatus::Waiting
             | InvoiceStatus::Review
             | InvoiceStatus::Failed => page(attempted_or_due_at),

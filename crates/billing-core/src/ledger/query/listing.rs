@@ -239,7 +239,7 @@ impl Listing {
                 .submission
                 .as_ref()
                 .map(|submission| submission.customer.clone()),
-            references: references.cloned().collect(),
+            references: (references.chain(invoice.later_payment_ids()).cloned()).collect(),
             has_undecided_excess: has_undecided_excess(invoice),
             amounts: amounts(invoice).or_else(|| awaiting(invoice)),
             due_at: invoice

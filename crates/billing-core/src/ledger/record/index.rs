@@ -21,6 +21,8 @@ use crate::table::hash_bytes;
 /// A fact has about 300 bytes at most, so this many take the room of one attempt in an archived
 /// record.
 const FACTS_PER_ATTEMPT: usize = 5;
+/// The same for a tracked payment, which has about 450 bytes at most.
+const PAYMENTS_PER_ATTEMPT: usize = 3;
 
 /// Derived from the records, so that no read has to go through all of them.
 #[derive(Clone, Default)]
@@ -254,7 +256,17 @@ impl Invoice {
         let continued = (self.attempts.iter())
             .filter(|attempt| attempt.own().is_some() && attempt.taken_over)
             .count();
-        self.attempts.len() + continued + declines + facts / FACTS_PER_ATTEMPT <= ARCHIVED_ATTEMPTS_MAX
+        let running = (self.attempts.iter())
+            .filter(|attempt| {
+                attempt
+                    .extension
+                    .running_holders
+                    .as_ref()
+                    .is_some_and(|all| all.len() > 1)
+            })
+            .count();
+        let own = continued + running + self.tracked_payments().len() / PAYMENTS_PER_ATTEMPT;
+        self.attempts.len() + own + declines + facts / FACTS_PER_ATTEMPT <= ARCHIVED_ATTEMPTS_MAX
             && facts <= ARCHIVED_FACTS_MAX
             && entries + counted + raised + listed + payers + kept <= ARCHIVED_ATTEMPTS_MAX
             && self.charges.len() + struck <= ARCHIVED_ATTEMPTS_MAX

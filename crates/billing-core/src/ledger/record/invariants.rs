@@ -467,6 +467,12 @@ fn check_proof(id: &InvoiceId, attempt: &Attempt) -> Result<(), Broken> {
             state == AttemptState::Cancelled && *at >= attempt.in_flight_until()
         }
         (Some(Proof::Struck { .. }), state) => state == AttemptState::Cancelled,
+        (Some(Proof::PaymentFailed { .. }), state) => state == AttemptState::Declined,
+        (Some(Proof::NoPayment { asked_at }), state) => {
+            state == AttemptState::Cancelled
+                && *asked_at >= attempt.in_flight_until()
+                && attempt.have_holders_ended()
+        }
     };
     must!(
         good,

@@ -433,6 +433,14 @@ pub(crate) enum Proof {
         reference: Reference,
         evidence: Evidence,
     },
+    /// The pending payment of an own attempt has failed.
+    PaymentFailed {
+        payment: Reference,
+    },
+    /// The look-up of an own attempt began after this time, and has found no payment.
+    NoPayment {
+        asked_at: ClusterTime,
+    },
 }
 
 impl Attempt {
@@ -682,6 +690,12 @@ impl Invoice {
             .find(|attempt| attempt.number == number)
     }
 
+    pub fn attempt_mut(&mut self, number: AttemptNumber) -> Option<&mut Attempt> {
+        self.attempts
+            .iter_mut()
+            .find(|attempt| attempt.number == number)
+    }
+
     /// Returns the attempt that has not ended yet. An invoice has at most one.
     pub fn unresolved_attempt(&self) -> Option<&Attempt> {
         self.attempts
@@ -728,6 +742,7 @@ impl Invoice {
             Phase::Ready => match (&self.lease, self.unresolved_attempt()) {
                 (Some(_), Some(_)) => InvoiceStatus::Charging,
                 (Some(_), None) => InvoiceStatus::Processing,
+                (None, _) if self.awaited_payment().is_some() => InvoiceStatus::Waiting,
                 (None, Some(_)) if self.waiting_until.is_some() => InvoiceStatus::Waiting,
                 (None, Some(_)) => InvoiceStatus::InDoubt,
                 (None, None) if self.extension.awaited.is_some() => InvoiceStatus::Waiting,
@@ -788,9 +803,13 @@ impl Invoice {
 
     /// Returns when the unresolved attempt goes to REVIEW if it stays unanswered: once it cannot
     /// charge any more. Returns None if there is no such attempt, or if a look-up can resolve it.
-    /// An own attempt goes there as soon as no holder can continue it.
+    /// For an own attempt, see [`Attempt::own_review_at`]. No time ends the wait for its pending
+    /// payment.
     pub fn review_at(&self) -> Option<ClusterTime> {
         let attempt = self.unresolved_attempt()?;
+        if self.awaited_payment().is_some() {
+            return None;
+        }
         (attempt.own_review_at())
             .or_else(|| self.may_charge_until().filter(|_| !attempt.can_look_up()))
     }

@@ -64,7 +64,7 @@ pub(super) fn finding(words: &[&str]) -> Command {
 
 impl Play {
     /// Returns the invoice's case in words. Checks that the scan and the list agree with its view.
-    pub(super) fn case(&self, id: &str) -> String {
+    pub fn case(&self, id: &str) -> String {
         let case = self.view(id).and_then(|view| view.collection?.case);
         let mut scanned = self.ledger.unfinished().flatten();
         let scanned = scanned.find(|found| found.invoice.as_str() == id);

@@ -5,7 +5,8 @@ use super::*;
 
 impl Play {
     /// Reads `asks inv-7 of 80 charging 50 keys 1h`. `again` repeats the caller's last request id
-    /// and says so, and `unmarked` does not say so.
+    /// and says so, and `unmarked` does not say so. `looks 5min` states a look-up with that time in
+    /// flight, and `reference` that the caller sends the reference.
     pub(super) fn begin_own(&mut self, who: &str, words: &[&str], token: FencingToken) -> Command {
         let debt = submission(words);
         let time = |word: &str, default_ms: u64| after(words, word).map_or(default_ms, ms);
@@ -19,7 +20,13 @@ impl Play {
         } else {
             OwnLease::Held(token)
         };
-        Command::BeginOwnCharge(Box::new(BeginOwnCharge {
+        let in_flight_ms = time("looks", time("flight", limits::OWN_IN_FLIGHT_MS));
+        let caller = OwnCaller {
+            sends_reference: words.contains(&"reference"),
+            has_look_up: words.contains(&"looks"),
+            states_in_flight: words.contains(&"looks"),
+        };
+        let begin = BeginOwnCharge {
             invoice: debt.invoice,
             customer: debt.customer,
             total: debt.amount,
@@ -30,15 +37,21 @@ impl Play {
             lease,
             times: OwnTimes {
                 send_window: ValidForMs::new(time("window", limits::OWN_SEND_WINDOW_MS)).unwrap(),
-                in_flight: InFlightMs::new(time("flight", limits::OWN_IN_FLIGHT_MS)).unwrap(),
+                in_flight: InFlightMs::new(in_flight_ms).unwrap(),
                 keys_honoured: after(words, "keys").map(|life| ValidForMs::new(ms(life)).unwrap()),
             },
-        }))
+        };
+        if caller == OwnCaller::default() {
+            Command::BeginOwnCharge(Box::new(begin))
+        } else {
+            Command::BeginOwnAttempt(Box::new(BeginOwnAttempt { begin, caller }))
+        }
     }
 }
 
 /// Reads `finishes inv-7/1` with `charged id pay_1 of 80`, `declined wait 1h`, `declined never`,
-/// `unsent`, `unknown`, or `none stopped ana`.
+/// `unsent`, `unknown`, `none stopped ana`, or `pending id pay_1 expected 3d`. `ended` says that
+/// the holder's function has ended.
 pub(super) fn finish(words: &[&str], token: FencingToken) -> Command {
     let wait = after(words, "wait").map(|time| RetryInMs::new(ms(time)).unwrap());
     let outcome = match words[2] {
@@ -60,6 +73,10 @@ pub(super) fn finish(words: &[&str], token: FencingToken) -> Command {
             retry_in: RetryInMs::nearest(limits::OWN_NOT_SENT_WAIT_MS),
         },
         "unknown" => OwnOutcome::Unknown { detail: None },
+        "pending" => OwnOutcome::Pending(OwnPending {
+            id: Reference::new(after(words, "id").unwrap()).unwrap(),
+            expected_in_ms: after(words, "expected").map(ms),
+        }),
         "none" => OwnOutcome::NotCharged {
             stopped_holder: Detail::new(&after(words, "stopped").unwrap().replace('/', ", "))
                 .unwrap(),
@@ -67,11 +84,16 @@ pub(super) fn finish(words: &[&str], token: FencingToken) -> Command {
         },
         other => panic!("unknown outcome: {other}"),
     };
-    Command::FinishOwnCharge(Box::new(FinishOwnCharge {
+    let finish = Box::new(FinishOwnCharge {
         key: key(words[1], "L"),
         token,
         outcome,
-    }))
+    });
+    if words.contains(&"ended") {
+        Command::EndOwnFunction(finish)
+    } else {
+        Command::FinishOwnCharge(finish)
+    }
 }
 
 /// `token` is the permission's token, counted from the bootstrap.
@@ -101,5 +123,10 @@ pub(super) fn state_in_words(state: &OwnChargeState) -> String {
         OwnChargeState::Cancelled => "cancelled".into(),
         OwnChargeState::Paused(why) => format!("paused: {}", why.reason()),
         OwnChargeState::OtherAmount { due } => format!("other amount: {due} due"),
+        OwnChargeState::Pending { key, payment } => match key {
+            Some(key) => format!("pending: {payment} of {key}"),
+            None => format!("pending: {payment}"),
+        },
+        OwnChargeState::LookUp { state, .. } => format!("look up; {}", state_in_words(state)),
     }
 }

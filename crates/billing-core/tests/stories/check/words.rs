@@ -31,7 +31,7 @@ impl Play {
     }
 
     /// The status, the sums that are not 0, and what a worker must cancel.
-    pub(super) fn balance(&self, id: &str) -> String {
+    pub fn balance(&self, id: &str) -> String {
         let view = self.view(id).expect("a known invoice");
         let sums = [
             ("owed", view.balance.owed),

@@ -1,0 +1,110 @@
+//! The commands about an own payment that takes time, comes back, or gets lost. See
+//! docs/internals/own-payments.md.
+
+use serde::{Deserialize, Serialize};
+
+use super::own_charge::{OwnPayment, OwnPending, OwnRetry};
+use crate::currency::Currency;
+use crate::ids::{
+    AmountMinor, DeclineCode, Detail, Evidence, IdempotencyKey, InvoiceId, Reference, RequestId,
+    WallTime,
+};
+use crate::own_charge::LookUpTicket;
+
+/// News about a payment. Safe to repeat, in any order.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportPayment {
+    pub invoice: InvoiceId,
+    pub payment: Reference,
+    /// The reference or the key that the provider shows with the payment.
+    pub reference: Option<Detail>,
+    /// When the payment got this status, by the provider's clock.
+    pub at: Option<WallTime>,
+    /// A person has just seen this status at the provider.
+    pub is_checked: bool,
+    /// Where that person has looked.
+    pub evidence: Option<Evidence>,
+    pub status: PaymentStatus,
+}
+
+/// What has become of a payment. The log stores a variant by its position.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PaymentStatus {
+    Succeeded {
+        /// None: the amount of the attempt.
+        amount: Option<AmountMinor>,
+        /// None: the currency of the invoice.
+        currency: Option<Currency>,
+    },
+    Pending {
+        expected_in_ms: Option<u64>,
+    },
+    Failed(PaymentFailure),
+    /// The bank has taken money back.
+    Returned(MoneyBack),
+    /// The merchant has given money back.
+    Refunded(MoneyBack),
+}
+
+/// Why a payment has failed, and when the next attempt may follow.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PaymentFailure {
+    pub code: DeclineCode,
+    pub retry: OwnRetry,
+}
+
+/// A return or a refund.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoneyBack {
+    pub id: Reference,
+    pub amount: AmountMinor,
+}
+
+/// Tells what a look-up of an own attempt has found. Safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AnswerLookUp {
+    pub key: IdempotencyKey,
+    pub ticket: LookUpTicket,
+    pub answer: LookUpAnswer,
+}
+
+/// What a look-up has found. The log stores a variant by its position.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LookUpAnswer {
+    Charged(OwnPayment),
+    Pending(OwnPending),
+    Failed {
+        payment: Reference,
+        failure: PaymentFailure,
+    },
+    NoPayment,
+}
+
+/// Gives back the permission of a Begin whose answer has not reached its caller, and uses up its
+/// request id. Safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GiveBack {
+    pub invoice: InvoiceId,
+    pub request: RequestId,
+}
+
+/// An operator's word that an export has all payments of a period, and none of this attempt. Safe
+/// to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResolveByExport {
+    pub key: IdempotencyKey,
+    pub from: WallTime,
+    pub to: WallTime,
+    /// The operator confirms the stop of the holders that have not reported their end.
+    pub holders_stopped: bool,
+    pub evidence: Evidence,
+}
+
+/// Asks about a payment whose id is also recorded on another invoice. Safe to repeat: the ledger
+/// asks once.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuestionPayment {
+    pub invoice: InvoiceId,
+    pub payment: Reference,
+    pub other_invoice: InvoiceId,
+}

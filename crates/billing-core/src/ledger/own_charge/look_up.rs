@@ -1,0 +1,355 @@
+//! Asks a caller to look an own attempt up, and decides what its answer or a complete export proves.
+
+use std::sync::Arc;
+
+use super::tracked::{Report, Source};
+use crate::command::{
+    AnswerLookUp, BeginOwnCharge, LookUpAnswer, OwnCaller, ResolveByExport, Terms,
+};
+use crate::digest::{Tag, digest};
+use crate::ids::{ClusterTime, Detail, FencingToken, RetryInMs, WallTime};
+use crate::ledger::Ledger;
+use crate::ledger::attempt::payments::ReportedAttempt;
+use crate::ledger::attempt::settle::NextAttempt;
+use crate::ledger::record::audit::AuditEvent;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Attempt, Invoice, Phase, Proof};
+use crate::limits::{LOST_ATTEMPTS_MAX, STALLED_AFTER_MS};
+use crate::own_charge::{LookUpTicket, OwnChargeState};
+use crate::rejection::{Rejection, invalid};
+use crate::reply::{AttemptState, Reply, ReviewReason};
+use crate::rule;
+
+impl Ledger {
+    /// Lets the attempt whose outcome is missing take the caller's look-up, and its time in flight
+    /// if that is longer.
+    pub(super) fn take_callers_terms(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        begin: &BeginOwnCharge,
+        caller: OwnCaller,
+    ) {
+        let Some(attempt) = invoice.awaited_attempt() else {
+            return;
+        };
+        let number = attempt.number;
+        let brings_look_up = attempt.can_be_looked_up_by(caller) && !attempt.has_look_up();
+        let in_flight_ms = begin.times.in_flight.get();
+        let is_longer = caller.states_in_flight
+            && in_flight_ms > attempt.in_flight_ms()
+            && rule!(LongerTimeInFlightHolds);
+        if !brings_look_up && !is_longer {
+            return;
+        }
+        let changed = invoice.change();
+        if let Some(attempt) = changed.attempt_mut(number) {
+            if brings_look_up {
+                attempt.extension.has_look_up = Some(());
+            }
+            if is_longer && attempt.is_unresolved() {
+                attempt.raise_in_flight(begin);
+            }
+        }
+        // The proof of an ended attempt rests on its time, so its payment keeps the longer one.
+        let payments = changed.extension.payments.iter_mut().flatten();
+        for pending in payments.filter_map(|payment| payment.pending.as_mut()) {
+            if is_longer {
+                pending.in_flight_ms = pending.in_flight_ms.max(in_flight_ms);
+            }
+        }
+        self.update_own_review(invoice);
+    }
+
+    /// Adds a ticket to a refusal whose attempt this caller can look up.
+    pub(super) fn with_ticket(
+        &self,
+        invoice: &Invoice,
+        caller: OwnCaller,
+        state: OwnChargeState,
+    ) -> OwnChargeState {
+        let is_open = matches!(
+            state,
+            OwnChargeState::OutcomeUnknown { .. } | OwnChargeState::Pending { .. }
+        );
+        match invoice.awaited_attempt() {
+            Some(attempt) if is_open && attempt.can_be_looked_up_by(caller) => {
+                OwnChargeState::LookUp {
+                    state: Box::new(state),
+                    ticket: invoice.ticket(attempt, self.scalars.now),
+                }
+            }
+            Some(_) | None => state,
+        }
+    }
+
+    /// Whether the caller must look this attempt up before it may send its key again: once after
+    /// each holder, and whenever "no payment" would end the attempt.
+    pub(super) fn awaits_look_up(&self, attempt: &Attempt, caller: OwnCaller) -> bool {
+        let is_decisive =
+            attempt.have_holders_ended() && self.scalars.now >= attempt.in_flight_until();
+        attempt.can_be_looked_up_by(caller)
+            && (attempt.extension.was_looked_up.is_none() || is_decisive)
+    }
+
+    /// Records the answer of a look-up, and replies with what Begin would answer now. If the state
+    /// has changed since the ticket, only a payment that is new to the ledger counts.
+    pub(crate) fn answer_look_up(&mut self, found: &AnswerLookUp) -> Result<Reply, Rejection> {
+        self.check_key(&found.key.invoice, &found.key)?;
+        self.on_record(&found.key.invoice, found, Self::record_answer)
+    }
+
+    fn record_answer(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        found: &AnswerLookUp,
+    ) -> Result<Reply, Rejection> {
+        let attempt = invoice.own_attempt(&found.key)?;
+        let number = attempt.number;
+        let asked_at = found.ticket.asked_at;
+        let is_current = (invoice.ticket(attempt, asked_at) == found.ticket
+            && asked_at <= self.scalars.now)
+            || !rule!(AnswerCountsForItsState);
+        let report = |invoice: &Invoice, payment| {
+            let attempt = invoice.attempt_of(payment).or(Some(number));
+            Report::new(payment, attempt, Source::LookUp(asked_at))
+        };
+        match &found.answer {
+            LookUpAnswer::Charged(payment) => match &invoice.id_of(number, payment) {
+                Some(id) if !is_current && invoice.has_charge(&invoice.entry_of(id)) => {}
+                Some(id) => {
+                    let report = report(invoice, id);
+                    self.record_success(invoice, report, payment.amount, payment.currency)?;
+                }
+                None if !is_current && attempt.has_had_payment() => {}
+                None => {
+                    let keyed = ReportedAttempt::resolved(number);
+                    self.record_attempts_payment(invoice, keyed, payment, None, None)?;
+                }
+            },
+            LookUpAnswer::Pending(pending)
+                if is_current || invoice.tracked(&pending.id).is_none() =>
+            {
+                let report = report(invoice, &pending.id);
+                self.record_pending(invoice, report, pending.expected_in_ms)?;
+            }
+            LookUpAnswer::Pending(_) => {}
+            LookUpAnswer::Failed { .. } | LookUpAnswer::NoPayment if !is_current => {}
+            LookUpAnswer::Failed { payment, failure } if invoice.is_pending(payment) => {
+                // The search may show the payment of another attempt.
+                let report = Report::new(
+                    payment,
+                    invoice.attempt_of(payment),
+                    Source::LookUp(asked_at),
+                );
+                self.record_failure(invoice, report, failure)?;
+            }
+            LookUpAnswer::Failed { .. } if !rule!(OtherFailureIsNoPayment) => {
+                if invoice.is_unresolved(Some(number)) {
+                    self.end_lost_attempt(invoice, asked_at);
+                }
+            }
+            LookUpAnswer::Failed { .. } | LookUpAnswer::NoPayment => {
+                if invoice.is_unresolved(Some(number)) {
+                    self.record_no_payment(invoice, asked_at)?;
+                }
+            }
+        }
+        Ok(self.own_reply(invoice))
+    }
+
+    /// Takes the word of a look-up that the unresolved attempt has no payment. That ends the attempt
+    /// only if no request can have been on its way when the look-up began.
+    fn record_no_payment(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        asked_at: ClusterTime,
+    ) -> Result<(), Rejection> {
+        if invoice.awaited_payment().is_some() && rule!(OnlyOutcomeEndsPending) {
+            return Ok(());
+        }
+        let attempt = invoice.require_unresolved_attempt()?;
+        let number = Some(attempt.number);
+        let is_late_enough = asked_at >= attempt.in_flight_until() || !rule!(LookUpWaitsForFlight);
+        if is_late_enough && (attempt.have_holders_ended() || !rule!(LookUpWaitsForHolders)) {
+            self.end_lost_attempt(invoice, asked_at);
+            return Ok(());
+        }
+        let is_free = invoice.phase == Phase::Ready && invoice.lease.is_none();
+        let needs_person = is_late_enough && is_free && !self.may_continue(attempt);
+        if attempt.extension.was_looked_up.is_none() {
+            invoice.change_attempt().extension.was_looked_up = Some(());
+            let what = AuditEvent::LookedUpNone { counts: false };
+            self.append_audit(what, Some(&invoice.id), FencingToken::NONE, number);
+        }
+        if needs_person {
+            self.put_in_review(invoice, ReviewReason::Unanswered);
+        }
+        Ok(())
+    }
+
+    /// Ends the unresolved attempt because a look-up has found no payment. The third such attempt
+    /// in a row is the last: a look-up that searches in the wrong place finds no payment either.
+    fn end_lost_attempt(&mut self, invoice: &mut InvoiceHandle, asked_at: ClusterTime) {
+        let attempt = invoice.change_attempt();
+        let number = Some(attempt.number);
+        let was_lost =
+            attempt.decline.is_none() && attempt.own().is_some_and(|own| own.was_unknown);
+        let changed = invoice.change();
+        if was_lost {
+            *changed.extension.lost_attempts.get_or_insert(0) += 1;
+            // The wait for the look-up was no stall.
+            changed.extension.unpaid = None;
+        }
+        let is_last = changed.extension.lost_attempts >= Some(LOST_ATTEMPTS_MAX)
+            && rule!(LostAttemptsAreLimited);
+        if is_last {
+            let why = format!(
+                "{LOST_ATTEMPTS_MAX} attempts in a row had no answer, and the look-up has found no \
+                 payment: check that it searches in the right place"
+            );
+            changed.notes_mut().reason = Detail::new(&why).ok();
+        }
+        let what = AuditEvent::LookedUpNone { counts: true };
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, number);
+        let next = NextAttempt {
+            retry_in: (!is_last).then_some(RetryInMs::NOW),
+            counted: false,
+        };
+        self.end_own_attempt(
+            invoice,
+            AttemptState::Cancelled,
+            Proof::NoPayment { asked_at },
+            next,
+        );
+    }
+
+    /// Ends an attempt that a complete export lacks, and replies with what Begin would answer now.
+    /// Changes nothing if the attempt has ended before.
+    ///
+    /// Refused while the invoice is leased or a payment is pending, and unless the export covers
+    /// all of the attempt's time. The operator must confirm the stop of any holder that may run.
+    pub(crate) fn resolve_by_export(
+        &mut self,
+        export: &ResolveByExport,
+    ) -> Result<Reply, Rejection> {
+        self.check_key(&export.key.invoice, &export.key)?;
+        self.on_record(&export.key.invoice, export, |ledger, invoice, export| {
+            let attempt = invoice.own_attempt(&export.key)?;
+            if attempt.is_unresolved() {
+                ledger.check_export_covers(invoice, attempt, export)?;
+                ledger.end_by_person(invoice, &export.evidence);
+            }
+            Ok(ledger.own_reply(invoice))
+        })
+    }
+
+    fn check_export_covers(
+        &self,
+        invoice: &Invoice,
+        attempt: &Attempt,
+        export: &ResolveByExport,
+    ) -> Result<(), Rejection> {
+        invoice.check_nothing_pending()?;
+        if invoice.lease.is_some() {
+            return Err(self.held_by_other(invoice));
+        }
+        if export.to > self.wall_earliest() {
+            return Err(invalid("to_unix_ms", "in the past"));
+        }
+        if attempt.began_at().is_none_or(|at| at <= export.from) {
+            return Err(invalid("from_unix_ms", "before the attempt began"));
+        }
+        if self.in_flight_until_wall(attempt) >= export.to {
+            return Err(invalid("to_unix_ms", "after the attempt's time in flight"));
+        }
+        if !attempt.have_holders_ended() && !export.holders_stopped {
+            let bound = format!("set: {} may still send", attempt.running_holder_names());
+            return Err(invalid("holders_stopped", bound));
+        }
+        Ok(())
+    }
+
+    /// Returns the latest wall time at which the attempt's time in flight can have ended, or will
+    /// end. The cluster time stands still without a leader, which only makes the result later.
+    pub(super) fn in_flight_until_wall(&self, attempt: &Attempt) -> WallTime {
+        let now = self.scalars.now;
+        let until = attempt.in_flight_until();
+        let ahead = self.wall_latest().plus(now.ms_until(until));
+        WallTime(ahead.0.saturating_sub(until.ms_until(now))).max(attempt.in_flight_until_wall())
+    }
+}
+
+impl Invoice {
+    /// Returns the own attempt whose outcome is missing: the unresolved one, or that of a payment
+    /// which is pending again.
+    fn awaited_attempt(&self) -> Option<&Attempt> {
+        let of_pending = || self.attempt(self.awaited_payment()?.attempt?);
+        let attempt = self.unresolved_attempt().or_else(of_pending);
+        attempt.filter(|attempt| attempt.own().is_some())
+    }
+
+    /// Returns the ticket for a look-up of the attempt in its present state.
+    fn ticket(&self, attempt: &Attempt, asked_at: ClusterTime) -> LookUpTicket {
+        let holders = &attempt.extension.running_holders;
+        let state = (
+            &self.id,
+            attempt,
+            holders,
+            self.tracked_payments(),
+            asked_at,
+        );
+        LookUpTicket {
+            asked_at,
+            state: digest(Tag::Ticket, &state, &mut Vec::new()) as u64,
+        }
+    }
+}
+
+impl Attempt {
+    /// Whether the attempt has had a payment, even if that no longer counts.
+    fn has_had_payment(&self) -> bool {
+        matches!(
+            self.proof,
+            Some(Proof::Charged { .. } | Proof::Struck { .. })
+        )
+    }
+
+    /// Whether its application looks the attempt up, so that it needs no person for a while.
+    pub(crate) fn has_look_up(&self) -> bool {
+        self.extension.has_look_up.is_some()
+    }
+
+    /// Returns when the attempt has waited too long for its look-up.
+    pub(crate) fn look_up_overdue_at(&self) -> ClusterTime {
+        self.in_flight_until().plus(STALLED_AFTER_MS)
+    }
+
+    pub(super) fn can_be_looked_up_by(&self, caller: OwnCaller) -> bool {
+        caller.has_look_up && self.has_setting_of(caller)
+    }
+
+    /// Takes the caller's longer time in flight. The last permission must then come earlier, so
+    /// that its request still arrives while the provider honours the key.
+    pub(super) fn raise_in_flight(&mut self, begin: &BeginOwnCharge) {
+        let added_ms = begin
+            .times
+            .in_flight
+            .get()
+            .saturating_sub(self.in_flight_ms());
+        if added_ms == 0 {
+            return;
+        }
+        if let Some(terms) = &mut self.terms {
+            *terms = Arc::new(Terms {
+                in_flight_max: begin.times.in_flight,
+                ..Terms::clone(terms)
+            });
+        }
+        if let Some(own) = &mut self.extension.own
+            && let Some((cluster, wall)) = &mut own.continued_until
+        {
+            cluster.0 = cluster.0.saturating_sub(added_ms);
+            wall.0 = wall.0.saturating_sub(added_ms);
+        }
+    }
+}

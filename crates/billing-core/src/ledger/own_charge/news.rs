@@ -1,0 +1,176 @@
+//! Takes later news about an own payment: finds its attempt, and passes it to the rule for its
+//! status.
+
+use super::tracked::{Report, Source};
+use crate::command::{Charged, PaymentStatus, QuestionPayment, ReportPayment, Resolution};
+use crate::entry::EntryKind;
+use crate::ids::{AttemptNumber, Detail, Evidence, FencingToken, IdempotencyKey};
+use crate::ledger::Ledger;
+use crate::ledger::record::audit::AuditEvent;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Attempt, Invoice};
+use crate::limits::{DAY_MS, REFERENCES_TRIED};
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+use crate::rule;
+
+impl Ledger {
+    /// Records news about a payment, and replies with what Begin would answer now.
+    ///
+    /// A success is recorded even for an unknown invoice, so that no attempt follows it. Refuses
+    /// other news for such an invoice, and all news for one that workers charge.
+    pub(crate) fn report_payment(&mut self, news: &ReportPayment) -> Result<Reply, Rejection> {
+        let is_success = matches!(news.status, PaymentStatus::Succeeded { .. });
+        let known = self.invoice(&news.invoice);
+        if let Some(invoice) = known {
+            invoice.check_not_for_workers()?;
+            let is_by_gate = |attempt: &Attempt| attempt.terms.is_some() && attempt.own().is_none();
+            if !invoice.has_own_charges() && invoice.attempts.iter().any(is_by_gate) {
+                let bound = "that of an invoice which no worker has charged";
+                return Err(invalid("invoice_id", bound));
+            }
+        }
+        if !is_success && known.is_none_or(|invoice| invoice.submission.is_none()) {
+            let invoice = news.invoice.clone();
+            return Err(Rejection::NotFound { invoice });
+        }
+        self.on_invoice_or_new(&news.invoice, news, Self::record_news)
+    }
+
+    fn record_news(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        news: &ReportPayment,
+    ) -> Result<Reply, Rejection> {
+        let payment = &news.payment;
+        let named = (news.reference.as_ref()).and_then(|text| self.number_of(invoice, text));
+        let is_own =
+            |number: &AttemptNumber| invoice.attempt(*number).and_then(Attempt::own).is_some();
+        let mut attempt = invoice.attempt_of(payment).or(named.filter(is_own));
+        if !rule!(NewsNamesItsPayment) {
+            attempt = invoice
+                .unresolved_attempt()
+                .map(|newest| newest.number)
+                .or(attempt);
+        }
+        let report = Report {
+            payment,
+            attempt,
+            source: if news.is_checked {
+                Source::Person
+            } else {
+                Source::News
+            },
+            // A date far ahead is a mistake, and would make all further news look late.
+            at: news.at.filter(|at| *at <= self.wall_latest().plus(DAY_MS)),
+            is_foreign: news.reference.is_some() && named.is_none() && attempt.is_none(),
+        };
+        // The news may be about a payment that was reported without its id, or about another one.
+        let is_new = attempt.is_none() && !invoice.has_charge(&invoice.entry_of(payment));
+        let unnamed = (invoice.attempts.iter())
+            .filter(|_| is_new && !matches!(news.status, PaymentStatus::Pending { .. }))
+            .find_map(|attempt| invoice.unnamed_payment_of(Some(attempt.number)));
+        match &news.status {
+            PaymentStatus::Succeeded { amount, currency } => {
+                self.record_success(invoice, report, *amount, *currency)?;
+            }
+            PaymentStatus::Pending { expected_in_ms } => {
+                self.record_pending(invoice, report, *expected_in_ms)?;
+            }
+            PaymentStatus::Failed(failure) => {
+                self.record_failure(invoice, report, failure)?;
+            }
+            PaymentStatus::Returned(back) => {
+                let kind = |payment| EntryKind::Dispute { payment };
+                self.record_money_back(invoice, report, back, kind)?;
+            }
+            PaymentStatus::Refunded(back) => {
+                let kind = |payment| EntryKind::Refund { payment };
+                self.record_money_back(invoice, report, back, kind)?;
+            }
+        }
+        if let Some(entry) = unnamed {
+            self.question_payment(invoice, entry);
+        }
+        if let Some(evidence) = news.evidence.as_ref().filter(|_| news.is_checked) {
+            self.audit_check(invoice, news, evidence, attempt);
+        }
+        // A restore has lost this attempt, and the provider knows its key.
+        if let Some(number) = named.filter(|number| number.get() > invoice.number_last) {
+            invoice.change().number_last = number.get();
+        }
+        Ok(self.own_reply(invoice))
+    }
+
+    /// Audits where a person has seen the payment's status. Older workers cannot read a new kind of
+    /// record, so a pending payment is a postponement.
+    fn audit_check(
+        &mut self,
+        invoice: &Invoice,
+        news: &ReportPayment,
+        evidence: &Evidence,
+        attempt: Option<AttemptNumber>,
+    ) {
+        let evidence = evidence.clone();
+        let what = match news.status {
+            PaymentStatus::Succeeded { amount, currency } => AuditEvent::Resolved {
+                verdict: Resolution::Charged(Charged {
+                    reference: news.payment.clone(),
+                    amount,
+                    currency,
+                }),
+                evidence,
+            },
+            PaymentStatus::Failed(_) => AuditEvent::Resolved {
+                verdict: Resolution::NotCharged,
+                evidence,
+            },
+            PaymentStatus::Pending { .. } => match Detail::new(evidence.as_str()) {
+                Ok(reason) => AuditEvent::Postponed { reason },
+                Err(_) => return,
+            },
+            // Their entries have the person's name.
+            PaymentStatus::Returned(_) | PaymentStatus::Refunded(_) => return,
+        };
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, attempt);
+    }
+
+    /// Returns the number of the attempt with this reference or key. It may be one that the invoice
+    /// has dropped, or that a restore has lost.
+    fn number_of(&self, invoice: &Invoice, text: &Detail) -> Option<AttemptNumber> {
+        let last = u64::from(invoice.number_last);
+        let earlier = (last.saturating_sub(REFERENCES_TRIED)..=last).rev();
+        let key = IdempotencyKey::parse(text.as_str()).ok();
+        earlier
+            .chain(last + 1..=last + REFERENCES_TRIED)
+            .filter_map(|number| AttemptNumber::new(number).ok())
+            .find(|number| {
+                let own = self.own_key(invoice, *number);
+                match &key {
+                    Some(key) => *key == own,
+                    None => own.reference().eq_ignore_ascii_case(text.as_str()),
+                }
+            })
+    }
+
+    /// Puts the invoice into REVIEW, because another invoice has a payment with the same id. Changes
+    /// nothing if it has asked before, or the payment no longer counts.
+    pub(crate) fn question_shared_id(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        question: &QuestionPayment,
+    ) -> Result<Reply, Rejection> {
+        let id = &question.payment;
+        let entry = invoice.entry_of(id);
+        let known = invoice.tracked(id);
+        if invoice.holds(&entry) && known.is_none_or(|payment| payment.other_invoice.is_none()) {
+            let other = &question.other_invoice;
+            let changed = invoice.change();
+            changed.track(id)?.other_invoice = Some(other.clone());
+            let why = format!("invoice {other} has a payment with the same id {id}");
+            changed.notes_mut().reason = Detail::new(&why).ok();
+            self.question_payment(invoice, entry);
+        }
+        invoice.status_reply()
+    }
+}

@@ -1,0 +1,141 @@
+//! Remembers which audit records have own payments whose ids the leader has not checked, and answers
+//! the reads of that check. `apply` compares no ids itself, because it reads no archive.
+
+use crate::entry::EntryKind;
+use crate::ids::{Evidence, FencingToken, IdempotencyKey, InvoiceId, Reference};
+use crate::journal::FactKind;
+use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
+use crate::ledger::query::listing::SearchKey;
+use crate::ledger::record::archive::unpack;
+use crate::ledger::record::audit::{AuditEvent, AuditRecord};
+use crate::ledger::record::state::Invoice;
+use crate::payment_check::{HeldPayment, UncheckedPayments};
+use crate::reply::Reply;
+
+impl Ledger {
+    /// Notes that the newest audit record has a payment of this invoice, if that has own charges.
+    pub(crate) fn note_unchecked_payment(&mut self, invoice: &Invoice) {
+        if invoice.has_own_charges() && self.has(Addition::OwnPayments) {
+            let last = self.audit.last_index();
+            let first = self.unchecked_payments().map_or(last, |known| known.first);
+            self.extension.unchecked_payments = Some(UncheckedPayments { first, last });
+        }
+    }
+
+    /// Audits that a report has named the provider's id of the payment with this `entry`, so that
+    /// the leader checks that id. Older workers cannot read a new kind of record, so it is a
+    /// correction to the same amount.
+    pub(super) fn audit_named_payment(&mut self, invoice: &Invoice, entry: &Reference) {
+        let charge = (invoice.charges.iter()).find(|charge| charge.reference == *entry);
+        if let Some(charge) = charge.filter(|_| self.has(Addition::OwnPayments))
+            && let Some(amount) = charge.amount
+        {
+            let named = invoice.provider_id_of(entry);
+            let what = AuditEvent::EntryCorrected {
+                id: entry.clone(),
+                amount,
+                currency: charge.currency.or(invoice.currency()),
+                reason: Evidence::new(&format!("the provider's id is {named}")).ok(),
+            };
+            self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
+            self.note_unchecked_payment(invoice);
+        }
+    }
+
+    /// Records that the leader has checked the payments up to the audit record with this index.
+    pub(crate) fn note_payments_checked(&mut self, index: u64) -> Reply {
+        let left = self.unchecked_payments().filter(|known| known.last > index);
+        self.extension.unchecked_payments = left.map(|known| UncheckedPayments {
+            first: known.first.max(index + 1),
+            ..known
+        });
+        Reply::Done
+    }
+
+    /// Returns the audit records that a new leader must search for own payments, if there are any.
+    #[must_use]
+    pub fn unchecked_payments(&self) -> Option<UncheckedPayments> {
+        self.extension.unchecked_payments
+    }
+
+    /// Returns the invoices in memory that have money under this id, in order, from the first one
+    /// above `after`. The money may also be a transfer or a share.
+    pub fn invoices_with_payment<'a>(
+        &'a self,
+        id: &Reference,
+        after: Option<&'a InvoiceId>,
+    ) -> impl Iterator<Item = &'a InvoiceId> + use<'a> {
+        let key = SearchKey::Reference(id.clone());
+        let found = self.index.listings.by_key.get(&key).into_iter();
+        found.flat_map(move |ids| ids.iter_after(after).map(|(id, ())| id))
+    }
+
+    /// Returns the payments of an invoice, or None if it is unknown or archived.
+    #[must_use]
+    pub fn held_payments(&self, id: &InvoiceId) -> Option<Vec<HeldPayment>> {
+        self.invoice(id).map(Invoice::held_payments)
+    }
+}
+
+impl HeldPayment {
+    /// Returns the payments of an archived invoice, or None if the bytes are no archived record.
+    #[must_use]
+    pub fn in_record(record: &[u8]) -> Option<Vec<Self>> {
+        unpack(record).as_ref().map(Invoice::held_payments)
+    }
+}
+
+impl AuditRecord {
+    /// Returns the invoice to which this record may have brought a payment's id.
+    #[must_use]
+    pub fn invoice_with_new_payment(&self) -> Option<&InvoiceId> {
+        let has_payment = matches!(
+            self.what,
+            AuditEvent::Charged { .. } | AuditEvent::EntryCorrected { .. }
+        );
+        self.invoice.as_ref().filter(|_| has_payment)
+    }
+}
+
+impl Invoice {
+    /// Returns the provider's ids of the payments that were first recorded without one. Leaves out
+    /// the attempts of release 6, because their archived records are indexed already.
+    pub(crate) fn later_payment_ids(&self) -> impl Iterator<Item = &Reference> {
+        (self.attempts.iter())
+            .filter(|attempt| attempt.extension.began_at.is_some())
+            .filter_map(|attempt| attempt.own()?.alias.as_ref())
+            .map(|alias| &alias.provider_id)
+    }
+
+    /// Returns the payments that count and have an id of the provider. Transfers and the shares of a
+    /// split are left out, because several invoices may have their ids.
+    fn held_payments(&self) -> Vec<HeldPayment> {
+        let mut held: Vec<HeldPayment> = Vec::new();
+        for fact in self.journal().iter() {
+            let FactKind::Entry(posting) = &fact.kind else {
+                continue;
+            };
+            let id = self.provider_id_of(&posting.id);
+            let is_derived =
+                IdempotencyKey::parse(id.as_str()).is_ok_and(|key| key.invoice == self.id);
+            if posting.kind == EntryKind::Payment
+                && posting.share_of.is_none()
+                && self.holds(&posting.id)
+                && !is_derived
+                && held.iter().all(|known| known.id != *id)
+            {
+                let tracked = self.tracked(id);
+                held.push(HeldPayment {
+                    invoice: self.id.clone(),
+                    id: id.clone(),
+                    has_own_charges: self.has_own_charges(),
+                    was_asked: tracked.is_some_and(|payment| payment.other_invoice.is_some()),
+                    recorded_at: fact.recorded_at,
+                    sequence: self.submission.as_ref().map_or(0, |debt| debt.sequence),
+                });
+            }
+        }
+        held
+    }
+}

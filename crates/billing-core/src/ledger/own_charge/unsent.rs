@@ -1,0 +1,130 @@
+//! Keeps the key of an own attempt that was reported as not sent, if the provider honours keys.
+//!
+//! Some libraries retry and raise only their last error, so such a request may have arrived. The
+//! attempt ends all the same, so that its invoice can be cancelled, corrected or deferred.
+
+use crate::command::{BeginOwnCharge, OwnCaller};
+use crate::ids::{AttemptNumber, ClusterTime, FencingToken};
+use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
+use crate::ledger::record::audit::AuditEvent;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Attempt, Invoice, Proof};
+use crate::reply::AttemptState;
+use crate::rule;
+
+impl Ledger {
+    /// Returns the newest own attempt, if it has a key, and has ended by a holder's word after one
+    /// has reported "not sent".
+    fn unsent_attempt<'a>(&self, invoice: &'a Invoice) -> Option<&'a Attempt> {
+        if !self.has(Addition::OwnPayments) || !rule!(NotSentKeepsKey) {
+            return None;
+        }
+        let newest = invoice
+            .attempts
+            .iter()
+            .rfind(|attempt| attempt.own().is_some())?;
+        let is_unsent = matches!(newest.proof, Some(Proof::Declined { .. }))
+            && (newest.decline.is_none() || newest.has_had_other_holders());
+        let has_keys = newest.own()?.continued_until.is_some();
+        (is_unsent && has_keys && invoice.unresolved_attempt().is_none()).then_some(newest)
+    }
+
+    /// Returns the number of the unsent attempt, if this caller can send its key.
+    pub(super) fn kept_key(
+        &self,
+        invoice: &Invoice,
+        begin: &BeginOwnCharge,
+        caller: OwnCaller,
+    ) -> Option<AttemptNumber> {
+        let attempt = self.unsent_attempt(invoice)?;
+        let is_same = attempt.decline.is_none()
+            && begin.times.keys_honoured.is_some()
+            && attempt.has_setting_of(caller)
+            && invoice.amount_of_attempt(attempt) == Some(begin.amount);
+        let is_in_time = !caller.states_in_flight
+            || self.is_key_honoured_after(attempt, begin.times.in_flight.get());
+        (is_same && is_in_time && self.is_key_honoured(attempt)).then_some(attempt.number)
+    }
+
+    /// Opens the unsent attempt `number` again, with the holder of `token` as its only one.
+    pub(super) fn resume_unsent(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        number: AttemptNumber,
+        token: FencingToken,
+    ) {
+        let changed = invoice.change();
+        changed.extension.suspended = None;
+        if let Some(attempt) = changed.attempt_mut(number) {
+            attempt.open_unsent(AttemptState::Open);
+            attempt
+                .extension
+                .first_token
+                .get_or_insert(attempt.opened_by);
+            attempt.opened_by = token;
+            attempt.token = token;
+            if let Some(own) = &mut attempt.extension.own {
+                own.holders.clear();
+            }
+        }
+        self.append_audit(AuditEvent::Begun, Some(&invoice.id), token, Some(number));
+    }
+
+    /// Makes the outcome of the unsent attempt unknown, if the caller needs a new key and can look
+    /// the old one up first. Returns whether it did.
+    pub(super) fn look_up_unsent(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        begin: &BeginOwnCharge,
+        caller: OwnCaller,
+    ) -> bool {
+        let Some(attempt) = self.unsent_attempt(invoice) else {
+            return false;
+        };
+        if !attempt.can_be_looked_up_by(caller) || self.kept_key(invoice, begin, caller).is_some() {
+            return false;
+        }
+        let number = attempt.number;
+        let state = if invoice.amount_of_attempt(attempt) == Some(begin.amount) {
+            AttemptState::Closing
+        } else {
+            AttemptState::Withdrawn
+        };
+        if let Some(attempt) = invoice.change().attempt_mut(number) {
+            attempt.open_unsent(state);
+            attempt.raise_in_flight(begin);
+            attempt.extension.has_look_up = Some(());
+            // The day for the look-up starts now at the earliest.
+            let sent_by = self.scalars.now.0.saturating_sub(attempt.in_flight_ms());
+            attempt.note_holder_ran_until(ClusterTime(sent_by));
+        }
+        let what = AuditEvent::Unknown { detail: None };
+        self.append_audit(what, Some(&invoice.id), FencingToken::NONE, Some(number));
+        true
+    }
+}
+
+impl Invoice {
+    /// Keeps the next attempt from sending an unsent key again, because the provider may know that key
+    /// with another customer or currency. A look-up still comes before the new key.
+    pub(crate) fn expire_kept_key(&mut self) {
+        let ended = self
+            .attempts
+            .iter_mut()
+            .filter(|attempt| !attempt.is_unresolved());
+        for own in ended.filter_map(|attempt| attempt.extension.own.as_mut()) {
+            own.continued_until = own.continued_until.map(|_| Default::default());
+        }
+    }
+}
+
+impl Attempt {
+    /// Makes an unsent attempt unresolved again. Its holders count as ended, because their "not
+    /// sent" alone would have allowed a new key.
+    fn open_unsent(&mut self, state: AttemptState) {
+        self.state = state;
+        self.proof = None;
+        self.extension.running_holders = Some(Vec::new());
+    }
+}

@@ -1,0 +1,87 @@
+//! Builds what clients see of an invoice's own charges. Changes nothing.
+
+use crate::ids::Reference;
+use crate::ledger::Ledger;
+use crate::ledger::record::state::{Attempt, Invoice};
+use crate::own_charge::{
+    DoubtedPaymentView, OwnAttempt, OwnAttemptView, OwnChargeView, PendingPaymentView,
+};
+
+impl Ledger {
+    /// Returns what clients see of the invoice's own charges, or None if it has none.
+    pub(crate) fn own_charge_view(&self, invoice: &Invoice) -> Option<OwnChargeView> {
+        if !invoice.has_own_charges() {
+            return None;
+        }
+        let attempts = invoice
+            .attempts
+            .iter()
+            .filter(|attempt| attempt.own().is_some());
+        let open = attempts.clone().find(|attempt| attempt.is_unresolved());
+        let newest = open.or(attempts.clone().next_back());
+        let own = newest.and_then(Attempt::own);
+        let paid = (attempts.clone().rev()).find_map(|attempt| {
+            attempt
+                .own()
+                .zip(invoice.payment_of_attempt(attempt.number))
+        });
+        Some(OwnChargeView {
+            holder: own.map(OwnAttempt::holder_names).unwrap_or_default(),
+            has_keys: own.is_some_and(|own| own.continued_until.is_some()),
+            payment_id: paid.and_then(|(own, payment)| own.provider_id_of(payment).cloned()),
+            running_holders: open.map(Attempt::running_holder_names).unwrap_or_default(),
+            holders_ended: open.is_some_and(Attempt::have_holders_ended),
+            has_look_up: newest.is_some_and(Attempt::has_look_up),
+            sends_reference: newest.is_some_and(Attempt::sends_reference),
+            in_flight_until: open.map(|attempt| self.in_flight_until_wall(attempt)),
+            attempts: attempts
+                .map(|attempt| self.attempt_view(invoice, attempt))
+                .collect(),
+            pending: self.pending_views(invoice),
+            doubted: invoice.doubted_views(),
+        })
+    }
+
+    fn attempt_view(&self, invoice: &Invoice, attempt: &Attempt) -> OwnAttemptView {
+        let number = Some(attempt.number);
+        let pending = (invoice.pending_payments())
+            .filter(|(payment, _)| payment.attempt == number)
+            .map(|(payment, _)| &payment.id);
+        let paid = (invoice.payment_of_attempt(attempt.number))
+            .filter(|_| invoice.unnamed_payment_of(number).is_none())
+            .map(|entry| invoice.provider_id_of(entry));
+        let payments: Vec<Reference> = paid.into_iter().chain(pending).cloned().collect();
+        OwnAttemptView {
+            key: self.own_key(invoice, attempt.number),
+            began_at: attempt.began_at(),
+            payments,
+        }
+    }
+
+    fn pending_views(&self, invoice: &Invoice) -> Vec<PendingPaymentView> {
+        let payments = invoice.pending_payments();
+        payments
+            .map(|(payment, pending)| PendingPaymentView {
+                payment: payment.id.clone(),
+                key: payment.attempt.map(|number| self.own_key(invoice, number)),
+                since: pending.since,
+                expected_at: pending.expected_at,
+                is_again: pending.is_again,
+                is_unclear: pending.is_unclear,
+            })
+            .collect()
+    }
+}
+
+impl Invoice {
+    fn doubted_views(&self) -> Vec<DoubtedPaymentView> {
+        (self.tracked_payments().iter())
+            .filter(|payment| payment.repeats > 0 || payment.other_invoice.is_some())
+            .map(|payment| DoubtedPaymentView {
+                entry: self.entry_of(&payment.id),
+                payment: payment.id.clone(),
+                other_invoice: payment.other_invoice.clone(),
+            })
+            .collect()
+    }
+}

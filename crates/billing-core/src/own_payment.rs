@@ -1,0 +1,78 @@
+//! What the ledger stores and shows of an own payment beside its journal entry. The rules are in
+//! `ledger/own_charge/`. See docs/internals/own-payments.md.
+
+use serde::{Deserialize, Serialize};
+
+use crate::command::PaymentFailure;
+use crate::ids::{AttemptNumber, ClusterTime, InvoiceId, Reference, WallTime};
+
+/// A payment of which the ledger knows more than its journal entry, if it has one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrackedPayment {
+    /// The provider's id.
+    pub(crate) id: Reference,
+    /// None: no known attempt has made it.
+    pub(crate) attempt: Option<AttemptNumber>,
+    /// The provider's date of its present status.
+    pub(crate) dated: Option<WallTime>,
+    pub(crate) pending: Option<Pending>,
+    /// Its newest failure. It stays if the payment is presented again.
+    pub(crate) failure: Option<PaymentFailure>,
+    /// How often it was recorded again after a return or a strike.
+    pub(crate) repeats: u32,
+    /// Set once the ledger has asked about it because that invoice has the same id.
+    pub(crate) other_invoice: Option<InvoiceId>,
+}
+
+/// The wait for a payment's outcome.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Pending {
+    pub since: WallTime,
+    /// When news last said that it is pending. That may have been a second presentation, which a
+    /// look-up shows only a time in flight later.
+    pub heard_at: Option<ClusterTime>,
+    /// The longest time in flight that a caller has stated since the end of its attempt.
+    pub in_flight_ms: u64,
+    pub expected_at: Option<WallTime>,
+    /// The payment had failed or was returned before.
+    pub is_again: bool,
+    /// Its news may be late, or belong elsewhere.
+    pub is_unclear: bool,
+}
+
+impl TrackedPayment {
+    pub(crate) fn new(id: Reference) -> Self {
+        Self {
+            id,
+            attempt: None,
+            dated: None,
+            pending: None,
+            failure: None,
+            repeats: 0,
+            other_invoice: None,
+        }
+    }
+
+    /// Takes the payment for pending, because news with a later date has overtaken its failure or its
+    /// return. The provider may have presented it again.
+    pub(crate) fn assume_pending(&mut self, now: ClusterTime, wall: WallTime) {
+        self.pending.get_or_insert(Pending {
+            since: wall,
+            heard_at: Some(now),
+            in_flight_ms: 0,
+            expected_at: None,
+            is_again: true,
+            is_unclear: true,
+        });
+    }
+
+    /// Whether it has failed, or has lost money and was recorded again.
+    pub(crate) fn has_ended_before(&self) -> bool {
+        self.failure.is_some() || self.repeats > 0
+    }
+
+    /// Notes the provider's date of a new status. The date of an older status must not stand for it.
+    pub(crate) fn date_new_status(&mut self, at: Option<WallTime>) {
+        self.dated = at.and(at.max(self.dated));
+    }
+}

@@ -1,0 +1,209 @@
+//! Translates the messages of `OwnPaymentService` to and from the types of the ledger.
+
+use billing_core::limits::{EVIDENCE_BYTES_MAX, OWN_FAILURE_WAIT_MS};
+use billing_core::{
+    AnswerLookUp, Currency, Evidence, GiveBack, InvoiceId, LookUpAnswer, MoneyBack, OutOfBounds,
+    OwnChargeState, OwnRetry, PaymentFailure, PaymentStatus, Reference, ReportPayment, RequestId,
+    ResolveByExport, RetryInMs, WallTime, fit_line,
+};
+
+use crate::convert::{amount_from_wire, in_field, value_or_none};
+use crate::own_charge::{decline_code, detail, expected_in_ms, key, or_default, payment, pending};
+use crate::v1;
+use crate::v1::answer_look_up_request::Answer;
+use crate::v1::report_payment_request::{self, Status};
+
+/// The first moment of the year 2000. A lower number is a time in seconds.
+const UNIX_MS_MIN: i64 = 946_684_800_000;
+
+impl TryFrom<&v1::ReportPaymentRequest> for ReportPayment {
+    type Error = OutOfBounds;
+    fn try_from(request: &v1::ReportPaymentRequest) -> Result<Self, OutOfBounds> {
+        let payment = id(&request.payment_id, "payment_id")?;
+        let status = match &request.status {
+            Some(Status::Succeeded(succeeded)) => PaymentStatus::Succeeded {
+                amount: succeeded.amount_minor.map(amount_from_wire).transpose()?,
+                currency: value_or_none(&succeeded.currency, Currency::new)?,
+            },
+            Some(Status::Pending(pending)) => PaymentStatus::Pending {
+                expected_in_ms: expected_in_ms(pending.expected_in_ms),
+            },
+            Some(Status::Failed(failed)) => {
+                PaymentStatus::Failed(failure(&failed.code, failed.retry_in_ms, failed.never)?)
+            }
+            Some(Status::Returned(back)) => PaymentStatus::Returned(money_back(back, &payment)?),
+            Some(Status::Refunded(back)) => PaymentStatus::Refunded(money_back(back, &payment)?),
+            None => {
+                let bound = "succeeded, pending, failed, returned or refunded";
+                return Err(OutOfBounds::new("status", bound));
+            }
+        };
+        let at = (request.at_unix_ms != 0).then(|| wall_time(request.at_unix_ms, "at_unix_ms"));
+        Ok(Self {
+            invoice: InvoiceId::new(&request.invoice_id)?,
+            payment,
+            reference: detail(request.reference.trim()),
+            at: at.transpose()?,
+            is_checked: request.checked,
+            evidence: Evidence::new(&fit_line(&request.evidence, EVIDENCE_BYTES_MAX)).ok(),
+            status,
+        })
+    }
+}
+
+fn id(text: &str, field: &'static str) -> Result<Reference, OutOfBounds> {
+    Reference::new(text.trim()).map_err(in_field(field))
+}
+
+fn wall_time(unix_ms: i64, field: &'static str) -> Result<WallTime, OutOfBounds> {
+    if unix_ms < UNIX_MS_MIN {
+        let bound = "a Unix time in milliseconds, from the year 2000 on";
+        return Err(OutOfBounds::new(field, bound));
+    }
+    Ok(WallTime(unix_ms.unsigned_abs()))
+}
+
+fn failure(code: &str, retry_in_ms: u64, never: bool) -> Result<PaymentFailure, OutOfBounds> {
+    let retry = if never {
+        OwnRetry::Never
+    } else {
+        OwnRetry::After(RetryInMs::nearest(or_default(
+            retry_in_ms,
+            OWN_FAILURE_WAIT_MS,
+        )))
+    };
+    Ok(PaymentFailure {
+        code: decline_code(code)?,
+        retry,
+    })
+}
+
+fn money_back(
+    back: &report_payment_request::MoneyBack,
+    payment: &Reference,
+) -> Result<MoneyBack, OutOfBounds> {
+    let id = id(&back.id, "id")?;
+    if id == *payment {
+        let bound = "that of the return or the refund, and not that of its payment";
+        return Err(OutOfBounds::new("id", bound));
+    }
+    Ok(MoneyBack {
+        id,
+        amount: amount_from_wire(back.amount_minor)?,
+    })
+}
+
+impl TryFrom<&v1::AnswerLookUpRequest> for AnswerLookUp {
+    type Error = OutOfBounds;
+    fn try_from(request: &v1::AnswerLookUpRequest) -> Result<Self, OutOfBounds> {
+        let answer = match &request.answer {
+            Some(Answer::Charged(charged)) => LookUpAnswer::Charged(payment(charged)?),
+            Some(Answer::Pending(found)) => LookUpAnswer::Pending(pending(found)?),
+            Some(Answer::Failed(failed)) => match id(&failed.payment_id, "payment_id") {
+                Ok(payment) => LookUpAnswer::Failed {
+                    payment,
+                    failure: failure(&failed.code, failed.retry_in_ms, failed.never)?,
+                },
+                // It does not name the pending payment.
+                Err(_) => LookUpAnswer::NoPayment,
+            },
+            Some(Answer::NoPayment(_)) => LookUpAnswer::NoPayment,
+            None => {
+                let bound = "charged, pending, failed or no_payment";
+                return Err(OutOfBounds::new("answer", bound));
+            }
+        };
+        Ok(Self {
+            key: key(&request.key)?,
+            ticket: request.ticket.parse()?,
+            answer,
+        })
+    }
+}
+
+impl TryFrom<&v1::GiveBackRequest> for GiveBack {
+    type Error = OutOfBounds;
+    fn try_from(request: &v1::GiveBackRequest) -> Result<Self, OutOfBounds> {
+        Ok(Self {
+            invoice: InvoiceId::new(&request.invoice_id)?,
+            request: RequestId::from_slice(&request.request_id)?,
+        })
+    }
+}
+
+impl TryFrom<&v1::ResolveByExportRequest> for ResolveByExport {
+    type Error = OutOfBounds;
+    fn try_from(request: &v1::ResolveByExportRequest) -> Result<Self, OutOfBounds> {
+        Ok(Self {
+            key: key(&request.key)?,
+            from: wall_time(request.from_unix_ms, "from_unix_ms")?,
+            to: wall_time(request.to_unix_ms, "to_unix_ms")?,
+            holders_stopped: request.holders_stopped,
+            evidence: Evidence::new(&fit_line(&request.evidence, EVIDENCE_BYTES_MAX))?,
+        })
+    }
+}
+
+impl From<OwnChargeState> for v1::ChargeStateResponse {
+    fn from(state: OwnChargeState) -> Self {
+        Self {
+            state: Some(state.into()),
+        }
+    }
+}
+
+impl From<OwnChargeState> for v1::GiveBackResponse {
+    fn from(state: OwnChargeState) -> Self {
+        Self {
+            state: Some(state.into()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn news(at_unix_ms: i64, status: Status) -> Result<ReportPayment, OutOfBounds> {
+        ReportPayment::try_from(&v1::ReportPaymentRequest {
+            invoice_id: "inv".into(),
+            payment_id: " PM1 ".into(),
+            at_unix_ms,
+            status: Some(status),
+            ..v1::ReportPaymentRequest::default()
+        })
+    }
+
+    #[test]
+    fn a_failure_waits_a_day_unless_it_names_a_wait() {
+        let failed = news(0, Status::Failed(Default::default())).unwrap();
+        let PaymentStatus::Failed(failure) = failed.status else {
+            panic!("{failed:?}");
+        };
+        let day = RetryInMs::nearest(86_400_000);
+        assert_eq!(failure.retry, OwnRetry::After(day));
+        assert_eq!(failed.payment.as_str(), "PM1");
+    }
+
+    #[test]
+    fn a_time_in_seconds_is_refused() {
+        let succeeded = || Status::Succeeded(Default::default());
+        let refused = news(1_798_000_000, succeeded()).unwrap_err();
+        assert_eq!(refused.field, "at_unix_ms");
+        let at = news(1_798_000_000_000, succeeded()).unwrap().at;
+        assert_eq!(at, Some(WallTime(1_798_000_000_000)));
+    }
+
+    #[test]
+    fn a_return_needs_an_id_of_its_own_and_an_amount() {
+        let returned = |id: &str, amount_minor| {
+            let id = id.to_owned();
+            let back = report_payment_request::MoneyBack { id, amount_minor };
+            news(0, Status::Returned(back)).map_err(|refused| refused.field)
+        };
+        assert_eq!(returned("", 80), Err("id"));
+        assert_eq!(returned("PM1", 80), Err("id"));
+        assert_eq!(returned("RT1", 0), Err("amount_minor"));
+        assert!(returned("RT1", 80).is_ok());
+    }
+}
