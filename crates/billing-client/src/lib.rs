@@ -113,7 +113,10 @@ pub use client::{BuildError, Client, ClientBuilder};
 pub use deadline::Loss;
 pub use guard::{AcquireOptions, LeaseGuard};
 pub use invoices::Submitted;
-pub use own_charge::{ChargeError, ChargeOutcome, ChargeResult, OwnCharge, Permission};
+pub use own_charge::{
+    ChargeError, ChargeOutcome, ChargeResult, LookUp, LookUpOutcome, OwnCharge, PaymentFailure,
+    PaymentNews, Permission,
+};
 pub use session::{Claimed, ClaimedInvoice, Session, SessionOptions, WorkerSession};
 pub use watch::{WatchOptions, Watched};
 

@@ -3,6 +3,8 @@
 //! A lost lease does not stop the caller's function: its request may be on its way, and its outcome
 //! still counts.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use billing_core::FencingToken;
@@ -28,8 +30,9 @@ pub(super) struct OwnAttempt {
     report_for: Duration,
     key: String,
     token: FencingToken,
-    /// The outcome that `drop` reports in the background. None: nothing is left to report.
-    unreported: Option<Outcome>,
+    is_still_running: Arc<AtomicBool>,
+    /// The report that `drop` sends in the background. None: nothing is left to report.
+    unreported: Option<v1::FinishRequest>,
 }
 
 impl OwnAttempt {
@@ -41,7 +44,10 @@ impl OwnAttempt {
             permission.token(),
             Duration::from_millis(permission.granted.expires_in_ms),
         );
+        // A task or a thread of such a function may go on, so this report does not say that it has
+        // ended.
         let interrupted = "the application's function has panicked, or was cancelled";
+        let unknown = ChargeOutcome::Unknown(interrupted.to_owned()).to_wire();
         Self {
             client: client.clone(),
             renewals: runtime.spawn(renewing).abort_handle(),
@@ -49,14 +55,17 @@ impl OwnAttempt {
             report_for: charge.report_for,
             key: permission.key().to_owned(),
             token: permission.token(),
-            unreported: Some(ChargeOutcome::Unknown(interrupted.to_owned()).to_wire()),
+            is_still_running: Arc::clone(&permission.is_still_running),
+            unreported: Some(report(permission.key(), permission.token(), unknown)),
         }
     }
 
-    /// Reports the outcome. If this future is dropped, the report goes on in the background.
+    /// Reports the outcome of a function that has ended. If this future is dropped, the report goes
+    /// on in the background.
     pub async fn finish(mut self, outcome: ChargeOutcome) -> Result<ChargeResult, ChargeError> {
-        self.unreported = Some(outcome.to_wire());
-        let request = report(&self.key, self.token, outcome.to_wire());
+        let mut request = last_report(&self.key, self.token, &outcome);
+        request.function_ended = !self.is_still_running.load(Ordering::SeqCst);
+        self.unreported = Some(request.clone());
         let reported = self
             .client
             .finish_own_charge(request, self.report_for)
@@ -79,9 +88,8 @@ impl OwnAttempt {
 impl Drop for OwnAttempt {
     fn drop(&mut self) {
         self.renewals.abort();
-        if let Some(outcome) = self.unreported.take() {
+        if let Some(request) = self.unreported.take() {
             let client = self.client.clone();
-            let request = report(&self.key, self.token, outcome);
             let limit = self.report_for;
             let reporting = async move { client.finish_own_charge(request, limit).await.is_ok() };
             self.client.inner.background.spawn(&self.runtime, reporting);
@@ -95,6 +103,17 @@ pub(super) fn report(key: &str, token: FencingToken, outcome: Outcome) -> v1::Fi
     request.key = key.to_owned();
     request.token = token.0;
     request.outcome = Some(outcome);
+    request
+}
+
+/// Builds the report of a holder that sends nothing any more.
+pub(super) fn last_report(
+    key: &str,
+    token: FencingToken,
+    outcome: &ChargeOutcome,
+) -> v1::FinishRequest {
+    let mut request = report(key, token, outcome.to_wire());
+    request.function_ended = true;
     request
 }
 

@@ -1,15 +1,15 @@
 //! Asks for the permission to charge. Draws the request's id, and marks only its own repeats.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use billing_core::limits::OWN_TTL_MS;
 use billing_core::{FencingToken, Rejection};
-use billing_proto::v1::begin_response;
+use billing_proto::v1::{ChargeReason, begin_response};
 use billing_proto::{Failure, v1};
 use tokio::runtime::Handle;
 
-use super::attempt::report;
+use super::attempt::last_report;
 use super::types::{ChargeOutcome, OwnCharge, Permission};
 use crate::balances::{if_known, needs_upgrade};
 use crate::calls::{Repeat, Reply, TimeLimits};
@@ -53,8 +53,20 @@ impl Client {
             runtime: Handle::current(),
             request: Some(request.clone()),
         };
-        let reply = self.send_begin(request, self.inner.deadline).await;
-        if !matches!(reply, Err(Failure::Unknown(_))) {
+        let copies = AtomicU32::new(0);
+        let reply = self
+            .send_begin(request.clone(), &copies, self.inner.deadline)
+            .await;
+        if copies.load(Ordering::Relaxed) > 1 && may_hide_permission(&reply) {
+            match self.give_back(&request, self.inner.deadline).await {
+                Ok(Some(state)) => {
+                    unanswered.request = None;
+                    return Ok(Answer::Refused(state));
+                }
+                Ok(None) => unanswered.request = None,
+                Err(_) => {}
+            }
+        } else if !matches!(reply, Err(Failure::Unknown(_))) {
             unanswered.request = None;
         }
         let reply = reply?;
@@ -67,6 +79,7 @@ impl Client {
                     clock: self.inner.env.clock.clone(),
                     send_until: end(granted.send_within_ms),
                     lease_until: end(granted.expires_in_ms),
+                    is_still_running: Default::default(),
                     granted,
                 }))
             }
@@ -75,15 +88,15 @@ impl Client {
     }
 
     /// Sends the request until it is answered or `limit` is over. Every copy after the first is
-    /// marked as a repeat.
+    /// marked as a repeat. `copies` counts them.
     async fn send_begin(
         &self,
         request: v1::BeginRequest,
+        copies: &AtomicU32,
         limit: Duration,
     ) -> Result<Reply<v1::BeginResponse>, Failure> {
-        let was_sent = AtomicBool::new(request.repeat);
         let send = |channel, mut copy: v1::BeginRequest| {
-            copy.repeat = was_sent.swap(true, Ordering::Relaxed);
+            copy.repeat = copies.fetch_add(1, Ordering::Relaxed) > 0;
             unary::call(channel, &copy)
         };
         let limits = TimeLimits {
@@ -95,21 +108,60 @@ impl Client {
         if_known(reply.await)?.ok_or_else(|| needs_upgrade(method))
     }
 
-    /// Gets the permission that an unanswered Begin may have caused, and reports it as not sent.
-    /// The invoice would otherwise need a person. Returns false if the cluster has not answered.
-    async fn take_begin_back(self, mut request: v1::BeginRequest) -> bool {
-        request.repeat = true;
+    /// Gives back any permission that a copy of this Begin has got, and returns the invoice's new
+    /// state. Returns None if it has got none, or the cluster is too old to say.
+    async fn give_back(
+        &self,
+        begin: &v1::BeginRequest,
+        limit: Duration,
+    ) -> Result<Option<v1::ChargeState>, Failure> {
+        let mut request = v1::GiveBackRequest::default();
+        request.invoice_id = begin.invoice_id.clone();
+        request.request_id = begin.request_id.clone();
+        let limits = TimeLimits {
+            call: limit,
+            ..self.time_limits()
+        };
+        let reply = if_known(self.call(Repeat::Freely, limits, request).await)?;
+        Ok(reply.and_then(|reply| reply.value.state))
+    }
+
+    /// Gives back the permission that an unanswered Begin may have caused. The invoice would
+    /// otherwise need a person. Returns false if the cluster has not answered.
+    async fn take_begin_back(self, request: v1::BeginRequest) -> bool {
         let limit = Duration::from_millis(OWN_TTL_MS);
-        let answer = match self.send_begin(request, limit).await {
+        match self.give_back(&request, limit).await {
+            Ok(Some(_)) => return true,
+            Ok(None) => {}
+            Err(failure) => return matches!(failure, Failure::Rejected(_)),
+        }
+        // An older cluster takes back only a permission that a repeat gets.
+        let answer = match self.send_begin(request, &AtomicU32::new(1), limit).await {
             Ok(reply) => reply.value.answer,
             Err(failure) => return matches!(failure, Failure::Rejected(_)),
         };
         let Some(begin_response::Answer::Permission(granted)) = answer else {
             return true;
         };
-        let outcome = ChargeOutcome::too_late().to_wire();
-        let request = report(&granted.key, FencingToken(granted.token), outcome);
+        let request = last_report(
+            &granted.key,
+            FencingToken(granted.token),
+            &ChargeOutcome::too_late(),
+        );
         self.finish_own_charge(request, limit).await.is_ok()
+    }
+}
+
+/// Whether an earlier copy of the request may have got a permission, although this one has none. Its
+/// lease or its send window can have ended since.
+fn may_hide_permission(reply: &Result<Reply<v1::BeginResponse>, Failure>) -> bool {
+    match reply {
+        Ok(reply) => matches!(
+            &reply.value.answer,
+            Some(begin_response::Answer::Refusal(state))
+                if !matches!(state.reason(), ChargeReason::Paid | ChargeReason::Cancelled)
+        ),
+        Err(failure) => matches!(failure, Failure::Rejected(_)),
     }
 }
 

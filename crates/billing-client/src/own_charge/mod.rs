@@ -3,9 +3,13 @@
 //! - `types.rs` has what the caller passes and gets.
 //! - `begin.rs` gets the permission.
 //! - `attempt.rs` keeps its lease, and reports its outcome.
+//! - `look_up.rs` asks the caller what the provider shows of an earlier attempt.
+//! - `news.rs` reports what has become of a payment later.
 
 mod attempt;
 mod begin;
+mod look_up;
+mod news;
 mod types;
 
 use std::error::Error;
@@ -15,9 +19,12 @@ use billing_core::FencingToken;
 use billing_proto::v1::finish_request::{NotCharged, Outcome};
 use billing_proto::{Failure, v1};
 
+use crate::balances::needs_upgrade;
 use crate::client::Client;
 use attempt::OwnAttempt;
 use begin::Answer;
+pub use look_up::{LookUp, LookUpOutcome};
+pub use news::{PaymentFailure, PaymentNews};
 pub use types::{ChargeError, ChargeOutcome, ChargeResult, OwnCharge, Permission};
 
 crate::unary::unary! {
@@ -33,7 +40,9 @@ impl Client {
     ///
     /// `send` must send one request to the provider, with its library's retries off. If it returns
     /// an error, panics, or is cancelled with this future, the outcome is unknown. No process then
-    /// charges the invoice until a person or [`Client::report_charged`] has said what happened.
+    /// charges the invoice until news, a look-up or a person has said what happened: see
+    /// [`Client::charge_once_with_look_up`]. When `send` returns, no task or thread that it has
+    /// started may still send, unless it has called [`Permission::note_still_running`].
     ///
     /// The client renews the lease while `send` runs, and repeats its report until a node takes it.
     /// After a panic or a cancellation it reports in the background: await [`Client::given_back`]
@@ -48,14 +57,31 @@ impl Client {
         Sent: Future<Output = Result<ChargeOutcome, Box<dyn Error + Send + Sync>>>,
     {
         let answer = self.begin_own_charge(charge, holder).await;
-        let permission = match answer.map_err(ChargeError::NotBegun)? {
+        self.send_if_permitted(charge, answer.map_err(ChargeError::NotBegun)?, send)
+            .await
+    }
+
+    /// Runs `send` and reports its outcome, if Begin has answered with a permission.
+    async fn send_if_permitted<Sent>(
+        &self,
+        charge: &OwnCharge,
+        answer: Answer,
+        send: impl FnOnce(Permission) -> Sent,
+    ) -> Result<ChargeResult, ChargeError>
+    where
+        Sent: Future<Output = Result<ChargeOutcome, Box<dyn Error + Send + Sync>>>,
+    {
+        let permission = match answer {
             Answer::Permitted(permission) => permission,
-            Answer::Refused(state) => {
-                let outcome = None;
-                return Ok(ChargeResult { outcome, state });
-            }
+            Answer::Refused(state) => return Ok(ChargeResult::refused(state)),
         };
         let attempt = OwnAttempt::start(self, charge, &permission);
+        // An older node has ignored the setting, and would let a caller with the key continue.
+        if charge.request.sends_reference && permission.granted.reference.is_empty() {
+            let outcome = ChargeOutcome::not_sent("the node knows no references");
+            attempt.finish(outcome).await?;
+            return Err(ChargeError::NotBegun(needs_upgrade("sends_reference")));
+        }
         let outcome = if permission.is_fresh() {
             let returned = send(permission).await;
             returned.unwrap_or_else(|error| ChargeOutcome::Failed(error.to_string()))

@@ -1,12 +1,13 @@
 //! What the caller of [`Client::charge_once`] passes and gets.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use billing_core::FencingToken;
 use billing_core::limits::RETRY_IN_MS_MIN;
 use billing_env::{BootTime, Clock};
-use billing_proto::v1::finish_request::{Charged, Declined, NotSent, Outcome, Unknown};
+use billing_proto::v1::finish_request::{Charged, Declined, NotSent, Outcome, Pending, Unknown};
 use billing_proto::{Failure, v1};
 
 #[cfg(doc)]
@@ -46,7 +47,14 @@ impl OwnCharge {
         self
     }
 
-    /// States that you send [`Permission::key`] as an idempotency key, and how long the provider
+    /// States that you give the provider [`Permission::reference`], and not [`Permission::key`]. Only
+    /// a caller with the same setting continues the attempt or looks it up.
+    pub fn sends_reference(mut self) -> Self {
+        self.request.sends_reference = true;
+        self
+    }
+
+    /// States that you send the key or the reference as an idempotency key, and how long the provider
     /// promises to honour it. The next caller then continues an attempt whose outcome is unknown.
     pub fn keys_honoured(mut self, honoured: Duration) -> Self {
         self.request.keys_honoured_ms = millis(honoured);
@@ -66,7 +74,7 @@ impl OwnCharge {
     }
 
     /// Sets the longest time from sending until the provider's records show the charge. Default:
-    /// five minutes.
+    /// five minutes. A look-up has no default, because a provider's search can lag by 36 hours.
     pub fn in_flight(mut self, in_flight: Duration) -> Self {
         self.request.in_flight_ms = millis(in_flight);
         self
@@ -93,6 +101,7 @@ pub struct Permission {
     pub(super) send_until: BootTime,
     /// The end of the lease without a renewal.
     pub(super) lease_until: BootTime,
+    pub(super) is_still_running: Arc<AtomicBool>,
 }
 
 impl Permission {
@@ -100,6 +109,13 @@ impl Permission {
     #[must_use]
     pub fn key(&self) -> &str {
         &self.granted.key
+    }
+
+    /// Names the attempt in 20 capital letters and digits, for a provider that would cut the key.
+    /// Send it only with [`OwnCharge::sends_reference`].
+    #[must_use]
+    pub fn reference(&self) -> &str {
+        &self.granted.reference
     }
 
     /// The amount to charge, in the currency's minor unit.
@@ -131,6 +147,13 @@ impl Permission {
     #[must_use]
     pub fn may_send(&self) -> bool {
         !self.time_left().is_zero()
+    }
+
+    /// States that a task, thread or process of your function may still send after the function has
+    /// returned, as after a time-out around `spawn_blocking`. A look-up that finds no payment then
+    /// asks a person.
+    pub fn note_still_running(&self) {
+        self.is_still_running.store(true, Ordering::SeqCst);
     }
 
     /// Whether the caller's function may start: the window is open, and the new lease still stands.
@@ -180,6 +203,15 @@ pub enum ChargeOutcome {
     /// The function has returned this error, so the outcome is unknown. The text stays in this
     /// process, because an error can contain a secret.
     Failed(String),
+    /// The provider has accepted the payment and decides later, as with a bank debit. No attempt
+    /// follows until news or a look-up brings its outcome.
+    Pending {
+        /// The provider's id of the payment. Empty: the outcome is unknown.
+        payment_id: String,
+        /// The time until its expected end. A person is asked three days after that, and after 21
+        /// days at the latest.
+        expected_in: Option<Duration>,
+    },
 }
 
 impl ChargeOutcome {
@@ -201,6 +233,15 @@ impl ChargeOutcome {
         }
     }
 
+    /// The provider decides about this payment later, in about `expected_in`.
+    #[must_use]
+    pub fn pending(payment_id: &str, expected_in: Duration) -> Self {
+        Self::Pending {
+            payment_id: payment_id.to_owned(),
+            expected_in: Some(expected_in),
+        }
+    }
+
     /// No request has left this process. A time-out or a lost connection does not prove that.
     #[must_use]
     pub fn not_sent(detail: &str) -> Self {
@@ -219,8 +260,6 @@ impl ChargeOutcome {
     }
 
     pub(super) fn to_wire(&self) -> Outcome {
-        // On the wire, zero stands for the default.
-        let wait_ms = |wait: &Option<Duration>| wait.map_or(0, |wait| millis(wait).max(1));
         let unknown = |detail: &str| {
             let mut unknown = Unknown::default();
             unknown.detail = detail.to_owned();
@@ -237,16 +276,15 @@ impl ChargeOutcome {
             Self::Charged {
                 payment_id,
                 amount_minor,
-            } => {
-                let mut charged = Charged::default();
-                charged.payment_id = payment_id.clone();
-                charged.amount_minor = *amount_minor;
-                Outcome::Charged(charged)
-            }
+            } => Outcome::Charged(charged_to_wire(payment_id, *amount_minor)),
+            Self::Pending {
+                payment_id,
+                expected_in,
+            } => Outcome::Pending(pending_to_wire(payment_id, *expected_in)),
             Self::Declined { code, retry_in } => {
                 let mut declined = Declined::default();
                 declined.code = code.clone();
-                declined.retry_in_ms = wait_ms(retry_in);
+                declined.retry_in_ms = wait_ms(*retry_in);
                 Outcome::Declined(declined)
             }
             Self::DeclinedForGood { code } => {
@@ -258,13 +296,32 @@ impl ChargeOutcome {
             Self::NotSent { detail, retry_in } => {
                 let mut not_sent = NotSent::default();
                 not_sent.detail = detail.clone();
-                not_sent.retry_in_ms = wait_ms(retry_in);
+                not_sent.retry_in_ms = wait_ms(*retry_in);
                 Outcome::NotSent(not_sent)
             }
             Self::Unknown(detail) => unknown(detail),
             Self::Failed(_) => unknown("the application's function has returned an error"),
         }
     }
+}
+
+/// On the wire, zero stands for the default.
+pub(super) fn wait_ms(wait: Option<Duration>) -> u64 {
+    wait.map_or(0, |wait| millis(wait).max(1))
+}
+
+pub(super) fn charged_to_wire(payment_id: &str, amount_minor: Option<i64>) -> Charged {
+    let mut charged = Charged::default();
+    charged.payment_id = payment_id.to_owned();
+    charged.amount_minor = amount_minor;
+    charged
+}
+
+pub(super) fn pending_to_wire(payment_id: &str, expected_in: Option<Duration>) -> Pending {
+    let mut pending = Pending::default();
+    pending.payment_id = payment_id.to_owned();
+    pending.expected_in_ms = wait_ms(expected_in);
+    pending
 }
 
 /// How a call of [`Client::charge_once`] has ended.
@@ -277,7 +334,17 @@ pub struct ChargeResult {
     pub state: v1::ChargeState,
 }
 
-/// Why [`Client::charge_once`] has failed. It is safe to call again after either.
+impl ChargeResult {
+    /// The result of a call that has got no permission.
+    pub(super) fn refused(state: v1::ChargeState) -> Self {
+        Self {
+            outcome: None,
+            state,
+        }
+    }
+}
+
+/// Why [`Client::charge_once`] has failed. It is safe to call again after each.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChargeError {
@@ -295,4 +362,7 @@ pub enum ChargeError {
         /// Why the last report has failed.
         failure: Failure,
     },
+    /// The look-up has returned this error. Nothing has changed, and nothing was charged.
+    #[error("the look-up has failed: {0}")]
+    LookUpFailed(String),
 }

@@ -1,0 +1,177 @@
+//! Lets the application look up an attempt whose outcome is unknown or pending, and reports what it
+//! finds. The cluster decides when to ask, and what the answer proves.
+
+use std::error::Error;
+use std::future::Future;
+use std::time::Duration;
+
+use billing_proto::v1::answer_look_up_request::{Answer as Found, Failed, NoPayment};
+use billing_proto::v1::{self, ChargeReason};
+
+use super::begin::Answer;
+use super::news::PaymentFailure;
+use super::types::{
+    ChargeError, ChargeOutcome, ChargeResult, OwnCharge, Permission, charged_to_wire,
+    pending_to_wire, wait_ms,
+};
+use crate::client::Client;
+
+/// The attempt that the application is to find at its provider.
+#[derive(Clone, Debug)]
+pub struct LookUp(v1::ChargeState);
+
+impl LookUp {
+    /// The key of the attempt's permission.
+    #[must_use]
+    pub fn key(&self) -> &str {
+        &self.0.key
+    }
+
+    /// The reference of the attempt's permission.
+    #[must_use]
+    pub fn reference(&self) -> &str {
+        &self.0.reference
+    }
+
+    /// The provider's id of the pending payment. None: the outcome is unknown.
+    #[must_use]
+    pub fn payment_id(&self) -> Option<&str> {
+        Some(self.0.payment_id.as_str()).filter(|id| !id.is_empty())
+    }
+}
+
+/// What the provider shows of an attempt. If it shows several payments, name one that has succeeded
+/// or is pending.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LookUpOutcome {
+    /// The customer was charged.
+    Charged {
+        /// The provider's id of the payment.
+        payment_id: String,
+        /// The amount that the provider took. None: the amount of the permission.
+        amount_minor: Option<i64>,
+    },
+    /// The provider has not decided yet.
+    Pending {
+        /// The provider's id of the payment.
+        payment_id: String,
+        /// The time until its expected end.
+        expected_in: Option<Duration>,
+    },
+    /// The payment has failed for good. Unless it is the pending one, that counts as `NoPayment`.
+    Failed {
+        /// The provider's id of the payment.
+        payment_id: String,
+        /// Why, and when the next attempt may follow.
+        failure: PaymentFailure,
+    },
+    /// The provider has answered, and shows no payment.
+    NoPayment,
+}
+
+impl LookUpOutcome {
+    /// The customer has paid the amount of the permission.
+    #[must_use]
+    pub fn charged(payment_id: &str) -> Self {
+        Self::Charged {
+            payment_id: payment_id.to_owned(),
+            amount_minor: None,
+        }
+    }
+
+    /// The provider has not decided about this payment yet.
+    #[must_use]
+    pub fn pending(payment_id: &str) -> Self {
+        Self::Pending {
+            payment_id: payment_id.to_owned(),
+            expected_in: None,
+        }
+    }
+
+    /// The payment has failed with this code, and the next attempt may follow after a day.
+    #[must_use]
+    pub fn failed(payment_id: &str, code: &str) -> Self {
+        Self::Failed {
+            payment_id: payment_id.to_owned(),
+            failure: PaymentFailure::new(code),
+        }
+    }
+
+    fn into_wire(self) -> Found {
+        match self {
+            Self::Charged {
+                payment_id,
+                amount_minor,
+            } => Found::Charged(charged_to_wire(&payment_id, amount_minor)),
+            Self::Pending {
+                payment_id,
+                expected_in,
+            } => Found::Pending(pending_to_wire(&payment_id, expected_in)),
+            Self::Failed {
+                payment_id,
+                failure,
+            } => {
+                let mut failed = Failed::default();
+                failed.payment_id = payment_id;
+                failed.code = failure.code;
+                failed.retry_in_ms = wait_ms(failure.retry_in);
+                failed.never = failure.never;
+                Found::Failed(failed)
+            }
+            Self::NoPayment => Found::NoPayment(NoPayment::default()),
+        }
+    }
+}
+
+impl Client {
+    /// Like [`Client::charge_once`], and calls `look_up` first if an earlier attempt is pending or
+    /// its outcome is unknown. If that shows that nothing was charged, the same call goes on to
+    /// `send`. Needs [`OwnCharge::in_flight`].
+    ///
+    /// `look_up` must ask the provider, and send no payment. If it returns an error or panics,
+    /// nothing changes. "No payment" counts only if each holder's `send` has returned, and the time
+    /// in flight has passed since. After a crash, a panic or a cancellation of `send`, a look-up
+    /// can find the payment, but only a person can say that there is none.
+    pub async fn charge_once_with_look_up<Sent, Looked>(
+        &self,
+        charge: &OwnCharge,
+        holder: &str,
+        send: impl FnOnce(Permission) -> Sent,
+        look_up: impl FnOnce(LookUp) -> Looked,
+    ) -> Result<ChargeResult, ChargeError>
+    where
+        Sent: Future<Output = Result<ChargeOutcome, Box<dyn Error + Send + Sync>>>,
+        Looked: Future<Output = Result<LookUpOutcome, Box<dyn Error + Send + Sync>>>,
+    {
+        let mut charge = charge.clone();
+        charge.request.has_look_up = true;
+        let begin = || async {
+            let answer = self.begin_own_charge(&charge, holder).await;
+            answer.map_err(ChargeError::NotBegun)
+        };
+        let answer = match begin().await? {
+            Answer::Refused(asked) if !asked.look_up_ticket.is_empty() => {
+                let mut request = v1::AnswerLookUpRequest::default();
+                request.key = asked.key.clone();
+                request.ticket = asked.look_up_ticket.clone();
+                let found = look_up(LookUp(asked)).await;
+                let found = found.map_err(|error| ChargeError::LookUpFailed(error.to_string()))?;
+                request.answer = Some(found.into_wire());
+                let state = self.state_after(request).await;
+                let state = state.map_err(ChargeError::NotBegun)?;
+                let is_free = state.reason() == ChargeReason::NotBefore && state.wait_ms == 0;
+                // The answer does not know that the lease is this caller's.
+                let is_own_lease =
+                    state.reason() == ChargeReason::Held && charge.request.token != 0;
+                if is_free || is_own_lease {
+                    begin().await?
+                } else {
+                    Answer::Refused(state)
+                }
+            }
+            answer => answer,
+        };
+        self.send_if_permitted(&charge, answer, send).await
+    }
+}

@@ -1,0 +1,186 @@
+//! Reports what has become of an own payment after its request, as a webhook or an export tells it.
+
+use std::time::{Duration, SystemTime};
+
+use billing_proto::v1::report_payment_request::{Failed, MoneyBack, Pending, Status, Succeeded};
+use billing_proto::{Failure, v1};
+
+use super::types::wait_ms;
+use crate::balances::{if_known, needs_upgrade};
+use crate::calls::Repeat;
+use crate::client::Client;
+use crate::unary::{Unary, missing};
+
+crate::unary::unary! {
+    OwnPaymentService {
+        ReportPayment(ReportPaymentRequest) -> ChargeStateResponse,
+        AnswerLookUp(AnswerLookUpRequest) -> ChargeStateResponse,
+        GiveBack(GiveBackRequest) -> GiveBackResponse,
+        ResolveByExport(ResolveByExportRequest) -> ChargeStateResponse,
+    }
+}
+
+/// Why a payment has failed, and when the next attempt may follow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
+pub struct PaymentFailure {
+    pub(super) code: String,
+    pub(super) retry_in: Option<Duration>,
+    pub(super) never: bool,
+}
+
+impl PaymentFailure {
+    /// `code` is the provider's, such as `insufficient_funds`. The next attempt may follow after a
+    /// day.
+    pub fn new(code: &str) -> Self {
+        Self {
+            code: code.to_owned(),
+            retry_in: None,
+            never: false,
+        }
+    }
+
+    /// Sets the wait before the next attempt.
+    pub fn retry_in(mut self, wait: Duration) -> Self {
+        self.retry_in = Some(wait);
+        self
+    }
+
+    /// Lets no further attempt follow. The invoice needs a person.
+    pub fn never(mut self) -> Self {
+        self.never = true;
+        self
+    }
+}
+
+/// News about one payment of an invoice, for [`Client::report_payment`].
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct PaymentNews(v1::ReportPaymentRequest);
+
+impl PaymentNews {
+    fn new(invoice_id: &str, payment_id: &str, status: Status) -> Self {
+        let mut request = v1::ReportPaymentRequest::default();
+        request.invoice_id = invoice_id.to_owned();
+        request.payment_id = payment_id.to_owned();
+        request.status = Some(status);
+        Self(request)
+    }
+
+    /// The provider has the money. Without `amount_minor`, it is the amount of the permission.
+    pub fn succeeded(invoice_id: &str, payment_id: &str, amount_minor: Option<i64>) -> Self {
+        let mut succeeded = Succeeded::default();
+        succeeded.amount_minor = amount_minor;
+        Self::new(invoice_id, payment_id, Status::Succeeded(succeeded))
+    }
+
+    /// The provider has accepted the payment or presents it again, and has not decided yet.
+    pub fn pending(invoice_id: &str, payment_id: &str, expected_in: Option<Duration>) -> Self {
+        let mut pending = Pending::default();
+        pending.expected_in_ms = wait_ms(expected_in);
+        Self::new(invoice_id, payment_id, Status::Pending(pending))
+    }
+
+    /// The payment has failed for good. While the provider may retry it, it is pending.
+    pub fn failed(invoice_id: &str, payment_id: &str, failure: PaymentFailure) -> Self {
+        let mut failed = Failed::default();
+        failed.code = failure.code;
+        failed.retry_in_ms = wait_ms(failure.retry_in);
+        failed.never = failure.never;
+        Self::new(invoice_id, payment_id, Status::Failed(failed))
+    }
+
+    /// The bank has taken money back. The invoice is unpaid and needs a person. `return_id` must
+    /// differ from the payment's id.
+    pub fn returned(
+        invoice_id: &str,
+        payment_id: &str,
+        return_id: &str,
+        amount_minor: i64,
+    ) -> Self {
+        let back = money_back(return_id, amount_minor);
+        Self::new(invoice_id, payment_id, Status::Returned(back))
+    }
+
+    /// You have given money back. It is not owed again.
+    pub fn refunded(
+        invoice_id: &str,
+        payment_id: &str,
+        refund_id: &str,
+        amount_minor: i64,
+    ) -> Self {
+        let back = money_back(refund_id, amount_minor);
+        Self::new(invoice_id, payment_id, Status::Refunded(back))
+    }
+
+    /// Names the reference or the key that the provider shows with the payment. With it, news also
+    /// settles an attempt whose outcome is unknown.
+    pub fn reference(mut self, reference: &str) -> Self {
+        self.0.reference = reference.to_owned();
+        self
+    }
+
+    /// Says when the payment got this status, by the provider's clock. It tells late news from a
+    /// debit that is presented again. Without it, the cluster may have to ask a person.
+    pub fn at(mut self, at: SystemTime) -> Self {
+        let since_epoch = at
+            .duration_since(SystemTime::UNIX_EPOCH)
+            .unwrap_or_default();
+        self.0.at_unix_ms = i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX);
+        self
+    }
+
+    /// States that a person has just seen this status at the provider, so that it is newer than
+    /// all other news. Needs the role `operator` or `clerk`.
+    pub fn checked(mut self) -> Self {
+        self.0.checked = true;
+        self
+    }
+
+    /// Says where that person has looked. The audit log keeps it.
+    pub fn evidence(mut self, evidence: &str) -> Self {
+        self.0.evidence = evidence.to_owned();
+        self
+    }
+}
+
+/// For a request with fields that no method here sets.
+impl From<v1::ReportPaymentRequest> for PaymentNews {
+    fn from(request: v1::ReportPaymentRequest) -> Self {
+        Self(request)
+    }
+}
+
+fn money_back(id: &str, amount_minor: i64) -> MoneyBack {
+    let mut back = MoneyBack::default();
+    back.id = id.to_owned();
+    back.amount_minor = amount_minor;
+    back
+}
+
+impl Client {
+    /// Records news about a payment, and returns the invoice's new state. Any process may send it,
+    /// twice, late and in any order. After a failure, let the provider repeat its webhook.
+    pub async fn report_payment(&self, news: PaymentNews) -> Result<v1::ChargeState, Failure> {
+        self.state_after(news.0).await
+    }
+
+    /// Ends an attempt that a complete export of the provider's payments lacks, and returns the
+    /// invoice's new state. Needs the role `operator`. Safe to repeat.
+    pub async fn resolve_by_export(
+        &self,
+        request: v1::ResolveByExportRequest,
+    ) -> Result<v1::ChargeState, Failure> {
+        self.state_after(request).await
+    }
+
+    /// Sends a request that is safe to repeat, and returns the state in its response.
+    pub(super) async fn state_after<R>(&self, request: R) -> Result<v1::ChargeState, Failure>
+    where
+        R: Unary<Response = v1::ChargeStateResponse> + Clone,
+    {
+        let reply = self.call(Repeat::Freely, self.time_limits(), request).await;
+        let reply = if_known(reply)?.ok_or_else(|| needs_upgrade(R::METHOD))?;
+        reply.value.state.ok_or_else(|| missing("state"))
+    }
+}
