@@ -25,11 +25,11 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 
-use super::archive_index::{self, IndexLags};
+use super::archive_index;
 use super::fail_stop::FailStop;
 use super::pieces::Offload;
 
-pub use super::archive_index::{IndexedInvoice, NewestPage, derive};
+pub use super::archive_index::{IndexLags, IndexedInvoice, NewestPage, derive, invoice_key};
 
 /// Records that wait to be written. At the limit, no further log entry is applied. A snapshot waits
 /// for these records, so a longer queue also means a longer log and a longer replay.

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use billing_core::{ClusterTime, Ledger};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::clock::LeaderClock;
 use super::fail_stop::{EndReason, FailStop};
@@ -139,6 +139,8 @@ pub struct Replica {
     applied: watch::Sender<Option<u64>>,
     pub waiters: Waiters,
     pub clock: LeaderClock,
+    /// Notified after each log entry while the ledger has unchecked payments.
+    pub payments_to_check: Notify,
     fail_stop: FailStop,
 }
 
@@ -149,6 +151,7 @@ impl Replica {
             applied: watch::Sender::new(None),
             waiters: Waiters::default(),
             clock,
+            payments_to_check: Notify::new(),
             fail_stop,
         }
     }

@@ -224,6 +224,9 @@ impl StateMachine {
                 .add_applied(replay::cost(outcome.results.len(), audit_records));
             state.applied = Some(log_id);
             state.note_hash();
+            if state.ledger.unchecked_payments().is_some() {
+                self.replica.payments_to_check.notify_one();
+            }
             // A leader's stamps count from the cluster time after its first entry.
             self.replica
                 .clock

@@ -41,7 +41,7 @@ use super::write::memory_limit::MemoryLimit;
 use super::write::proposals::proposal_queue;
 use super::write::proposer::EntriesInFlight;
 use super::write::record_retry::RecordRetry;
-use super::write::{announcements, forward, proposer, ticks};
+use super::write::{announcements, forward, payment_check, proposer, ticks};
 use crate::raft::acknowledgements::Acknowledgements;
 use crate::raft::archivist::Archivist;
 use crate::raft::bounds::{BATCH_BYTES_MAX, COPIES_MAX, NODE_CONNECTIONS_MAX};
@@ -292,6 +292,7 @@ pub(super) async fn start(
         spawn(repair::run(archive.clone())),
         spawn(standby_lag::run(node.clone())),
         spawn(replacement::run(commands.clone())),
+        spawn(payment_check::run(commands.clone(), archive.clone())),
     ];
     if let Some(every) = node.config.scrub_every {
         let scrub = Scrub {

@@ -9,6 +9,7 @@
 //! - `acquire_waiting.rs` keeps a caller waiting while another one holds the lease.
 //! - `ticks.rs` moves cluster time forward when no client sends a command.
 //! - `announcements.rs` finds the invoices that have begun to need a person meanwhile.
+//! - `payment_check.rs` finds one payment id on two invoices.
 
 pub(crate) mod acquire_waiting;
 pub(super) mod announcements;
@@ -16,6 +17,7 @@ pub(super) mod commands;
 pub(super) mod disk_limit;
 pub(super) mod forward;
 pub(super) mod memory_limit;
+pub(super) mod payment_check;
 pub(crate) mod proposals;
 pub(super) mod proposer;
 pub(super) mod record_retry;
