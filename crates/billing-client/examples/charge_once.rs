@@ -1,16 +1,22 @@
 //! An application that charges invoices with its own call to a payment provider. Any number of
 //! instances may run at once, and may die at any time: no invoice is charged twice.
 //!
-//! `make example` runs three instances of it on three nodes, and kills an instance and the leader.
+//! A timer runs it again and again. `make example` runs three instances of it on three nodes, and
+//! kills an instance and the leader.
 
 use std::error::Error;
 use std::{env, process, time::Duration};
 
-use billing_client::{ChargeOutcome, Client, OwnCharge, Permission};
-use billing_testkit::http::Request;
-use serde_json::json;
+use billing_client::{
+    ChargeOutcome, Client, LookUp, LookUpOutcome, OwnCharge, PaymentNews, Permission,
+};
+use billing_testkit::http::{Request, Response};
+use serde_json::{Value, json};
 
 type AnyError = Box<dyn Error + Send + Sync>;
+
+/// The longest time from a request until the provider's search shows its payment.
+const IN_FLIGHT: Duration = Duration::from_secs(300);
 
 #[tokio::main]
 async fn main() -> Result<(), AnyError> {
@@ -18,31 +24,83 @@ async fn main() -> Result<(), AnyError> {
     let ttl = Duration::from_millis(env::var("TTL_MS")?.parse()?);
     let holder = format!("shop-{}", process::id());
     for id in env::args().skip(1) {
-        let invoice = OwnCharge::new(&id, 4_900, "EUR", "cus_42").ttl(ttl);
+        let invoice = OwnCharge::new(&id, 4_900, "EUR", "cus_42")
+            .sends_reference()
+            .in_flight(IN_FLIGHT)
+            .ttl(ttl);
         let send = |permission| charge(&id, permission);
-        match client.charge_once(&invoice, &holder, send).await {
+        let result = client.charge_once_with_look_up(&invoice, &holder, send, look_up);
+        match result.await {
             Ok(result) => println!("{id}: {}", result.state.message),
             Err(error) => println!("{id}: {error}"),
+        }
+    }
+    let reported = report_returns(&client).await;
+    // The client may still be giving back a permission whose response was lost.
+    client.given_back(Duration::from_secs(30)).await;
+    reported
+}
+
+/// Sends the one request. Every error passes, because a lost connection does not prove that nothing
+/// was sent. billingd then treats the outcome as unknown.
+async fn charge(invoice_id: &str, permission: Permission) -> Result<ChargeOutcome, AnyError> {
+    let request = Request::new("POST /charges").json(&json!({
+        "invoice_id": invoice_id,
+        "amount_minor": permission.amount_minor(),
+        "reference": permission.reference(),
+    }));
+    let response = call_provider(request).await?;
+    let body = response.json()?;
+    match response.status {
+        200 => Ok(ChargeOutcome::charged(text(&body, "id")?)),
+        402 => Ok(ChargeOutcome::declined(text(&body, "code")?)),
+        status => Err(format!("the provider has answered {status}").into()),
+    }
+}
+
+/// Searches for the payment of an attempt whose outcome is unknown. Only an empty list means "no
+/// payment". After an error, nothing changes.
+async fn look_up(attempt: LookUp) -> Result<LookUpOutcome, AnyError> {
+    let request = Request::new(&format!("GET /payments?reference={}", attempt.reference()));
+    let body = call_provider(request).await?.ok()?.json()?;
+    match list(&body, "payments")?.first() {
+        Some(payment) => Ok(LookUpOutcome::charged(text(payment, "id")?)),
+        None => Ok(LookUpOutcome::NoPayment),
+    }
+}
+
+/// Reports the payments that banks have taken back, which no look-up shows. A repeat changes
+/// nothing. A webhook handler would make the same call.
+async fn report_returns(client: &Client) -> Result<(), AnyError> {
+    let response = call_provider(Request::new("GET /returns")).await?;
+    let body = response.ok()?.json()?;
+    for returned in list(&body, "returns")? {
+        let invoice_id = text(returned, "invoice_id")?;
+        let news = PaymentNews::returned(
+            invoice_id,
+            text(returned, "payment_id")?,
+            text(returned, "id")?,
+            returned["amount_minor"].as_i64().ok_or("no amount_minor")?,
+        );
+        let news = news.reference(text(returned, "reference")?);
+        // One refusal must not hide the returns after it.
+        if let Err(failure) = client.report_payment(news).await {
+            eprintln!("{invoice_id}: its return is not recorded: {failure}");
         }
     }
     Ok(())
 }
 
-/// Stands for your provider's library. It sends one request, and never repeats it. After an error,
-/// billingd treats the outcome as unknown.
-async fn charge(invoice_id: &str, permission: Permission) -> Result<ChargeOutcome, AnyError> {
+/// Stands for your provider's library. It sends one request, and never repeats it.
+async fn call_provider(request: Request) -> Result<Response, AnyError> {
     let provider = env::var("PROVIDER_URL")?;
-    let request = Request::new("POST /charges").json(&json!({
-        "invoice_id": invoice_id,
-        "amount_minor": permission.amount_minor(),
-        "reference": permission.key(),
-    }));
-    let response = request.send(provider.trim_start_matches("http://")).await?;
-    let body = response.json()?;
-    let text = |field: &str| body[field].as_str().unwrap_or_default();
-    match response.status {
-        200 => Ok(ChargeOutcome::charged(text("id"))),
-        402 => Ok(ChargeOutcome::declined(text("code"))),
-        status => Err(format!("the provider has answered {status}").into()),
-    }
+    Ok(request.send(provider.trim_start_matches("http://")).await?)
+}
+
+fn text<'a>(object: &'a Value, field: &str) -> Result<&'a str, String> {
+    object[field].as_str().ok_or(format!("no {field}"))
+}
+
+fn list<'a>(object: &'a Value, field: &str) -> Result<&'a Vec<Value>, String> {
+    object[field].as_array().ok_or(format!("no {field}"))
 }

@@ -1,5 +1,9 @@
 //! The run of own charges: three instances of the example application take the same invoices at a
 //! provider without idempotency keys. One is killed after its charge, and then the leader.
+//!
+//! A killed instance never reports its end, so only a look-up that finds its payment needs no person.
+//! The provider therefore kills the instance after it has taken the money, while the instance waits
+//! for that answer and holds no other permission.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,10 +14,12 @@ use billing_testkit::harness::{Cluster, ClusterOptions, binary};
 
 const INVOICES: usize = 60;
 const INSTANCES: usize = 3;
-const FAULTS: [(&str, Fault); 2] = [("inv-15", Fault::KillCaller), ("inv-40", Fault::KillLeader)];
+/// The invoice whose instance is killed.
+const ORPHANED: &str = "inv-15";
+const FAULTS: [(&str, Fault); 2] = [(ORPHANED, Fault::KillCaller), ("inv-40", Fault::KillLeader)];
 
-/// Runs the demo in `folder`, and prints its course. Returns whether both faults took place, and the
-/// provider has charged each invoice once.
+/// Runs the demo in `folder`, and prints its course. Returns whether both faults took place, and each
+/// invoice was charged once and is paid without a person.
 pub async fn run(folder: &Path) -> Result<bool> {
     let application = binary("examples/charge_once")?;
     let mut cluster = Cluster::start(ClusterOptions::new(folder)).await?;
@@ -29,19 +35,19 @@ pub async fn run(folder: &Path) -> Result<bool> {
 
     let settled = run.settle(&mut cluster).await?;
     for (fault, id) in &run.injected {
-        let victim = match fault {
-            Fault::KillCaller => "an instance",
-            _ => "the leader",
-        };
-        println!("killed {victim} after the provider had charged {id}");
+        if *fault == Fault::KillCaller {
+            println!("killed an instance after the provider had charged {id}");
+        } else {
+            println!("killed the leader after the provider had charged {id}");
+        }
+    }
+    let is_found = run.books.was_found(ORPHANED);
+    if is_found {
+        println!("another instance looked {ORPHANED} up at the provider, and found its payment");
     }
     println!("{}", summary(&settled));
-    let listed = settled.listed.join(", ");
-    println!("a person looks {listed} up at the provider, and reports the result");
-    let finished = run.finish_list(&mut cluster).await?;
-    println!("{}", summary(&finished));
 
-    let holds = run.injected.len() == FAULTS.len() && finished.paid == INVOICES;
+    let holds = run.injected.len() == FAULTS.len() && is_found && settled.paid == INVOICES;
     drop(run);
     cluster.stop().await?;
     Ok(holds)

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
 use billing_client::{Client, Failure, Rejection, v1};
+use serde_json::{Value, json};
 
 use super::provider::Charge;
 use crate::books::{PAGE_SIZE, ledger};
@@ -16,6 +17,9 @@ pub const TOTAL_MINOR: i64 = 4_900;
 struct Payment {
     id: String,
     charge: Charge,
+    /// A search has shown it.
+    was_found: bool,
+    is_returned: bool,
 }
 
 /// What the provider has done.
@@ -52,8 +56,52 @@ impl ProviderBooks {
         self.payments.push(Payment {
             id: id.clone(),
             charge,
+            was_found: false,
+            is_returned: false,
         });
         id
+    }
+
+    /// Answers `GET /payments`. A payment shows at once.
+    pub(super) fn search(&mut self, reference: &str) -> Value {
+        let mut found = Vec::new();
+        for payment in &mut self.payments {
+            if payment.charge.reference == reference {
+                payment.was_found = true;
+                found.push(json!({"id": payment.id, "status": "succeeded"}));
+            }
+        }
+        json!({"payments": found})
+    }
+
+    /// Answers `GET /returns`.
+    pub(super) fn returns(&self) -> Value {
+        let returns: Vec<Value> = (self.payments.iter())
+            .filter(|payment| payment.is_returned)
+            .map(|payment| {
+                json!({
+                    "id": format!("return_of_{}", payment.id),
+                    "payment_id": payment.id,
+                    "invoice_id": payment.charge.invoice_id,
+                    "amount_minor": payment.charge.amount_minor,
+                    "reference": payment.charge.reference,
+                })
+            })
+            .collect();
+        json!({"returns": returns})
+    }
+
+    /// Lets the bank take back the payments of this invoice. [`ProviderBooks::amounts`] still has
+    /// them.
+    pub fn take_back(&mut self, invoice_id: &str) {
+        for payment in &mut self.payments {
+            payment.is_returned |= payment.charge.invoice_id == invoice_id;
+        }
+    }
+
+    /// Whether a look-up has found a payment of this invoice.
+    pub fn was_found(&self, invoice_id: &str) -> bool {
+        self.payments_of(invoice_id).any(|paid| paid.was_found)
     }
 
     /// Returns the amounts that the provider has taken for this invoice.

@@ -11,8 +11,13 @@
 //! | `PROVIDER_URL` | the provider |
 //! | `TTL_MS` | a short TTL for the lease, so that a run need not wait for the default |
 //!
-//! `POST $PROVIDER_URL/charges` takes the JSON fields `invoice_id`, `amount_minor` and `reference`.
-//! It answers 200 with the payment's `id`, or 402 with a decline's `code`.
+//! The provider has three calls:
+//!
+//! - `POST /charges` takes the JSON fields `invoice_id`, `amount_minor` and `reference`. It answers
+//!   200 with the payment's `id`, or 402 with a decline's `code`.
+//! - `GET /payments?reference=TEXT` answers with the list `payments`. Each has `id` and `status`.
+//! - `GET /returns` answers with the list `returns`. Each has its `id`, and the `payment_id`,
+//!   `invoice_id`, `amount_minor` and `reference` of its payment.
 
 mod books;
 mod provider;
@@ -30,7 +35,7 @@ use tokio::task::JoinSet;
 
 use super::{Cluster, Output, Process, Signal, TIMEOUT, wait_until};
 pub use books::{ProviderBooks, TOTAL_MINOR, Tally};
-use provider::Call;
+use provider::{Action, Call};
 
 const TTL_MS: &str = "4000";
 /// How often the run restarts instances, and checks whether it is done.
@@ -173,9 +178,21 @@ impl OwnChargeRun {
         (self.books.tally(&cluster.client, &self.options.invoices)).await
     }
 
-    /// Answers one request to the provider, with the fault of its invoice.
+    /// Answers one request to the provider. A charge gets the fault of its invoice.
     async fn serve(&mut self, call: Call, cluster: &mut Cluster) -> Result<()> {
-        let id = call.charge.invoice_id.clone();
+        let charge = match call.action {
+            Action::Charge(charge) => charge,
+            // Here and below, the caller may have given up.
+            Action::Search(reference) => {
+                let _ = call.answer.send((200, self.books.search(&reference)));
+                return Ok(());
+            }
+            Action::ListReturns => {
+                let _ = call.answer.send((200, self.books.returns()));
+                return Ok(());
+            }
+        };
+        let id = charge.invoice_id.clone();
         let fault = self.options.faults.remove(&id);
         self.injected.extend(fault.map(|fault| (fault, id.clone())));
         if fault == Some(Fault::LoseRequest) {
@@ -183,11 +200,10 @@ impl OwnChargeRun {
         }
         if fault == Some(Fault::Decline) || self.books.declined.contains(&id) {
             self.books.declined.insert(id);
-            // Here and below, the caller may have given up.
             let _ = call.answer.send((402, json!({"code": "no_funds"})));
             return Ok(());
         }
-        let payment = self.books.charge(call.charge, self.options.has_keys);
+        let payment = self.books.charge(charge, self.options.has_keys);
         let answer = || drop(call.answer.send((200, json!({"id": payment}))));
         match fault {
             None | Some(Fault::Decline | Fault::LoseRequest) => answer(),

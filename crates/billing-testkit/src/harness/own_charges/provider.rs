@@ -1,12 +1,11 @@
-//! The HTTP side of a payment provider with one call, `POST /charges`. It passes each request on,
-//! and decides nothing.
+//! The HTTP side of a payment provider. It passes each request on, and decides nothing.
 
 use anyhow::{Context, Result};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Request, Response};
+use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde_json::Value;
@@ -26,11 +25,19 @@ pub struct Charge {
     pub reference: String,
 }
 
+/// What a request asks of the provider.
+pub enum Action {
+    Charge(Charge),
+    /// Lists the payments with this reference.
+    Search(String),
+    ListReturns,
+}
+
 /// A request that waits for its answer.
 pub struct Call {
     /// The instance that has sent it.
     pub caller: usize,
-    pub charge: Charge,
+    pub action: Action,
     /// Takes the status and the body. If it is dropped, the connection closes without an answer.
     pub answer: oneshot::Sender<(u16, Value)>,
 }
@@ -52,13 +59,11 @@ async fn pass_on(
     caller: usize,
     calls: mpsc::Sender<Call>,
 ) -> Result<Response<Full<Bytes>>> {
-    let body = Limited::new(request.into_body(), BODY_BYTES_MAX).collect();
-    let body = body.await.map_err(anyhow::Error::from_boxed)?.to_bytes();
-    let charge = serde_json::from_slice(&body)?;
+    let action = read_action(request).await?;
     let (answer, answered) = oneshot::channel();
     let call = Call {
         caller,
-        charge,
+        action,
         answer,
     };
     calls.send(call).await.ok().context("the run has ended")?;
@@ -67,4 +72,20 @@ async fn pass_on(
         .status(status)
         .header("content-type", "application/json");
     Ok(response.body(Full::from(body.to_string()))?)
+}
+
+async fn read_action(request: Request<Incoming>) -> Result<Action> {
+    match (request.method(), request.uri().path()) {
+        (&Method::GET, "/payments") => {
+            let query = request.uri().query().unwrap_or_default();
+            let reference = query.strip_prefix("reference=").context("no reference")?;
+            Ok(Action::Search(reference.to_owned()))
+        }
+        (&Method::GET, "/returns") => Ok(Action::ListReturns),
+        _ => {
+            let body = Limited::new(request.into_body(), BODY_BYTES_MAX).collect();
+            let body = body.await.map_err(anyhow::Error::from_boxed)?.to_bytes();
+            Ok(Action::Charge(serde_json::from_slice(&body)?))
+        }
+    }
 }
