@@ -92,6 +92,21 @@ async fn tasks_charge_once_wherever_they_are_cancelled() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs Python"]
+async fn news_and_look_ups_settle_pending_and_unknown_payments() -> Result<()> {
+    passes_with_one_node("payments.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn a_function_has_ended_only_if_nothing_of_it_can_go_on() -> Result<()> {
+    if python_with("aiohttp, requests").is_none() {
+        return Ok(());
+    }
+    passes_with_one_node("function_ended.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
 async fn green_threads_exclude_each_other() -> Result<()> {
     if python_with("gevent, eventlet").is_none() {
         return Ok(());

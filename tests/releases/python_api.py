@@ -24,8 +24,12 @@ PRIVATE_CONSTRUCTORS = ("Lease.__init__", "LeaseContext.__init__", "Holder.__ini
 
 
 def type_name(annotation: object) -> str:
-    """The annotation without module names, which differ between versions of Python."""
-    return re.sub(r"(\w+\.)+", "", inspect.formatannotation(annotation))
+    """The annotation without module names, which differ between versions of Python. The union
+    `Outcome` stands under its name, because it may gain members."""
+    text = inspect.formatannotation(annotation)
+    if outcome := getattr(billingd, "Outcome", None):
+        text = text.replace(inspect.formatannotation(outcome), "Outcome")
+    return re.sub(r"(\w+\.)+", "", text)
 
 
 def function_facts(subject: str, function: Callable[..., object]) -> Iterator[Fact]:

@@ -11,6 +11,8 @@ from ._client import Client, Holder
 from ._context import LeaseContext
 from ._errors import Error, HeldByOther, LeaseLost, NotReported, Refused, Unavailable
 from ._lease import Lease, OpenAttempt
+from ._look_up import LookUp, LookUpOutcome, NoPayment
+from ._news import Failed, PaymentNews, Refunded, Returned
 from ._outcomes import (
     Charged,
     ChargeReason,
@@ -19,6 +21,7 @@ from ._outcomes import (
     Declined,
     NotSent,
     Outcome,
+    Pending,
     Permission,
     Unknown,
 )
@@ -31,17 +34,25 @@ __all__ = [
     "Client",
     "Declined",
     "Error",
+    "Failed",
     "HeldByOther",
     "Holder",
     "Lease",
     "LeaseContext",
     "LeaseLost",
+    "LookUp",
+    "LookUpOutcome",
+    "NoPayment",
     "NotReported",
     "NotSent",
     "OpenAttempt",
     "Outcome",
+    "PaymentNews",
+    "Pending",
     "Permission",
+    "Refunded",
     "Refused",
+    "Returned",
     "Unavailable",
     "Unknown",
 ]

@@ -8,6 +8,7 @@ be on its way, and its outcome still counts.
 
 import asyncio
 import atexit
+import copy
 import inspect
 import logging
 import math
@@ -19,11 +20,12 @@ from collections.abc import Callable
 from concurrent import futures
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from ._errors import NotReported, Refused, Unavailable
 from ._lease import Lease, usable
-from ._nodes import DENIALS, SAME_NODE_AFTER_DENIAL_S, Nodes, Stop, Stopped
+from ._leftovers import has_ended
+from ._nodes import DENIALS, SAME_NODE_AFTER_DENIAL_S, Nodes, Stop, Stopped, needs_upgrade
 from ._outcomes import (
     Charged,
     ChargeReason,
@@ -31,6 +33,7 @@ from ._outcomes import (
     ChargeState,
     NotSent,
     Outcome,
+    Pending,
     Permission,
     Unknown,
     outcome_of,
@@ -51,6 +54,8 @@ _TAKE_BACK_FOR_S = 30
 # The function has not started, so the next attempt has the shortest wait.
 _NOT_STARTED = NotSent("the permission came too late", retry_in=1)
 _INTERRUPTED = Unknown("the function was interrupted")
+# After these refusals, the invoice has no open attempt.
+_CLOSED = (ChargeReason.PAID, ChargeReason.CANCELLED)
 
 _log = logging.getLogger("billingd")
 
@@ -65,6 +70,11 @@ class ChargeRequest:
     lease: Lease | None
     begin: Any
     """The `BeginRequest`, without its id."""
+
+
+class _Refusal(NamedTuple):
+    state: ChargeState
+    look_up_ticket: str = ""
 
 
 # The charges whose threads run, here or in the parent of this process.
@@ -84,23 +94,31 @@ def finish_reports(nodes: Nodes | None = None) -> None:
 
 
 class Charge:
-    """One call of `Client.charge_once` or `Client.charge_once_async`."""
+    """One Begin, and the attempt that it permits."""
+
+    look_up_ticket: str
+    """Set with a refusal that asks for a look-up."""
 
     def __init__(self, request: ChargeRequest) -> None:
+        self.look_up_ticket = ""
         self._request = request
         self._nodes = request.nodes
         self._pid = os.getpid()
         self._request_id = b""
         self._copies_sent = 0
+        # A copy of the request may have got a permission that has not reached this process.
+        self._may_hide_permission = False
         self._permission: Permission | None = None
         self._lease_until = -math.inf
         # What the function has returned. It is right at every instant at which the program can be
         # interrupted.
         self._returned: object = _NOT_STARTED
+        # Whether the function, or work that it has started, may still send. Likewise always right.
+        self._may_go_on = False
         # Set once the function has ended, or will never start.
         self._left = Stop()
         # The permission, the refusal or the error of Begin.
-        self._answer: futures.Future[Permission | ChargeState] = futures.Future()
+        self._answer: futures.Future[Permission | _Refusal] = futures.Future()
         # The result or the error of the report. None: nothing was reported.
         self._finished: futures.Future[ChargeResult | NotReported | None] = futures.Future()
         # A cancelled task cannot cancel a future that runs.
@@ -116,12 +134,11 @@ class Charge:
             try:
                 self._start()
                 answer = self._answer.result()
-                if isinstance(answer, ChargeState):
-                    return ChargeResult(None, answer)
+                if isinstance(answer, _Refusal):
+                    self.look_up_ticket = answer.look_up_ticket
+                    return ChargeResult(None, answer.state)
                 if self._may_start(answer):
-                    self._returned = _INTERRUPTED
-                    self._returned = send(answer)
-                    _drop_later_work(self._returned)
+                    self._send(send, answer)
             except BaseException as error:
                 self._note_exception(error)
                 raise
@@ -140,8 +157,9 @@ class Charge:
             try:
                 self._start()
                 answer = await asyncio.wrap_future(self._answer)
-                if isinstance(answer, ChargeState):
-                    return ChargeResult(None, answer)
+                if isinstance(answer, _Refusal):
+                    self.look_up_ticket = answer.look_up_ticket
+                    return ChargeResult(None, answer.state)
                 if self._may_start(answer):
                     await self._send_async(send, answer)
             except BaseException as error:
@@ -159,14 +177,32 @@ class Charge:
         await wait_despite_cancellation(self._finished, is_cancelled=False)
         return self._result()
 
+    def _send(self, send: Callable[[Permission], object], given: Permission) -> None:
+        self._may_go_on = True
+        self._returned = _INTERRUPTED
+        try:
+            self._returned = send(given)
+        except Exception as error:
+            self._may_go_on = not has_ended(given, error)
+            raise
+        drop_later_work(self._returned)
+        self._may_go_on = not has_ended(given, self._returned)
+
     async def _send_async(self, send: Callable[[Permission], object], given: Permission) -> None:
         cancellations = _cancellations()
+        self._may_go_on = True
         self._returned = _INTERRUPTED
-        returned = send(given)
-        self._returned = await returned if inspect.isawaitable(returned) else returned
-        _drop_later_work(self._returned)
-        # The function has caught a cancellation. A thread that it has awaited may still send.
-        if _cancellations() > cancellations and not isinstance(self._returned, Charged):
+        try:
+            returned = send(given)
+            self._returned = await returned if inspect.isawaitable(returned) else returned
+        except Exception as error:
+            self._may_go_on = _cancellations() > cancellations or not has_ended(given, error)
+            raise
+        drop_later_work(self._returned)
+        if _cancellations() <= cancellations:
+            self._may_go_on = not has_ended(given, self._returned)
+        elif not isinstance(self._returned, Charged | Pending):
+            # The function has caught a cancellation. A thread that it has awaited may still send.
             self._returned = Unknown("the function was cancelled")
 
     def _start(self) -> None:
@@ -176,6 +212,10 @@ class Charge:
 
     def _may_start(self, permission: Permission) -> bool:
         self._refuse_child()
+        # An older node has ignored the setting, and would let a caller with the key continue.
+        if self._request.begin.sends_reference and not permission.reference:
+            self._returned = NotSent("the node knows no references")
+            raise needs_upgrade("sends_reference")
         lease = self._request.lease
         return permission.may_send and now() < self._lease_until and not (lease and lease.lost)
 
@@ -219,9 +259,6 @@ class Charge:
                 answer = self._begin()
             except Exception as error:  # noqa: BLE001, the waiting caller raises it.
                 self._answer.set_exception(error)
-                is_final = isinstance(error, Refused) and error.reason not in DENIALS
-                if self._copies_sent and not is_final:
-                    self._take_back()
             else:
                 self._answer.set_result(answer)
                 if isinstance(answer, Permission):
@@ -231,33 +268,73 @@ class Charge:
                         self._left.wait()
                         if os.getpid() == self._pid:
                             result = self._report(answer, outcome_of(self._returned))
+            if self._may_hide_permission:
+                self._take_back()
         finally:
             if self._nodes is not self._request.nodes:
                 self._nodes.close()
             _running.discard(self)
             self._finished.set_result(result)
 
-    def _begin(self) -> Permission | ChargeState:
+    def _begin(self) -> Permission | _Refusal:
         reissues = 0
         while True:
             self._request_id = os.urandom(16)
             self._copies_sent = 0
             try:
-                return self._ask(now() + self._request.timeout)
+                return self._begin_once()
             except Refused as refused:
-                has_ended = refused.reason == "LEASE_ENDED" and not self._request.lease
-                if not has_ended or reissues == _REISSUES_MAX or self._left.is_set():
+                is_used_up = refused.reason == "LEASE_ENDED" and not self._request.lease
+                must_stop = self._left.is_set() or self._may_hide_permission
+                if not is_used_up or reissues == _REISSUES_MAX or must_stop:
                     raise
             reissues += 1
 
-    def _ask(self, until: float) -> Permission | ChargeState:
+    def _begin_once(self) -> Permission | _Refusal:
+        try:
+            answer = self._ask(now() + self._request.timeout)
+        except Refused as refused:
+            if refused.reason not in DENIALS and (refusal := self._after_refusal()):
+                return refusal
+            raise
+        if isinstance(answer, Permission) or answer.state.reason in _CLOSED:
+            self._may_hide_permission = False
+            return answer
+        return self._after_refusal() or answer
+
+    def _after_refusal(self) -> _Refusal | None:
+        """Gives back the permission of another copy than the refused one, and returns the invoice's
+        new state. The lease or the send window of that permission can have ended since."""
+        state = None
+        if self._copies_sent > 1:
+            try:
+                state = self._give_back(now() + self._request.timeout)
+            except (Unavailable, ValueError):  # ValueError: the client is closed.
+                return None
+        self._may_hide_permission = False
+        return _Refusal(state) if state else None
+
+    def _give_back(self, until: float) -> ChargeState | None:
+        """Returns `None` if no copy has got a permission, or the cluster is too old to say."""
+        self._refuse_child()
+        fields = {"invoice_id": self._request.begin.invoice_id, "request_id": self._request_id}
+        try:
+            response = self._nodes.call("GiveBack", until, **fields)
+        except Refused:
+            return None
+        if not response.HasField("state"):
+            return None
+        self._end_callers_lease()
+        return state_from_wire(response.state)
+
+    def _ask(self, until: float) -> Permission | _Refusal:
         self._refuse_child()
         response, sent_at = self._nodes.call_with("Begin", self._next_copy, until)
         if response.refusal.reason == ChargeReason.HELD.value and self._copies_sent > 1:
             # A repeat may have overtaken the first copy, which then found this request's own lease.
             response, sent_at = self._nodes.call_with("Begin", self._next_copy, until)
         if not response.HasField("permission"):
-            return state_from_wire(response.refusal)
+            return _Refusal(state_from_wire(response.refusal), response.refusal.look_up_ticket)
         # The cluster has measured both times when it applied the copy that was answered.
         granted = response.permission
         self._lease_until = sent_at + usable(granted.expires_in_ms / 1000)
@@ -266,17 +343,21 @@ class Charge:
 
     def _next_copy(self) -> bytes:
         """Marks every copy after the first as a repeat."""
-        begin = self._request.begin
+        begin = copy.copy(self._request.begin)
         begin.request_id = self._request_id
         begin.repeat = self._copies_sent > 0
         self._copies_sent += 1
+        self._may_hide_permission = True
         return bytes(begin.SerializeToString())
 
     def _take_back(self) -> None:
-        """Gets the permission that a Begin without an answer may have caused, and reports it as not
-        sent. The invoice would otherwise need a person."""
+        """Gives back the permission that a Begin without an answer may have caused. The invoice
+        would otherwise need a person."""
         until = now() + _TAKE_BACK_FOR_S
         try:
+            if self._even_if_closed(lambda: self._give_back(until)):
+                return
+            # An older cluster takes back only a permission that a repeat gets.
             answer = self._even_if_closed(lambda: self._ask(until))
         except (Refused, RuntimeError):  # RuntimeError: this is a forked child.
             return
@@ -309,10 +390,14 @@ class Charge:
                     self._lease_until = -math.inf
                     return
 
+    def _end_callers_lease(self) -> None:
+        lease = self._request.lease
+        if lease and not lease.lost:
+            lease._end("the report of its charge has ended it", is_loss=False)
+
     def _report(self, permission: Permission, outcome: Outcome) -> ChargeResult | NotReported:
         request = self._request
-        if request.lease and not request.lease.lost:
-            request.lease._end("the report of its charge has ended it", is_loss=False)
+        self._end_callers_lease()
         until = now() + request.report_for
         try:
             with suppress(Unavailable):
@@ -330,6 +415,7 @@ class Charge:
     def _finish(self, permission: Permission, outcome: Outcome, until: float) -> ChargeState:
         """Repeats a denied report, because new credentials may arrive in time."""
         fields = {"key": permission.key, "token": permission.token, **outcome_to_wire(outcome)}
+        fields["function_ended"] = not self._may_go_on
         while True:
             self._refuse_child()
             try:
@@ -362,7 +448,7 @@ def _cancellations() -> int:
     return task.cancelling() if task else 0
 
 
-def _drop_later_work(returned: object) -> None:
+def drop_later_work(returned: object) -> None:
     """Keeps work that the function has returned, and not done, from starting after the report."""
     if isinstance(returned, asyncio.Future | futures.Future):
         returned.cancel()

@@ -4,14 +4,17 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
 from typing import Self
 
 from ._channels import Channels
-from ._charge import Charge, ChargeRequest, finish, finish_reports
+from ._charge import ChargeRequest, finish, finish_reports
 from ._context import LeaseContext, is_async, is_generator
 from ._lease import Lease, Request, default_holder, finish_releases
+from ._look_up import LookUp, LookUpOutcome, charge, charge_async
 from ._messages import CLASSES
+from ._news import PaymentNews, news_to_wire
 from ._nodes import Nodes
 from ._outcomes import (
     Charged,
@@ -21,6 +24,7 @@ from ._outcomes import (
     Permission,
     checked_amount,
     outcome_to_wire,
+    state_from_wire,
 )
 from ._runtime import now, prepare_green_threads
 
@@ -103,14 +107,17 @@ class Client:
         keys_honoured: float | None = None,
         lease: Lease | None = None,
         report_for: float = 300,
+        look_up: Callable[[LookUp], LookUpOutcome] | None = None,
+        sends_reference: bool = False,
     ) -> ChargeResult:
         """Calls `send` if this process may charge the invoice now, and records what it returns. Any
         number of processes may call this for the same invoice.
 
         `send` must send one request to the provider, with its library's retries off, and return
-        `Charged`, `Declined`, `NotSent` or `Unknown`. Any other value and any exception mean
-        unknown, and the exception propagates. Without `keys_honoured`, no process then charges the
-        invoice until a person or a report has said what happened.
+        `Charged`, `Pending`, `Declined`, `NotSent` or `Unknown`. Any other value and any exception
+        mean unknown, and the exception propagates. Without `keys_honoured`, no process then charges
+        the invoice until news, a look-up or a person has said what happened. When `send` returns,
+        no task or thread that it has started may still send.
 
         total_minor: the whole invoice in the currency's minor unit, such as cents.
         amount_minor: what to charge, if less than the total is due. It must be what is due.
@@ -118,19 +125,27 @@ class Client:
         ttl: for how many seconds the lease outlasts this process, 1 to 300. Default: 30.
         send_window: for how many seconds after the permission `send` may send. Default: 60.
         in_flight: the most seconds from sending until the provider's records show the charge.
-            Default: 300.
+            Default: 300. Required with `look_up`, because a provider's search can lag by 36 hours.
         keys_honoured: for how many seconds the provider promises to honour an idempotency key. Set
-            it only if `send` passes `Permission.key` as one. The next caller then continues an
-            attempt whose outcome is unknown.
+            it only if `send` passes the key or the reference as one. The next caller then continues
+            an attempt whose outcome is unknown.
         lease: a lease on the invoice that you hold already. The report of the outcome ends it.
         report_for: for how many seconds the report is repeated while no node takes it.
+        look_up: asks the provider about an earlier attempt that is pending or unknown, and returns
+            `Charged`, `Pending`, `Failed` or `NoPayment`. Any other value changes nothing, and so
+            does an exception, which propagates. It is called at most once. If its answer frees the
+            invoice, this call goes on to `send`.
+        sends_reference: `send` gives the provider `Permission.reference`, and not the key. Only a
+            caller with the same setting continues the attempt or looks it up.
 
         Raises `Refused`, `Unavailable` or `LeaseLost` instead of calling `send`, and `NotReported`
         after it. It is safe to call again after each of them.
         """
-        if is_async(send):
-            raise TypeError("send would not be awaited: use `await client.charge_once_async(...)`")
-        charge = self._charge(
+        for name, function in ("send", send), ("look_up", look_up):
+            if function is not None and is_async(function):
+                advice = "use `await client.charge_once_async(...)`"
+                raise TypeError(f"{name} would not be awaited: {advice}")
+        request = self._charge_request(
             invoice_id,
             total_minor=total_minor,
             currency=currency,
@@ -144,8 +159,10 @@ class Client:
             keys_honoured=keys_honoured,
             lease=lease,
             report_for=report_for,
+            look_up=look_up,
+            sends_reference=sends_reference,
         )
-        return charge.run(send)
+        return charge(request, send, look_up)
 
     async def charge_once_async(
         self,
@@ -163,13 +180,15 @@ class Client:
         keys_honoured: float | None = None,
         lease: Lease | None = None,
         report_for: float = 300,
+        look_up: Callable[[LookUp], Awaitable[LookUpOutcome]] | None = None,
+        sends_reference: bool = False,
     ) -> ChargeResult:
-        """As `charge_once`, and awaits `send`.
+        """As `charge_once`, and awaits `send` and `look_up`.
 
         A cancellation during `send` means unknown. One before it leaves the invoice free, and one
         after it does not stop the report.
         """
-        charge = self._charge(
+        request = self._charge_request(
             invoice_id,
             total_minor=total_minor,
             currency=currency,
@@ -183,8 +202,46 @@ class Client:
             keys_honoured=keys_honoured,
             lease=lease,
             report_for=report_for,
+            look_up=look_up,
+            sends_reference=sends_reference,
         )
-        return await charge.run_async(send)
+        return await charge_async(request, send, look_up)
+
+    def report_payment(
+        self,
+        invoice_id: str,
+        news: PaymentNews,
+        *,
+        reference: str | None = None,
+        at: datetime | None = None,
+    ) -> ChargeState:
+        """Records news about a payment, as a webhook brings it, and returns the invoice's new state.
+        Any process may send it, twice, late and in any order. After an exception, let the provider
+        repeat its webhook.
+
+        news: `Charged` if the payment has succeeded, `Pending`, `Failed`, `Returned` or `Refunded`.
+        reference: the reference or the key that the provider shows with the payment. With it, news
+            also settles an attempt whose outcome is unknown.
+        at: when the payment got this status by the provider's clock, with a time zone. It tells
+            late news from a debit that is presented again. Without it, a person may be asked.
+        """
+        fields = news_to_wire(invoice_id, news, reference, at)
+        prepare_green_threads()
+        response = self._nodes.call("ReportPayment", now() + self._timeout, **fields)
+        return state_from_wire(response.state)
+
+    async def report_payment_async(
+        self,
+        invoice_id: str,
+        news: PaymentNews,
+        *,
+        reference: str | None = None,
+        at: datetime | None = None,
+    ) -> ChargeState:
+        """As `report_payment`, without blocking the event loop."""
+        return await asyncio.to_thread(
+            self.report_payment, invoice_id, news, reference=reference, at=at
+        )
 
     def report_charged(
         self, key: str, payment_id: str, *, amount_minor: int | None = None
@@ -289,7 +346,7 @@ class Client:
             raise TypeError("on_lost is not awaited: pass a plain function, such as `task.cancel`")
         return Request(self._nodes, self._holder, self._timeout, invoice_id, ttl, wait, on_lost)
 
-    def _charge(
+    def _charge_request(
         self,
         invoice_id: str,
         *,
@@ -305,10 +362,20 @@ class Client:
         keys_honoured: float | None,
         lease: Lease | None,
         report_for: float,
-    ) -> Charge:
+        look_up: Callable[[LookUp], object] | None,
+        sends_reference: bool,
+    ) -> ChargeRequest:
         """Refuses wrong arguments before anything is sent."""
         if not callable(send) or is_generator(send):
             raise TypeError("send must be a function that charges when it is called")
+        if look_up is not None:
+            if not callable(look_up) or is_generator(look_up):
+                raise TypeError("look_up must be a function that returns what the provider shows")
+            if in_flight is None:
+                meaning = "the most seconds until the provider's search shows a payment"
+                raise TypeError(f"look_up needs in_flight: {meaning}")
+        if not isinstance(sends_reference, bool):
+            raise TypeError(f"sends_reference must be True or False: {sends_reference!r}")
         if amount_minor is not None:
             checked_amount("amount_minor", amount_minor)
         begin = CLASSES["BeginRequest"](
@@ -323,6 +390,8 @@ class Client:
             send_window_ms=_milliseconds("send_window", send_window),
             in_flight_ms=_milliseconds("in_flight", in_flight),
             keys_honoured_ms=_milliseconds("keys_honoured", keys_honoured),
+            sends_reference=sends_reference,
+            has_look_up=look_up is not None,
         )
         if not _milliseconds("report_for", report_for):
             raise TypeError("report_for must be a number of seconds")
@@ -332,7 +401,7 @@ class Client:
             if lease.invoice_id != invoice_id:
                 raise ValueError(f"the lease is on {lease.invoice_id}, and not on {invoice_id}")
             lease.check()
-        return Charge(ChargeRequest(self._nodes, self._timeout, report_for, lease, begin))
+        return ChargeRequest(self._nodes, self._timeout, report_for, lease, begin)
 
     def _report(self, key: str, outcome: dict[str, object]) -> ChargeState:
         prepare_green_threads()

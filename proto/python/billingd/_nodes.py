@@ -34,6 +34,7 @@ _REASONS_TO_REPEAT = ("NOT_APPLIED", "OUTCOME_UNKNOWN")
 DENIALS = ("UNAUTHENTICATED", "PERMISSION_DENIED", "UNIMPLEMENTED")
 # The words of a node that knows the folder in the path, and is too old for the method.
 _UNKNOWN_METHOD = "does not know the method"
+_OWN_SERVICES = ("OwnChargeService", "OwnPaymentService")
 
 
 class Stopped(Exception):
@@ -236,12 +237,14 @@ def _is_of_no_use(last: _Reply | None) -> bool:
 def _raise_denial(method: str, replies: dict[int, _Reply]) -> None:
     if denied := _nodes_with(_Kind.DENIED, replies):
         reason, message = replies[denied[0]].reason, replies[denied[0]].message
-        if reason == "UNIMPLEMENTED" and SERVICES.get(method) == "OwnChargeService":
-            message = (
-                f"{method} works once the upgrade of the cluster is finished: a node runs an older"
-                " release"
-            )
+        if reason == "UNIMPLEMENTED" and SERVICES.get(method) in _OWN_SERVICES:
+            raise needs_upgrade(method)
         raise Refused(reason, message)
+
+
+def needs_upgrade(feature: str) -> Refused:
+    message = "works once the upgrade of the cluster is finished: a node runs an older release"
+    return Refused("UNIMPLEMENTED", f"{feature} {message}")
 
 
 def _reply(copy: Any, has_folder: bool) -> _Reply:

@@ -3,15 +3,16 @@
 import enum
 import math
 import uuid
-from dataclasses import KW_ONLY, dataclass
-from typing import Any
+from dataclasses import KW_ONLY, InitVar, dataclass
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any
 
 from ._runtime import now
 
 _INT64_MAX = 2**63 - 1
 # The ledger keeps no more of any text, and a node refuses a huge request.
 _TEXT_LENGTH_MAX = 1024
-_RETRY_IN_S_MAX = 31 * 24 * 3600
+_WAIT_S_MAX = 31 * 24 * 3600
 
 
 @dataclass(frozen=True)
@@ -57,7 +58,23 @@ class Unknown:
     """Why. The audit log keeps it."""
 
 
-Outcome = Charged | Declined | NotSent | Unknown
+@dataclass(frozen=True)
+class Pending:
+    """The provider has accepted the payment and decides later, as with a bank debit. No attempt
+    follows until news or a look-up brings its outcome."""
+
+    payment_id: str
+    """The provider's id of the payment. Without one, the outcome is unknown."""
+    _: KW_ONLY
+    expected_in: float | timedelta | None = None
+    """Seconds until its expected end. A person is asked three days after that, and after 21 days at
+    the latest."""
+
+    def __post_init__(self) -> None:
+        check_wait("expected_in", self.expected_in)
+
+
+Outcome = Charged | Declined | NotSent | Unknown | Pending
 
 
 class Permission:
@@ -65,6 +82,9 @@ class Permission:
 
     key: str
     """Names the attempt. Give it to the provider, so that you can find the payment by it."""
+    reference: str
+    """Names the attempt in 20 capital letters and digits, for a provider that would cut the key.
+    Send it only with `sends_reference=True`."""
     amount_minor: int
     """The amount to charge, in the currency's minor unit."""
     token: int
@@ -74,6 +94,7 @@ class Permission:
 
     def __init__(self, granted: Any, send_until: float) -> None:
         self.key = granted.key
+        self.reference = getattr(granted, "reference", "")
         self.amount_minor = granted.amount_minor
         self.token = granted.token
         self.continued = granted.continued
@@ -116,6 +137,8 @@ class ChargeReason(enum.Enum):
     """An operator has paused charges, or has not allowed them yet after a restore."""
     OTHER_AMOUNT = 8
     """Another amount is due, for example after a part payment."""
+    PENDING = 9
+    """The provider has accepted a payment, and has not decided yet."""
 
 
 @dataclass(frozen=True)
@@ -131,11 +154,21 @@ class ChargeState:
     holder: str
     """HELD: the holder of the lease. OUTCOME_UNKNOWN: all that have got a permission."""
     key: str
-    """OUTCOME_UNKNOWN: the key of the attempt."""
+    """OUTCOME_UNKNOWN and PENDING: the key of the attempt."""
     payment_id: str
-    """PAID: the id of the first payment."""
+    """PAID: the id of the first payment. PENDING: the id of the pending payment."""
     due_minor: int
     """OTHER_AMOUNT: what is due."""
+    _: KW_ONLY
+    if TYPE_CHECKING:
+        reference: str = ""
+        """The reference of `key`."""
+    else:
+        # Not a field, because programs unpack `astuple(state)` into seven variables.
+        reference: InitVar[str] = ""
+
+        def __post_init__(self, reference: str) -> None:
+            object.__setattr__(self, "reference", reference)
 
 
 @dataclass(frozen=True)
@@ -162,6 +195,7 @@ def state_from_wire(state: Any) -> ChargeState:
         key=state.key,
         payment_id=state.payment_id,
         due_minor=state.due_minor,
+        reference=state.reference,
     )
 
 
@@ -174,6 +208,14 @@ def checked_amount(name: str, amount: object) -> int:
     return amount
 
 
+def check_wait(name: str, wait: object) -> None:
+    """Refuses all but seconds, a `timedelta` and `None`."""
+    if isinstance(wait, bool) or not isinstance(wait, int | float | timedelta | None):
+        raise TypeError(f"{name} must be a number of seconds or a timedelta: {wait!r}")
+    if isinstance(wait, float) and math.isnan(wait):
+        raise ValueError(f"{name} must be a number of seconds or a timedelta: {wait}")
+
+
 def outcome_of(returned: object) -> Outcome:
     """The outcome that a function has stated by returning this value."""
     if not isinstance(returned, Outcome):
@@ -182,7 +224,7 @@ def outcome_of(returned: object) -> Outcome:
         try:
             checked_amount("amount_minor", returned.amount_minor)
         except (TypeError, ValueError):
-            payment = _text(returned.payment_id) or "without an id"
+            payment = wire_text(returned.payment_id) or "without an id"
             return Unknown(f"the amount of the payment {payment} is no positive int")
     return returned
 
@@ -191,19 +233,22 @@ def outcome_to_wire(outcome: Outcome) -> dict[str, object]:
     """The fields of a `FinishRequest`. Money may have moved, so no text or wait is refused."""
     match outcome:
         case Charged():
-            payment_id = _text(outcome.payment_id)
+            payment_id = wire_text(outcome.payment_id)
             return {"charged": {"payment_id": payment_id, "amount_minor": outcome.amount_minor}}
         case Declined():
-            retry = {"retry_in_ms": _wait_ms(outcome.retry_in), "never": bool(outcome.never)}
-            return {"declined": {"code": _text(outcome.code), **retry}}
+            retry = {"retry_in_ms": wait_ms(outcome.retry_in), "never": bool(outcome.never)}
+            return {"declined": {"code": wire_text(outcome.code), **retry}}
         case NotSent():
-            wait_ms = _wait_ms(outcome.retry_in)
-            return {"not_sent": {"detail": _text(outcome.detail), "retry_in_ms": wait_ms}}
+            retry = {"retry_in_ms": wait_ms(outcome.retry_in)}
+            return {"not_sent": {"detail": wire_text(outcome.detail), **retry}}
         case Unknown():
-            return {"unknown": {"detail": _text(outcome.detail)}}
+            return {"unknown": {"detail": wire_text(outcome.detail)}}
+        case Pending():
+            expected = {"expected_in_ms": wait_ms(outcome.expected_in)}
+            return {"pending": {"payment_id": wire_text(outcome.payment_id), **expected}}
 
 
-def _text(value: object) -> str:
+def wire_text(value: object) -> str:
     """Leaves other objects out, because an exception or a response can contain a secret."""
     if isinstance(value, bool) or not isinstance(value, str | int | uuid.UUID):
         return ""
@@ -211,8 +256,10 @@ def _text(value: object) -> str:
     return text[:_TEXT_LENGTH_MAX].encode(errors="backslashreplace").decode()
 
 
-def _wait_ms(seconds: object) -> int:
+def wait_ms(seconds: object) -> int:
     """Zero stands for the cluster's default."""
+    if isinstance(seconds, timedelta):
+        seconds = seconds.total_seconds()
     if not isinstance(seconds, int | float) or math.isnan(seconds):
         return 0
-    return round(min(max(seconds, 0.001), _RETRY_IN_S_MAX) * 1000)
+    return round(min(max(seconds, 0.001), _WAIT_S_MAX) * 1000)

@@ -16,49 +16,19 @@ from billingd import Charged, ChargeReason, Declined, NotSent, Permission, Unkno
 from charging import (
     DEBT,
     BrokenCall,
+    Charging,
     Deliver,
-    Provider,
     at_first,
     lose_reply,
     lose_request,
     network,
+    raising,
+    returning,
     state_of,
     wait_for,
     wait_until_free,
 )
 from support import ENDPOINTS, PATIENCE, billingctl, force_release, wait_until
-
-
-def returning(value: object) -> Any:
-    return lambda _: value
-
-
-def raising(error: BaseException) -> Any:
-    def send(_: Permission) -> None:
-        raise error
-
-    return send
-
-
-class Charging(unittest.TestCase):
-    def setUp(self) -> None:
-        self.client = self.enterContext(billingd.Client(ENDPOINTS, holder="ana", timeout=PATIENCE))
-        self.other = self.enterContext(billingd.Client(ENDPOINTS, holder="ben", timeout=PATIENCE))
-        self.name = self.id().rpartition(".")[2][:80]
-        self.provider = Provider()
-
-    def charge(self, send: Any = None, **arguments: Any) -> billingd.ChargeResult:
-        send = send or self.provider.charge
-        return self.client.charge_once(self.name, send=send, **(DEBT | arguments))
-
-    def charges_and_times_out(self, permission: Permission) -> Unknown:
-        self.provider.charge(permission)
-        return Unknown()
-
-    def assert_is_refused(self, reason: ChargeReason) -> billingd.ChargeState:
-        result = self.other.charge_once(self.name, **DEBT, send=raising(AssertionError("ran")))
-        self.assertEqual((result.outcome, result.state.reason), (None, reason))
-        return result.state
 
 
 class Outcomes(Charging):
@@ -248,10 +218,34 @@ class Faults(Charging):
     def test_a_begin_without_an_answer_is_taken_back(self) -> None:
         self.client = self.enterContext(billingd.Client(ENDPOINTS, timeout=2))
         with network(self.client, "Begin", lose_reply):
-            self.assertRaises(billingd.Unavailable, self.charge)
-            wait_for(self.other, self.name, ChargeReason.HELD)
-        wait_until_free(self.other, self.name)
+            self.assertRaises(billingd.Unavailable, self.charge, ttl=300)
+            wait_until_free(self.other, self.name)
         self.assertFalse(self.provider.payments)
+
+    def test_a_permission_whose_lease_ends_before_the_repeat_is_given_back(self) -> None:
+        def lose_reply_and_lease(deliver: Deliver) -> BrokenCall:
+            deliver()
+            force_release(self.name)
+            return BrokenCall()
+
+        with network(self.client, "Begin", at_first(lose_reply_and_lease)):
+            self.assertIs(self.charge().state.reason, ChargeReason.NOT_BEFORE)
+        wait_until(lambda: self.charge().is_paid)
+        self.assertEqual(len(self.provider.payments), 1)
+
+    def test_a_late_copy_of_a_refused_begin_opens_no_attempt(self) -> None:
+        delayed: list[Deliver] = []
+
+        def delay(deliver: Deliver) -> BrokenCall:
+            delayed.append(deliver)
+            return BrokenCall()
+
+        self.charge(returning(Declined("no_funds", retry_in=3600)))
+        with network(self.client, "Begin", at_first(delay)):
+            self.assertIs(self.charge().state.reason, ChargeReason.NOT_BEFORE)
+        billingctl("invoice", "retry", self.name)
+        delayed[0]()
+        self.assertTrue(self.charge().is_paid)
 
     def test_a_late_permission_is_reported_as_not_sent(self) -> None:
         def slow_reply(deliver: Deliver) -> Any:

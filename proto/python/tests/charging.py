@@ -1,5 +1,6 @@
 """What the tests of `charge_once` share: an invoice, a provider, and a lossy network."""
 
+import unittest
 from collections.abc import Callable, Iterator
 from concurrent import futures
 from contextlib import contextmanager
@@ -9,7 +10,7 @@ from unittest import mock
 import billingd
 import grpc
 from billingd._messages import CLASSES
-from support import wait_until
+from support import ENDPOINTS, PATIENCE, billingctl, wait_until
 
 DEBT: dict[str, Any] = {"total_minor": 4900, "currency": "EUR", "customer_id": "cus_42"}
 
@@ -26,6 +27,43 @@ class Provider:
 
     async def charge_async(self, permission: billingd.Permission) -> billingd.Outcome:
         return self.charge(permission)
+
+
+def returning(value: object) -> Any:
+    return lambda _: value
+
+
+def raising(error: BaseException) -> Any:
+    def send(_: billingd.Permission) -> None:
+        raise error
+
+    return send
+
+
+class Charging(unittest.TestCase):
+    def setUp(self) -> None:
+        self.client = self.enterContext(billingd.Client(ENDPOINTS, holder="ana", timeout=PATIENCE))
+        self.other = self.enterContext(billingd.Client(ENDPOINTS, holder="ben", timeout=PATIENCE))
+        self.name = self.id().rpartition(".")[2][:80]
+        self.provider = Provider()
+
+    def charge(self, send: Any = None, **arguments: Any) -> billingd.ChargeResult:
+        send = send or self.provider.charge
+        return self.client.charge_once(self.name, send=send, **(DEBT | arguments))
+
+    def charges_and_times_out(self, permission: billingd.Permission) -> billingd.Unknown:
+        self.provider.charge(permission)
+        return billingd.Unknown()
+
+    def assert_is_refused(self, reason: billingd.ChargeReason) -> billingd.ChargeState:
+        result = self.other.charge_once(self.name, **DEBT, send=raising(AssertionError("ran")))
+        self.assertEqual((result.outcome, result.state.reason), (None, reason))
+        return result.state
+
+
+def is_listed(invoice_id: str) -> bool:
+    """Whether the invoice needs a person."""
+    return invoice_id in billingctl("invoice", "list", "--needs-person", "-o", "name").split()
 
 
 def state_of(client: billingd.Client, invoice_id: str) -> billingd.ChargeState:

@@ -155,12 +155,15 @@ assert charge(green.__name__, send=slow, ttl=5).is_paid and len(sent) == 1
 
     def test_a_killed_greenlet_reports_unknown(self) -> None:
         program = """
+import unittest.mock
+calls = client._nodes.call = unittest.mock.Mock(wraps=client._nodes.call)
 task = gevent.spawn(charge, "killed-charge", send=partial(send, seconds=300), ttl=300)
 while not sent:
     time.sleep(0.01)
 task.kill()
 while charge("killed-charge", send=send).state.reason is not billingd.ChargeReason.OUTCOME_UNKNOWN:
     assert len(sent) == 1
+assert [call.kwargs["function_ended"] for call in calls.mock_calls if "Finish" in call.args] == [False]
 """
         run(PATCH + CLIENT + CHARGE + program)
 

@@ -1,0 +1,398 @@
+"""Payments that take time, come back or get lost: `Pending`, look-ups, news and the reference."""
+
+import asyncio
+import dataclasses
+import pickle
+import re
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta, timezone
+from decimal import Decimal
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import billingd
+from billingd import (
+    Charged,
+    ChargeReason,
+    ChargeState,
+    Declined,
+    Failed,
+    LookUp,
+    NoPayment,
+    NotSent,
+    Pending,
+    Permission,
+    Refunded,
+    Returned,
+    Unknown,
+)
+from billingd._messages import CLASSES
+from charging import (
+    DEBT,
+    Charging,
+    Deliver,
+    at_first,
+    is_listed,
+    lose_reply,
+    network,
+    raising,
+    returning,
+    state_of,
+)
+from support import ENDPOINTS, PATIENCE, billingctl, wait_until
+
+DAY = 86400
+# The shortest times, so that a look-up is decisive after a few seconds.
+SHORT: dict[str, Any] = {"send_window": 3, "in_flight": 1}
+
+
+class Payments(Charging):
+    def begin(self, outcome: billingd.Outcome, **arguments: Any) -> ChargeState:
+        """Makes an attempt with this outcome. A slow machine may need several permissions."""
+        results = []
+
+        def has_sent() -> bool:
+            results.append(self.charge(returning(outcome), **arguments))
+            return results[-1].outcome is outcome
+
+        wait_until(has_sent)
+        return results[-1].state
+
+    def lose_outcome(self, **arguments: Any) -> ChargeState:
+        """Leaves an unknown outcome whose time in flight is over."""
+        state = self.begin(Unknown(), look_up=returning(None), **SHORT, **arguments)
+        wait_until(lambda: state_of(self.other, self.name).wait == 0)
+        return state
+
+    def report(self, news: billingd.PaymentNews, **arguments: Any) -> ChargeState:
+        return self.other.report_payment(self.name, news, **arguments)
+
+
+class Debits(Payments):
+    def test_a_running_debit_blocks_attempts_and_needs_no_person(self) -> None:
+        self.begin(Pending("PM-running", expected_in=timedelta(days=5)))
+        state = self.assert_is_refused(ChargeReason.PENDING)
+        self.assertEqual(state.payment_id, "PM-running")
+        self.assertIn(self.name, state.key)
+        self.assertRegex(state.reference, "^[A-Z0-9]{20}$")
+        self.assertFalse(is_listed(self.name))
+        self.assertIs(self.report(Charged("PM-running")).reason, ChargeReason.PAID)
+
+    def test_a_pending_payment_without_an_id_is_unknown(self) -> None:
+        self.assertIs(self.begin(Pending("")).reason, ChargeReason.OUTCOME_UNKNOWN)
+
+    def test_a_failure_waits_a_day_and_its_repeat_does_not_end_the_next_debit(self) -> None:
+        self.begin(Pending("PM-first"))
+        state = self.report(Failed("PM-first", "insufficient_funds"))
+        self.assertIs(state.reason, ChargeReason.NOT_BEFORE)
+        self.assertTrue(DAY - PATIENCE < state.wait <= DAY)
+        billingctl("invoice", "retry", self.name)
+        self.begin(Pending("PM-second"))
+        state = self.report(Failed("PM-first", "insufficient_funds"))
+        self.assertEqual((state.reason, state.payment_id), (ChargeReason.PENDING, "PM-second"))
+
+    def test_a_closed_account_is_debited_eight_times_and_then_listed(self) -> None:
+        debits: list[str] = []
+
+        def send(_: Permission) -> Pending:
+            debits.append(f"PM-closed-{len(debits)}")
+            return Pending(debits[-1])
+
+        def needs_person() -> bool:
+            state = self.charge(send).state
+            if state.reason is ChargeReason.PENDING:
+                self.report(Failed(state.payment_id, "account_closed", retry_in=1))
+            return state.reason is ChargeReason.NEEDS_PERSON
+
+        wait_until(needs_person)
+        self.assertEqual(len(debits), 8)
+        self.assertTrue(is_listed(self.name))
+
+    def test_a_failure_after_a_clerks_charged_is_a_question(self) -> None:
+        key = self.begin(Pending("PM-clerk")).key
+        found = ("--charged=PM-clerk", "--evidence=dashboard")
+        billingctl("charge", "resolve", self.name, f"--key={key}", *found)
+        self.assertIs(self.report(Failed("PM-clerk", "no")).reason, ChargeReason.NEEDS_PERSON)
+        self.assertTrue(is_listed(self.name))
+
+
+class News(Payments):
+    def test_returned_money_is_unpaid_listed_and_not_charged_again(self) -> None:
+        self.begin(Charged("PM-back"))
+        for _ in range(2):
+            self.report(Returned("PM-back", return_id="RT-back", amount_minor=4900))
+        self.assert_is_refused(ChargeReason.NEEDS_PERSON)
+        self.assertTrue(is_listed(self.name))
+
+    def test_refunded_money_is_not_owed_again(self) -> None:
+        self.begin(Charged("PM-refund"))
+        self.report(Refunded("PM-refund", refund_id="RF-1", amount_minor=1234))
+        self.assert_is_refused(ChargeReason.PAID)
+        self.assertIn("12.34", billingctl("invoice", "get", self.name))
+
+    def test_news_with_the_reference_settles_an_unknown_outcome(self) -> None:
+        reference = self.begin(Unknown(), sends_reference=True).reference
+        news = self.other.report_payment_async(self.name, Charged("PM-news"), reference=reference)
+        self.assertIs(asyncio.run(news).reason, ChargeReason.PAID)
+
+    def test_dates_tell_late_news_from_a_second_presentation_in_any_time_zone(self) -> None:
+        failed_at = datetime.now(UTC)
+        east, west = timezone(timedelta(hours=9)), timezone(timedelta(hours=-9))
+        minute = timedelta(minutes=1)
+        self.begin(Pending("PM-dated"))
+        self.report(Failed("PM-dated", "insufficient_funds"), at=failed_at)
+        late = self.report(Pending("PM-dated"), at=(failed_at - minute).astimezone(east))
+        self.assertIs(late.reason, ChargeReason.NOT_BEFORE)
+        again = self.report(Pending("PM-dated"), at=(failed_at + minute).astimezone(west))
+        self.assertIs(again.reason, ChargeReason.PENDING)
+
+    def test_wrong_news_is_refused_before_it_is_sent(self) -> None:
+        naive = datetime.now(UTC).replace(tzinfo=None)
+        wrong: list[dict[str, Any]] = [
+            {"news": news} for news in (None, "succeeded", Declined("no"), NoPayment(), Failed)
+        ]
+        wrong += [
+            {"news": Charged("PM", amount_minor=0)},
+            {"news": Returned("PM", return_id="RT", amount_minor=-4900)},
+        ]
+        wrong += [{"news": Charged("PM"), "at": at} for at in (naive, naive.date(), time.time())]
+        wrong += [{"news": Charged("PM"), "reference": b"bytes"}]
+        with network(self.other, "ReportPayment", at_first()) as reports:
+            for arguments in wrong:
+                with self.subTest(arguments):
+                    self.assertRaises((TypeError, ValueError), self.report, **arguments)
+        self.assertFalse(reports)
+
+    def test_the_cluster_refuses_news_without_an_id_or_an_invoice(self) -> None:
+        self.assertRaisesRegex(billingd.Refused, "payment_id", self.report, Charged())
+        self.assertRaisesRegex(billingd.Refused, "NOT_FOUND", self.report, Pending("PM"))
+
+    def test_a_wait_is_seconds_or_a_timedelta(self) -> None:
+        self.begin(Pending("PM-wait"))
+        with network(self.other, "ReportPayment", at_first()) as reports:
+            self.report(Pending("PM-wait", expected_in=timedelta(days=2)))
+            self.assertEqual(reports[-1].pending.expected_in_ms, 2 * DAY * 1000)
+        state = self.report(Failed("PM-wait", "no", retry_in=timedelta(hours=1)))
+        self.assertTrue(3600 - PATIENCE < state.wait <= 3600)
+        waits: list[Any] = ["5", True, Decimal(5), float("nan"), datetime.now(UTC)]
+        for wait in waits:
+            with self.subTest(wait):
+                self.assertRaises((TypeError, ValueError), Pending, "PM", expected_in=wait)
+                self.assertRaises((TypeError, ValueError), Failed, "PM", "no", retry_in=wait)
+
+
+class LookUps(Payments):
+    def look_up(self, look_up: Any, **arguments: Any) -> billingd.ChargeResult:
+        return self.charge(look_up=look_up, in_flight=1, **arguments)
+
+    def test_a_found_payment_pays_the_invoice(self) -> None:
+        state = self.begin(Unknown())
+        asked: list[LookUp] = []
+
+        def look_up(attempt: LookUp) -> Charged:
+            asked.append(attempt)
+            return Charged("PM-found")
+
+        result = self.look_up(look_up)
+        self.assertEqual((result.is_paid, result.outcome), (True, None))
+        self.assertEqual(asked, [LookUp(state.key, state.reference, None)])
+        self.assertFalse(self.provider.payments)
+
+    def test_a_look_up_follows_a_debit_to_its_failure(self) -> None:
+        self.begin(Unknown())
+        state = self.look_up(returning(Pending("PM-polled"))).state
+        self.assertIs(state.reason, ChargeReason.PENDING)
+        self.assertIs(self.look_up(returning(NoPayment())).state.reason, ChargeReason.PENDING)
+        state = self.look_up(lambda attempt: Failed(attempt.payment_id, "closed", never=True)).state
+        self.assertIs(state.reason, ChargeReason.NEEDS_PERSON)
+        self.assertFalse(self.provider.payments)
+
+    def test_no_payment_does_not_count_during_the_time_in_flight(self) -> None:
+        self.begin(Unknown(), look_up=returning(None), in_flight=3600)
+        with network(self.client, "AnswerLookUp", at_first()) as answers:
+            state = self.look_up(returning(NoPayment())).state
+        self.assertIs(state.reason, ChargeReason.OUTCOME_UNKNOWN)
+        self.assertEqual(len({answer.ticket for answer in answers}), 1)
+        self.assertFalse(self.provider.payments or is_listed(self.name))
+
+    def test_after_no_payment_the_same_call_charges_under_a_new_key(self) -> None:
+        key = self.lose_outcome().key
+        with network(self.client, "AnswerLookUp", at_first(lose_reply)):
+            self.assertTrue(self.look_up(returning(NoPayment())).is_paid)
+        (payment,) = self.provider.payments
+        self.assertNotEqual(payment.key, key)
+
+    def test_the_same_call_charges_under_the_callers_lease_too(self) -> None:
+        self.lose_outcome()
+        with self.client.lease(self.name) as lease:
+            self.assertTrue(self.look_up(returning(NoPayment()), lease=lease).is_paid)
+
+    def test_callers_that_all_find_no_payment_charge_once(self) -> None:
+        self.lose_outcome()
+
+        def look_up(_: LookUp) -> NoPayment:
+            time.sleep(0.1)
+            return NoPayment()
+
+        with ThreadPoolExecutor(8) as pool:
+            list(pool.map(lambda _: self.look_up(look_up), range(8)))
+        self.assertEqual(len(self.provider.payments), 1)
+
+    def test_an_exception_or_another_value_changes_nothing(self) -> None:
+        self.lose_outcome()
+        coroutine = asyncio.sleep(0, NoPayment())
+        values: list[object] = [None, False, [], "", NoPayment, coroutine]
+        values += [Declined("no"), NotSent(), Unknown(), Charged("PM", amount_minor=0)]
+        with network(self.client, "AnswerLookUp", at_first()) as answers:
+            self.assertRaises(KeyError, self.look_up, raising(KeyError()))
+            for value in values:
+                with self.subTest(value=value), self.assertLogs("billingd"):
+                    state = self.look_up(returning(value)).state
+                    self.assertIs(state.reason, ChargeReason.OUTCOME_UNKNOWN)
+        self.assertFalse(answers or self.provider.payments)
+
+    def test_a_task_awaits_its_look_up_and_a_cancelled_one_changes_nothing(self) -> None:
+        self.lose_outcome()
+        send = self.provider.charge_async
+        charge = partial(self.client.charge_once_async, self.name, **DEBT, send=send, in_flight=1)
+
+        async def hangs(_: LookUp) -> NoPayment:
+            task = asyncio.current_task()
+            assert task
+            task.cancel()
+            return await asyncio.sleep(PATIENCE, NoPayment())
+
+        self.assertRaises(asyncio.CancelledError, asyncio.run, charge(look_up=hangs))
+        self.assert_is_refused(ChargeReason.OUTCOME_UNKNOWN)
+        self.assertTrue(
+            asyncio.run(charge(look_up=lambda _: asyncio.sleep(0, NoPayment()))).is_paid
+        )
+
+    def test_an_interrupted_function_needs_a_person_despite_no_payment(self) -> None:
+        with self.assertRaises(KeyboardInterrupt):
+            wait_until(lambda: self.charge(raising(KeyboardInterrupt()), **SHORT) is None)
+        wait_until(lambda: state_of(self.other, self.name).wait == 0)
+        self.assertIs(
+            self.look_up(returning(NoPayment())).state.reason, ChargeReason.OUTCOME_UNKNOWN
+        )
+        self.assertTrue(is_listed(self.name))
+        self.assertFalse(self.provider.payments)
+
+    def test_wrong_arguments_are_refused_before_begin(self) -> None:
+        def generator(_: LookUp) -> Any:
+            yield NoPayment()
+
+        wrong: list[dict[str, Any]] = [{"look_up": returning(None)}, {"sends_reference": "no"}]
+        functions = (self.provider.charge_async, generator, NoPayment(), False)
+        wrong += [{"look_up": function, "in_flight": 1} for function in functions]
+        with network(self.client, "Begin", at_first()) as begins:
+            for arguments in wrong:
+                with self.subTest(arguments):
+                    self.assertRaises(TypeError, self.charge, **arguments)
+        self.assertFalse(begins)
+
+
+class Keys(Payments):
+    def test_a_provider_that_cuts_keys_gets_a_reference_for_each_invoice(self) -> None:
+        for month in "2027-01", "2027-02":
+            self.name = f"3f2b8c1e-9d4a-4f6b-8a7c-5e1d2c3b4a59-{month}"
+            self.charge(sends_reference=True, keys_honoured=DAY)
+        january, february = self.provider.payments
+        self.assertEqual((len(january.reference), len(february.reference)), (20, 20))
+        self.assertNotEqual(january.reference, february.reference)
+
+    def test_a_caller_with_the_other_setting_neither_continues_nor_looks_up(self) -> None:
+        self.begin(Unknown(), sends_reference=True, keys_honoured=DAY)
+        look_up = raising(AssertionError("ran"))
+        self.assertIsNone(self.charge(keys_honoured=DAY, look_up=look_up, in_flight=1).outcome)
+
+    def test_a_node_that_ignores_the_setting_leads_to_no_request(self) -> None:
+        def drop_reference(deliver: Deliver) -> Any:
+            call = deliver()
+            response = CLASSES["BeginResponse"].FromString(call.result())
+            response.permission.ClearField("reference")
+            call.result = response.SerializeToString
+            return call
+
+        with network(self.client, "Begin", drop_reference):
+            self.assertRaisesRegex(billingd.Refused, "upgrade", self.charge, sends_reference=True)
+        self.assertFalse(self.provider.payments)
+        self.assert_is_refused(ChargeReason.NOT_BEFORE)
+
+    def test_a_library_that_raises_only_its_last_error_gets_the_same_key_again(self) -> None:
+        def charges_and_cannot_connect(permission: Permission) -> NotSent:
+            self.provider.charge(permission)
+            return NotSent("could not connect", retry_in=1)
+
+        self.charge(charges_and_cannot_connect, keys_honoured=30 * DAY)
+        wait_until(lambda: self.charge(keys_honoured=30 * DAY).is_paid)
+        first, second = self.provider.payments
+        self.assertEqual(first.key, second.key)
+
+
+class Guide(unittest.TestCase):
+    """The first program of the guide, with a provider in the place of `pay` and `search`."""
+
+    def setUp(self) -> None:
+        page = (Path(__file__).parents[3] / "docs/clients/own-charge.md").read_text()
+        program = page.split("```python\n")[1].split("```")[0]
+        program = re.sub(r'Client\(".*"', f'Client("{ENDPOINTS}", timeout={PATIENCE}', program)
+        program = program.replace("in_flight=3600", "in_flight=1, send_window=3")
+        functions, self.loop = program.split('for invoice_id in ["inv-61", "inv-61"]')
+        self.program: dict[str, Any] = {"print": lambda *_: None}
+        exec(functions, self.program)  # noqa: S102, the page is the subject of the test.
+        self.enterContext(self.program["client"])
+        self.program.update(pay=self.pay, search=self.search)
+        self.books: dict[str, dict[str, Any]] = {}
+        self.is_down = False
+
+    def pay(self, amount_minor: int, reference: str) -> dict[str, Any]:
+        if self.is_down:
+            raise ConnectionRefusedError
+        payment = {"id": f"PM-{reference}", "status": "succeeded", "amount": amount_minor}
+        self.books[reference] = payment | {"invoice_id": self.program["invoice_id"]}
+        return payment
+
+    def search(self, reference: str) -> dict[str, Any] | None:
+        return self.books.get(reference)
+
+    def has_charged(self, invoices: list[str]) -> bool:
+        exec(f"for invoice_id in {invoices}{self.loop}", self.program)  # noqa: S102, as above.
+        return len(self.books) >= len(invoices)
+
+    def test_a_provider_that_refuses_connections_for_a_while_needs_no_person(self) -> None:
+        invoices = [f"down-{number}" for number in range(60)]
+        self.is_down = True
+        self.assertFalse(self.has_charged(invoices))
+        self.is_down = False
+        self.assertNotIn("down-", billingctl("invoice", "list", "--needs-person", "-o", "name"))
+        wait_until(lambda: self.has_charged(invoices))
+        self.assertCountEqual([payment["invoice_id"] for payment in self.books.values()], invoices)
+
+    def test_the_webhook_handler_reports_a_refund_and_a_return(self) -> None:
+        wait_until(lambda: self.has_charged(["hooked"]))
+        ((reference, payment),) = self.books.items()
+        event = payment | {"reference": reference, "changed_at": datetime.now(UTC).isoformat()}
+        refund = {"status": "refunded", "refund": {"id": "RF", "amount": 900}}
+        self.program["on_webhook"](event | refund)
+        self.assertFalse(is_listed("hooked"))
+        back = {"status": "returned", "return": {"id": "RT", "amount": 4000}}
+        self.program["on_webhook"](event | back)
+        self.assertTrue(is_listed("hooked"))
+
+
+class States(unittest.TestCase):
+    def test_a_state_is_built_and_unpacked_as_in_0_6(self) -> None:
+        fields = (ChargeReason.PAID, "paid", 0.0, "", "", "PM", 0)
+        state = ChargeState(*fields, reference="R")
+        self.assertEqual(dataclasses.astuple(state), fields)
+        self.assertEqual(ChargeState(**dataclasses.asdict(state)), ChargeState(*fields))
+        self.assertEqual(ChargeState(*fields).reference, "")
+        self.assertEqual(dataclasses.replace(state, wait=1).reference, "R")
+        self.assertEqual(pickle.loads(pickle.dumps(state)).reference, "R")
+
+
+unittest.main()
