@@ -9,7 +9,7 @@
 
 use crate::config::{
     KeyRetention, LookUpSettings, MissingRules, NewsSettings, OwnChargeSettings, PaymentModel,
-    Rule, SearchConfig, SearchResult, Warning,
+    Rule, SearchConfig, SearchResult, Stall, Warning,
 };
 
 /// Allows everything that can go wrong with any profile.
@@ -176,20 +176,30 @@ const OWN_SAME_IDS: SearchConfig = own(OwnChargeSettings {
     ..OWN_SETTINGS
 });
 
-const LOOK_UP: SearchConfig = look_up(false);
-const LOOK_UP_KEYS: SearchConfig = look_up(true);
+const LOOK_UP: SearchConfig = look_up(false, Stall::WithinKeyLife);
+const LOOK_UP_KEYS: SearchConfig = look_up(true, Stall::WithinKeyLife);
+const LATE_FAILURE: SearchConfig = look_up(true, Stall::AfterLateFailure);
 const NEWS: SearchConfig = news(true, Warning::Clear);
 const NEWS_UNDATED: SearchConfig = news(false, Warning::Clear);
 const GIVE_BACK: SearchConfig = own_payment(PaymentModel::GiveBack);
 
-const fn look_up(keys: bool) -> SearchConfig {
-    own_payment(PaymentModel::LookUp(LookUpSettings { keys }))
+const fn look_up(keys: bool, stall: Stall) -> SearchConfig {
+    own_payment(PaymentModel::LookUp(LookUpSettings { keys, stall }))
 }
 
 const fn news(all_dated: bool, warning_needed: Warning) -> SearchConfig {
     own_payment(PaymentModel::News(NewsSettings {
         all_dated,
         warning_needed,
+        confirms_unclear: false,
+    }))
+}
+
+const fn news_with_confirmation(all_dated: bool) -> SearchConfig {
+    own_payment(PaymentModel::News(NewsSettings {
+        all_dated,
+        warning_needed: Warning::Clear,
+        confirms_unclear: true,
     }))
 }
 
@@ -968,7 +978,7 @@ pub const SEARCHES: &[SearchConfig] = &[
     ),
     safe(
         "look-up-keys",
-        "the same with keys, and a library that retries and raises only its last error",
+        "the same with keys, and a library that raises only its last error; holders send within the key's life",
         LOOK_UP_KEYS,
     ),
     double(
@@ -977,9 +987,9 @@ pub const SEARCHES: &[SearchConfig] = &[
         without(LOOK_UP_KEYS, Rule::NotSentKeepsKey),
     ),
     misleading(
-        "look-up-keys/reopened-at-once",
-        "the next holder is declined while the request before not sent is in flight",
-        without(LOOK_UP_KEYS, Rule::ReopeningWaits),
+        "look-up-keys/declined-not-looked-up",
+        "limit for callers without a look-up: the next holder is declined while a false not sent is in flight",
+        without(LOOK_UP_KEYS, Rule::DeclinedKeyIsLookedUp),
     ),
     double(
         "look-up-keys/old-key-not-looked-up",
@@ -987,19 +997,24 @@ pub const SEARCHES: &[SearchConfig] = &[
         without(LOOK_UP_KEYS, Rule::OldKeyIsLookedUp),
     ),
     misleading(
-        "look-up-keys/any-failure",
-        "a failed debit ends an attempt with a frozen holder",
-        without(LOOK_UP_KEYS, Rule::FailureNeedsLastRequest),
+        "look-up-keys/long-stall",
+        "limit: a failed debit ends the attempt, and a holder stalls until the provider has forgotten the key",
+        look_up(true, Stall::AfterAnyFailure),
+    ),
+    safe(
+        "look-up-keys/late-failure",
+        "the same stall, but the debit fails when the key is too old for another holder",
+        LATE_FAILURE,
     ),
     misleading(
-        "look-up-keys/key-still-honoured",
-        "the same, but only while the provider honours the key",
-        without(LOOK_UP_KEYS, Rule::HonouredKeyIsNoProof),
+        "look-up-keys/any-failure",
+        "that late failure ends an attempt with a frozen holder",
+        without(LATE_FAILURE, Rule::FailureNeedsLastRequest),
     ),
     misleading(
         "look-up-keys/reopened-is-sole",
         "the same, but only if the frozen holder has opened the attempt again",
-        without(LOOK_UP_KEYS, Rule::ReopenedIsNotSole),
+        without(LATE_FAILURE, Rule::ReopenedIsNotSole),
     ),
     safe(
         "news",
@@ -1034,9 +1049,9 @@ pub const SEARCHES: &[SearchConfig] = &[
     double(
         "news/return-overtaken",
         "a late return hides the second presentation",
-        without(NEWS, Rule::LaterStatusOutlivesReturn),
+        without(NEWS, Rule::OvertakenReturnIsUnclear),
     ),
-    misleading(
+    double(
         "news/second-success-dropped",
         "a success after a failure or a return is dropped",
         without(NEWS, Rule::SuccessAfterLossCounts),
@@ -1047,9 +1062,9 @@ pub const SEARCHES: &[SearchConfig] = &[
         without(NEWS, Rule::FoundFailureWaits),
     ),
     double(
-        "news/outdated-ticket",
-        "an answer counts although the state has changed",
-        without(NEWS, Rule::AnswerNeedsSameState),
+        "news/confirmed",
+        "fault: a look-up confirms an unclear payment, and late news of its first failure then ends it",
+        news_with_confirmation(true),
     ),
     double(
         "news/unannounced",
@@ -1074,7 +1089,12 @@ pub const SEARCHES: &[SearchConfig] = &[
     double(
         "news-undated/dated-copy",
         "the dated copy of an undated failure counts as a later failure",
-        without(NEWS_UNDATED, Rule::LaterDateNeedsDatedFailure),
+        without(NEWS_UNDATED, Rule::DateEndsNoUnclearPayment),
+    ),
+    double(
+        "news-undated/confirmed",
+        "fault: the same, after a look-up has confirmed that the payment is pending",
+        news_with_confirmation(false),
     ),
     misleading(
         "news-undated/blind-retry",

@@ -179,16 +179,14 @@ pub enum Rule {
     FoundFailureJoinsNothing,
     /// A failed payment ends its attempt only if no other request with the key can charge.
     FailureNeedsLastRequest,
-    /// A key that is still honoured does not prove that, because a frozen holder can outlast it.
-    HonouredKeyIsNoProof,
-    /// Nor does a sole holder, if the attempt was opened again after "not sent".
+    /// An attempt that was opened again after "not sent" counts as one with several holders there.
     ReopenedIsNotSole,
     /// With honoured keys, the Begin after "not sent" opens the same attempt again.
     NotSentKeepsKey,
-    /// That Begin waits for the time in flight.
-    ReopeningWaits,
     /// A new key after "not sent" needs a look-up of the old one.
     OldKeyIsLookedUp,
+    /// That also holds if the holder that has opened the attempt again is declined.
+    DeclinedKeyIsLookedUp,
 
     // The rules of `news`.
     /// No attempt begins while a payment that was presented again is pending.
@@ -201,16 +199,16 @@ pub enum Rule {
     ReturnIsNeverDropped,
     /// A return is recorded even if its success is not.
     ReturnProvesSuccess,
-    /// The status of news that has overtaken a return stands after the return.
-    LaterStatusOutlivesReturn,
+    /// A return that later news has overtaken makes the payment pending and unclear.
+    OvertakenReturnIsUnclear,
     /// A success after a failure or a return is recorded.
     SuccessAfterLossCounts,
-    /// Such a success raises a question.
+    /// Such a success raises a question, unless it is known to follow a new "pending".
     SuccessAfterLossAsks,
     /// An undated failure does not end a payment that is pending after a failure.
     UndatedFailureIsUnclear,
-    /// A dated failure ends such a payment only if the earlier failure had a date too.
-    LaterDateNeedsDatedFailure,
+    /// A failure with a later date does not end a payment that is unclear.
+    DateEndsNoUnclearPayment,
     /// A look-up's failure counts only a time in flight after the last news of "pending".
     FoundFailureWaits,
     /// If news can lack dates, the operator looks at the provider before retrying after a return.
@@ -291,6 +289,20 @@ pub struct LookUpSettings {
     /// The provider honours keys for a limited time, and its library may raise "not sent" after a
     /// request.
     pub keys: bool,
+    pub stall: Stall,
+}
+
+/// How late a holder may send its key. A key whose debit runs or has succeeded is never outlasted,
+/// because no rule helps then, as `own-keys/long-stall` shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stall {
+    /// Each request arrives while the provider honours its key.
+    WithinKeyLife,
+    /// A holder may outlast the key of a debit that has failed near the end of the key's life. Only
+    /// the first holder's "not sent" may be false.
+    AfterLateFailure,
+    /// A holder may outlast the key of any failed debit.
+    AfterAnyFailure,
 }
 
 /// What the ledger has heard of a second presentation.
@@ -310,6 +322,9 @@ pub struct NewsSettings {
     pub all_dated: bool,
     /// The ledger must prevent a second charge after this warning. After less, it must list it.
     pub warning_needed: Warning,
+    /// A look-up may answer "pending" for a payment that is unclear. The base searches leave that
+    /// out, because it allows a second charge: see the limits in docs/internals/model.md.
+    pub confirms_unclear: bool,
 }
 
 /// A model of what follows an application's own call to its provider.

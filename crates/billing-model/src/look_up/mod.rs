@@ -11,7 +11,7 @@ mod ledger;
 use stateright::{Model, Property};
 
 use crate::balance::RIGHT_MONEY;
-use crate::config::{LookUpSettings, MissingRules, Rule};
+use crate::config::{LookUpSettings, MissingRules, Rule, Stall};
 use crate::describe::Described;
 use crate::model::ONE_CHARGE;
 use crate::state::only_if;
@@ -117,6 +117,8 @@ pub enum Step {
         who: usize,
         status: Status,
         has_reference: bool,
+        /// It is a "pending" whose date shows that the payment's failure has overtaken it.
+        is_late: bool,
     },
     WaitEnds,
     KeyAges {
@@ -157,9 +159,14 @@ impl LookUpState {
         Some(Answer::Found(id, status))
     }
 
-    fn look_up(&mut self, is_lagging: bool, is_by_invoice: bool) -> Option<()> {
+    fn look_up(
+        &mut self,
+        model: &LookUpModel,
+        is_lagging: bool,
+        is_by_invoice: bool,
+    ) -> Option<()> {
         only_if(self.look_up.is_none())?;
-        let ticket = self.ledger.ticket()?;
+        let ticket = self.ledger.ticket(model)?;
         if !is_lagging {
             for holder in &mut self.holders {
                 holder.shown = holder.payment;
@@ -176,7 +183,7 @@ impl LookUpState {
     /// The time in flight passes. Each request that preceded a report of its function's end is now
     /// lost or shows in the search. Nothing is known of the other holders' requests.
     fn end_wait(&mut self) -> Option<()> {
-        let at = self.ledger.unresolved()?;
+        let at = self.ledger.unresolved_or_unsent()?;
         self.ledger.attempts[at].is_wait_over = true;
         for holder in &mut self.holders {
             if holder.has_reported_end && usize::from(holder.attempt) == at {
@@ -187,19 +194,19 @@ impl LookUpState {
         Some(())
     }
 
-    /// A request may come after its key is forgotten only if the key's payment has failed. With
-    /// any other payment no rule helps, as `own-keys/long-stall` shows.
-    fn age_key(&mut self, at: usize) -> Option<()> {
+    /// The key becomes too old for a further holder, or the provider forgets it as `stall` allows.
+    fn age_key(&mut self, at: usize, stall: Stall) -> Option<()> {
         let attempt = self.ledger.attempts[at];
         let senders = self
             .holders_of(at)
             .filter(|(_, holder)| holder.is_in_flight || holder.phase == Phase::Permitted)
             .count();
         if attempt.key == KeyAge::Fresh {
-            only_if(attempt.is_unresolved() || senders > 0)?;
+            only_if(attempt.is_unresolved() || attempt.is_unsent() || senders > 0)?;
             self.ledger.attempts[at].key = KeyAge::Old;
             return Some(());
         }
+        only_if(stall != Stall::WithinKeyLife)?;
         let has_failed = self
             .holders_of(at)
             .any(|(_, holder)| holder.payment == Some(Status::Failed));
@@ -231,9 +238,11 @@ impl LookUpModel {
                 state.holders[who].is_in_flight = true;
             }
             Step::GivesUp { who, outcome } => {
+                let may_be_false = self.settings.keys
+                    && (who == 0 || self.settings.stall != Stall::AfterLateFailure);
                 only_if(match state.holders[who].phase {
                     Phase::Permitted => outcome == Outcome::NotSent,
-                    Phase::Waiting => outcome == Outcome::Unknown || self.settings.keys,
+                    Phase::Waiting => outcome == Outcome::Unknown || may_be_false,
                     Phase::Idle | Phase::Ended(_) => false,
                 })?;
                 state.holders[who].phase = Phase::Ended(outcome);
@@ -257,30 +266,36 @@ impl LookUpModel {
             }
             Step::Decides { who, status } => {
                 only_if(state.holders[who].payment == Some(Status::Pending))?;
+                if status == Status::Failed && self.settings.stall == Stall::AfterLateFailure {
+                    let at = usize::from(state.holders[who].attempt);
+                    only_if(state.ledger.attempts[at].key != KeyAge::Fresh)?;
+                }
                 state.holders[who].payment = Some(status);
             }
             Step::News {
                 who,
                 status,
                 has_reference,
+                is_late,
             } => {
                 let holder = state.holders[who];
                 only_if(holder.payment? == status || status == Status::Pending)?;
                 let reference = has_reference.then_some(usize::from(holder.attempt));
-                state.ledger.news(self, who as u8, status, reference);
+                state
+                    .ledger
+                    .news(self, who as u8, status, reference, is_late);
             }
             Step::WaitEnds => return state.end_wait(),
-            Step::KeyAges { at } => return state.age_key(at),
+            Step::KeyAges { at } => return state.age_key(at, self.settings.stall),
             Step::LooksUp {
                 is_lagging,
                 is_by_invoice,
-            } => return state.look_up(is_lagging, is_by_invoice),
+            } => return state.look_up(self, is_lagging, is_by_invoice),
             Step::Answers => {
                 let (ticket, answer) = state.look_up.take()?;
                 state.ledger.answer(self, ticket, answer);
             }
         }
-        state.ledger.end_by_payment(self);
         if state.ledger != ledger_before
             && let Some((ticket, _)) = &mut state.look_up
         {
@@ -396,11 +411,17 @@ impl Model for LookUpModel {
                 continue;
             }
             steps.extend([Status::Succeeded, Status::Failed].map(|status| Decides { who, status }));
-            for status in [Status::Pending, Status::Succeeded, Status::Failed] {
+            for (status, is_late) in [
+                (Status::Pending, false),
+                (Status::Pending, true),
+                (Status::Succeeded, false),
+                (Status::Failed, false),
+            ] {
                 steps.extend([true, false].map(|has_reference| News {
                     who,
                     status,
                     has_reference,
+                    is_late,
                 }));
             }
         }
@@ -486,9 +507,11 @@ impl Described for LookUpModel {
                 who,
                 status,
                 has_reference,
+                is_late,
             } => {
+                let late = if is_late { "late " } else { "" };
                 let with = if has_reference { "with" } else { "without" };
-                format!("news {with} a reference: P{} {status:?}", who + 1)
+                format!("{late}news {with} a reference: P{} {status:?}", who + 1)
             }
             Step::WaitEnds => "the time in flight ends".to_owned(),
             Step::KeyAges { at } if after.ledger.attempts[at].key == KeyAge::Old => {

@@ -2,8 +2,8 @@
 //! again. This file has the steps and the properties, which the provider's books decide. `ledger`
 //! has billingd's rules.
 //!
-//! The payment's attempt had one holder. A second attempt pays at once. The date of a status is its
-//! position in the payment's history.
+//! The payment's attempt had one holder, and all news names it. A second attempt pays at once. The
+//! date of a status is its position in the payment's history.
 
 mod ledger;
 
@@ -117,8 +117,8 @@ impl NewsState {
         let ledger = &self.ledger;
         ledger.has_question
             || ledger.needs_retry
-            || ledger.status == Some(Status::Pending)
-            || (self.has_second_payment && ledger.status == Some(Status::Succeeded))
+            || ledger.is_pending
+            || (self.has_second_payment && ledger.is_paid())
     }
 }
 
@@ -132,7 +132,7 @@ impl NewsModel {
         let ledger_before = state.ledger;
         match step {
             Step::Becomes(status) => state.advance(status)?,
-            Step::HolderReports => state.ledger.holder_reports_pending(),
+            Step::HolderReports => state.ledger.holder_reports_pending(self),
             Step::News { date, is_dated } => {
                 // A repeat that its date gives away tells the ledger nothing new.
                 if !is_dated || !state.ledger.is_late(date) {
@@ -154,7 +154,7 @@ impl NewsModel {
             }
             Step::LooksUp { found } => {
                 only_if(state.look_up.is_none())?;
-                only_if(matches!(state.ledger.status, None | Some(Status::Pending)))?;
+                only_if(state.ledger.has_ticket())?;
                 state.shown = found;
                 state.look_up = Some(LookUp {
                     found,
@@ -164,15 +164,21 @@ impl NewsModel {
             }
             Step::Answers => {
                 let look_up = state.look_up.take()?;
-                if !look_up.is_outdated || !self.has(Rule::AnswerNeedsSameState) {
-                    state.warn(look_up.found, false);
-                    let found = state.status_at(look_up.found);
+                let found = state.status_at(look_up.found);
+                let is_pending = found == Status::Pending;
+                let confirms_unclear = is_pending && state.ledger.is_unclear;
+                only_if(!confirms_unclear || self.settings.confirms_unclear)?;
+                if !look_up.is_outdated || state.ledger.is_new_payment(found) {
+                    // After a failure, a look-up's "pending" looks like that of a lagging search.
+                    if !is_pending || state.ledger.is_pending {
+                        state.warn(look_up.found, false);
+                    }
                     state.ledger.answer(self, found, look_up.was_waiting);
                 }
             }
             Step::Retry => {
                 only_if(!state.ledger.has_question)?;
-                only_if(state.ledger.status != Some(Status::Pending))?;
+                only_if(!state.ledger.is_pending)?;
                 let looks_first = !self.settings.all_dated && self.has(Rule::RetryLooksFirst);
                 only_if(!looks_first || !state.has_money())?;
                 state.ledger.needs_retry = false;
@@ -193,7 +199,7 @@ impl NewsModel {
     /// The fault in this state, apart from a second charge.
     fn wrong(&self, state: &NewsState) -> Option<&'static str> {
         let is_all_heard = state.delivered.count() == state.now + 1;
-        let is_recorded = state.ledger.status == Some(Status::Succeeded);
+        let is_recorded = state.ledger.is_paid();
         if state.now <= 1 && state.ledger.has_question {
             Some("a plain success or failure raises a question")
         } else if !is_all_heard || state.is_listed() {
@@ -268,9 +274,7 @@ impl Model for NewsModel {
             ),
             Property::sometimes(
                 "the second attempt pays after a return",
-                |_, state: &NewsState| {
-                    state.has_second_payment && state.ledger.status == Some(Status::Returned)
-                },
+                |_, state: &NewsState| state.has_second_payment && state.ledger.has_return,
             ),
         ]
     }

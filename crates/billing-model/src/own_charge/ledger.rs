@@ -15,6 +15,10 @@ impl IdSet {
         self.0 |= 1 << id;
     }
 
+    pub fn remove(&mut self, id: u8) {
+        self.0 &= !(1 << id);
+    }
+
     pub fn contains(self, id: u8) -> bool {
         self.0 & (1 << id) != 0
     }
