@@ -21,6 +21,7 @@ mod replication {
 
 /// The gRPC services, through generated clients.
 mod services {
+    mod application;
     mod archive;
     mod balance;
     mod calls;
@@ -35,6 +36,8 @@ mod services {
     mod memory_limit;
     mod movements;
     mod own_charge;
+    mod own_payments;
+    mod payment_check;
     mod pipeline;
     mod report;
     mod watch;

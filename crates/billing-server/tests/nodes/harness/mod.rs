@@ -31,7 +31,7 @@ pub use time::{settle, until};
 /// The name of the cluster and of its ledger.
 pub const NAME: &str = "tests";
 /// The machine of the gRPC clients.
-const CLIENTS: u64 = 100;
+pub const CLIENTS: u64 = 100;
 
 /// Asserts that a value matches a pattern, and prints the value if it does not.
 macro_rules! assert_matches {
