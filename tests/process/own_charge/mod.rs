@@ -2,6 +2,7 @@
 //! The provider's books judge them. `billing_testkit::harness::own_charges` describes the runs.
 
 mod manual;
+mod months;
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -172,8 +173,8 @@ async fn your_program_charges_nothing_twice() -> Result<()> {
     Ok(())
 }
 
-/// Two instances take two invoices, and one instance is killed after its charge. That invoice must
-/// wait for a person, whose answer pays it.
+/// Two instances take two invoices, and one instance is killed after its charge. A look-up must
+/// find that payment.
 async fn check_crash_after_the_charge(application: impl Fn() -> Command + 'static) -> Result<()> {
     let (_folder, mut cluster) = start_nodes(1).await?;
     let mut run = OwnChargeRun::new(RunOptions {
@@ -184,29 +185,55 @@ async fn check_crash_after_the_charge(application: impl Fn() -> Command + 'stati
         has_keys: false,
     })
     .await?;
-    let tally = run.settle(&mut cluster).await?;
-    assert!(tally.listed.contains(&"crash".to_owned()), "{tally:?}");
-    assert_eq!(run.books.amounts("crash"), [TOTAL_MINOR]);
     let paid = Tally {
         paid: 2,
         ..Tally::default()
     };
-    assert_eq!(run.finish_list(&mut cluster).await?, paid);
+    assert_eq!(run.settle(&mut cluster).await?, paid);
+    assert!(run.books.was_found("crash"));
+    assert_eq!(run.books.amounts("crash"), [TOTAL_MINOR]);
     Ok(())
 }
 
 /// The run of `make example`, which also kills the leader.
 #[test]
 fn the_readmes_example_charges_each_invoice_once() -> Result<()> {
+    let found = "another instance looked inv-15 up at the provider, and found its payment";
     let last_line = "books: 60 paid once, 0 listed for a person, 0 charged twice or wrongly";
-    run_in(".", "billing-demo own-charges")?.expect(0, &["killed the leader", last_line])?;
+    run_in(".", "billing-demo own-charges")?.expect(0, &[found, "killed the leader", last_line])?;
     Ok(())
 }
 
 #[tokio::test]
-async fn rust_charges_once_despite_a_crash() -> Result<()> {
+async fn rust_finds_lost_payments_and_reports_a_return() -> Result<()> {
     let example = binary("examples/charge_once")?;
-    check_crash_after_the_charge(move || Command::new(&example)).await
+    let (_folder, mut cluster) = start_nodes(1).await?;
+    let faults = [("crash", Fault::KillCaller), ("lost", Fault::LoseReply)];
+    let mut run = OwnChargeRun::new(RunOptions {
+        application: Box::new(move || Command::new(&example)),
+        instances: 2,
+        invoices: ["plain", "crash", "lost"].map(str::to_owned).into(),
+        faults: faults.map(|(id, fault)| (id.to_owned(), fault)).into(),
+        has_keys: false,
+    })
+    .await?;
+    let paid = Tally {
+        paid: 3,
+        ..Tally::default()
+    };
+    assert_eq!(run.settle(&mut cluster).await?, paid);
+    assert!(run.books.was_found("crash") && run.books.was_found("lost"));
+
+    run.books.take_back("plain");
+    let is_listed = async |_: &OwnChargeRun, cluster: &Cluster| {
+        let mut request = billing_client::v1::ListCollectionRequest::default();
+        request.set_reason(billing_client::v1::PersonReason::MoneyReturned);
+        Ok(cluster.client.list_collection(request).await?.invoices.len() == 1)
+    };
+    run.until(&mut cluster, "the return is listed", is_listed)
+        .await?;
+    assert_eq!(run.books.amounts("plain"), [TOTAL_MINOR]);
+    Ok(())
 }
 
 #[tokio::test]
