@@ -2,7 +2,9 @@
 //! the types and their fields are text of the OpenAPI file.
 
 use billing_core::HolderId;
-use billing_proto::v1::finish_request::{self, Charged, Declined, NotCharged, NotSent, Unknown};
+use billing_proto::v1::finish_request::{
+    self, Charged, Declined, NotCharged, NotSent, Pending, Unknown,
+};
 use billing_proto::{Failure, v1};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -42,7 +44,8 @@ pub struct BeginRequest {
     )]
     request_id: String,
     /// True only if you have sent this `request_id` before, and have got no answer or status 503.
-    /// Only such a request gets the same permission again, and only while its lease stands.
+    /// Only such a request gets the same permission again, and only while it may still send. If it
+    /// gets none, call `give-back`.
     repeat: Option<bool>,
     /// How long the lease lasts without a renewal. Default: 30 seconds.
     #[schema(minimum = 1_000, maximum = 300_000)]
@@ -54,14 +57,19 @@ pub struct BeginRequest {
     #[schema(minimum = 1_000)]
     send_window_ms: Option<u64>,
     /// The longest time from sending until the provider's records show the charge. Default: five
-    /// minutes.
+    /// minutes. Required with `has_look_up`.
     #[schema(minimum = 1)]
     in_flight_ms: Option<u64>,
-    /// Set it only if you send the permission's `key` as an idempotency key: how long the provider
-    /// promises to honour it. The next holder then continues an attempt whose outcome is unknown.
-    /// Default: an attempt is sent once.
+    /// Set it only if you send the permission's `key` or `reference` as an idempotency key: how long
+    /// the provider promises to honour it. The next holder then continues an attempt whose outcome
+    /// is unknown. Default: an attempt is sent once.
     #[schema(minimum = 0)]
     keys_honoured_ms: Option<i64>,
+    /// You give the provider the permission's `reference`, and not its `key`. Only a caller with the
+    /// same setting continues the attempt or looks it up.
+    sends_reference: Option<bool>,
+    /// You look a payment up when a refusal has a `look_up_ticket`.
+    has_look_up: Option<bool>,
 }
 
 /// The right to send one request to the provider.
@@ -81,6 +89,9 @@ pub struct Permission {
     expires_in_ms: u64,
     /// An earlier holder may have sent the same key. Only with `keys_honoured_ms`.
     continued: bool,
+    /// 20 capital letters and digits, derived from the key. With `sends_reference`, send it in place
+    /// of the key. Without that setting, it is empty while the cluster's leader is older than 0.7.
+    reference: String,
 }
 
 /// Reports the outcome of an attempt. Fields of another outcome are ignored. Texts may have any
@@ -95,7 +106,11 @@ pub struct FinishRequest {
     token: Option<String>,
     #[schema(inline)]
     outcome: Option<Outcome>,
-    /// With `charged`: the provider's id of the payment. Default: one derived from the key.
+    /// The code that has got the permission has ended, and no thread or process of it can still
+    /// send. Without it, only a person can end an unknown attempt that has no payment.
+    function_ended: Option<bool>,
+    /// With `charged` and `pending`: the provider's id of the payment. Without it, `charged` gets
+    /// one derived from the key, and `pending` counts as `unknown`.
     #[schema(value_type = Option<String>)]
     payment_id: Option<Value>,
     /// With `charged`: the amount that the provider took. Default: the amount of the permission.
@@ -103,6 +118,9 @@ pub struct FinishRequest {
     amount_minor: Option<i64>,
     /// With `charged`: an ISO 4217 code. Default: the currency of the invoice.
     currency: Option<String>,
+    /// With `pending`: the time until the payment's expected end. A person is asked three days
+    /// after that, and after 21 days at the latest.
+    expected_in_ms: Option<f64>,
     /// With `declined`: the provider's code, such as `insufficient_funds`.
     #[schema(value_type = Option<String>)]
     code: Option<Value>,
@@ -127,7 +145,7 @@ pub struct FinishRequest {
 /// `declined`: the provider has answered that it has not charged. `not_sent`: no request has left
 /// your process. `not_charged`: a look-up has found no payment, after the state `outcome_unknown`
 /// had come with a `wait_ms` of 0. `unknown`, the default: a time-out, a lost connection, a server
-/// error, an exception.
+/// error, an exception. `pending`: the provider has accepted the payment, and decides later.
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum Outcome {
@@ -136,6 +154,7 @@ enum Outcome {
     NotSent,
     Unknown,
     NotCharged,
+    Pending,
 }
 
 /// The report is recorded.
@@ -168,9 +187,25 @@ fn random_uuid(text: &str) -> Option<[u8; 16]> {
     (is_version_4 && !is_padded).then_some(bytes)
 }
 
+/// Reads the `request_id` of a Begin.
+pub fn request_id(text: &str) -> Result<Vec<u8>, Problem> {
+    random_uuid(text).map(Vec::from).ok_or_else(|| {
+        Problem::invalid(
+            "request_id must be a random UUID (version 4) that you draw for this request: \
+             two processes with the same id could both charge",
+        )
+    })
+}
+
+/// Returns a wait for the gRPC message. A stated zero asks for the shortest wait, and not for the
+/// default. A random wait has decimal places, and the cast saturates.
+pub fn wait_ms(wait: Option<f64>) -> u64 {
+    wait.map_or(0, |ms| (ms as u64).max(1))
+}
+
 /// Returns the value for the gRPC message, in which zero stands for the default. Refuses a stated
 /// zero, because the caller does not mean the default.
-fn zero_if_unset<T: Default + PartialEq>(field: &str, value: Option<T>) -> Result<T, Problem> {
+pub fn zero_if_unset<T: Default + PartialEq>(field: &str, value: Option<T>) -> Result<T, Problem> {
     match value {
         Some(value) if value == T::default() => Err(invalid_field(field)),
         value => Ok(value.unwrap_or_default()),
@@ -178,7 +213,7 @@ fn zero_if_unset<T: Default + PartialEq>(field: &str, value: Option<T>) -> Resul
 }
 
 /// Returns a string as it is, and any other value as JSON.
-fn text(value: Option<Value>) -> String {
+pub fn text(value: Option<Value>) -> String {
     match value {
         None => String::new(),
         Some(Value::String(text)) => text,
@@ -188,7 +223,7 @@ fn text(value: Option<Value>) -> String {
 
 /// Returns an intact string or a whole number as the id. Any other value, such as `true`, could be
 /// the same for two payments, so the result is empty and the ledger derives an id.
-fn payment_id(value: Option<Value>) -> String {
+pub fn payment_id(value: Option<Value>) -> String {
     match value {
         Some(Value::String(id)) if !id.contains(char::REPLACEMENT_CHARACTER) => id,
         Some(Value::Number(id)) if id.as_u64() > Some(0) => id.to_string(),
@@ -200,12 +235,7 @@ impl TryFrom<BeginRequest> for v1::BeginRequest {
     type Error = Problem;
 
     fn try_from(request: BeginRequest) -> Result<Self, Problem> {
-        let request_id = random_uuid(&request.request_id).ok_or_else(|| {
-            Problem::invalid(
-                "request_id must be a random UUID (version 4) that you draw for this request: \
-                 two processes with the same id could both charge",
-            )
-        })?;
+        let request_id = request_id(&request.request_id)?;
         // With a token, the service would not check this field.
         HolderId::new(&request.holder)
             .map_err(|why| Problem::of_charge(Failure::Rejected(why.into())))?;
@@ -216,7 +246,7 @@ impl TryFrom<BeginRequest> for v1::BeginRequest {
         begin.customer_id = request.customer_id;
         begin.amount_minor = request.amount_minor;
         begin.holder = request.holder;
-        begin.request_id = request_id.to_vec();
+        begin.request_id = request_id;
         begin.repeat = request.repeat.unwrap_or(false);
         begin.ttl_ms = request.ttl_ms.map_or(Ok(0), check_ttl)?;
         begin.token = request.token.as_deref().map_or(Ok(0), parse_token)?;
@@ -224,6 +254,8 @@ impl TryFrom<BeginRequest> for v1::BeginRequest {
         begin.in_flight_ms = zero_if_unset("in_flight_ms", request.in_flight_ms)?;
         begin.keys_honoured_ms = u64::try_from(request.keys_honoured_ms.unwrap_or(0))
             .map_err(|_| invalid_field("keys_honoured_ms"))?;
+        begin.sends_reference = request.sends_reference.unwrap_or(false);
+        begin.has_look_up = request.has_look_up.unwrap_or(false);
         Ok(begin)
     }
 }
@@ -232,9 +264,7 @@ impl TryFrom<FinishRequest> for v1::FinishRequest {
     type Error = Problem;
 
     fn try_from(request: FinishRequest) -> Result<Self, Problem> {
-        // A stated zero asks for the shortest wait, and not for the default. A random wait has
-        // decimal places, and the cast saturates.
-        let retry_in_ms = request.retry_in_ms.map_or(0, |ms| (ms as u64).max(1));
+        let retry_in_ms = wait_ms(request.retry_in_ms);
         let outcome = match request.outcome.unwrap_or(Outcome::Unknown) {
             Outcome::Charged => {
                 let mut charged = Charged::default();
@@ -242,6 +272,12 @@ impl TryFrom<FinishRequest> for v1::FinishRequest {
                 charged.amount_minor = request.amount_minor;
                 charged.currency = request.currency.unwrap_or_default();
                 finish_request::Outcome::Charged(charged)
+            }
+            Outcome::Pending => {
+                let mut pending = Pending::default();
+                pending.payment_id = payment_id(request.payment_id);
+                pending.expected_in_ms = wait_ms(request.expected_in_ms);
+                finish_request::Outcome::Pending(pending)
             }
             Outcome::Declined => {
                 let mut declined = Declined::default();
@@ -272,6 +308,7 @@ impl TryFrom<FinishRequest> for v1::FinishRequest {
         finish.key = request.key;
         finish.token = request.token.as_deref().map_or(Ok(0), parse_token)?;
         finish.outcome = Some(outcome);
+        finish.function_ended = request.function_ended.unwrap_or(false);
         Ok(finish)
     }
 }
@@ -285,6 +322,7 @@ impl From<v1::Permission> for Permission {
             send_within_ms: permission.send_within_ms,
             expires_in_ms: permission.expires_in_ms,
             continued: permission.continued,
+            reference: permission.reference,
         }
     }
 }

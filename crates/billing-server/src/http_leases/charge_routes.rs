@@ -1,16 +1,21 @@
-//! The two routes of an application's own charge. The doc comments of the handlers are text of the
+//! The routes of an application's own charge. The doc comments of the handlers are text of the
 //! OpenAPI file.
 //!
 //! Only a permission has status 200. gRPC answers a refusal with OK, but `curl -f`, or a caller that
 //! checks only the status, would then charge a paid invoice.
 
 use axum::response::Response;
+use billing_proto::v1::finish_request::{NotSent, Outcome};
 use billing_proto::v1::{self, begin_response::Answer};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::charge_bodies::{BeginRequest, FinishRequest, FinishResponse, Permission};
 use super::json::{self, JsonBody, ReportBody};
+use super::payment_bodies::{
+    AnswerLookUpRequest, ChargeStateResponse, GiveBackRequest, GiveBackResponse,
+    ReportPaymentRequest,
+};
 use super::problem::{Code, Problem};
 use super::services::{HttpCaller, Services};
 
@@ -19,6 +24,9 @@ pub fn all() -> OpenApiRouter<Services> {
     OpenApiRouter::new()
         .routes(routes!(begin))
         .routes(routes!(finish))
+        .routes(routes!(report_payment))
+        .routes(routes!(answer_look_up))
+        .routes(routes!(give_back))
 }
 
 /// Asks for the permission to charge an invoice.
@@ -37,13 +45,37 @@ async fn begin(
     JsonBody(request): JsonBody<BeginRequest>,
 ) -> Result<Response, Problem> {
     let request = v1::BeginRequest::try_from(request)?;
+    let sends_reference = request.sends_reference;
     let mut charges = caller.own_charges();
     let call = charges.begin(caller.request(request));
     let begun = caller.response(call).await.map_err(Problem::of_charge)?;
     match begun.answer {
+        Some(Answer::Permission(permission))
+            if sends_reference && permission.reference.is_empty() =>
+        {
+            Err(refuse_without_reference(&caller, permission).await)
+        }
         Some(Answer::Permission(permission)) => Ok(json::response(&Permission::from(permission))),
         Some(Answer::Refusal(state)) => Err(Problem::no_permission(state.into())),
         _ => Err(empty_answer()),
+    }
+}
+
+/// Returns the permission of an older leader unused. That leader has ignored `sends_reference`, and
+/// the caller would send its request with an empty reference, by which no look-up finds it.
+async fn refuse_without_reference(caller: &HttpCaller, permission: v1::Permission) -> Problem {
+    let why = "sends_reference needs release 0.7 on all nodes";
+    let mut not_sent = NotSent::default();
+    not_sent.detail = why.to_owned();
+    let mut request = v1::FinishRequest::default();
+    request.key = permission.key;
+    request.token = permission.token;
+    request.outcome = Some(Outcome::NotSent(not_sent));
+    let mut charges = caller.own_charges();
+    let call = charges.finish(caller.request(request));
+    match caller.response(call).await {
+        Ok(_) => Problem::new(Code::Refused, why),
+        Err(failure) => Problem::of_charge(failure),
     }
 }
 
@@ -65,6 +97,65 @@ async fn finish(
     let finished = caller.response(call).await.map_err(Problem::of_charge)?;
     let state = finished.state.ok_or_else(empty_answer)?.into();
     Ok(json::response(&FinishResponse { state }))
+}
+
+/// Records news about a payment, as a webhook brings it.
+///
+/// Needs the roles `worker` and `gate`. Any instance may send news, twice, late and in any order.
+#[utoipa::path(post, path = "/v1/charges/report-payment", request_body = ReportPaymentRequest, responses(
+    (status = 200, description = "The news is recorded.", body = ChargeStateResponse),
+    (status = 409, description = "The cluster has refused the news, for example a failure for an unknown invoice.", body = Problem, content_type = "application/problem+json"),
+))]
+async fn report_payment(
+    caller: HttpCaller,
+    JsonBody(request): JsonBody<ReportPaymentRequest>,
+) -> Result<Response, Problem> {
+    let request = v1::ReportPaymentRequest::try_from(request)?;
+    let mut payments = caller.own_payments();
+    let call = payments.report_payment(caller.request(request));
+    let recorded = caller.response(call).await.map_err(Problem::of_charge)?;
+    let state = recorded.state.ok_or_else(empty_answer)?.into();
+    Ok(json::response(&ChargeStateResponse { state }))
+}
+
+/// Records what a look-up has found.
+///
+/// Needs the roles `worker` and `gate`. Start the look-up only after `begin` has given you its
+/// ticket. If the look-up fails, do not call this route. Safe to repeat.
+#[utoipa::path(post, path = "/v1/charges/answer-look-up", request_body = AnswerLookUpRequest, responses(
+    (status = 200, description = "The answer is taken. After `not_before` with a `wait_ms` of 0, call `begin` again.", body = ChargeStateResponse),
+    (status = 409, description = "The cluster has refused the answer, for example for an unknown key.", body = Problem, content_type = "application/problem+json"),
+))]
+async fn answer_look_up(
+    caller: HttpCaller,
+    JsonBody(request): JsonBody<AnswerLookUpRequest>,
+) -> Result<Response, Problem> {
+    let request = v1::AnswerLookUpRequest::try_from(request)?;
+    let mut payments = caller.own_payments();
+    let call = payments.answer_look_up(caller.request(request));
+    let recorded = caller.response(call).await.map_err(Problem::of_charge)?;
+    let state = recorded.state.ok_or_else(empty_answer)?.into();
+    Ok(json::response(&ChargeStateResponse { state }))
+}
+
+/// Gives back any permission of a `begin` whose answer has not reached you.
+///
+/// Needs the roles `worker` and `gate`. No later copy of that request gets a permission. Safe to
+/// repeat.
+#[utoipa::path(post, path = "/v1/charges/give-back", request_body = GiveBackRequest, responses(
+    (status = 200, description = "The request has no permission any more.", body = GiveBackResponse),
+    (status = 409, description = "The cluster has refused.", body = Problem, content_type = "application/problem+json"),
+))]
+async fn give_back(
+    caller: HttpCaller,
+    JsonBody(request): JsonBody<GiveBackRequest>,
+) -> Result<Response, Problem> {
+    let request = v1::GiveBackRequest::try_from(request)?;
+    let mut payments = caller.own_payments();
+    let call = payments.give_back(caller.request(request));
+    let given = caller.response(call).await.map_err(Problem::of_charge)?;
+    let state = given.state.map(Into::into);
+    Ok(json::response(&GiveBackResponse { state }))
 }
 
 fn empty_answer() -> Problem {

@@ -1,5 +1,5 @@
 //! The JSON that says why an invoice may not be charged, in a refusal of Begin and in the answer to
-//! Finish. The doc comments of `ChargeState` and its fields are text of the OpenAPI file.
+//! a report. The doc comments of `ChargeState` and its fields are text of the OpenAPI file.
 
 use billing_proto::v1::{self, ChargeReason};
 use serde::Serialize;
@@ -8,8 +8,8 @@ use utoipa::ToSchema;
 /// Why the invoice may not be charged now.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ChargeState {
-    /// `paid`, `held`, `not_before`, `outcome_unknown`, `needs_person`, `cancelled`, `paused` or
-    /// `other_amount`. A later release may add reasons.
+    /// `paid`, `held`, `not_before`, `outcome_unknown`, `needs_person`, `cancelled`, `paused`,
+    /// `other_amount` or `pending`. A later release may add reasons.
     reason: String,
     /// The reason and the next step, for people.
     pub message: String,
@@ -23,11 +23,11 @@ pub struct ChargeState {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     holder: Option<String>,
-    /// With `outcome_unknown`: the key of the attempt to look up.
+    /// With `outcome_unknown` and `pending`: the key of the attempt, if one is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     key: Option<String>,
-    /// With `paid`: the id of the first payment.
+    /// With `paid`: the id of the first payment. With `pending`: that of the pending one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     payment_id: Option<String>,
@@ -35,6 +35,15 @@ pub struct ChargeState {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     due_minor: Option<i64>,
+    /// The reference of `key`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    reference: Option<String>,
+    /// Only from a `begin` with `has_look_up`: look the attempt up now, and pass this text to
+    /// `answer-look-up`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    look_up_ticket: Option<String>,
 }
 
 impl From<v1::ChargeState> for ChargeState {
@@ -54,6 +63,8 @@ impl From<v1::ChargeState> for ChargeState {
             key: if_set(state.key),
             payment_id: if_set(state.payment_id),
             due_minor: (reason == ChargeReason::OtherAmount).then_some(state.due_minor),
+            reference: if_set(state.reference),
+            look_up_ticket: if_set(state.look_up_ticket),
         }
     }
 }

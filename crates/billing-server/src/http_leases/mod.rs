@@ -9,6 +9,7 @@ mod charge_state;
 mod description;
 mod guard;
 mod json;
+mod payment_bodies;
 mod problem;
 mod routes;
 mod services;

@@ -121,7 +121,7 @@ impl Problem {
         problem
     }
 
-    /// Like `From<Failure>`, for Begin and Finish, whose fields have the names of gRPC.
+    /// Like `From<Failure>`, for the routes of a charge, whose fields have the names of gRPC.
     pub fn of_charge(failure: Failure) -> Problem {
         match failure {
             Failure::Rejected(rejection @ Rejection::InvalidArgument { .. }) => {

@@ -1,0 +1,247 @@
+//! The JSON of news, of a look-up's answer and of a permission that is given back, and its
+//! translation to gRPC messages. The doc comments of the types and their fields are text of the
+//! OpenAPI file.
+
+use billing_proto::v1::answer_look_up_request::{self, NoPayment};
+use billing_proto::v1::report_payment_request::{self, MoneyBack, Succeeded};
+use billing_proto::v1::{self, finish_request};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use super::bodies::invalid_field;
+use super::charge_bodies::{payment_id, request_id, text, wait_ms, zero_if_unset};
+use super::charge_state::ChargeState;
+use super::problem::Problem;
+
+/// News about a payment. Fields of another status are ignored.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReportPaymentRequest {
+    /// The invoice that the payment is for.
+    #[schema(min_length = 1, max_length = 128, example = "inv-7")]
+    invoice_id: String,
+    /// The provider's id of the payment.
+    #[schema(value_type = String, example = "pay_1")]
+    payment_id: Value,
+    /// The reference or the key of its permission, if the provider shows one.
+    reference: Option<String>,
+    /// When the payment got this status by the provider's clock, in Unix milliseconds. It tells late
+    /// news from a debit that is presented again. Without it, billingd may have to ask a person.
+    #[schema(minimum = 1)]
+    at_unix_ms: Option<i64>,
+    #[schema(inline)]
+    status: Status,
+    /// With `succeeded`: the amount that the provider took, by default that of the permission.
+    /// Required with `returned` and `refunded`: the amount that has gone back.
+    #[schema(minimum = 1)]
+    amount_minor: Option<i64>,
+    /// With `succeeded`: an ISO 4217 code. Default: the currency of the invoice.
+    currency: Option<String>,
+    /// With `pending`: the time until the payment's expected end.
+    expected_in_ms: Option<f64>,
+    /// With `failed`: the provider's code, such as `insufficient_funds`.
+    #[schema(value_type = Option<String>)]
+    code: Option<Value>,
+    /// With `failed`: the wait before the next attempt. Default: a day.
+    retry_in_ms: Option<f64>,
+    /// With `failed`: no further attempt follows, and the invoice needs a person.
+    never: Option<bool>,
+    /// Required with `returned` and `refunded`: the provider's id of the return or the refund, which
+    /// differs from that of the payment.
+    #[schema(value_type = Option<String>)]
+    id: Option<Value>,
+}
+
+/// `failed`: for good. While the provider may retry the payment, it is `pending`. `returned`: the
+/// bank has taken money back, which is owed again. `refunded`: you have given money back, which is
+/// not owed again.
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum Status {
+    Succeeded,
+    Pending,
+    Failed,
+    Returned,
+    Refunded,
+}
+
+/// What the provider shows of an attempt. If it shows several payments, name one that has succeeded
+/// or is pending.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AnswerLookUpRequest {
+    /// The `key` of the state that has asked for the look-up.
+    key: String,
+    /// The `look_up_ticket` of that state.
+    ticket: String,
+    #[schema(inline)]
+    answer: Answer,
+    /// The provider's id of the payment. Required with `pending` and `failed`, and refused with
+    /// `no_payment`.
+    #[schema(value_type = Option<String>)]
+    payment_id: Option<Value>,
+    /// With `charged`: the amount that the provider took. Default: the amount of the permission.
+    #[schema(minimum = 1)]
+    amount_minor: Option<i64>,
+    /// With `charged`: an ISO 4217 code. Default: the currency of the invoice.
+    currency: Option<String>,
+    /// With `pending`: the time until the payment's expected end.
+    expected_in_ms: Option<f64>,
+    /// With `failed`: the provider's code, such as `insufficient_funds`.
+    #[schema(value_type = Option<String>)]
+    code: Option<Value>,
+    /// With `failed`: the wait before the next attempt. Default: a day.
+    retry_in_ms: Option<f64>,
+    /// With `failed`: no further attempt follows, and the invoice needs a person.
+    never: Option<bool>,
+}
+
+/// `failed`: the provider shows only a payment that has failed. Unless that is the pending one, it
+/// counts as `no_payment`. `no_payment`: the provider has answered, and shows no payment.
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum Answer {
+    Charged,
+    Pending,
+    Failed,
+    NoPayment,
+}
+
+/// The news or the answer is taken.
+#[derive(Serialize, ToSchema)]
+pub struct ChargeStateResponse {
+    /// What `begin` would answer now. It is never a permission.
+    pub state: ChargeState,
+}
+
+/// Names a `begin`. Never name one whose permission you have used.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GiveBackRequest {
+    /// As in the `begin`.
+    #[schema(min_length = 1, max_length = 128, example = "inv-7")]
+    invoice_id: String,
+    /// As in the `begin`.
+    request_id: String,
+}
+
+/// The request has no permission any more.
+#[derive(Serialize, ToSchema)]
+pub struct GiveBackResponse {
+    /// What `begin` would answer now. Null: the request had no permission to give back.
+    #[schema(required)]
+    pub state: Option<ChargeState>,
+}
+
+/// Returns an id that the ledger cannot derive.
+fn required_id(field: &str, value: Option<Value>) -> Result<String, Problem> {
+    let id = payment_id(value);
+    if id.trim().is_empty() {
+        return Err(Problem::invalid(format!(
+            "{field} must be the provider's id"
+        )));
+    }
+    Ok(id)
+}
+
+fn money_back(id: Option<Value>, amount_minor: Option<i64>) -> Result<MoneyBack, Problem> {
+    let mut back = MoneyBack::default();
+    back.id = required_id("id", id)?;
+    back.amount_minor = amount_minor.ok_or_else(|| invalid_field("amount_minor"))?;
+    Ok(back)
+}
+
+impl TryFrom<ReportPaymentRequest> for v1::ReportPaymentRequest {
+    type Error = Problem;
+
+    fn try_from(request: ReportPaymentRequest) -> Result<Self, Problem> {
+        let status = match request.status {
+            Status::Succeeded => {
+                let mut succeeded = Succeeded::default();
+                succeeded.amount_minor = request.amount_minor;
+                succeeded.currency = request.currency.unwrap_or_default();
+                report_payment_request::Status::Succeeded(succeeded)
+            }
+            Status::Pending => {
+                let mut pending = report_payment_request::Pending::default();
+                pending.expected_in_ms = wait_ms(request.expected_in_ms);
+                report_payment_request::Status::Pending(pending)
+            }
+            Status::Failed => {
+                let mut failed = report_payment_request::Failed::default();
+                failed.code = text(request.code);
+                failed.retry_in_ms = wait_ms(request.retry_in_ms);
+                failed.never = request.never.unwrap_or(false);
+                report_payment_request::Status::Failed(failed)
+            }
+            Status::Returned => {
+                let back = money_back(request.id, request.amount_minor)?;
+                report_payment_request::Status::Returned(back)
+            }
+            Status::Refunded => {
+                let back = money_back(request.id, request.amount_minor)?;
+                report_payment_request::Status::Refunded(back)
+            }
+        };
+        let mut news = v1::ReportPaymentRequest::default();
+        news.invoice_id = request.invoice_id;
+        news.payment_id = required_id("payment_id", Some(request.payment_id))?;
+        news.reference = request.reference.unwrap_or_default();
+        news.at_unix_ms = zero_if_unset("at_unix_ms", request.at_unix_ms)?;
+        news.status = Some(status);
+        Ok(news)
+    }
+}
+
+impl TryFrom<AnswerLookUpRequest> for v1::AnswerLookUpRequest {
+    type Error = Problem;
+
+    fn try_from(request: AnswerLookUpRequest) -> Result<Self, Problem> {
+        let answer = match request.answer {
+            Answer::Charged => {
+                let mut charged = finish_request::Charged::default();
+                charged.payment_id = payment_id(request.payment_id);
+                charged.amount_minor = request.amount_minor;
+                charged.currency = request.currency.unwrap_or_default();
+                answer_look_up_request::Answer::Charged(charged)
+            }
+            Answer::Pending => {
+                let mut pending = finish_request::Pending::default();
+                pending.payment_id = required_id("payment_id", request.payment_id)?;
+                pending.expected_in_ms = wait_ms(request.expected_in_ms);
+                answer_look_up_request::Answer::Pending(pending)
+            }
+            Answer::Failed => {
+                let mut failed = answer_look_up_request::Failed::default();
+                // Without an id, the caller may mean that its look-up has failed.
+                failed.payment_id = required_id("payment_id", request.payment_id)?;
+                failed.code = text(request.code);
+                failed.retry_in_ms = wait_ms(request.retry_in_ms);
+                failed.never = request.never.unwrap_or(false);
+                answer_look_up_request::Answer::Failed(failed)
+            }
+            Answer::NoPayment if request.payment_id.is_some() => {
+                let why = "no_payment has no payment_id: answer charged, pending or failed";
+                return Err(Problem::invalid(why));
+            }
+            Answer::NoPayment => answer_look_up_request::Answer::NoPayment(NoPayment::default()),
+        };
+        let mut found = v1::AnswerLookUpRequest::default();
+        found.key = request.key;
+        found.ticket = request.ticket;
+        found.answer = Some(answer);
+        Ok(found)
+    }
+}
+
+impl TryFrom<GiveBackRequest> for v1::GiveBackRequest {
+    type Error = Problem;
+
+    fn try_from(request: GiveBackRequest) -> Result<Self, Problem> {
+        let mut back = v1::GiveBackRequest::default();
+        back.invoice_id = request.invoice_id;
+        back.request_id = request_id(&request.request_id)?;
+        Ok(back)
+    }
+}
