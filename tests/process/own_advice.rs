@@ -5,14 +5,14 @@ use std::cell::RefCell;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use billing_client::v1::{ChargeReason, ChargeState};
 use billing_client::{ChargeOutcome, OwnCharge};
 use billing_testkit::harness::{Cluster, Finished, TIMEOUT, binary, run, wait_for, wait_until};
 
 use crate::common::{TestBed, back_up, billingctl, one_node, restore, start_cluster};
 
-const TOTAL: i64 = 8_000;
+pub const TOTAL: i64 = 8_000;
 const RESTORE_PAGE: &str = include_str!("../../docs/reference/restore.md");
 
 /// What becomes of the application's request.
@@ -38,6 +38,23 @@ impl Application {
     /// Charges an invoice of 80 euros.
     pub async fn charge(&self, cluster: &Cluster, id: &str, fate: Fate) -> Result<ChargeState> {
         self.charge_as(cluster, id, bill(id, TOTAL), fate).await
+    }
+
+    /// Gets a permission, and is cancelled before its request is known to have left. So the holder
+    /// never reports the end of its function.
+    pub async fn abandon(&self, cluster: &Cluster, id: &str) -> Result<()> {
+        let is_permitted = tokio::sync::Notify::new();
+        let charge = bill(id, TOTAL);
+        let hang = |_| {
+            is_permitted.notify_one();
+            std::future::pending()
+        };
+        tokio::select! {
+            result = cluster.client.charge_once(&charge, "app/1", hang) => bail!("{result:?}"),
+            () = is_permitted.notified() => {}
+        }
+        ensure!(cluster.client.given_back(TIMEOUT).await, "not reported");
+        Ok(())
     }
 
     /// Calls until the request has left, or `Begin` refuses for more than a moment.
@@ -95,14 +112,14 @@ impl Application {
     }
 }
 
-fn bill(id: &str, total_minor: i64) -> OwnCharge {
+pub fn bill(id: &str, total_minor: i64) -> OwnCharge {
     OwnCharge::new(id, total_minor, "EUR", "cus-1")
         .send_window(Duration::from_secs(2))
         .in_flight(Duration::from_secs(1))
 }
 
 /// Runs a command line as an operator's shell does.
-fn shell(cluster: &Cluster, line: &str) -> Result<Finished> {
+pub fn shell(cluster: &Cluster, line: &str) -> Result<Finished> {
     let script = format!("PATH=\"$(dirname \"$BILLINGCTL\"):$PATH\"; {line}");
     run(Command::new("sh")
         .args(["-c", &script])
@@ -112,7 +129,7 @@ fn shell(cluster: &Cluster, line: &str) -> Result<Finished> {
 
 /// Returns the story of an invoice. Fails if it or another view of the invoice names something that
 /// this cluster does not have.
-fn explain(cluster: &Cluster, id: &str) -> Result<String> {
+pub fn explain(cluster: &Cluster, id: &str) -> Result<String> {
     let story = shell(cluster, &format!("billingctl invoice explain {id}"))?.expect(0, &[])?;
     let views =
         format!("billingctl invoice get {id} && billingctl charge list | sed -n '/^{id} /p'");
@@ -131,7 +148,7 @@ fn expect_no_worker(text: &str) -> Result<()> {
 }
 
 /// Returns the first command that the invoice's story gives after `cue`.
-fn advised(cluster: &Cluster, id: &str, cue: &str) -> Result<String> {
+pub fn advised(cluster: &Cluster, id: &str, cue: &str) -> Result<String> {
     let story = explain(cluster, id)?;
     let (_, rest) = story.split_once(cue).with_context(|| story.clone())?;
     let (_, command) = rest.split_once(": ").with_context(|| story.clone())?;
@@ -140,7 +157,7 @@ fn advised(cluster: &Cluster, id: &str, cue: &str) -> Result<String> {
 }
 
 /// Runs that command, which must leave the invoice with this status.
-fn follow(cluster: &Cluster, id: &str, cue: &str, status: &str) -> Result<()> {
+pub fn follow(cluster: &Cluster, id: &str, cue: &str, status: &str) -> Result<()> {
     shell(cluster, &advised(cluster, id, cue)?)?.expect(0, &[status])?;
     Ok(())
 }
@@ -179,7 +196,8 @@ async fn an_unknown_outcome_ends_with_one_payment() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let app = Application::default();
     app.charge(&cluster, "found", Fate::ReplyLost).await?;
-    app.charge(&cluster, "lost", Fate::RequestLost).await?;
+    app.abandon(&cluster, "lost").await?;
+    app.charge(&cluster, "ended", Fate::RequestLost).await?;
     let doctor = billingctl(&cluster, "doctor", 0, &["app/1", "local.1.lost"]).await?;
     expect_no_worker(&doctor)?;
     let json = ["\"own_charge\": {", "\"holder\": \"app/1\""];
@@ -194,7 +212,13 @@ async fn an_unknown_outcome_ends_with_one_payment() -> Result<()> {
     let confirmed = answer_not_charged(&cluster, "lost", "y").await?;
     confirmed.expect(0, &["PENDING", "needs no retry"])?;
 
-    for id in ["found", "lost"] {
+    // This holder has reported the end of its function, so no process must be stopped.
+    let is_over = async || Ok(!explain(&cluster, "ended")?.contains("may still succeed"));
+    wait_until("the time in flight is over", TIMEOUT, is_over).await?;
+    ensure!(!explain(&cluster, "ended")?.contains("stop"));
+    follow(&cluster, "ended", "--pending PAYMENT_ID", "PENDING")?;
+
+    for id in ["found", "lost", "ended"] {
         let state = app.charge(&cluster, id, Fate::Charged).await?;
         assert_eq!(state.reason(), ChargeReason::Paid);
         assert_eq!(app.taken(id), [TOTAL]);
@@ -345,7 +369,6 @@ async fn the_steps_after_a_restore_charge_each_invoice_once() -> Result<()> {
     let app = Application::default();
     for (id, fate) in [
         ("open-paid", Fate::ReplyLost),
-        ("open-unpaid", Fate::RequestLost),
         ("old", Fate::Charged),
         ("old-keyed", Fate::ChargedWithoutId),
         ("later", Fate::Declined),
@@ -355,6 +378,7 @@ async fn the_steps_after_a_restore_charge_each_invoice_once() -> Result<()> {
     ] {
         app.charge(&lost, id, fate).await?;
     }
+    app.abandon(&lost, "open-unpaid").await?;
     back_up(&lost).await?;
     for (id, fate) in [
         ("later", Fate::Charged),

@@ -61,7 +61,7 @@ fn words(reason: PersonReason) -> Words {
             sentence: "A payment has gone back or was voided, or the debt has risen since. No \
                        charge follows by itself.",
             for_clerk: "Ask the customer why the money went back. Retry only if it is still owed, \
-                        and the customer agrees.",
+                        the customer agrees, and your provider is not collecting it again.",
             for_operator: "find out why the money went back; retry the invoice only if it is \
                            still owed and the customer agrees, and cancel it if nothing is owed",
         },
@@ -168,6 +168,15 @@ fn words(reason: PersonReason) -> Words {
             for_operator: "check that no other refund and no chargeback has returned that money; \
                            if the customer is still to get it, pay another way and record that \
                            refund; then: billingctl invoice answer ID --refund-checked",
+        },
+        PersonReason::PendingPayment => Words {
+            label: "Pending payment",
+            sentence: "A running payment is overdue or one too many, or it is not clear whether it \
+                       still runs.",
+            for_clerk: "Look the payment up at your provider, and mark it as succeeded or failed \
+                        once it has ended. Do not ask the customer to pay again.",
+            for_operator: "look the payment up at your provider, and follow billingctl invoice \
+                           explain; do not charge the customer by hand",
         },
         _ => Words {
             label: "Other reason",

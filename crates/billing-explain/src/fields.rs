@@ -20,6 +20,7 @@ use crate::{
     invoice::{due, payments, terms},
     journal::{action_name, dispute_amount, grace_sentence, refund_reason},
     json::{self, Json, enum_name, object, status, time},
+    own_payment::pending_line,
     prose::has_only_decline,
     prose::with_customer_names,
     question::question,
@@ -189,7 +190,40 @@ impl From<&v1::OwnCharge> for Json {
     fn from(own: &v1::OwnCharge) -> Json {
         object! {
             holder: own.holder.as_str(), has_keys: own.has_keys,
-            payment_id: own.payment_id.as_str(),
+            payment_id: own.payment_id.as_str(), running_holders: own.running_holders.as_str(),
+            holders_ended: own.holders_ended, has_look_up: own.has_look_up,
+            sends_reference: own.sends_reference,
+            in_flight_until: own.in_flight_until.as_ref().map(time), attempts: own.attempts.clone(),
+            pending: own.pending.clone(), doubted: own.doubted.clone(),
+        }
+    }
+}
+
+impl From<v1::OwnAttempt> for Json {
+    fn from(attempt: v1::OwnAttempt) -> Json {
+        object! {
+            key: attempt.key, reference: attempt.reference,
+            began_at: attempt.began_at.as_ref().map(time), payment_ids: attempt.payment_ids,
+        }
+    }
+}
+
+impl From<v1::PendingPayment> for Json {
+    fn from(pending: v1::PendingPayment) -> Json {
+        object! {
+            payment_id: pending.payment_id, key: pending.key,
+            since: pending.since.as_ref().map(time),
+            expected_at: pending.expected_at.as_ref().map(time),
+            presented_again: pending.presented_again, unclear: pending.unclear,
+        }
+    }
+}
+
+impl From<v1::DoubtedPayment> for Json {
+    fn from(doubted: v1::DoubtedPayment) -> Json {
+        object! {
+            entry_id: doubted.entry_id, payment_id: doubted.payment_id,
+            other_invoice_id: doubted.other_invoice_id,
         }
     }
 }
@@ -550,6 +584,13 @@ pub fn lines(
     if let Some(own) = state.own_charge().filter(|_| reader == Reader::Person) {
         lines.push(("permitted", own.holder.clone()));
         lines.push(("provider's id", own.payment_id.clone()));
+        lines.extend(
+            state
+                .sent_reference()
+                .map(|sent| ("reference", sent.to_owned())),
+        );
+        let pending = own.pending.iter();
+        lines.extend(pending.map(|payment| ("pending", pending_line(payment, zone))));
     }
     if let Some(lease) = &state.invoice_message().lease {
         lines.extend(lease_lines(lease).into_iter().skip(1));
@@ -736,6 +777,11 @@ pub fn details(state: &InvoiceFacts) -> Vec<(&'static str, String)> {
         details.push(("Provider", "The application's own".to_owned()));
         details.push(("Permitted", own.holder.clone()));
         details.push(("Provider's id of the payment", own.payment_id.clone()));
+        details.extend(
+            state
+                .sent_reference()
+                .map(|sent| ("Reference", sent.to_owned())),
+        );
     } else if let Some(newest) = state.newest_account() {
         details.push((
             "Provider",

@@ -21,6 +21,7 @@ pub mod journal;
 pub mod json;
 pub mod movements;
 pub mod own_charge;
+pub mod own_payment;
 pub mod prose;
 pub mod question;
 pub mod refusal;

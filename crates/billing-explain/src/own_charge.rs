@@ -1,13 +1,15 @@
 //! What people read about an invoice that its application charges itself, where that differs from
 //! a worker's invoice. No text here counts on a worker, on Stripe, or on a look-up by billingd.
 
-use billing_core::{AuditEvent, IdempotencyKey, Resolution};
+use billing_core::{AuditEvent, Finality, IdempotencyKey, Resolution};
 use billing_proto::v1::{self, InvoiceStatus, PersonReason};
 
-use crate::advice::commands::{await_dispute, correct_total};
+use crate::advice::advice_for;
+use crate::advice::commands::{await_dispute, correct_total, record_pending};
 use crate::audience::Audience;
 use crate::facts::{EntryFacts, InvoiceFacts};
-use crate::text::{quoted, span};
+use crate::prose::is_about_lost_attempts;
+use crate::text::{in_quotes, quoted, span};
 
 impl InvoiceFacts {
     /// Returns the newest attempt of an application that charges the invoice itself. None: workers
@@ -19,6 +21,32 @@ impl InvoiceFacts {
     /// Whether the invoice's application charges it with `Begin` and `Finish`.
     pub fn has_own_charges(&self) -> bool {
         self.own_charge().is_some()
+    }
+
+    /// Names the holders of the open attempt that may still send their request. None: each has
+    /// reported the end of its function, or no own attempt is open.
+    pub fn running_holders(&self) -> Option<&str> {
+        let own = self.own_charge().filter(|own| !own.holders_ended)?;
+        self.open_attempt.as_ref()?;
+        // An older node does not say which holders have ended.
+        Some(if own.running_holders.is_empty() {
+            &own.holder
+        } else {
+            &own.running_holders
+        })
+    }
+
+    /// Whether the application looks the open attempt up when it next calls.
+    pub fn awaits_look_up(&self) -> bool {
+        self.open_attempt.is_some() && self.own_charge().is_some_and(|own| own.has_look_up)
+    }
+
+    /// Returns the reference of the open attempt, if the provider has got that in place of its key.
+    pub fn sent_reference(&self) -> Option<&str> {
+        let own = self.own_charge().filter(|own| own.sends_reference)?;
+        let key = &self.open_attempt.as_ref()?.idempotency_key;
+        let attempt = own.attempts.iter().find(|attempt| attempt.key == *key)?;
+        Some(&attempt.reference)
     }
 
     /// Returns the payments that count and were reported without the provider's id. Each has the
@@ -36,18 +64,39 @@ impl EntryFacts {
     }
 }
 
-/// Returns the holders of the newest attempt in quotes, because they are an application's text.
-fn holders(state: &InvoiceFacts) -> String {
-    format!("\"{}\"", state.own_charge().map_or("", |own| &own.holder))
+/// Says who was permitted to make the open attempt, and by which text the provider knows it.
+fn permission(state: &InvoiceFacts) -> Option<String> {
+    let holders = in_quotes(&state.own_charge()?.holder);
+    let name = match state.sent_reference() {
+        Some(reference) => format!("reference {reference}"),
+        None => format!("key {}", state.open_attempt.as_ref()?.idempotency_key),
+    };
+    Some(format!(
+        "{holders} was permitted to charge under the {name}"
+    ))
 }
 
-/// Returns what a person confirms with "not charged". None: the invoice has no open own attempt.
+/// Says what a person must know about an attempt in REVIEW, without a full stop.
+pub(crate) fn unreported(state: &InvoiceFacts) -> Option<String> {
+    let has_ended = state.running_holders().is_none();
+    let remark = if !state.pending_payments().is_empty() || !has_ended {
+        ""
+    } else if state.awaits_look_up() {
+        ", and can send nothing more; the application has not looked the payment up for a day, and \
+         its next look-up would still settle this"
+    } else {
+        ", and can send nothing more"
+    };
+    Some(permission(state)? + remark)
+}
+
+/// Returns what a person confirms with "not charged". None: the invoice has no open own attempt, or
+/// each of its holders has reported the end of its function.
 pub fn stop_question(state: &InvoiceFacts) -> Option<String> {
-    state.own_charge().and(state.open_attempt.as_ref())?;
     Some(format!(
         "{} was permitted to charge, and must have stopped at least {} before you searched the \
          provider's records. If it can still send its request, the customer pays twice.",
-        holders(state),
+        in_quotes(state.running_holders()?),
         span(state.in_flight_ms())
     ))
 }
@@ -64,7 +113,50 @@ pub(crate) fn need(
         "if the customer pays another way: billingctl invoice paid {id} --reference TEXT --amount \
          AMOUNT; to give it up: billingctl invoice cancel {id} --reason TEXT"
     );
+    let has_lost_attempts = is_about_lost_attempts(&state.reason);
+    let pending = record_pending(state.invoice_id(), None, None);
     Some(match (reason, audience) {
+        (_, Audience::Operator) if state.asks_about_pending() => advice_for(state),
+        (_, Audience::Clerk) if state.asks_about_pending() => {
+            "A payment is pending, so look it up at your provider before anything else.".to_owned()
+        }
+        (PersonReason::MoneyReturned, Audience::Clerk) if state.open_attempt.is_some() => {
+            "Wait until the newer charge has an outcome, and then read the new advice.".to_owned()
+        }
+        (PersonReason::MoneyReturned, Audience::Operator) if state.open_attempt.is_some() => {
+            "let the application call Begin for it, until the newer charge has an outcome; then \
+             read the new advice"
+                .to_owned()
+        }
+        (PersonReason::MoneyReturned, Audience::Clerk) => {
+            "First look at your provider, which may present a debit again by itself. If it is \
+             collecting or has collected money that does not count here, mark that payment as \
+             still running, and read the new advice. Otherwise retry only if the amount is still \
+             owed, and the customer agrees."
+                .to_owned()
+        }
+        // The ledger refuses "charged" for the id of a struck payment, unless that is pending.
+        (PersonReason::MoneyReturned, Audience::Operator) => format!(
+            "first look at your provider, which may present a debit again by itself; if it is \
+             collecting or has collected money for this invoice that does not count here: \
+             {pending}; then read the new advice; otherwise, only if {} are still owed and the \
+             customer agrees to a new charge: billingctl invoice retry {id}; the application's \
+             next Begin then charges it; {otherwise}",
+            state.amount_text(state.open_minor())
+        ),
+        (PersonReason::Failed, Audience::Clerk) if has_lost_attempts => {
+            "Several charges had no answer, and the customer may have paid each of them. Ask your \
+             operator to search the provider's records. Do not retry or ask for a transfer before \
+             that."
+                .to_owned()
+        }
+        (PersonReason::Failed, Audience::Operator) if has_lost_attempts => format!(
+            "the look-up may have missed payments, so search your provider for this invoice \
+             yourself; for each payment that has succeeded: billingctl charge resolve {id} \
+             --charged PAYMENT_ID --evidence TEXT; for each that is still running: {pending}; if \
+             you find any, have the look-up corrected; only if you find none, and the provider \
+             answers again: billingctl invoice retry {id}"
+        ),
         (PersonReason::Failed, Audience::Clerk) => {
             "Ask the customer for a transfer, or for another payment method. Retry once your \
              application can charge the customer."
@@ -91,13 +183,20 @@ pub(crate) fn need(
 }
 
 fn stalled(state: &InvoiceFacts) -> String {
+    let call = if state.awaits_look_up() {
+        "its application has not looked the payment up for a day: let it call Begin for it, and \
+         read its log if it does so already, because the look-up may fail"
+    } else {
+        "let the application call Begin for it, which continues the charge with the same key"
+    };
     match &state.open_attempt {
         Some(attempt) => format!(
-            "let the application call Begin for it, which continues the charge with the same key; \
-             if your provider shows the payment already: billingctl charge resolve {} --key {} \
-             --charged PAYMENT_ID --evidence TEXT; do not charge the customer by hand",
+            "{call}; if your provider shows that the payment has succeeded: billingctl charge \
+             resolve {} --key {} --charged PAYMENT_ID --evidence TEXT; if it is still running: {}; \
+             do not charge the customer by hand",
             quoted(state.invoice_id()),
-            quoted(&attempt.idempotency_key)
+            quoted(&attempt.idempotency_key),
+            record_pending(state.invoice_id(), Some(&attempt.idempotency_key), None)
         ),
         None => "its application has got no charge through for a day: find the cause in the \
                  invoice's reason and the application's log, and let it call Begin again; do not \
@@ -111,15 +210,18 @@ fn stalled(state: &InvoiceFacts) -> String {
 pub(crate) fn outlook(state: &InvoiceFacts, earliest: Option<String>) -> String {
     let wait = earliest.map(|at| format!(" It may do so {at}."));
     let wait = wait.unwrap_or_default();
-    match &state.open_attempt {
-        Some(attempt) => format!(
-            "{} was permitted to charge under the key {}. The application continues that charge \
-             with the same key when it next asks.{wait} Do not ask the customer to pay again.",
-            holders(state),
-            attempt.idempotency_key
-        ),
-        None => format!("Its application charges it when it next asks for permission.{wait}"),
-    }
+    let Some(permission) = permission(state) else {
+        return format!("Its application charges it when it next asks for permission.{wait}");
+    };
+    let next = if !state.pending_payments().is_empty() {
+        "No further charge begins while a payment is pending.".to_owned()
+    } else if state.awaits_look_up() {
+        "The application looks the payment up when it next asks, so no person needs to act now."
+            .to_owned()
+    } else {
+        format!("The application continues that charge with the same key when it next asks.{wait}")
+    };
+    format!("{permission}. {next} Do not ask the customer to pay again.")
 }
 
 /// Says that a cancellation or a changed amount waits for the open attempt. None: nothing waits.
@@ -130,10 +232,18 @@ pub(crate) fn withdrawal(state: &InvoiceFacts) -> Option<String> {
         "cancellation"
     };
     state.is_withdrawn().then(|| {
-        format!(
-            "billingd cannot stop a request that the application has sent, so the {change} waits \
-             for the outcome of that charge."
-        )
+        if state.pending_payments().is_empty() {
+            format!(
+                "billingd cannot stop a request that the application has sent, so the {change} \
+                 waits for the outcome of that charge."
+            )
+        } else {
+            format!(
+                "billingd cannot stop a pending payment, so the {change} waits for its outcome. \
+                 Have your provider cancel it if you can. If it succeeds, billingd says what to \
+                 refund."
+            )
+        }
     })
 }
 
@@ -142,7 +252,9 @@ pub(crate) fn withdrawal(state: &InvoiceFacts) -> Option<String> {
 pub fn correction(state: &InvoiceFacts) -> Option<String> {
     use InvoiceStatus::{Failed, Pending, Review};
     let is_open = matches!(state.api_status(), Pending | Failed | Review);
-    let is_owed = state.sums().owed > 0 && state.open_attempt.is_none();
+    let is_owed = state.sums().owed > 0
+        && state.open_attempt.is_none()
+        && state.pending_payments().is_empty();
     (state.has_own_charges() && is_open && is_owed).then(|| {
         format!(
             "If your books have another total, before any payment or credit note, correct it in \
@@ -168,12 +280,42 @@ pub(crate) fn event(event: &AuditEvent) -> Option<(String, Option<String>)> {
             "The application did not know the outcome",
             detail.as_ref().map(ToString::to_string),
         ),
+        AuditEvent::Pending { .. } => ("A payment was reported as still running", None),
+        // Only the failure of a pending payment is final whatever a holder says.
+        AuditEvent::NotCharged {
+            code,
+            finality: Finality::Sticky,
+            proven,
+            retry_in,
+            ..
+        } => {
+            let next = match (proven, retry_in) {
+                (false, _) => ", but another request could still succeed".to_owned(),
+                (true, Some(wait)) => {
+                    format!(", so the next charge had to wait {}", span(wait.get()))
+                }
+                (true, None) => String::new(),
+            };
+            return Some((format!("The pending payment failed ({code}){next}"), None));
+        }
+        AuditEvent::LookedUpNone { counts: true } => (
+            "The application looked the payment up, and found none",
+            None,
+        ),
+        AuditEvent::LookedUpNone { counts: false } => (
+            "The application looked the payment up, and found none yet",
+            None,
+        ),
+        // This also ends a review when the payment turns out to be pending.
+        AuditEvent::Requeued { reason: None } => {
+            ("The invoice was left to its application again", None)
+        }
         // The record does not say whether an operator or the application has searched.
         AuditEvent::Resolved {
             verdict: Resolution::NotCharged,
             evidence,
         } => (
-            "A search at the provider found no payment",
+            "A search at the provider found that no money had come",
             Some(evidence.to_string()),
         ),
         AuditEvent::WithdrawalAsked { reason } => (

@@ -10,12 +10,16 @@ use crate::cause::Cause;
 use crate::facts::{InvoiceFacts, StepFacts};
 use crate::journal::rule_change_clause;
 use crate::text::{customer_name, in_quotes};
+use crate::{own_charge, own_payment};
 
 /// Says why an invoice is in REVIEW or needs its total, beginning in lower case and with a full stop.
 pub fn question(state: &InvoiceFacts) -> String {
     let Some((cause, step)) = state.question() else {
         return format!("{}.", review_clause(state));
     };
+    if let Some(doubt) = own_payment::doubt(state, step.entry_id()) {
+        return format!("{doubt}.");
+    }
     let entry = step.entry_id();
     let quoted_entry = in_quotes(entry);
     let other = step.other_invoice_id();
@@ -96,6 +100,9 @@ pub fn question(state: &InvoiceFacts) -> String {
             state.payer_of(entry),
             customer_name(state.customer_id())
         ),
+        Cause::UnexpectedReport if state.review_reason == Some(ReviewReason::AttemptNotOpen) => {
+            format!("another report contradicts payment {quoted_entry}, so it may not be money")
+        }
         Cause::RepeatsDiffer => repeats_clause(&step),
         Cause::Unanswered
         | Cause::NothingLeft
@@ -136,14 +143,13 @@ pub(crate) fn plain_reason(reason: ReviewReason) -> String {
 /// Says what a person must know before the choices, in lower case and without a full stop. `None`:
 /// their conditions say it all.
 pub(crate) fn background(audience: Audience, state: &InvoiceFacts) -> Option<String> {
+    if state.asks_about_pending() {
+        return Some(own_payment::why_listed(audience, state));
+    }
     let (cause, step) = state.question()?;
     let entry = audience.reference(step.entry_id());
     Some(match cause {
-        Cause::Unreported => format!(
-            "{} was permitted to charge under the key {}",
-            in_quotes(&state.own_charge()?.holder),
-            state.open_attempt.as_ref()?.idempotency_key
-        ),
+        Cause::Unreported => own_charge::unreported(state)?,
         Cause::PaymentOnClosedRow => "your database has closed the invoice".to_owned(),
         Cause::Gap => format!(
             "no entry covers {}, which billingd does not charge",

@@ -17,10 +17,10 @@ use crate::decline::{self, Remedy, last_decline};
 use crate::facts::InvoiceFacts;
 use crate::invoice::{due, is_by_bank};
 use crate::journal::{dispute_sentence, grace_sentence, refund_reason};
-use crate::own_charge;
 use crate::question::{key_list, plain_reason, question};
 use crate::schedule::{next_charge, next_charge_sentence};
 use crate::text::{customer_name, local, local_stamp, money, quoted, span};
+use crate::{own_charge, own_payment};
 
 /// The gate's code for an attempt that waits for the customer to complete 3-D Secure.
 const AWAITS_CUSTOMER: &str = "awaits_customer";
@@ -471,7 +471,9 @@ pub fn summary(state: &InvoiceFacts) -> Vec<String> {
 
 /// Says in a sentence or two where the invoice stands, and why.
 pub fn status_sentence(audience: Audience, state: &InvoiceFacts) -> String {
-    let standing = standing(audience, state);
+    let mut sentences = vec![standing(audience, state)];
+    sentences.extend(own_payment::sentences(audience, state));
+    let standing = sentences.join(" ");
     if state.awaits_total() && state.api_status() != InvoiceStatus::Review {
         format!("{standing} It needs a decision: {}", question(state))
     } else {
@@ -692,6 +694,11 @@ fn outlook(
             "billingd asks the provider {}. Do not ask the customer to pay again.",
             next_charge(state, now_ms, zone)
         ),
+        InvoiceStatus::Waiting if !state.pending_payments().is_empty() => {
+            "Your application reports the outcome, and no further charge begins before that. Do \
+             not ask the customer to pay again."
+                .into()
+        }
         InvoiceStatus::Waiting if state.has_payment_form() => {
             "If no payment comes, billingd closes the form, and the earlier status returns.".into()
         }

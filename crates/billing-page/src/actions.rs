@@ -25,6 +25,12 @@ pub enum Action {
     Charged,
     /// Resolves the open attempt: no money has moved.
     NotCharged,
+    /// Says that the provider has not decided about an application's payment.
+    MarkPending,
+    /// Records the money of a pending payment.
+    MarkSucceeded,
+    /// Ends a pending payment without money.
+    MarkFailed,
     /// Keeps an overpayment instead of refunding it.
     Keep,
     /// Keeps a payment that was reported after the cancellation, because it was owed.
@@ -71,7 +77,7 @@ pub enum Action {
 }
 
 impl Action {
-    pub const ALL: [Action; 35] = [
+    pub const ALL: [Action; 38] = [
         Action::Pause,
         Action::Resume,
         Action::Allow,
@@ -81,6 +87,9 @@ impl Action {
         Action::Requeue,
         Action::Charged,
         Action::NotCharged,
+        Action::MarkPending,
+        Action::MarkSucceeded,
+        Action::MarkFailed,
         Action::Keep,
         Action::KeepPayment,
         Action::Confirm,
@@ -120,6 +129,9 @@ impl Action {
             Action::Requeue => "requeue",
             Action::Charged | Action::Keep | Action::KeepPayment | Action::Confirm => "charged",
             Action::NotCharged => "not-charged",
+            Action::MarkPending => "pending",
+            Action::MarkSucceeded => "succeeded",
+            Action::MarkFailed => "failed",
             Action::Counted => "counted",
             Action::Split => "split",
             Action::StateDebt => "state-debt",
@@ -177,6 +189,11 @@ impl Action {
             )
     }
 
+    /// Whether the operator picks one of the invoice's pending payments.
+    pub fn picks_pending(self) -> bool {
+        matches!(self, Action::MarkSucceeded | Action::MarkFailed)
+    }
+
     /// Whether it answers a question about a row that has risen, is void, or needs its total.
     fn is_about_row(self) -> bool {
         use Action::{AcceptRise, KeepVoidRow, MoveToCopy, RefundVoidRow, StateTotal};
@@ -197,9 +214,10 @@ impl Action {
         self.is_typed_entry() || self == Action::Correct
     }
 
-    /// Whether it records a new entry. Only then does the operator type a reference.
+    /// Whether it records a new entry or a running payment. Only then does the operator type a
+    /// reference.
     pub fn has_reference(self) -> bool {
-        self.is_typed_entry() || self == Action::Charged
+        self.is_typed_entry() || matches!(self, Action::Charged | Action::MarkPending)
     }
 
     /// Whether its form asks for one amount. A split has one for each invoice.
@@ -258,8 +276,10 @@ impl Action {
         let asks_about_money = state.has_money() || step.entry.is_some() || asks_about_debt;
         // A requeue or a cancellation would end such a review without an answer.
         let owed = is_open && !(status == Review && asks_about_money);
-        let may_retry =
-            owed && (matches!(status, Failed | Waiting) || state.next_attempt_in_ms > 0);
+        let pending = state.pending_payments();
+        let may_retry = owed
+            && pending.is_empty()
+            && (matches!(status, Failed | Waiting) || state.next_attempt_in_ms > 0);
         let names_method = attempt.is_none() && state.named_method().is_some();
         let remedy = decline::remedy(state).filter(|_| attempt.is_none());
         let is_next = next_actions(state).contains(&self);
@@ -280,6 +300,14 @@ impl Action {
             Action::Requeue if cause == Some(Cause::DisputeMayBeCounted) => true,
             Action::Requeue => owed && attempt.is_none() && matches!(status, Cancelled | Review),
             Action::Charged if state.is_debit_running() => false,
+            Action::NotCharged if !pending.is_empty() => false,
+            Action::MarkPending => {
+                let is_unknown = attempt.is_some() && status != Waiting && !state.is_leased;
+                let is_unclear = pending.iter().any(|payment| payment.unclear);
+                let may_run_again = status == Failed && pending.is_empty();
+                state.has_own_charges() && (is_unknown || is_unclear || may_run_again)
+            }
+            Action::MarkSucceeded | Action::MarkFailed => !pending.is_empty(),
             Action::Charged | Action::NotCharged => attempt.is_some() && !state.is_leased,
             Action::Keep | Action::KeepPayment | Action::Confirm | Action::Counted => {
                 is_next && has_choice
@@ -364,6 +392,7 @@ pub fn next_actions(state: &InvoiceFacts) -> Vec<Action> {
             Some(Remedy::Retry) if state.deferral().is_none() => {
                 vec![Action::Retry, Action::RetryWithDefault]
             }
+            _ if !state.pending_payments().is_empty() => Vec::new(),
             // A table's transfers are booked in the application.
             _ if state.source.is_some() => Vec::new(),
             Some(_) => vec![Action::Transfer],
@@ -387,6 +416,9 @@ fn forms_of(action: &choices::Action) -> &'static [Action] {
     match action {
         Chosen::ResolveCharged { .. } => &[Action::Charged],
         Chosen::ResolveNotCharged { .. } => &[Action::NotCharged],
+        Chosen::ResolvePending { .. } => &[Action::MarkPending],
+        Chosen::ResolveSucceeded { .. } => &[Action::MarkSucceeded],
+        Chosen::ResolveFailed { .. } => &[Action::MarkFailed],
         Chosen::Requeue { .. } => &[Action::Requeue],
         Chosen::Cancel { .. } => &[Action::Cancel],
         Chosen::Confirm { purpose, .. } => match purpose {
@@ -430,6 +462,7 @@ fn forms_of(action: &choices::Action) -> &'static [Action] {
         | Chosen::Reconcile
         | Chosen::MendEntries { .. }
         | Chosen::ChargeUnderOwnId
+        | Chosen::StrikeOnOther { .. }
         | Chosen::AnswerOther { .. }
         | Chosen::Wait(_)
         | Chosen::UseNewerVersion { .. } => &[],
@@ -455,6 +488,7 @@ pub fn invoice_version(state: &InvoiceFacts) -> String {
         ),
         (&sent.charge_references, &sent.struck_references),
         (state.deferral(), state.failed_refunds()),
+        (state.pending_payments(), state.running_holders()),
         (
             state.open_minor(),
             entries.unwrap_or_default(),

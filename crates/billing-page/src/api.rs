@@ -18,7 +18,8 @@ use billing_proto::v1::{
     charge_service_client::ChargeServiceClient, cluster_service_client::ClusterServiceClient,
     collection_service_client::CollectionServiceClient, debt_service_client::DebtServiceClient,
     invoice_service_client::InvoiceServiceClient, journal_service_client::JournalServiceClient,
-    lease_service_client::LeaseServiceClient, report_service_client::ReportServiceClient,
+    lease_service_client::LeaseServiceClient, own_payment_service_client::OwnPaymentServiceClient,
+    report_service_client::ReportServiceClient,
 };
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response, header::AUTHORIZATION};
@@ -196,6 +197,10 @@ impl Api {
                 debts.retry_with_default_method(request).await.map(drop)
             }
             Change::ForceRelease(request) => self.cluster().force_release(request).await.map(drop),
+            Change::ReportPayment(request) => {
+                let mut payments = OwnPaymentServiceClient::new(self.clone());
+                payments.report_payment(request).await.map(drop)
+            }
             Change::StateDebts(request) => {
                 none_refused(debts.state_debts(request).await?.into_inner())
             }

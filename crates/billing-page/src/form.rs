@@ -27,7 +27,7 @@ pub const OVERPAYMENT: &str = "overpayment";
 /// The values of a form. Empty: not entered, or the action has no such field.
 #[derive(Clone, Default)]
 pub struct Form {
-    /// The id of the recorded entry that the operator has picked, or that the URL names.
+    /// The id of the entry or pending payment that the operator has picked, or that the URL names.
     pub entry: String,
     /// The id of the action to undo, from the URL.
     pub undone: String,
@@ -56,7 +56,7 @@ pub struct Form {
 /// The name of the field for [`Form::entry`].
 pub fn entry_field(action: Action) -> &'static str {
     match action {
-        Action::Refund => "payment",
+        Action::Refund | Action::MarkSucceeded | Action::MarkFailed => "payment",
         _ => "reference",
     }
 }
@@ -119,6 +119,17 @@ impl Form {
             Action::Refund => self.suggest_refund(state),
             Action::Strike => self.suggest_strike(state),
             Action::Charged => self.reference = state.object_id().to_owned(),
+            Action::MarkPending => {
+                let mut pending = state.pending_payments().iter();
+                if let Some(unclear) = pending.find(|payment| payment.unclear) {
+                    self.reference.clone_from(&unclear.payment_id);
+                }
+            }
+            Action::MarkSucceeded | Action::MarkFailed => {
+                if let [only] = state.pending_payments() {
+                    self.entry.clone_from(&only.payment_id);
+                }
+            }
             Action::Correct => {
                 if let Some(entry) = self.picked_entry(state) {
                     if !state.lacks_amount(entry.id.as_str()) {

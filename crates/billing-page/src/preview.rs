@@ -123,7 +123,8 @@ pub fn form_version(request: &Request<'_>, preview: Option<&Preview>) -> String 
         version_of((after.invoice_id(), invoice_version(before), figures))
     };
     let shown = preview.map(|invoices| invoices.iter().map(result).collect::<Vec<_>>());
-    let has_choice = !request.action.entries_to_pick(request.state).is_empty();
+    let action = request.action;
+    let has_choice = action.picks_pending() || !action.entries_to_pick(request.state).is_empty();
     let entry = has_choice.then_some(&request.form.entry);
     let holder = request.split.map(|split| invoice_version(&split.holder));
     let result = version_of((entry, holder, shown));

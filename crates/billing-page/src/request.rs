@@ -18,6 +18,7 @@ use billing_explain::text::{customer_id, money};
 use billing_proto::balance::row_counting;
 use billing_proto::v1::act_request::Action as Act;
 use billing_proto::v1::preview_change_request::Change;
+use billing_proto::v1::report_payment_request::{self, Status};
 use billing_proto::v1::resolve_charge_request::{Charged, NotCharged, Word};
 use billing_proto::v1::{self, EntryKind, InvoiceStatus};
 use jiff::ZonedDateTime;
@@ -141,6 +142,10 @@ impl Request<'_> {
         if !choices.is_empty() && picked.is_none() {
             return Err(ActionError::invalid("Pick one of the recorded entries"));
         }
+        let mut pending = state.pending_payments().iter();
+        if action.picks_pending() && !pending.any(|payment| payment.payment_id == form.entry) {
+            return Err(ActionError::invalid("Pick one of the pending payments"));
+        }
         if action.has_amount() && action != Action::Charged && form.amount.is_empty() {
             return Err(ActionError::invalid("Give an amount"));
         }
@@ -178,6 +183,24 @@ impl Request<'_> {
             Action::StateDebt => self.statement(),
             Action::Charged => self.resolve(Word::Charged(self.found_payment()?)),
             Action::NotCharged => self.resolve(Word::NotCharged(NotCharged {})),
+            Action::MarkPending => {
+                Reference::new(&form.reference).map_err(Mistake::Reference)?;
+                let status = Status::Pending(report_payment_request::Pending::default());
+                let mut news = self.news(&form.reference, status);
+                // The payment joins the open attempt, unless an earlier one has made it.
+                if let Some(attempt) = &state.open_attempt {
+                    news.reference.clone_from(&attempt.idempotency_key);
+                }
+                Ok(Change::ReportPayment(news))
+            }
+            Action::MarkSucceeded => self.resolve(Word::Charged(Charged {
+                reference: form.entry.clone(),
+                ..Default::default()
+            })),
+            Action::MarkFailed => {
+                let status = Status::Failed(report_payment_request::Failed::default());
+                Ok(Change::ReportPayment(self.news(&form.entry, status)))
+            }
             // Without a journal, the ledger records the entry with these values if it is struck
             // meanwhile.
             Action::Keep | Action::KeepPayment | Action::Confirm => {
@@ -262,6 +285,17 @@ impl Request<'_> {
         // The form is performed only once its viewer has ticked the box of this question.
         let is_asked = self.action == Action::NotCharged && stop_question(self.state).is_some();
         on_money(self.state, Act::Resolve(request), is_asked)
+    }
+
+    /// Builds the news that the viewer has just seen this status at the provider.
+    fn news(&self, payment_id: &str, status: Status) -> v1::ReportPaymentRequest {
+        let mut news = v1::ReportPaymentRequest::default();
+        news.invoice_id = self.state.invoice_id().to_owned();
+        news.payment_id = payment_id.to_owned();
+        news.status = Some(status);
+        news.checked = true;
+        news.evidence.clone_from(&self.form.reason);
+        news
     }
 
     /// A voided or undone entry with the same reference is replaced.

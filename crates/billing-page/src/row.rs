@@ -6,6 +6,7 @@ use billing_explain::collection::reason_label;
 use billing_explain::decline::{self, Remedy};
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::invoice::due;
+use billing_explain::own_payment::why_listed;
 use billing_explain::question::question;
 use billing_explain::story::waits_for;
 use billing_explain::text::{NameSearch, clean, customer_name, folded, short};
@@ -88,7 +89,13 @@ fn why(state: &InvoiceFacts) -> String {
     match state.api_status() {
         _ if state.awaits_total() => capitalized(&question(state)),
         InvoiceStatus::Review => capitalized(&question(state)),
-        InvoiceStatus::InDoubt if state.is_withdrawn() => "billingd cancels the payment.".into(),
+        _ if state.asks_about_pending() => capitalized(&why_listed(Audience::Clerk, state)) + ".",
+        InvoiceStatus::InDoubt if state.awaits_look_up() => {
+            "Its application looks the payment up.".into()
+        }
+        InvoiceStatus::InDoubt if state.is_withdrawn() && !state.has_own_charges() => {
+            "billingd cancels the payment.".into()
+        }
         // `reason` may belong to an earlier attempt.
         InvoiceStatus::InDoubt => "The charge has no clear outcome yet.".into(),
         InvoiceStatus::Waiting => waits_for(state).into(),

@@ -108,13 +108,19 @@ async fn a_clerk_answers_for_an_application_that_charges_by_itself() -> Result<(
     let mut test = TestBed::with_http(1, &[]).await?;
     let cluster = &mut test.cluster;
     let app = Application::default();
-    app.charge(cluster, "lost", Fate::RequestLost).await?;
+    app.abandon(cluster, "lost").await?;
+    for id in ["debit-paid", "debit-failed", "ended"] {
+        app.charge(cluster, id, Fate::RequestLost).await?;
+    }
+    app.charge(cluster, "returned", Fate::Charged).await?;
+    let returned = billing_client::PaymentNews::returned("returned", "pay_0", "back-0", 8_000);
+    cluster.client.report_payment(returned).await?;
     app.charge(cluster, "failed", Fate::DeclinedForGood).await?;
     app.charge(cluster, "twice", Fate::Charged).await?;
     let client = &cluster.client;
     client.report_charged("local.1.twice", "pi_2").await?;
     let may_look_up = async || {
-        let state = app.charge(cluster, "lost", Fate::Charged).await?;
+        let state = app.charge(cluster, "ended", Fate::Charged).await?;
         Ok(state.wait_ms == 0)
     };
     wait_until("a look-up counts", TIMEOUT, may_look_up).await?;

@@ -27,6 +27,58 @@ test("not charged needs the word that the holder has stopped", async (t) => {
   assert.equal(get("lost").status, "PENDING");
 });
 
+test("not charged needs no such word after the holder's function has ended", async (t) => {
+  const page = await openInvoice(t, "ended");
+  await sees(page, "can send nothing more");
+  await follow(page, "Resolve as not charged");
+  assert.equal(await page.locator("[name=confirmed]").count(), 0);
+  await fill(page, { reason: "searched the dashboard" });
+  await confirm(page);
+  assert.equal(get("ended").status, "PENDING");
+});
+
+async function markRunning(t, id, reference) {
+  const page = await openInvoice(t, id);
+  await choose(page, "Mark as still running");
+  await fill(page, { reference, reason: "the dashboard says submitted" });
+  await checkAccessible(page);
+  await confirm(page);
+  await sees(page, `Payment "${reference}" has been pending since`);
+  const buttons = await page.locator("main a.button").allTextContents();
+  assert.deepEqual(buttons.filter((name) => /Retry|Resolve|Reopen/.test(name)), []);
+  return page;
+}
+
+test("a running debit waits, and is then marked as succeeded", async (t) => {
+  const page = await markRunning(t, "debit-paid", "dd_1");
+  assert.equal(get("debit-paid").status, "WAITING");
+  await choose(page, "Mark as succeeded");
+  await fill(page, { reason: "the dashboard says paid out" });
+  await checkAccessible(page);
+  await confirm(page);
+  assert.deepEqual(get("debit-paid").charge_references, ["dd_1"]);
+  assert.equal(get("debit-paid").status, "PAID");
+});
+
+test("a running debit is marked as failed, and the application may charge again", async (t) => {
+  const page = await markRunning(t, "debit-failed", "dd_2");
+  await choose(page, "Mark as failed");
+  await fill(page, { reason: "the dashboard says failed" });
+  await confirm(page);
+  await sees(page, "The pending payment failed");
+  assert.equal(get("debit-failed").status, "PENDING");
+});
+
+test("a returned debit that is presented again gets no retry", async (t) => {
+  await sees(await openInvoice(t, "returned"), "may present a debit again by itself");
+  const page = await markRunning(t, "returned", "pay_0");
+  await sees(page, "has not failed or been returned since");
+  await follow(page, "Mark as succeeded");
+  await fill(page, { reason: "collected on the second try" });
+  await confirm(page);
+  assert.equal(get("returned").status, "PAID");
+});
+
 test("a second id is voided or refunded, and cannot be confirmed", async (t) => {
   const page = await openInvoice(t, "twice");
   await sees(page, "only repeats");

@@ -12,6 +12,9 @@ fn name(reference: &str) -> String {
 pub(super) fn action(action: &Action, currency: &str) -> String {
     match action {
         Action::ResolveCharged { .. } => "resolve it as charged".to_owned(),
+        Action::ResolvePending { .. } => "mark it as still running".to_owned(),
+        Action::ResolveSucceeded { .. } => "mark it as succeeded".to_owned(),
+        Action::ResolveFailed { .. } => "mark it as failed".to_owned(),
         Action::ResolveNotCharged { .. } => "resolve it as not charged".to_owned(),
         Action::Requeue { .. } => "reopen the invoice".to_owned(),
         Action::Cancel { .. } => "cancel the invoice".to_owned(),
@@ -23,6 +26,7 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             Confirmation::KeepsPayment => "keep the payment".to_owned(),
         },
         Action::Strike { .. } => "void it".to_owned(),
+        Action::StrikeOnOther { invoice, .. } => format!("first void it on invoice {invoice}"),
         Action::CorrectEntry { .. } => "correct the entry to the amount that came".to_owned(),
         Action::ReplaceEntry { entry, .. } => format!(
             "void {}, and record what was really paid as a transfer with a new reference",
@@ -156,6 +160,8 @@ fn wait(event: &Event) -> &'static str {
         Event::InquiryEnded => super::commands::INQUIRY_STEP,
         Event::AttemptEnded => "wait, and then look again",
         Event::HolderStopped => "have it stopped, wait, and then search again",
+        Event::PaymentEnded => super::commands::AWAIT_PAYMENT,
+        Event::SurplusEnded => super::commands::AWAIT_SURPLUS,
         Event::RowRead => "wait until billingd has read the new amount",
     }
 }

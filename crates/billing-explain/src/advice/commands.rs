@@ -13,6 +13,11 @@ pub(crate) const INQUIRY_STEP: &str = "answer the inquiry at the provider before
     all of that payment should go back, refund it there instead, which ends the inquiry; refund \
     nothing else while it is open";
 
+pub(super) const AWAIT_PAYMENT: &str = "wait for the payment's outcome, and ask your provider if \
+    it is overdue; do not ask the customer to pay again";
+pub(super) const AWAIT_SURPLUS: &str = "have your provider cancel a running payment that is not \
+    owed, and then look again; if it succeeds all the same, billingd says what to refund";
+
 /// Begins a `billingctl` command about the invoice, such as `billingctl invoice paid inv-7`.
 fn command(verb: &str, invoice: &str) -> String {
     format!("billingctl {verb} {}", quoted(invoice))
@@ -51,6 +56,21 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
                 resolve(invoice, key)
             )
         }
+        Action::ResolvePending {
+            invoice,
+            key,
+            payment,
+        } => record_pending(invoice, key.as_deref(), payment.as_deref()),
+        Action::ResolveSucceeded { invoice, payment } => format!(
+            "{} --charged {} --evidence TEXT",
+            command("charge resolve", invoice),
+            quoted(payment)
+        ),
+        Action::ResolveFailed { invoice, payment } => format!(
+            "{} --failed {} --evidence TEXT",
+            command("charge resolve", invoice),
+            quoted(payment)
+        ),
         Action::ResolveNotCharged { invoice, key } => {
             format!("{} --not-charged --evidence TEXT", resolve(invoice, key))
         }
@@ -68,6 +88,7 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             entry,
             is_harmless,
         } => strike(invoice, entry, *is_harmless),
+        Action::StrikeOnOther { invoice, payment } => strike(invoice, payment, true),
         Action::CorrectEntry { invoice, entry } => format!(
             "{} --reference {} --amount AMOUNT",
             command("invoice correct", invoice),
@@ -195,6 +216,17 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
     }
 }
 
+/// Returns the command that records a running payment. Without `payment`, the operator types its id.
+pub(crate) fn record_pending(invoice: &str, key: Option<&str>, payment: Option<&str>) -> String {
+    let key = key.map(|key| format!(" --key {}", quoted(key)));
+    format!(
+        "{}{} --pending {} --evidence TEXT",
+        command("charge resolve", invoice),
+        key.unwrap_or_default(),
+        payment.map_or_else(|| "PAYMENT_ID".to_owned(), quoted)
+    )
+}
+
 fn repeat_call(is_needed: bool) -> &'static str {
     if is_needed {
         "; then let the application repeat its charge call for what is due"
@@ -314,6 +346,8 @@ fn wait(event: &Event) -> String {
         Event::InquiryEnded => INQUIRY_STEP.to_owned(),
         Event::AttemptEnded => "wait, and then look again".to_owned(),
         Event::HolderStopped => "stop it, wait, and then search again".to_owned(),
+        Event::PaymentEnded => AWAIT_PAYMENT.to_owned(),
+        Event::SurplusEnded => AWAIT_SURPLUS.to_owned(),
         Event::RowRead => "wait until a worker has read the row's new amount".to_owned(),
     }
 }

@@ -49,11 +49,63 @@ pub(super) fn clause(
             span(*for_ms)
         ),
         Condition::PaymentUnrecorded { recorded } if recorded.is_empty() => {
-            "your provider shows any payment for this invoice, under any key or none".to_owned()
+            "your provider shows that a payment for this invoice has succeeded, under any key or \
+             none"
+                .to_owned()
         }
         Condition::PaymentUnrecorded { recorded } => format!(
-            "your provider shows another payment for this invoice than {}",
+            "your provider shows that another payment for this invoice than {} has succeeded",
             receipt_names(recorded)
+        ),
+        Condition::PaymentRunning { known } if known.is_empty() => {
+            "your provider shows a payment for this invoice that is still running".to_owned()
+        }
+        Condition::PaymentRunning { known } => format!(
+            "your provider shows that another payment for this invoice than {} is still running",
+            known
+                .iter()
+                .map(|id| name(id))
+                .collect::<Vec<_>>()
+                .join(" and ")
+        ),
+        Condition::PendingSucceeded {
+            payment,
+            is_again: false,
+        } => format!(
+            "your provider shows that {} has succeeded for this invoice, and was not returned",
+            name(payment)
+        ),
+        Condition::PendingSucceeded {
+            payment,
+            is_again: true,
+        } => format!(
+            "your provider shows that {} was collected, and has not failed or been returned since",
+            name(payment)
+        ),
+        Condition::PendingEnded { payment } => format!(
+            "your provider shows that {} is not for this invoice, or has failed or was cancelled \
+             or returned, and no further try of it is scheduled",
+            name(payment)
+        ),
+        Condition::PendingRuns { payment } => {
+            format!(
+                "your provider shows that {} is still running",
+                name(payment)
+            )
+        }
+        Condition::NotCollectedAgain { payment } => format!(
+            "your provider does not show that {} was collected after it was returned or voided (a \
+             running debit is not collected yet)",
+            name(payment)
+        ),
+        Condition::PaysOnlyOther { payment, other } => format!(
+            "your provider shows that {} was made for invoice {other}, and not for this one",
+            name(payment)
+        ),
+        Condition::OtherCountsWrongly { payment, other } => format!(
+            "invoice {other} still counts {}, and your provider shows that it was not made for \
+             that invoice",
+            name(payment)
         ),
         Condition::HolderMaySend {
             holder,
@@ -216,16 +268,15 @@ fn holder_may_send(holder: &str, in_flight_ms: u64, for_ms: u64) -> String {
 
 fn no_separate_money(entry: &Receipt, others: &[Receipt]) -> String {
     let entry = receipt_name(entry);
-    match others {
-        [] => format!("your provider or bank shows that {entry} was never paid"),
-        [other] => format!(
-            "your provider or bank shows that {entry} only repeats {} or was never paid",
-            receipt_name(other)
-        ),
-        _ => format!(
-            "your provider or bank shows that {entry} only repeats another payment or was never paid"
-        ),
-    }
+    let repeats = match others {
+        [] => String::new(),
+        [other] => format!("only repeats {}, ", receipt_name(other)),
+        _ => "only repeats another payment, ".to_owned(),
+    };
+    format!(
+        "your provider or bank shows that {entry} {repeats}has failed, is still running or was \
+         never paid"
+    )
 }
 
 /// Names an entry so that a person finds it at the provider: `"pay_1" (80.00 EUR)`.
@@ -268,18 +319,26 @@ pub(super) fn first_step(choice: &Choice) -> Option<&'static str> {
 }
 
 /// Returns the words that follow the action, in lower case and without a full stop. `None`:
-/// [`first_step`] has the words.
+/// [`first_step`] has the words, or this reader needs none.
 pub(super) fn warning(audience: Audience, warning: &Warning, currency: &str) -> Option<String> {
     let sum = |minor: &u64| money((*minor).into(), currency);
     Some(match warning {
         Warning::DebitRefused | Warning::CustomerMayDiffer => return None,
         Warning::DebitCanFail => "note that a bank debit can fail days after it shows".to_owned(),
         Warning::PaymentsMayDiffer => match audience {
-            Audience::Clerk => "record any further payment as a transfer".to_owned(),
+            Audience::Clerk => "record any further successful payment as a transfer".to_owned(),
             Audience::Operator => "add --amount MINOR --currency CODE if it took another amount, \
-                                   and record any further one with billingctl invoice paid --amount"
+                                   and record any further successful one with billingctl invoice \
+                                   paid --amount"
                 .to_owned(),
         },
+        Warning::ExportResolvesMany if audience == Audience::Clerk => return None,
+        Warning::ExportResolvesMany => {
+            "for many invoices at once, use your provider's export: billingctl charge resolve \
+             --file EXPORT"
+                .to_owned()
+        }
+        Warning::AdviceBeforeRetry => "then read the new advice before any retry".to_owned(),
         Warning::DebitCanReturn { debit, is_refunded } => {
             format!(
                 "note that {}",

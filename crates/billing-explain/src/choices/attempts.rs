@@ -1,6 +1,7 @@
 //! The answers about an attempt whose outcome the ledger lacks.
 
-use super::common::{id, receipts, record_if_missing, state_debt};
+use super::common::{id, known_payments, record_if_missing, state_debt};
+use super::own_payments;
 use super::vocabulary::{Action, Choice, Condition, Event, Warning};
 use crate::facts::InvoiceFacts;
 
@@ -39,23 +40,44 @@ pub(super) fn unanswered(state: &InvoiceFacts) -> Vec<Choice> {
 }
 
 /// The application may not have given the key to its provider, so a search for the key alone proves
-/// nothing. Nor does a search while the holder can still send its request.
+/// nothing. Nor does a search while a holder can still send its request. A running debit is neither
+/// money nor the lack of a payment.
 pub(super) fn unreported(state: &InvoiceFacts) -> Vec<Choice> {
     let (key, for_ms) = key_and_wait(state);
-    let holder = state.own_charge().map_or("", |own| &own.holder);
+    let pending = state.pending_payments();
     let found = Condition::PaymentUnrecorded {
-        recorded: receipts(state),
+        recorded: known_payments(state),
     };
-    let may_send = Condition::HolderMaySend {
-        holder: holder.to_owned(),
-        in_flight_ms: state.in_flight_ms(),
-        for_ms,
+    let with_attempt = pending.iter().filter(|payment| !payment.key.is_empty());
+    let runs = Condition::PaymentRunning {
+        known: with_attempt.map(|known| known.payment_id.clone()).collect(),
     };
-    vec![
-        Choice::new(found, charged(state, &key)).warn([Warning::PaymentsMayDiffer]),
-        Choice::new(may_send, Action::Wait(Event::HolderStopped)),
-        not_charged(state, &key),
-    ]
+    let record_pending = Action::ResolvePending {
+        invoice: id(state),
+        key: Some(key.clone()),
+        payment: None,
+    };
+    let mut choices = own_payments::outcomes(state);
+    choices.push(Choice::new(found, charged(state, &key)).warn([Warning::PaymentsMayDiffer]));
+    choices.push(Choice::new(runs, record_pending));
+    // The ledger refuses "not charged" while any payment is pending.
+    if !pending.is_empty() {
+        choices.push(Choice::otherwise(Action::Wait(Event::PaymentEnded)));
+        return choices;
+    }
+    if let Some(holder) = state.running_holders() {
+        let may_send = Condition::HolderMaySend {
+            holder: holder.to_owned(),
+            in_flight_ms: state.in_flight_ms(),
+            for_ms,
+        };
+        choices.push(Choice::new(may_send, Action::Wait(Event::HolderStopped)));
+    } else if for_ms > 0 {
+        let wait = Action::Wait(Event::AttemptEnded);
+        choices.push(Choice::new(Condition::AttemptMaySucceed { for_ms }, wait));
+    }
+    choices.push(not_charged(state, &key).warn([Warning::ExportResolvesMany]));
+    choices
 }
 
 /// A requeue charges all that is open, and a cancellation gives all of it up. If the books show

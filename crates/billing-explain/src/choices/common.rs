@@ -1,7 +1,7 @@
 //! The actions and checks that several questions share.
 
 use billing_core::Owner;
-use billing_proto::v1::EntryKind;
+use billing_proto::v1::{EntryKind, VoidReason};
 
 use super::vocabulary::{
     Action, Choice, Condition, Confirmation, Receipt, ReceiptName, Statement, Warning,
@@ -39,6 +39,16 @@ pub(super) fn receipt(state: &InvoiceFacts, entry: &EntryFacts) -> Receipt {
 pub(super) fn receipts(state: &InvoiceFacts) -> Vec<Receipt> {
     let receipts = state.receipts();
     receipts.map(|entry| receipt(state, entry)).collect()
+}
+
+/// Like [`receipts`], with the payments that a bank has returned. A provider may go on showing
+/// those as succeeded.
+pub(super) fn known_payments(state: &InvoiceFacts) -> Vec<Receipt> {
+    (state.entries.iter())
+        .filter(|entry| entry.is_receipt())
+        .filter(|entry| !entry.struck || entry.void_reason == VoidReason::Unspecified)
+        .map(|entry| receipt(state, entry))
+        .collect()
 }
 
 pub(super) fn confirm(state: &InvoiceFacts, entry: &str, purpose: Confirmation) -> Action {

@@ -4,7 +4,7 @@ use billing_core::{Owner, ReviewReason};
 use billing_proto::v1::EntryKind;
 
 use super::common::{
-    confirm, id, receipt, receipts, record_if_missing, strike_if_misplaced, strike_repeats,
+    confirm, id, known_payments, receipt, record_if_missing, strike_if_misplaced, strike_repeats,
 };
 use super::refunds::refund_by_books;
 use super::vocabulary::{Action, Amount, Choice, Condition, Confirmation, Warning};
@@ -73,7 +73,7 @@ pub(super) fn unexpected_report(state: &InvoiceFacts, step: &StepFacts) -> Vec<C
         entry: entry_id.to_owned(),
     };
     let further = Condition::PaymentUnrecorded {
-        recorded: receipts(state),
+        recorded: known_payments(state),
     };
     let record = Action::RecordTransfers { invoice: id(state) };
     let mut choices = vec![Choice::new(further, record)];

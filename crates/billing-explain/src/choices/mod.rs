@@ -10,6 +10,7 @@ mod attempts;
 pub(crate) mod common;
 mod debts;
 mod entries;
+mod own_payments;
 mod refunds;
 mod rows;
 #[cfg(test)]
@@ -23,14 +24,24 @@ pub use vocabulary::{
 };
 
 use crate::cause::Cause;
-use crate::facts::InvoiceFacts;
+use crate::facts::{InvoiceFacts, StepFacts};
 
 /// Returns the answers to the invoice's question, in the order in which a person checks them. The
-/// last one has [`Condition::Always`]. Empty: the invoice asks no question.
+/// last one has [`Condition::Always`]. Empty: the invoice asks no question, and needs no person for
+/// a pending payment.
 pub fn choices(state: &InvoiceFacts) -> Vec<Choice> {
+    if state.asks_about_pending() {
+        return own_payments::pending(state);
+    }
     let Some((cause, step)) = state.question() else {
         return Vec::new();
     };
+    let mut choices = own_payments::strike_unpaid(state, cause, &step);
+    choices.extend(answers(state, cause, step));
+    choices
+}
+
+fn answers(state: &InvoiceFacts, cause: Cause, step: StepFacts) -> Vec<Choice> {
     let invoice = state.invoice_id();
     let other = step.other_invoice_id();
     match cause {

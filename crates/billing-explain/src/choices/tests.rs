@@ -25,8 +25,33 @@ const TABLE: &[(NextStepKind, &str, &str, &[&str])] = {
         ]),
         (ResolveAttempt, "", "attempt, own charges", &[
             "PaymentUnrecorded: ResolveCharged, PaymentsMayDiffer",
+            "PaymentRunning: ResolvePending",
             "HolderMaySend: Wait",
-            "Always: ResolveNotCharged",
+            "Always: ResolveNotCharged, ExportResolvesMany",
+        ]),
+        (ResolveAttempt, "", "attempt, own charges, holders ended", &[
+            "PaymentUnrecorded: ResolveCharged, PaymentsMayDiffer",
+            "PaymentRunning: ResolvePending",
+            "Always: ResolveNotCharged, ExportResolvesMany",
+        ]),
+        (ResolveAttempt, "", "attempt, own charges, holders ended, in flight", &[
+            "PaymentUnrecorded: ResolveCharged, PaymentsMayDiffer",
+            "PaymentRunning: ResolvePending",
+            "AttemptMaySucceed: Wait",
+            "Always: ResolveNotCharged, ExportResolvesMany",
+        ]),
+        (ResolveAttempt, "", "attempt, own charges, pending p1", &[
+            "PendingSucceeded: ResolveSucceeded",
+            "PendingEnded: ResolveFailed",
+            "PaymentUnrecorded: ResolveCharged, PaymentsMayDiffer",
+            "PaymentRunning: ResolvePending",
+            "Always: Wait",
+        ]),
+        (ResolveAttempt, "", "own charges, unclear p1", &[
+            "PendingSucceeded: ResolveSucceeded",
+            "PendingEnded: ResolveFailed",
+            "PendingRuns: ResolvePending",
+            "Always: Wait",
         ]),
         (ResolveAttempt, "", "", &[
             "EntriesMissing: RecordEntries",
@@ -108,10 +133,25 @@ const TABLE: &[(NextStepKind, &str, &str, &[&str])] = {
             "Always: Strike pi_1, DebtStaysOwed",
         ]),
         (ConfirmOrStrike, "p1 70", "own charges, ours p1 70", &[
+            "NoSeparateMoney: Strike p1, AdviceBeforeRetry",
             "PaymentUnrecorded: RecordTransfers",
             "EntryAmountDiffers: ReplaceEntry",
             "StillOwed: ReplaceEntry",
             "Always: Confirm Belongs, GivesUpRest",
+        ]),
+        (ConfirmOrStrike, "p1#2 80", "own charges, ours p2 80, outside p1#2 80, repeats p1", &[
+            "NotCollectedAgain: Strike p1#2, AdviceBeforeRetry",
+            "EntryNotForInvoice: Strike p1#2 without a command, RecordElsewhere",
+            "PaidTooMuch: Refund up to 80 of p1#2 ByHand",
+            "Always: Confirm Belongs",
+        ]),
+        (ConfirmOrStrike, "p1 80", "own charges, ours p1 80, shared", &[
+            "PaysOnlyOther: Strike p1, AdviceBeforeRetry",
+            "OtherCountsWrongly: StrikeOnOther",
+            "NoSeparateMoney: Strike p1, AdviceBeforeRetry",
+            "PaymentUnrecorded: RecordTransfers",
+            "EntryAmountDiffers: ReplaceEntry",
+            "Always: Confirm Belongs",
         ]),
         (ConfirmOrStrike, "p2 30", "own charges, ours p1 80, ours p2 30", &[
             "NoSeparateMoney: Strike p1",
@@ -282,6 +322,11 @@ fn entry(kind: EntryKind, id: &str, euros: &str) -> v1::Entry {
     entry
 }
 
+fn own_charge(message: &mut v1::InvoiceBalance) -> &mut v1::OwnCharge {
+    let collection = message.collection.get_or_insert_default();
+    collection.own_charge.get_or_insert_default()
+}
+
 /// Builds the invoice `inv-1` of 80 euros in REVIEW. A fact about an entry refers to the last one.
 fn given(kind: NextStepKind, step: &str, facts: &str) -> InvoiceFacts {
     let mut message = v1::InvoiceBalance::default();
@@ -331,9 +376,27 @@ fn given(kind: NextStepKind, step: &str, facts: &str) -> InvoiceFacts {
                 message.row_closed = row == "closed";
             }
             ["application"] => message.set_owner(v1::Owner::Api),
-            ["own", "charges"] => {
-                let collection = message.collection.get_or_insert_default();
-                collection.own_charge.get_or_insert_default();
+            ["own", "charges"] => own_charge(&mut message).holder = "app/1".to_owned(),
+            ["holders", "ended"] => own_charge(&mut message).holders_ended = true,
+            ["in", "flight"] => invoice.open_attempt.get_or_insert_default().look_up_in_ms = 1_000,
+            [status @ ("pending" | "unclear"), id] => {
+                let mut pending = v1::PendingPayment::default();
+                pending.payment_id = id.to_owned();
+                pending.unclear = status == "unclear";
+                own_charge(&mut message).pending.push(pending);
+            }
+            ["repeats", id] => {
+                let mut doubted = v1::DoubtedPayment::default();
+                doubted.entry_id.clone_from(&entries[last].entry_id);
+                doubted.payment_id = id.to_owned();
+                own_charge(&mut message).doubted.push(doubted);
+            }
+            ["shared"] => {
+                let mut doubted = v1::DoubtedPayment::default();
+                doubted.entry_id.clone_from(&entries[last].entry_id);
+                doubted.payment_id.clone_from(&entries[last].entry_id);
+                doubted.other_invoice_id = "inv-2".to_owned();
+                own_charge(&mut message).doubted.push(doubted);
             }
             ["attempt"] => invoice.open_attempt = Some(v1::ChargeAttempt::default()),
             ["debit", "running"] => message.attempt_was_pending = true,
@@ -527,6 +590,52 @@ fn the_words_name_each_check_before_its_command() {
     for (kind, step, facts, words) in rows {
         let advice = crate::advice_for(&given(kind, step, facts));
         assert!(advice.contains(words), "{advice}");
+    }
+}
+
+#[test]
+fn only_a_holder_that_may_still_send_must_be_stopped() {
+    let question = |running: &str, have_ended| {
+        let facts = "attempt, own charges";
+        let mut message = given(NextStepKind::ResolveAttempt, "", facts).into_message();
+        let own = own_charge(&mut message);
+        own.holder = "app/1, app/2".to_owned();
+        own.running_holders = running.to_owned();
+        own.holders_ended = have_ended;
+        let question = crate::own_charge::stop_question(&message.into())?;
+        Some(question.split_once(" was ")?.0.to_owned())
+    };
+    assert_eq!(question("", true), None);
+    assert_eq!(question("app/2", false).unwrap(), r#""app/2""#);
+    // An older node sends neither field.
+    assert_eq!(question("", false).unwrap(), r#""app/1, app/2""#);
+}
+
+#[test]
+fn an_overdue_payment_is_awaited_and_one_too_many_is_cancelled() {
+    use v1::InvoiceStatus::{Cancelled, Failed, Paid, Waiting};
+    use v1::PersonReason::{MoneyReturned, PendingPayment};
+    #[rustfmt::skip]
+    let rows = [
+        (Waiting, PendingPayment, "pending p1", "ask your provider if it is overdue"),
+        (Failed, MoneyReturned, "pending p1", "wait for the payment's outcome"),
+        (Waiting, PendingPayment, "pending p1, pending p2", "have your provider cancel"),
+        (Paid, PendingPayment, "pending p1", "have your provider cancel"),
+        (Cancelled, PendingPayment, "pending p1", "have your provider cancel"),
+    ];
+    for (status, reason, facts, words) in rows {
+        let mut message = given(NextStepKind::Refund, "", facts).into_message();
+        message.next_step = None;
+        message.invoice.get_or_insert_default().set_status(status);
+        let collection = message.collection.get_or_insert_default();
+        collection.set_case(v1::CollectionCase::NeedsPerson);
+        collection.set_reason(reason);
+        let step = crate::collection::invoice_step(Audience::Operator, &message.into()).unwrap();
+        assert!(
+            step.contains(words) && step.contains("--failed p1"),
+            "{step}"
+        );
+        assert!(!step.contains("invoice retry"), "{step}");
     }
 }
 

@@ -25,9 +25,25 @@ pub enum Condition {
     /// The provider is still processing a payment under the open attempt's key, or a request with
     /// that key can still reach it. That is so for `for_ms` at least.
     AttemptMaySucceed { for_ms: u64 },
-    /// The application's provider has a payment for the invoice that is none of `recorded`, under
-    /// any idempotency key or none.
+    /// The application's provider has a payment for the invoice that has succeeded and is none of
+    /// `recorded`, under any idempotency key or none.
     PaymentUnrecorded { recorded: Vec<Receipt> },
+    /// The application's provider has not decided about a payment for the invoice that is none of
+    /// `known`.
+    PaymentRunning { known: Vec<String> },
+    /// The pending payment has succeeded for this invoice, and its money has not gone back. With
+    /// `is_again`, it has failed or was returned before, and only a later success counts.
+    PendingSucceeded { payment: String, is_again: bool },
+    /// The pending payment has failed, was cancelled or returned, or is not for this invoice.
+    PendingEnded { payment: String },
+    /// The provider has not decided about the pending payment.
+    PendingRuns { payment: String },
+    /// The provider does not show that this returned or struck payment has succeeded since.
+    NotCollectedAgain { payment: String },
+    /// The invoice `other` has a payment with the same id, and it was not made for this invoice.
+    PaysOnlyOther { payment: String, other: String },
+    /// The invoice `other` still counts the payment, which was not made for it.
+    OtherCountsWrongly { payment: String, other: String },
     /// The holder of the permission was running at some time in the `in_flight_ms` before the
     /// person searched the provider's records, or `for_ms` is not over yet.
     HolderMaySend {
@@ -55,8 +71,8 @@ pub enum Condition {
     /// does not show it. For an entry that never happened, `EntryNotForInvoice` comes first
     /// wherever the action is a correction.
     EntryAmountDiffers { entry: Receipt },
-    /// The entry is no money of its own: it was never paid, or it is one of `others` under another
-    /// name.
+    /// The entry is no money of its own: it has failed, is still running or was never paid, or it is
+    /// one of `others` under another name.
     NoSeparateMoney {
         entry: Receipt,
         others: Vec<Receipt>,
@@ -156,6 +172,24 @@ pub enum Action {
         invoice: String,
         key: String,
     },
+    /// Records that a payment is still running, which keeps the invoice from being charged.
+    ResolvePending {
+        invoice: String,
+        /// The open attempt, if the payment is to join it.
+        key: Option<String>,
+        /// `None`: the person takes the id from the provider.
+        payment: Option<String>,
+    },
+    /// Records the money of a pending payment.
+    ResolveSucceeded {
+        invoice: String,
+        payment: String,
+    },
+    /// Ends a pending payment without money.
+    ResolveFailed {
+        invoice: String,
+        payment: String,
+    },
     /// Ends the attempt without a payment.
     ResolveNotCharged {
         invoice: String,
@@ -183,6 +217,11 @@ pub enum Action {
         /// False for a payment that has moved money. If that is struck by mistake, a retry takes
         /// the money again, so the person gets no command to copy.
         is_harmless: bool,
+    },
+    /// Takes the payment out of the balance of this other invoice.
+    StrikeOnOther {
+        invoice: String,
+        payment: String,
     },
     /// Gives a typed entry the amount that the bank shows.
     CorrectEntry {
@@ -394,6 +433,10 @@ pub enum Event {
     /// The holder of the permission has been stopped for long enough. The person stops it, and then
     /// searches the provider again.
     HolderStopped,
+    /// The provider decides about a pending payment. The person asks it why that takes so long.
+    PaymentEnded,
+    /// As `PaymentEnded`, for a payment that may be one too many. The person tries to cancel it.
+    SurplusEnded,
     /// A worker reads the row's new amount.
     RowRead,
 }
@@ -405,6 +448,10 @@ pub enum Warning {
     DebitCanFail,
     /// The application may have charged another amount, or more than once.
     PaymentsMayDiffer,
+    /// An export of the provider resolves many attempts at once.
+    ExportResolvesMany,
+    /// The struck payment may still be running, so the invoice's next advice comes before a retry.
+    AdviceBeforeRetry,
     /// The customer's bank can still return this debit. `is_refunded`: the refund is of that debit.
     DebitCanReturn { debit: String, is_refunded: bool },
     /// A bank has refused a debit, and may allow no further one.

@@ -308,7 +308,7 @@ fn subject(request: &Request<'_>) -> Markup {
     let look_up_in_ms = attempt.map_or(0, |open| open.look_up_in_ms);
     let is_about_attempt = matches!(
         action,
-        Action::Charged | Action::NotCharged | Action::ForceRelease
+        Action::Charged | Action::NotCharged | Action::MarkPending | Action::ForceRelease
     );
     html! {
         dl.facts {

@@ -90,13 +90,16 @@ fn choice_list(state: &InvoiceFacts, advice: &Advice) -> Markup {
         }
     };
     let step = state.step().unwrap_or_default();
-    let other_invoice = step.other_invoice_id();
+    let shared = state
+        .doubted_payments()
+        .map(|payment| payment.other_invoice_id.as_str());
+    let other_invoices = shared.chain([step.other_invoice_id()]);
     html! {
         p.outlook { (clean(&lead.join(" "))) }
         @if !listed.is_empty() {
             ol.choices { @for choice in listed { li { (sentence(choice)) } } }
         }
-        @if !other_invoice.is_empty() {
+        @for other_invoice in other_invoices.filter(|id| !id.is_empty()) {
             p { a href=(invoice_url(other_invoice)) { "Show " (other_invoice) } }
         }
     }

@@ -50,6 +50,21 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
             "You confirm that the provider has no payment under this idempotency key. If it has \
              one, a retry charges the customer twice.",
         ),
+        Action::MarkPending => (
+            "Mark as still running",
+            "You confirm that the provider shows this payment for the invoice. It is no money yet, \
+             and no further charge begins until its outcome is recorded.",
+        ),
+        Action::MarkSucceeded => (
+            "Mark as succeeded",
+            "You confirm that the provider has collected this payment, and that it was not \
+             returned. It is recorded as new money. A running debit can still fail.",
+        ),
+        Action::MarkFailed => (
+            "Mark as failed",
+            "You confirm that this payment can no longer pay the invoice. Your application may \
+             then charge what is open. If the payment succeeds after all, the customer pays twice.",
+        ),
         Action::Keep => (
             "Keep the overpayment",
             "You accept all that was paid as the amount of this invoice. Nothing is refunded, and \
@@ -197,16 +212,22 @@ pub fn effect_on(action: Action, state: &InvoiceFacts) -> &'static str {
         }
         _ if !state.has_own_charges() => wording(action).1,
         Action::Retry | Action::Requeue => {
-            "Your application may charge what is open when it next asks. After a final decline, \
-             first see that it has another payment method."
+            "Your application may charge what is open when it next asks. First see that your \
+             provider is not collecting that amount already, as with a debit that it presents \
+             again. After a final decline, the customer needs another payment method."
         }
         Action::Charged => {
-            "You confirm that the provider has this payment for the invoice. It is recorded as new \
-             money."
+            "You confirm that this payment for the invoice has succeeded at the provider. It is \
+             recorded as new money. If it is still running, go back and mark it so."
         }
         Action::NotCharged => {
-            "You confirm that the provider has no payment for this invoice that is missing here, \
-             under any key. Your application may then charge what is open, without a retry."
+            "You confirm that the provider has no successful or running payment for this invoice \
+             that is missing here, under any key. Your application may then charge what is open, \
+             without a retry."
+        }
+        Action::Confirm => {
+            "You confirm that this money has arrived for the invoice, and has not failed or gone \
+             back. A charge of another sum is then accepted as the whole debt."
         }
         Action::Transfer | Action::Credit => {
             "This lowers the open amount, and your application may then charge only the rest. A \

@@ -29,6 +29,7 @@ pub fn inputs(visit: &Visit<'_>, request: &Request<'_>) -> Markup {
     } = *request;
     html! {
         (entry_choice(action, state, form))
+        @if action.picks_pending() { (pending_choice(action, state, form)) }
         @if action == Action::Strike { (void_options(state, form)) }
         @if action == Action::Refund {
             @if let Some(warning) = debit_warning(state, &form.entry) {
@@ -95,6 +96,21 @@ fn entry_choice(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
                             }
                         }
                     }
+                }
+            }
+        }
+    }
+}
+
+fn pending_choice(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
+    html! {
+        fieldset {
+            legend { "Pending payment" }
+            @for payment in state.pending_payments() {
+                label.choice {
+                    input type="radio" name=(entry_field(action)) value=(payment.payment_id)
+                        required checked[payment.payment_id == form.entry] data-previewed;
+                    span { bdi { (clean(&payment.payment_id)) } }
                 }
             }
         }
@@ -264,8 +280,9 @@ fn reference_input(action: Action, form: &Form) -> Markup {
 
 /// Renders the field for the text that the audit log keeps.
 pub fn reason_input(action: Action, reason: &str) -> Markup {
-    use Action::{Allow, Charged, Confirm, NotCharged};
-    let asks_evidence = matches!(action, Allow | Charged | NotCharged | Confirm);
+    use Action::{Allow, Charged, Confirm, MarkPending, NotCharged};
+    let asks_evidence = action.picks_pending()
+        || matches!(action, Allow | Charged | NotCharged | MarkPending | Confirm);
     html! {
         label {
             @if asks_evidence { "What did you check, and where?" } @else { "Reason" }

@@ -21,7 +21,8 @@ const ROWS_SHOWN: u32 = 4;
 pub async fn show(visit: &Visit<'_>) -> Result<Response, Status> {
     let report = visit.api.report(trends::DAYS).await;
     let report = report.map(money::main_currency_first);
-    let doubt = "billingd asks the provider again. Do not charge these by hand.";
+    let doubt =
+        "billingd or your application asks the provider again. Do not charge these by hand.";
     let doubts = status_card(visit, InvoiceStatus::InDoubt, doubt).await?;
     let needs = match crate::needs::read(visit).await {
         Err(status) if status.code() == Code::Unimplemented => before_upgrade(visit).await?,

@@ -49,7 +49,8 @@ pub async fn run(mut context: Context<'_, '_>, args: &Doctor) -> Result<Exit, Pr
     let stale_ok = survey.leader().is_none();
     let (reviews, needs) = tokio::join!(reviews(cluster, &survey), needs(cluster, stale_ok));
     let damage = damage(cluster, &survey).await;
-    let mut checks = examine(&survey, &damage, &reviews, &needs);
+    let looked_up = looked_up(cluster, &survey).await;
+    let mut checks = examine(&survey, &damage, &reviews, &needs, looked_up);
     let (test_payments, objects) = tokio::join!(
         test_payments(cluster, stale_ok),
         objects_to_close(cluster, stale_ok, context.env.clock.wall_ms())
@@ -203,6 +204,16 @@ async fn announced_workers(cluster: &Cluster, survey: &Survey) -> workers::Answe
 async fn reviews(cluster: &Cluster, survey: &Survey) -> Reviews {
     let invoices = invoices(cluster, survey, InvoiceStatus::Review).await;
     invoices.take(PAGE_ROWS as usize).try_collect().await
+}
+
+/// Counts the IN_DOUBT invoices that wait for their application's look-up. One that is not read
+/// counts as any other in doubt.
+async fn looked_up(cluster: &Cluster, survey: &Survey) -> u64 {
+    let invoices = invoices(cluster, survey, InvoiceStatus::InDoubt).await;
+    let count = |count, invoice: Result<InvoiceFacts, _>| async move {
+        count + u64::from(invoice.is_ok_and(|invoice| invoice.awaits_look_up()))
+    };
+    invoices.take(READ_MAX).fold(0, count).await
 }
 
 /// Reads the report's groups that need a person, and the invoices that they name.

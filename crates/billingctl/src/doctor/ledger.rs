@@ -28,7 +28,7 @@ const NEAR_PERCENT: u64 = 80;
 /// Checks the ledger ids, the state hashes, the log and the lag. If a node has answered, also
 /// checks the load, the invoices in doubt or in REVIEW, and whether charges and leases are held
 /// back.
-pub fn checks(survey: &Survey, in_review: &Reviews) -> Vec<Check> {
+pub fn checks(survey: &Survey, in_review: &Reviews, looked_up: u64) -> Vec<Check> {
     let mut checks = vec![ledger(survey), state(survey), log(survey), lag(survey)];
     if let Some(best) = survey.best() {
         let status = &best.status;
@@ -36,7 +36,7 @@ pub fn checks(survey: &Survey, in_review: &Reviews) -> Vec<Check> {
         checks.extend([
             load(status),
             alarms,
-            doubt(status),
+            doubt(status, looked_up),
             review,
             charges(status),
             leases(status),
@@ -224,8 +224,13 @@ fn load(status: &v1::GetStatusResponse) -> Check {
     found.check("load", ok)
 }
 
-fn doubt(status: &v1::GetStatusResponse) -> Check {
-    match invoices_in(InvoiceStatus::InDoubt, status) {
+/// `looked_up` counts the invoices that wait for their application's look-up, and so need no person.
+fn doubt(status: &v1::GetStatusResponse, looked_up: u64) -> Check {
+    match invoices_in(InvoiceStatus::InDoubt, status).saturating_sub(looked_up) {
+        0 if looked_up > 0 => Check::ok(
+            "doubt",
+            format!("{looked_up} IN_DOUBT, which their application looks up"),
+        ),
         0 => Check::ok("doubt", "no charge is in doubt"),
         count => Check::warn(
             "doubt",

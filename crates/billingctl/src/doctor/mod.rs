@@ -26,15 +26,17 @@ pub use nodes::NO_MAJORITY;
 pub use reviews::Reviews;
 
 /// Runs the checks of the nodes, of the ledger, and of the invoices that need a person. At least
-/// one node must have answered the survey.
+/// one node must have answered the survey. `looked_up` counts the IN_DOUBT invoices that wait for
+/// their application's look-up.
 pub fn examine(
     survey: &Survey,
     damage: &[(u64, GetDamageResponse)],
     reviews: &Reviews,
     needs: &NeedsRead,
+    looked_up: u64,
 ) -> Vec<Check> {
     let mut checks = nodes::checks(survey, damage);
-    checks.extend(ledger::checks(survey, reviews));
+    checks.extend(ledger::checks(survey, reviews, looked_up));
     checks.extend(reviews::changed_sums(reviews));
     if let Some(best) = survey.best() {
         checks.extend(needs::checks(&best.status, needs));

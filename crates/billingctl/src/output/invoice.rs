@@ -37,10 +37,11 @@ impl ChargeRow {
             number.unwrap_or_default(),
             attempt.idempotency_key,
         ];
+        let pending = state.pending_payments().first();
         cells.extend(amounts);
         cells.extend([
             terms(sent).map(account).unwrap_or_default(),
-            attempt.provider_object,
+            pending.map_or(attempt.provider_object, |first| first.payment_id.clone()),
             state.note.clone(),
             advice_for(state),
         ]);

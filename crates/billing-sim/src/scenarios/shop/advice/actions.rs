@@ -125,6 +125,10 @@ impl InvoiceReview<'_, '_> {
             // These answer questions about an attempt without a PaymentIntent, an application's own
             // charges, instalments and upgrades. The shop has none of them.
             Action::ResolveNotCharged { .. }
+            | Action::ResolvePending { .. }
+            | Action::ResolveSucceeded { .. }
+            | Action::ResolveFailed { .. }
+            | Action::StrikeOnOther { .. }
             | Action::ReplaceEntry { .. }
             | Action::AcceptNewSums { .. }
             | Action::AcceptRepeats { .. }

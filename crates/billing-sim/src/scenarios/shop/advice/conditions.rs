@@ -87,6 +87,13 @@ impl InvoiceReview<'_, '_> {
             Condition::MoneyGoesBack { void } => shop.standing(self.debt_named(void)?).price == 0,
             // The shop makes no charge of its own, has no instalments, and is never upgraded.
             Condition::HolderMaySend { .. }
+            | Condition::PaymentRunning { .. }
+            | Condition::PendingSucceeded { .. }
+            | Condition::PendingEnded { .. }
+            | Condition::PendingRuns { .. }
+            | Condition::NotCollectedAgain { .. }
+            | Condition::PaysOnlyOther { .. }
+            | Condition::OtherCountsWrongly { .. }
             | Condition::CallWasForOtherDebt { .. }
             | Condition::SumsDiffer { .. } => false,
         })

@@ -1,0 +1,119 @@
+//! What people read about an application's payments that are pending, or whose reports contradict
+//! each other. [`crate::choices`] has the answers.
+
+use billing_proto::v1::{self, InvoiceStatus};
+use jiff::tz::TimeZone;
+
+use crate::audience::Audience;
+use crate::cause::Cause;
+use crate::facts::InvoiceFacts;
+use crate::text::{in_quotes, local_stamp};
+
+impl InvoiceFacts {
+    /// Returns the application's payments that the provider has not decided. While there is one,
+    /// the ledger refuses attempts, retries and "not charged".
+    pub fn pending_payments(&self) -> &[v1::PendingPayment] {
+        self.own_charge().map_or(&[], |own| &own.pending)
+    }
+
+    /// Whether the invoice needs a person who must first find out about a pending payment.
+    pub fn asks_about_pending(&self) -> bool {
+        let is_next = match self.cause() {
+            None => self.obstacle().is_some(),
+            Some(cause) => cause == Cause::NothingLeft,
+        };
+        is_next && !self.pending_payments().is_empty()
+    }
+
+    /// Whether the customer pays too much if all pending payments succeed.
+    pub(crate) fn has_surplus_pending(&self) -> bool {
+        self.pending_payments().len() > 1
+            || self.is_withdrawn()
+            || matches!(
+                self.api_status(),
+                InvoiceStatus::Paid | InvoiceStatus::Cancelled
+            )
+    }
+
+    /// Returns the payments in question that have succeeded after a return or a strike, or whose id
+    /// another invoice has too.
+    pub fn doubted_payments(&self) -> impl Iterator<Item = &v1::DoubtedPayment> {
+        let doubted = self.own_charge().into_iter().flat_map(|own| &own.doubted);
+        doubted.filter(|payment| {
+            let entry = self.entry(&payment.entry_id);
+            entry.is_some_and(|entry| entry.doubtful && !entry.struck)
+        })
+    }
+}
+
+/// Formats a pending payment: `pay_7, since 2026-12-01 10:00 CET, expected by 2026-12-04 10:00 CET`.
+pub(crate) fn pending_line(payment: &v1::PendingPayment, zone: &TimeZone) -> String {
+    format!("{}, {}", payment.payment_id, remarks(payment, zone))
+}
+
+fn remarks(payment: &v1::PendingPayment, zone: &TimeZone) -> String {
+    let since = payment.since.unwrap_or_default();
+    let mut parts = vec![format!("since {}", local_stamp(&since, zone))];
+    if let Some(at) = &payment.expected_at {
+        parts.push(format!("expected by {}", local_stamp(at, zone)));
+    }
+    if payment.unclear {
+        parts.push("by a report that may be late or misplaced".to_owned());
+    } else if payment.presented_again {
+        parts.push("presented again".to_owned());
+    }
+    parts.join(", ")
+}
+
+/// Returns a sentence for each pending payment.
+pub(crate) fn sentences(audience: Audience, state: &InvoiceFacts) -> Vec<String> {
+    let sentence = |payment: &v1::PendingPayment| {
+        format!(
+            "Payment {} has been pending {}.",
+            audience.reference(&payment.payment_id),
+            remarks(payment, &TimeZone::UTC)
+        )
+    };
+    state.pending_payments().iter().map(sentence).collect()
+}
+
+/// Says why a person must look at the pending payments, in lower case and without a full stop.
+pub fn why_listed(audience: Audience, state: &InvoiceFacts) -> String {
+    let pending = state.pending_payments();
+    let ids = pending.iter().map(|payment| &payment.payment_id);
+    let names: Vec<_> = ids.map(|id| audience.reference(id)).collect();
+    let names = names.join(" and ");
+    let is_beside_attempt = state.open_attempt.as_ref().is_some_and(|open| {
+        let mut keys = pending.iter().map(|payment| &payment.key);
+        keys.any(|key| !key.is_empty() && *key != open.idempotency_key)
+    });
+    if pending.iter().any(|payment| payment.unclear) {
+        format!("billingd cannot tell whether {names} is still running for this invoice")
+    } else if state.has_surplus_pending() {
+        format!("with {names}, the customer may pay too much")
+    } else if is_beside_attempt {
+        format!("{names} is running beside another charge, so the customer may pay twice")
+    } else if state.person_reason() == Some(v1::PersonReason::PendingPayment) {
+        format!("the outcome of {names} is overdue")
+    } else {
+        format!("the invoice cannot be charged again while {names} is running")
+    }
+}
+
+/// Says why this entry is in question, in lower case and without a full stop. None: it is none of
+/// [`InvoiceFacts::doubted_payments`].
+pub(crate) fn doubt(state: &InvoiceFacts, entry_id: &str) -> Option<String> {
+    let doubted = (state.doubted_payments()).find(|payment| payment.entry_id == entry_id)?;
+    let payment = in_quotes(&doubted.payment_id);
+    Some(match doubted.other_invoice_id.as_str() {
+        "" => format!(
+            "payment {payment} was returned or voided, and then reported as succeeded, which is \
+             recorded as {}",
+            in_quotes(entry_id)
+        ),
+        other => format!(
+            "payment {payment} is also recorded on invoice {other}, perhaps because the provider \
+             cuts the keys that your application sends"
+        ),
+    })
+}
