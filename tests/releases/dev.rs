@@ -14,15 +14,23 @@ use billing_testkit::{
 use serde_json::Value;
 
 use crate::{
-    data::{restore, unpack},
+    data::{restore, restore_on, unpack},
     facts::Facts,
-    output::{Compare, add_csv, add_json},
-    table::{HTTP_API, since},
+    output::{Compare, add_csv, add_json, host_at_time_of},
+    table::{HTTP_API, Release, since},
 };
 
-/// The worker retries or completes these invoices as time passes. The backup shows all their
-/// fields.
-const UNSETTLED: [&str; 5] = ["1", "credited", "debit", "declined", "part"];
+/// These invoices change as time passes: the worker retries or completes them, or a deferral or a
+/// key expires. The backup shows all their fields.
+const UNSETTLED: [&str; 7] = [
+    "1",
+    "credited",
+    "debit",
+    "declined",
+    "deferred",
+    "own-keyed",
+    "part",
+];
 /// The fields of these invoices that stay.
 const TERMS: [&str; 4] = ["invoice_id", "customer", "amount_minor", "currency"];
 
@@ -37,6 +45,66 @@ async fn free_address(port: &Value) -> Result<String> {
     let what = format!("port {port} is free");
     wait_until(&what, TIMEOUT, async || is_free(port)).await?;
     Ok(format!("127.0.0.1:{port}"))
+}
+
+/// Today's `billingctl dev`, which runs on a copy of a release's folder.
+pub struct ReleasedDev {
+    process: Process,
+    api: String,
+    sandbox: String,
+    /// The node's address for clients.
+    pub endpoint: String,
+    /// Every copy of the folder has the same ports, so only one test at a time may run one.
+    _lock: fs::File,
+}
+
+impl ReleasedDev {
+    /// Unpacks the release's `api.tar.xz` to `files`, and waits until the programs are ready.
+    pub async fn start(release: &Release, files: &Path) -> Result<ReleasedDev> {
+        let archive = release.folder().join("api.tar.xz");
+        let lock = fs::File::open(&archive)?;
+        lock.lock()?;
+        unpack(&archive, files)?;
+        let setup = read_json(&files.join("dev/dev.json"))?;
+        let ports = &setup["ports"];
+        let node = &ports["nodes"][0];
+        let api = free_address(&ports["api"]).await?;
+        let sandbox = free_address(&ports["sandbox"]).await?;
+        let endpoint = free_address(&node["clients"]).await?;
+        free_address(&node["raft"]).await?;
+        free_address(&node["web_ui"]).await?;
+        let mut command = Command::new(binary("billingctl")?);
+        command.args(["dev", "--data"]).arg(files.join("dev"));
+        let mut process = Process::start("dev", command, &Output::File(files.join("dev.log")))?;
+        process.wait_for_words("Ready.").await?;
+        Ok(ReleasedDev {
+            process,
+            api,
+            sandbox,
+            endpoint,
+            _lock: lock,
+        })
+    }
+
+    pub async fn stop(mut self) -> Result<()> {
+        self.process.signal(Signal::INT)?;
+        self.process.expect_exit(0, &[]).await?;
+        Ok(())
+    }
+}
+
+/// Returns the recorded page of events. An event's `current` shows its invoice at the time of
+/// reading, so the events of [`UNSETTLED`] invoices lose that field.
+fn recorded_events(files: &Path) -> Result<Value> {
+    let mut page = read_json(&files.join("events.json"))?;
+    for event in page["events"].as_array_mut().context("no events")? {
+        if UNSETTLED.iter().any(|id| event["invoice_id"] == *id)
+            && let Some(fields) = event.as_object_mut()
+        {
+            fields.remove("current");
+        }
+    }
+    Ok(page)
 }
 
 /// Fails unless the API gives the recorded invoices, and its events begin with the recorded ones.
@@ -64,7 +132,7 @@ async fn check_answers(files: &Path, api: &str) -> Result<()> {
     let events = get("/v1/events?limit=1000").await?;
     check_first_paid(&events)?;
     for (facts, page) in [
-        (&mut released, read_json(&files.join("events.json"))?),
+        (&mut released, recorded_events(files)?),
         (&mut today, events),
     ] {
         for (number, event) in (1..).zip(page["events"].as_array().context("no events")?) {
@@ -175,27 +243,14 @@ async fn the_folder_of_billingctl_dev_gives_the_same_answers_and_charges_on() ->
     for release in since(HTTP_API) {
         let folder = tempfile::tempdir()?;
         let files = folder.path();
-        unpack(&release.folder().join("api.tar.xz"), files)?;
-        let setup = read_json(&files.join("dev/dev.json"))?;
-        let ports = &setup["ports"];
-        let node = &ports["nodes"][0];
-        let api = free_address(&ports["api"]).await?;
-        let sandbox = free_address(&ports["sandbox"]).await?;
-        let endpoint = free_address(&node["clients"]).await?;
-        free_address(&node["raft"]).await?;
-        free_address(&node["web_ui"]).await?;
-        let mut command = Command::new(binary("billingctl")?);
-        command.args(["dev", "--data"]).arg(files.join("dev"));
-        let mut dev = Process::start("dev", command, &Output::File(files.join("dev.log")))?;
-        dev.wait_for_words("Ready.").await?;
-
-        check_answers(files, &api).await.context(release.version)?;
-        let charged = charge_new_row(files, &endpoint, &sandbox).await;
+        let dev = ReleasedDev::start(release, files).await?;
+        let answered = check_answers(files, &dev.api).await;
+        answered.context(release.version)?;
+        let charged = charge_new_row(files, &dev.endpoint, &dev.sandbox).await;
         charged.context(release.version)?;
-        let refunded = refund_by_webhook(&api, &sandbox).await;
+        let refunded = refund_by_webhook(&dev.api, &dev.sandbox).await;
         refunded.context(release.version)?;
-        dev.signal(Signal::INT)?;
-        dev.expect_exit(0, &[]).await?;
+        dev.stop().await?;
     }
     Ok(())
 }
@@ -213,6 +268,20 @@ async fn check_csv(cluster: &Cluster, subcommand: &str, recorded: &Path) -> Resu
     today.check_includes(&released)
 }
 
+/// Rewrites the recorded list as the release prints it after a restore. Charges are paused then, so
+/// an own charge that is due needs a person.
+fn pause_own_charges(list: &Path) -> Result<()> {
+    let mut paused = String::new();
+    for line in fs::read_to_string(list)?.split_inclusive('\n') {
+        if line.starts_with("own-") {
+            paused += &line.replace(",AWAITS_APPLICATION,,", ",NEEDS_PERSON,CHARGES_PAUSED,");
+        } else {
+            paused += line;
+        }
+    }
+    Ok(fs::write(list, paused)?)
+}
+
 #[tokio::test]
 #[ignore = "long"]
 async fn the_backup_of_billingctl_dev_keeps_every_balance() -> Result<()> {
@@ -220,7 +289,10 @@ async fn the_backup_of_billingctl_dev_keeps_every_balance() -> Result<()> {
         let folder = tempfile::tempdir()?;
         let files = folder.path();
         unpack(&release.folder().join("api.tar.xz"), files)?;
-        let mut cluster = restore(&files.join("ledger.backup"), &files.join("restored")).await?;
+        let backup = files.join("ledger.backup");
+        let host = host_at_time_of(&backup)?;
+        let mut cluster = restore_on(host, &backup, &files.join("restored")).await?;
+        pause_own_charges(&files.join("invoices.csv"))?;
         let compared = check_csv(&cluster, "list", &files.join("invoices.csv")).await;
         compared.context(release.version)?;
         cluster.stop().await?;

@@ -175,7 +175,7 @@ pub fn add_csv(facts: &mut Facts, subject: &str, csv: &str, compare: Compare) {
 
 /// Returns a host whose wall clock shows the minute after the backup. An invoice's case depends on
 /// the date: for example, an attempt that has run for a day needs a person.
-fn host_at_time_of(backup: &Path) -> Result<NodeHost> {
+pub fn host_at_time_of(backup: &Path) -> Result<NodeHost> {
     let mut verify = Command::new(binary("billingctl")?);
     verify.args(["cluster", "verify", "-o", "json"]).arg(backup);
     let summary: Value = serde_json::from_str(&run(&mut verify)?.expect(0, &[])?)?;

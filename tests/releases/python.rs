@@ -1,17 +1,22 @@
 //! Programs for a released Python client work with today's client, and the released client works
 //! with today's node. The release's folder has a copy of its client, and of that client's tests.
 
-use std::{path::Path, process::Command};
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use anyhow::{Context, Result, ensure};
+use billing_client::Client;
 use billing_testkit::{
-    harness::{Cluster, ClusterOptions, Output, Process, binary, run},
+    harness::{Cluster, ClusterOptions, Output, Process, TIMEOUT, binary, run, wait_until},
     python_with,
 };
 
 use crate::{
+    dev::ReleasedDev,
     facts::Facts,
-    table::{PYTHON_CLIENT, Release, since},
+    table::{OWN_CHARGES, PYTHON_CLIENT, Release, since},
 };
 
 const TODAYS_CLIENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/proto/python");
@@ -31,15 +36,19 @@ fn python_with_client(folder: &Path) -> Result<Option<Command>> {
     Ok(Some(python))
 }
 
+async fn start_one_node(folder: &Path) -> Result<Cluster> {
+    let mut options = ClusterOptions::new(folder);
+    options.nodes = 1;
+    Cluster::start(options).await
+}
+
 /// Runs the release's tests against one of today's nodes, with the client in the folder `client`.
 async fn run_released_tests(release: &Release, client: &Path) -> Result<()> {
     let Some(mut python) = python_with_client(client)? else {
         return Ok(());
     };
     let folder = tempfile::tempdir()?;
-    let mut options = ClusterOptions::new(folder.path());
-    options.nodes = 1;
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = start_one_node(folder.path()).await?;
     python
         .arg(release.folder().join("python/tests/one_node.py"))
         .env("BILLINGCTL", binary("billingctl")?)
@@ -83,6 +92,91 @@ async fn a_released_client_works_with_todays_node() -> Result<()> {
         run_released_tests(release, &release.folder().join("python"))
             .await
             .context(release.version)?;
+    }
+    Ok(())
+}
+
+/// The folders of the release's own client and of today's.
+fn both_clients(release: &Release) -> [PathBuf; 2] {
+    [release.folder().join("python"), TODAYS_CLIENT.into()]
+}
+
+/// A release's `own_charges.py`, with the client in the folder `client`.
+struct OwnChargesProgram<'a> {
+    release: &'a Release,
+    client: &'a Path,
+    endpoint: &'a str,
+}
+
+impl OwnChargesProgram<'_> {
+    /// Leaves own charges in every state.
+    fn fill(&self) -> Result<()> {
+        self.run("fill", &[])
+    }
+
+    /// Continues the charges of [`Self::fill`], as soon as their retries are due.
+    async fn check(&self) -> Result<()> {
+        let client = Client::builder().endpoints([self.endpoint]).build()?;
+        for id in ["own-declined", "own-not-sent"] {
+            wait_until("the next attempt may begin", TIMEOUT, async || {
+                Ok(client.get_invoice(id, false).await?.next_attempt_in_ms == 0)
+            })
+            .await?;
+        }
+        self.run("check", &["0 own charges differ"])
+    }
+
+    fn run(&self, step: &str, words: &[&str]) -> Result<()> {
+        let mut python = python_with_client(self.client)?.context("Python lacks gRPC")?;
+        let program = self.release.folder().join("python/tests/own_charges.py");
+        run(python.arg(program).args([step, self.endpoint]))?
+            .expect(0, words)
+            .with_context(|| format!("{step} with the client in {}", self.client.display()))?;
+        Ok(())
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn both_clients_continue_the_own_charges_that_a_release_has_stored() -> Result<()> {
+    if python_with_client(Path::new(TODAYS_CLIENT))?.is_none() {
+        return Ok(());
+    }
+    for release in since(OWN_CHARGES) {
+        for client in &both_clients(release) {
+            let folder = tempfile::tempdir()?;
+            let dev = ReleasedDev::start(release, folder.path()).await?;
+            let program = OwnChargesProgram {
+                release,
+                client,
+                endpoint: &dev.endpoint,
+            };
+            program.check().await.context(release.version)?;
+            dev.stop().await?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn a_released_program_makes_own_charges_at_a_new_node_with_both_clients() -> Result<()> {
+    if python_with_client(Path::new(TODAYS_CLIENT))?.is_none() {
+        return Ok(());
+    }
+    for release in since(OWN_CHARGES) {
+        for client in &both_clients(release) {
+            let folder = tempfile::tempdir()?;
+            let mut cluster = start_one_node(folder.path()).await?;
+            let program = OwnChargesProgram {
+                release,
+                client,
+                endpoint: &cluster.endpoint(1),
+            };
+            program.fill().context(release.version)?;
+            program.check().await.context(release.version)?;
+            cluster.stop().await?;
+        }
     }
     Ok(())
 }

@@ -3,7 +3,8 @@
 //!
 //! To add a version, add its row there, and its folder in `tests/released/`. Copy `billingd/` and
 //! `tests/one_node.py` from `proto/python` to `python/` in that folder, and
-//! `docs/reference/openapi-leases.json` to the folder itself. Then run these tests with its
+//! `docs/reference/openapi-leases.json` to the folder itself. `python/tests/own_charges.py` is the
+//! program that has made the own charges in its `api.tar.xz`. Then run these tests with its
 //! programs and `RECORD_RELEASE=VERSION`, which writes its facts there. Never record one again.
 
 pub use billing_testkit::harness::{RELEASES, Release};
@@ -18,6 +19,8 @@ pub const HTTP_API: u32 = 3;
 pub const PYTHON_CLIENT: u32 = 4;
 /// The first number with the HTTP routes for leases.
 pub const HTTP_LEASES: u32 = 5;
+/// The first number with own charges.
+pub const OWN_CHARGES: u32 = 6;
 
 /// The releases with this number or a higher one.
 pub fn since(number: u32) -> impl Iterator<Item = &'static Release> {

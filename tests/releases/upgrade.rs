@@ -13,8 +13,8 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use billing_client::v1::act_request::Action;
-use billing_client::v1::{self, EntryKind, InvoiceStatus, RecordEntryRequest};
-use billing_client::{Client, Failure, FencingToken, Rejection};
+use billing_client::v1::{self, ChargeReason, EntryKind, InvoiceStatus, RecordEntryRequest};
+use billing_client::{ChargeOutcome, Client, Failure, FencingToken, OwnCharge, Rejection};
 use billing_core::release::{BALANCES, DEBTS, Formats, JOURNAL, RELEASE};
 use billing_env::VERSION;
 use billing_testkit::{
@@ -29,7 +29,7 @@ use serde_json::Value;
 
 use crate::{
     leadership::{NODE_FLAGS, check_changes_of_leader, make_leader},
-    table::{ARCHIVE, RELEASES, Release},
+    table::{ARCHIVE, OWN_CHARGES, RELEASES, Release},
 };
 
 /// How many settled invoices a released node keeps in memory. It archives the older ones.
@@ -69,6 +69,22 @@ fn settled(number: usize) -> String {
     format!("settled-{number:05}")
 }
 
+/// Calls `charge_once` with a function that returns `outcome`. Fails unless that function has run
+/// if and only if `is_permitted`.
+async fn charge_own(
+    client: &Client,
+    id: &str,
+    outcome: ChargeOutcome,
+    is_permitted: bool,
+) -> Result<v1::ChargeState> {
+    let charge = OwnCharge::new(id, 4_900, "USD", "solvent");
+    let expected = is_permitted.then(|| outcome.clone());
+    let send = |_| async { Ok(outcome) };
+    let result = client.charge_once(&charge, "app", send).await?;
+    ensure!(result.outcome == expected, "{id}: {result:?}");
+    Ok(result.state)
+}
+
 struct Upgrade {
     cluster: Cluster,
     provider: Provider,
@@ -77,9 +93,16 @@ struct Upgrade {
     broke: usize,
     /// Invoices that an operator has marked as paid.
     paid_by_transfer: usize,
+    /// Invoices that the test has charged with `charge_once`.
+    paid_by_own_charge: usize,
 }
 
 impl Upgrade {
+    /// How many invoices must be PAID once the workers are done.
+    fn paid(&self) -> usize {
+        self.solvent + self.paid_by_transfer + self.paid_by_own_charge
+    }
+
     /// Cancels so many invoices that the first ones are archived. Then each node writes a snapshot.
     async fn fill_archive(&self) -> Result<()> {
         let client = &self.cluster.client;
@@ -213,6 +236,48 @@ impl Upgrade {
         Ok(())
     }
 
+    /// Node 1 is new, and node 3 is old and has own charges. Each leads in turn, and the other one
+    /// forwards to it an own charge that is paid, and one whose outcome stays unknown.
+    async fn make_own_charges(&mut self) -> Result<()> {
+        for (leader, follower) in [(1, 3), (3, 1)] {
+            make_leader(&self.cluster, leader).await?;
+            let client = self.client_of(follower, TIMEOUT)?;
+            let id = format!("own-paid-{leader}");
+            let charged = ChargeOutcome::charged(&format!("pay-{id}"));
+            let state = charge_own(&client, &id, charged, true).await?;
+            ensure!(state.reason() == ChargeReason::Paid, "{state:?}");
+            self.paid_by_own_charge += 1;
+
+            let id = format!("own-unknown-{leader}");
+            let unknown = ChargeOutcome::Unknown("a time-out".to_owned());
+            let state = charge_own(&client, &id, unknown, true).await?;
+            ensure!(state.reason() == ChargeReason::OutcomeUnknown, "{state:?}");
+        }
+        Ok(())
+    }
+
+    /// The upgraded cluster permits no second charge of the invoices from
+    /// [`Self::make_own_charges`], and takes the payments that were unknown.
+    async fn finish_own_charges(&mut self) -> Result<()> {
+        let client = &self.cluster.client;
+        let again = || ChargeOutcome::charged("pay-again");
+        for leader in [1, 3] {
+            let id = format!("own-paid-{leader}");
+            let state = charge_own(client, &id, again(), false).await?;
+            ensure!(state.payment_id == format!("pay-{id}"), "{state:?}");
+
+            let id = format!("own-unknown-{leader}");
+            let state = charge_own(client, &id, again(), false).await?;
+            ensure!(state.reason() == ChargeReason::OutcomeUnknown, "{state:?}");
+            let state = client
+                .report_charged(&state.key, &format!("pay-{id}"))
+                .await?;
+            ensure!(state.reason() == ChargeReason::Paid, "{state:?}");
+            self.paid_by_own_charge += 1;
+        }
+        Ok(())
+    }
+
     /// Node 3 is old and has no balances, and node `id` leads. No call for balances may change an
     /// invoice, and those that read give what the released calls give.
     async fn check_balances_wait(&self, id: usize) -> Result<()> {
@@ -330,7 +395,7 @@ impl Upgrade {
             .get_or_insert_default()
             .set_status(InvoiceStatus::Paid);
         let paid: Vec<_> = client.balances(request).try_collect().await?;
-        ensure!(paid.len() == self.solvent + self.paid_by_transfer);
+        ensure!(paid.len() == self.paid());
         for shown in paid {
             let state = shown.invoice.context("an invoice")?;
             let amount = state.invoice.context("an invoice")?.amount_minor;
@@ -391,7 +456,7 @@ impl Upgrade {
                     .find(|count| count.status() == wanted);
                 found.map_or(0, |count| count.count)
             };
-            let paid = self.solvent + self.paid_by_transfer;
+            let paid = self.paid();
             Ok(count(InvoiceStatus::Paid) == paid as u64
                 && count(InvoiceStatus::Failed) == self.broke as u64)
         })
@@ -443,10 +508,7 @@ impl Upgrade {
                 .filter(|total| total.group() == v1::ReportGroup::Collected)
                 .map(|total| total.count)
                 .sum();
-            ensure!(
-                paid == (self.solvent + self.paid_by_transfer) as u64,
-                "{report:?}"
-            );
+            ensure!(paid == self.paid() as u64, "{report:?}");
             // Fails while the index lags.
             let customers = client.list_customers("s", 0, true).await?.customer_ids;
             ensure!(customers == ["solvent"], "{customers:?}");
@@ -554,6 +616,7 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
         solvent: 0,
         broke: 0,
         paid_by_transfer: 0,
+        paid_by_own_charge: 0,
     };
     if release.number >= ARCHIVE {
         test.fill_archive().await?;
@@ -611,6 +674,9 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
     if release.number >= JOURNAL {
         test.undo_credit_notes().await?;
     }
+    if release.number >= OWN_CHARGES {
+        test.make_own_charges().await?;
+    }
 
     // Node 3 leads, so a new node forwards to an old leader.
     let client = test.client_of(1, TIMEOUT)?;
@@ -640,6 +706,9 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
     .await?;
     // A worker would report a refused charge with its exit code.
     test.wait_until_charged().await?;
+    if release.number >= OWN_CHARGES {
+        test.finish_own_charges().await?;
+    }
     test.cluster.client.pause_charges(true, "a test").await?;
     test.cluster.client.pause_charges(false, "a test").await?;
 
@@ -669,7 +738,7 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
 
     let mut ledger = books::ledger(&test.cluster.client).await?;
     // A charge of one of these counts as a charge of an unknown invoice, which fails the test.
-    ledger.retain(|id, _| !id.starts_with("settled-") && id != NOT_DUE);
+    ledger.retain(|id, _| !id.starts_with("settled-") && !id.starts_with("own-") && id != NOT_DUE);
     let compared = books::compare(&ledger, &test.provider.books().await?);
     ensure!(
         compared.holds() && compared.paid == test.solvent,

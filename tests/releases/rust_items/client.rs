@@ -771,3 +771,117 @@ impl Net for Program {
 impl RandomSource for Program {
     fn fill(&self, _: &mut [u8]) {}
 }
+
+// Since version 0.6.
+
+growing_structs! {
+    ChargeResult { outcome: Option<ChargeOutcome>, state: v1::ChargeState }
+}
+
+// The enums can get new variants, but these variants cannot get new fields.
+growing_enums! {
+    ChargeError {
+        NotBegun { 0: Failure },
+        NotReported { key: String, outcome: Box<ChargeOutcome>, failure: Failure },
+    }
+    ChargeOutcome {
+        Charged { payment_id: String, amount_minor: Option<i64> },
+        Declined { code: String, retry_in: Option<Duration> },
+        DeclinedForGood { code: String },
+        NotSent { detail: String, retry_in: Option<Duration> },
+        Unknown { 0: String },
+        Failed { 0: String },
+    }
+}
+
+functions! {
+    Client: {
+        async fn report_charged(
+            this: &This, key: &str, payment_id: &str,
+        ) -> Result<v1::ChargeState, Failure>;
+        async fn report_not_charged(
+            this: &This, key: &str, stopped_holder: &str, evidence: &str,
+        ) -> Result<v1::ChargeState, Failure>;
+        async fn announce_worker(
+            this: &This, request: v1::AnnounceWorkerRequest,
+        ) -> Result<(), Failure>;
+        async fn workers_of(
+            this: &This, address: &str,
+        ) -> Result<Vec<v1::AnnouncedWorker>, Failure>;
+        async fn lease_ages(
+            this: &This, invoice_ids: Vec<String>, stale_ok: bool,
+        ) -> Result<Vec<v1::LeaseAge>, Failure>;
+        async fn lift_stop(this: &This, evidence: &str) -> Result<(), Failure>;
+    }
+    ChargeOutcome: {
+        fn charged(payment_id: &str) -> This;
+        fn declined(code: &str) -> This;
+        fn not_sent(detail: &str) -> This;
+    }
+    OwnCharge: {
+        fn new(invoice_id: &str, total_minor: i64, currency: &str, customer_id: &str) -> This;
+        fn amount_minor(this: This, amount_minor: i64) -> This;
+        fn keys_honoured(this: This, honoured: Duration) -> This;
+        fn ttl(this: This, ttl: Duration) -> This;
+        fn send_window(this: This, window: Duration) -> This;
+        fn in_flight(this: This, in_flight: Duration) -> This;
+        fn under_lease(this: This, token: FencingToken) -> This;
+        fn report_for(this: This, limit: Duration) -> This;
+    }
+    Permission: {
+        fn key(this: &This) -> &str;
+        fn amount_minor(this: &This) -> i64;
+        fn token(this: &This) -> FencingToken;
+        fn is_continued(this: &This) -> bool;
+        fn time_left(this: &This) -> Duration;
+        fn may_send(this: &This) -> bool;
+    }
+    RetryInMs: {
+        fn nearest(ms: u64) -> This;
+    }
+    Session: {
+        async fn claim_rows(
+            this: &This, max: u32, account: &v1::ProviderAccount, source: &str,
+        ) -> Result<Claimed, Failure>;
+    }
+    v1::CheckFailedRefundsAction: {
+        fn new(invoice_id: &str) -> This;
+    }
+    v1::DeferAction: {
+        fn new(invoice_id: &str, deferral: Option<v1::Deferral>) -> This;
+    }
+    v1::Deferral: {
+        fn new(day: &str, until: Timestamp, note: &str) -> This;
+    }
+    v1::ListMovementsResponse: {
+        fn add_other_money(this: &mut This, currency: &str, amount_minor: i64);
+    }
+    v1::StateTotalAction: {
+        fn new(invoice_id: &str, total_minor: i64, other_minor: i64) -> This;
+    }
+}
+
+/// The function may be an `FnOnce` that is neither `Send` nor `'static`.
+async fn charge_once<Sent>(
+    client: &Client,
+    charge: &OwnCharge,
+    send: impl FnOnce(Permission) -> Sent,
+) -> Result<ChargeResult, ChargeError>
+where
+    Sent: Future<Output = Result<ChargeOutcome, Box<dyn Error + Send + Sync>>>,
+{
+    client.charge_once(charge, any::<&str>(), send).await
+}
+
+/// Its future is `Send` if the function is.
+fn charge_once_in_a_task(client: &Client, charge: &OwnCharge) -> impl Future + Send {
+    let send = |permission: Permission| async move { Ok(ChargeOutcome::charged(permission.key())) };
+    client.charge_once(charge, any::<&str>(), send)
+}
+
+traits! {
+    ChargeError: [Error];
+    ChargeOutcome: [Clone + Debug + Eq];
+    ChargeResult, OwnCharge: [Clone + Debug];
+    Permission: [Debug];
+}

@@ -15,10 +15,10 @@ use std::{
 use billing_client::{Client, Failure, v1};
 use billing_core::{
     AccountId, AmountMinor, AuditRecord, Bill, ChargeAttempt, Charged, Currency, CustomerId,
-    DeclineCode, Detail, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId,
-    InvoiceStatus, MethodId, ObjectId, OutOfBounds, PayingCustomer, ProviderId,
-    RecordCustomerPayment, RecordEntry, RecordMoney, Reference, Rejection, ReportOnPayment,
-    ReportUnpaid, Terms,
+    DeclineCode, Detail, DisputeStage, Evidence, FencingToken, Fingerprint, IdempotencyKey,
+    InvoiceId, InvoiceStatus, LowerDispute, MethodId, ObjectId, OutOfBounds, PayingCustomer,
+    ProviderId, RecordCustomerPayment, RecordEntry, RecordMoney, Reference, Rejection,
+    ReportDisputeStage, ReportOnPayment, ReportUnpaid, Terms,
 };
 use billing_env::{BootTime, BoxFuture, Env};
 use billing_gate::*;
@@ -686,3 +686,34 @@ const _: for<'a> fn(&'a v1::InvoiceBalance, &ProviderCharge) -> Option<&'a str> 
 // The payment is a `serde_json::Value`, which this crate does not depend on.
 const _: fn(&ChargeDetails) -> BTreeSet<String> = |details| details.differing_metadata(any());
 const _: fn(toml_released::de::Error) -> ProfileError = ProfileError::Malformed;
+
+// Since version 0.6.
+
+growing_structs! {
+    LookSettings { read_newest_payments: bool }
+}
+
+functions! {
+    Gate: {
+        async fn object_of_charge(
+            this: &This, reference: &str,
+        ) -> Result<Option<ObjectId>, BooksError>;
+        async fn record_payment_with(
+            this: &This, ledger: &impl LedgerPort, payment: &str, rows: Option<&dyn RowPayers>,
+        ) -> Result<Receipt, EventError>;
+    }
+    // The provided methods of `LedgerPort`.
+    Program: {
+        async fn lower_dispute(this: &This, lower: LowerDispute) -> Result<(), Failure>;
+        async fn report_dispute_stage(
+            this: &This, report: ReportDisputeStage,
+        ) -> Result<(), Failure>;
+    }
+    ChargeDetails: {
+        fn description(this: &This) -> Option<&str>;
+    }
+    ProviderReturn: {
+        fn stage(this: &This) -> Option<DisputeStage>;
+        fn is_beyond(this: &This, recorded: v1::DisputeStage) -> bool;
+    }
+}

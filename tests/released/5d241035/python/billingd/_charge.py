@@ -1,0 +1,370 @@
+"""An own charge from its Begin to its Finish: see docs/internals/own-charge.md.
+
+One thread for each charge makes all its calls. The program waits for the permission, runs the
+user's function, and leaves the outcome to that thread. So a cancelled task, Ctrl-C and a blocked
+event loop cannot cut a call short. A lost lease does not stop the function, because its request may
+be on its way, and its outcome still counts.
+"""
+
+import asyncio
+import atexit
+import inspect
+import logging
+import math
+import os
+import sys
+import threading
+import time
+from collections.abc import Callable
+from concurrent import futures
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from ._errors import NotReported, Refused, Unavailable
+from ._lease import Lease, usable
+from ._nodes import DENIALS, SAME_NODE_AFTER_DENIAL_S, Nodes, Stop, Stopped
+from ._outcomes import (
+    Charged,
+    ChargeReason,
+    ChargeResult,
+    ChargeState,
+    NotSent,
+    Outcome,
+    Permission,
+    Unknown,
+    outcome_of,
+    outcome_to_wire,
+    state_from_wire,
+)
+from ._runtime import CANCELLED_WAIT_S, now, prepare_green_threads, wait_despite_cancellation
+
+_Answer = TypeVar("_Answer")
+
+_RENEWALS_PER_TTL = 3
+# The shortest pause between two renewals, also after a failed one.
+_RENEWAL_PAUSE_S_MIN = 0.1
+# How often Begin is asked under a new id because its lease had ended before the answer came.
+_REISSUES_MAX = 3
+# For how long the client tries to take back a Begin without an answer: the default TTL.
+_TAKE_BACK_FOR_S = 30
+# The function has not started, so the next attempt has the shortest wait.
+_NOT_STARTED = NotSent("the permission came too late", retry_in=1)
+_INTERRUPTED = Unknown("the function was interrupted")
+
+_log = logging.getLogger("billingd")
+
+
+@dataclass(frozen=True)
+class ChargeRequest:
+    """The arguments of `Client.charge_once`, and the settings of its client."""
+
+    nodes: Nodes
+    timeout: float
+    report_for: float
+    lease: Lease | None
+    begin: Any
+    """The `BeginRequest`, without its id."""
+
+
+# The charges whose threads run, here or in the parent of this process.
+_running: set["Charge"] = set()
+
+
+@atexit.register
+def finish_reports(nodes: Nodes | None = None) -> None:
+    """Waits for the reports that have begun at these nodes, or at any."""
+    started = now()
+    for charge in _running.copy():
+        request = charge._request
+        if charge._left.is_set() and nodes in (None, request.nodes) and charge._can_wait():
+            # A Begin without an answer has moved no money, so it holds the program up less.
+            limit = request.report_for if charge._permission else request.timeout
+            futures.wait([charge._finished], max(0, started + limit + CANCELLED_WAIT_S - now()))
+
+
+class Charge:
+    """One call of `Client.charge_once` or `Client.charge_once_async`."""
+
+    def __init__(self, request: ChargeRequest) -> None:
+        self._request = request
+        self._nodes = request.nodes
+        self._pid = os.getpid()
+        self._request_id = b""
+        self._copies_sent = 0
+        self._permission: Permission | None = None
+        self._lease_until = -math.inf
+        # What the function has returned. It is right at every instant at which the program can be
+        # interrupted.
+        self._returned: object = _NOT_STARTED
+        # Set once the function has ended, or will never start.
+        self._left = Stop()
+        # The permission, the refusal or the error of Begin.
+        self._answer: futures.Future[Permission | ChargeState] = futures.Future()
+        # The result or the error of the report. None: nothing was reported.
+        self._finished: futures.Future[ChargeResult | NotReported | None] = futures.Future()
+        # A cancelled task cannot cancel a future that runs.
+        self._answer.set_running_or_notify_cancel()
+        self._finished.set_running_or_notify_cancel()
+        name = f"charge {request.begin.invoice_id}"
+        self._thread = threading.Thread(target=self._run, name=name, daemon=True)
+
+    # The program's side.
+
+    def run(self, send: Callable[[Permission], object]) -> ChargeResult:
+        try:
+            try:
+                self._start()
+                answer = self._answer.result()
+                if isinstance(answer, ChargeState):
+                    return ChargeResult(None, answer)
+                if self._may_start(answer):
+                    self._returned = _INTERRUPTED
+                    self._returned = send(answer)
+                    _drop_later_work(self._returned)
+            except BaseException as error:
+                self._note_exception(error)
+                raise
+            finally:
+                self._leave()
+        except BaseException as error:
+            if self._permission and self._can_wait():
+                limit = None if isinstance(error, Exception) else CANCELLED_WAIT_S
+                futures.wait([self._finished], limit)
+                self._note_failed_report(error)
+            raise
+        return self._result()
+
+    async def run_async(self, send: Callable[[Permission], object]) -> ChargeResult:
+        try:
+            try:
+                self._start()
+                answer = await asyncio.wrap_future(self._answer)
+                if isinstance(answer, ChargeState):
+                    return ChargeResult(None, answer)
+                if self._may_start(answer):
+                    await self._send_async(send, answer)
+            except BaseException as error:
+                self._note_exception(error)
+                raise
+            finally:
+                self._leave()
+        except BaseException as error:
+            # A coroutine that is being closed must not await.
+            if self._permission and self._can_wait() and not isinstance(error, GeneratorExit):
+                await wait_despite_cancellation(self._finished, not isinstance(error, Exception))
+                self._note_failed_report(error)
+            raise
+        self._refuse_child()
+        await wait_despite_cancellation(self._finished, is_cancelled=False)
+        return self._result()
+
+    async def _send_async(self, send: Callable[[Permission], object], given: Permission) -> None:
+        cancellations = _cancellations()
+        self._returned = _INTERRUPTED
+        returned = send(given)
+        self._returned = await returned if inspect.isawaitable(returned) else returned
+        _drop_later_work(self._returned)
+        # The function has caught a cancellation. A thread that it has awaited may still send.
+        if _cancellations() > cancellations and not isinstance(self._returned, Charged):
+            self._returned = Unknown("the function was cancelled")
+
+    def _start(self) -> None:
+        prepare_green_threads()
+        _running.add(self)
+        self._thread.start()
+
+    def _may_start(self, permission: Permission) -> bool:
+        self._refuse_child()
+        lease = self._request.lease
+        return permission.may_send and now() < self._lease_until and not (lease and lease.lost)
+
+    def _note_exception(self, error: BaseException) -> None:
+        """Keeps only the class's name, because an exception's text can contain a secret."""
+        if self._returned is _INTERRUPTED:
+            self._returned = Unknown(f"the function has raised {type(error).__name__}")
+
+    def _leave(self) -> None:
+        self._left.set()
+        if self._permission:
+            self._permission._end()
+        if self._thread.ident is None:
+            _running.discard(self)
+
+    def _can_wait(self) -> bool:
+        return os.getpid() == self._pid and not sys.is_finalizing()
+
+    def _refuse_child(self) -> None:
+        """Under gevent, a fork copies the caller and this charge's thread. Both must stop."""
+        if os.getpid() != self._pid:
+            raise RuntimeError("this charge belongs to the parent of this process")
+
+    def _note_failed_report(self, error: BaseException) -> None:
+        if self._finished.done() and isinstance(self._finished.result(), NotReported):
+            error.add_note(f"billingd: {self._finished.result()}")
+
+    def _result(self) -> ChargeResult:
+        self._refuse_child()
+        result = self._finished.result()
+        if isinstance(result, ChargeResult):
+            return result
+        raise result or RuntimeError("the thread of this charge has failed")
+
+    # The thread's side.
+
+    def _run(self) -> None:
+        result = None
+        try:
+            try:
+                answer = self._begin()
+            except Exception as error:  # noqa: BLE001, the waiting caller raises it.
+                self._answer.set_exception(error)
+                is_final = isinstance(error, Refused) and error.reason not in DENIALS
+                if self._copies_sent and not is_final:
+                    self._take_back()
+            else:
+                self._answer.set_result(answer)
+                if isinstance(answer, Permission):
+                    try:
+                        self._renew_until_left(answer)
+                    finally:
+                        self._left.wait()
+                        if os.getpid() == self._pid:
+                            result = self._report(answer, outcome_of(self._returned))
+        finally:
+            if self._nodes is not self._request.nodes:
+                self._nodes.close()
+            _running.discard(self)
+            self._finished.set_result(result)
+
+    def _begin(self) -> Permission | ChargeState:
+        reissues = 0
+        while True:
+            self._request_id = os.urandom(16)
+            self._copies_sent = 0
+            try:
+                return self._ask(now() + self._request.timeout)
+            except Refused as refused:
+                has_ended = refused.reason == "LEASE_ENDED" and not self._request.lease
+                if not has_ended or reissues == _REISSUES_MAX or self._left.is_set():
+                    raise
+            reissues += 1
+
+    def _ask(self, until: float) -> Permission | ChargeState:
+        self._refuse_child()
+        response, sent_at = self._nodes.call_with("Begin", self._next_copy, until)
+        if response.refusal.reason == ChargeReason.HELD.value and self._copies_sent > 1:
+            # A repeat may have overtaken the first copy, which then found this request's own lease.
+            response, sent_at = self._nodes.call_with("Begin", self._next_copy, until)
+        if not response.HasField("permission"):
+            return state_from_wire(response.refusal)
+        # The cluster has measured both times when it applied the copy that was answered.
+        granted = response.permission
+        self._lease_until = sent_at + usable(granted.expires_in_ms / 1000)
+        self._permission = Permission(granted, sent_at + usable(granted.send_within_ms / 1000))
+        return self._permission
+
+    def _next_copy(self) -> bytes:
+        """Marks every copy after the first as a repeat."""
+        begin = self._request.begin
+        begin.request_id = self._request_id
+        begin.repeat = self._copies_sent > 0
+        self._copies_sent += 1
+        return bytes(begin.SerializeToString())
+
+    def _take_back(self) -> None:
+        """Gets the permission that a Begin without an answer may have caused, and reports it as not
+        sent. The invoice would otherwise need a person."""
+        until = now() + _TAKE_BACK_FOR_S
+        try:
+            answer = self._even_if_closed(lambda: self._ask(until))
+        except (Refused, RuntimeError):  # RuntimeError: this is a forked child.
+            return
+        except Unavailable as error:
+            message = "nothing was sent for %s, but it may be listed with an unknown outcome: %s"
+            _log.warning(message, self._request.begin.invoice_id, error)
+            return
+        if isinstance(answer, Permission):
+            self._report(answer, _NOT_STARTED)
+
+    def _renew_until_left(self, permission: Permission) -> None:
+        """Renews the lease with the TTL that it has, until the function ends or the cluster
+        refuses."""
+        fields = {"invoice_id": self._request.begin.invoice_id, "token": permission.token}
+        while os.getpid() == self._pid:
+            pause = max((self._lease_until - now()) / _RENEWALS_PER_TTL, _RENEWAL_PAUSE_S_MIN)
+            if self._left.wait(pause):
+                return
+            sent_at = now()
+            until = sent_at + self._request.timeout
+            try:
+                lease = self._nodes.call("RenewLease", until, self._left, **fields).lease
+                self._lease_until = sent_at + usable(lease.expires_in_ms / 1000)
+            except (Stopped, ValueError):  # ValueError: the client is closed.
+                return
+            except Unavailable:
+                continue
+            except Refused as refused:
+                if refused.reason not in DENIALS:
+                    self._lease_until = -math.inf
+                    return
+
+    def _report(self, permission: Permission, outcome: Outcome) -> ChargeResult | NotReported:
+        request = self._request
+        if request.lease and not request.lease.lost:
+            request.lease._end("the report of its charge has ended it", is_loss=False)
+        until = now() + request.report_for
+        try:
+            with suppress(Unavailable):
+                first_until = min(until, now() + request.timeout)
+                return ChargeResult(outcome, self._finish(permission, outcome, first_until))
+            # If the process is killed meanwhile, this line is all that is left of the outcome.
+            _log.warning("no node has taken %r for attempt %s yet", outcome, permission.key)
+            return ChargeResult(outcome, self._finish(permission, outcome, until))
+        except Exception as error:  # noqa: BLE001, the caller must get the key and the outcome.
+            failure = NotReported(permission.key, outcome, str(error))
+            failure.__cause__ = error
+            _log.error("%s", failure)
+            return failure
+
+    def _finish(self, permission: Permission, outcome: Outcome, until: float) -> ChargeState:
+        """Repeats a denied report, because new credentials may arrive in time."""
+        fields = {"key": permission.key, "token": permission.token, **outcome_to_wire(outcome)}
+        while True:
+            self._refuse_child()
+            try:
+                return self._even_if_closed(lambda: finish(self._nodes, until, fields))
+            except Refused as refused:
+                if refused.reason not in DENIALS:
+                    raise
+                if now() + SAME_NODE_AFTER_DENIAL_S >= until:
+                    raise Unavailable(str(refused)) from refused
+            time.sleep(SAME_NODE_AFTER_DENIAL_S)
+
+    def _even_if_closed(self, call: Callable[[], _Answer]) -> _Answer:
+        """Makes the call over connections of its own if the program has closed the client."""
+        try:
+            return call()
+        except ValueError:
+            if not self._nodes.closed:
+                raise
+        self._nodes = self._nodes.reopened()
+        return call()
+
+
+def finish(nodes: Nodes, until: float, fields: dict[str, Any]) -> ChargeState:
+    """Calls Finish with these fields until it is answered."""
+    return state_from_wire(nodes.call("Finish", until, **fields).state)
+
+
+def _cancellations() -> int:
+    task = asyncio.current_task()
+    return task.cancelling() if task else 0
+
+
+def _drop_later_work(returned: object) -> None:
+    """Keeps work that the function has returned, and not done, from starting after the report."""
+    if isinstance(returned, asyncio.Future | futures.Future):
+        returned.cancel()
+    elif inspect.iscoroutine(returned) or inspect.isgenerator(returned):
+        returned.close()

@@ -1,0 +1,350 @@
+"""The client: its settings, and the ways to charge an invoice and to ask for a lease."""
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Self
+
+from ._channels import Channels
+from ._charge import Charge, ChargeRequest, finish, finish_reports
+from ._context import LeaseContext, is_async, is_generator
+from ._lease import Lease, Request, default_holder, finish_releases
+from ._messages import CLASSES
+from ._nodes import Nodes
+from ._outcomes import (
+    Charged,
+    ChargeResult,
+    ChargeState,
+    Outcome,
+    Permission,
+    checked_amount,
+    outcome_to_wire,
+)
+from ._runtime import now, prepare_green_threads
+
+
+@dataclass(frozen=True)
+class Holder:
+    """The client that held a lease when the cluster was asked."""
+
+    name: str
+    token: int
+    expires_in: float
+    """Seconds until the lease ends, unless its holder renews it."""
+
+
+class Client:
+    """Connections to the nodes of one cluster. Threads, tasks and event loops may share it."""
+
+    def __init__(
+        self,
+        endpoints: str | Sequence[str],
+        *,
+        holder: str | None = None,
+        cacert: str | Path | None = None,
+        cert: str | Path | None = None,
+        key: str | Path | None = None,
+        token: str | None = None,
+        token_file: str | Path | None = None,
+        timeout: float = 10,
+    ) -> None:
+        """Connects at the first call, and only to `endpoints`. Reloads files that change.
+
+        endpoints: `host:port` of every node, as a list or separated by commas.
+        holder: the name that operators see. Default: process id and host.
+        cacert: the CA's PEM file, which switches TLS on. `cert` and `key` identify this client.
+        token: a bearer token. Without TLS, all endpoints must be loopback addresses.
+        token_file: a file with that token.
+        timeout: for how many seconds a call is retried, such as an acquire or a release.
+        """
+        listed = endpoints.split(",") if isinstance(endpoints, str) else endpoints
+        addresses = list(dict.fromkeys(endpoint.strip() for endpoint in listed))
+        self._nodes = Nodes(Channels(addresses, cacert, cert, key, token, token_file))
+        self._holder = holder
+        self._timeout = timeout
+
+    def close(self) -> None:
+        """Finishes the reports and releases that have begun, and closes the connections.
+
+        A lease that is still held is lost at its next renewal. A charge whose function still runs
+        loses its lease too, and its outcome is reported all the same.
+        """
+        finish_reports(self._nodes)
+        finish_releases(self._nodes)
+        self._nodes.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await asyncio.to_thread(self.close)
+
+    def charge_once(
+        self,
+        invoice_id: str,
+        *,
+        total_minor: int,
+        currency: str,
+        customer_id: str,
+        send: Callable[[Permission], Outcome],
+        amount_minor: int | None = None,
+        holder: str | None = None,
+        ttl: float | None = None,
+        send_window: float | None = None,
+        in_flight: float | None = None,
+        keys_honoured: float | None = None,
+        lease: Lease | None = None,
+        report_for: float = 300,
+    ) -> ChargeResult:
+        """Calls `send` if this process may charge the invoice now, and records what it returns. Any
+        number of processes may call this for the same invoice.
+
+        `send` must send one request to the provider, with its library's retries off, and return
+        `Charged`, `Declined`, `NotSent` or `Unknown`. Any other value and any exception mean
+        unknown, and the exception propagates. Without `keys_honoured`, no process then charges the
+        invoice until a person or a report has said what happened.
+
+        total_minor: the whole invoice in the currency's minor unit, such as cents.
+        amount_minor: what to charge, if less than the total is due. It must be what is due.
+        holder: the name that operators see. Default: the client's.
+        ttl: for how many seconds the lease outlasts this process, 1 to 300. Default: 30.
+        send_window: for how many seconds after the permission `send` may send. Default: 60.
+        in_flight: the most seconds from sending until the provider's records show the charge.
+            Default: 300.
+        keys_honoured: for how many seconds the provider promises to honour an idempotency key. Set
+            it only if `send` passes `Permission.key` as one. The next caller then continues an
+            attempt whose outcome is unknown.
+        lease: a lease on the invoice that you hold already. The report of the outcome ends it.
+        report_for: for how many seconds the report is repeated while no node takes it.
+
+        Raises `Refused`, `Unavailable` or `LeaseLost` instead of calling `send`, and `NotReported`
+        after it. It is safe to call again after each of them.
+        """
+        if is_async(send):
+            raise TypeError("send would not be awaited: use `await client.charge_once_async(...)`")
+        charge = self._charge(
+            invoice_id,
+            total_minor=total_minor,
+            currency=currency,
+            customer_id=customer_id,
+            send=send,
+            amount_minor=amount_minor,
+            holder=holder,
+            ttl=ttl,
+            send_window=send_window,
+            in_flight=in_flight,
+            keys_honoured=keys_honoured,
+            lease=lease,
+            report_for=report_for,
+        )
+        return charge.run(send)
+
+    async def charge_once_async(
+        self,
+        invoice_id: str,
+        *,
+        total_minor: int,
+        currency: str,
+        customer_id: str,
+        send: Callable[[Permission], Awaitable[Outcome]],
+        amount_minor: int | None = None,
+        holder: str | None = None,
+        ttl: float | None = None,
+        send_window: float | None = None,
+        in_flight: float | None = None,
+        keys_honoured: float | None = None,
+        lease: Lease | None = None,
+        report_for: float = 300,
+    ) -> ChargeResult:
+        """As `charge_once`, and awaits `send`.
+
+        A cancellation during `send` means unknown. One before it leaves the invoice free, and one
+        after it does not stop the report.
+        """
+        charge = self._charge(
+            invoice_id,
+            total_minor=total_minor,
+            currency=currency,
+            customer_id=customer_id,
+            send=send,
+            amount_minor=amount_minor,
+            holder=holder,
+            ttl=ttl,
+            send_window=send_window,
+            in_flight=in_flight,
+            keys_honoured=keys_honoured,
+            lease=lease,
+            report_for=report_for,
+        )
+        return await charge.run_async(send)
+
+    def report_charged(
+        self, key: str, payment_id: str, *, amount_minor: int | None = None
+    ) -> ChargeState:
+        """Records a payment that you have found at the provider for the attempt with this key, and
+        returns the invoice's new state. Safe to repeat.
+
+        amount_minor: what was taken. Default: the amount of the attempt.
+        """
+        if amount_minor is not None:
+            checked_amount("amount_minor", amount_minor)
+        return self._report(key, outcome_to_wire(Charged(payment_id, amount_minor=amount_minor)))
+
+    async def report_charged_async(
+        self, key: str, payment_id: str, *, amount_minor: int | None = None
+    ) -> ChargeState:
+        """As `report_charged`, without blocking the event loop."""
+        return await asyncio.to_thread(
+            self.report_charged, key, payment_id, amount_minor=amount_minor
+        )
+
+    def report_not_charged(self, key: str, *, stopped_holder: str, evidence: str) -> ChargeState:
+        """Records that the provider has no payment for the attempt with this key, so that the next
+        `charge_once` charges. `evidence` says where you have looked. Safe to repeat.
+
+        Look only after the reason `OUTCOME_UNKNOWN` has come with a `wait` of zero. Pass that
+        state's `holder` as `stopped_holder` only if you know that it has stopped, at least the time
+        in flight before you looked. If it can still send, the customer pays twice.
+        """
+        found = {"stopped_holder": stopped_holder, "evidence": evidence}
+        return self._report(key, {"not_charged": found})
+
+    async def report_not_charged_async(
+        self, key: str, *, stopped_holder: str, evidence: str
+    ) -> ChargeState:
+        """As `report_not_charged`, without blocking the event loop."""
+        return await asyncio.to_thread(
+            self.report_not_charged, key, stopped_holder=stopped_holder, evidence=evidence
+        )
+
+    def lease(
+        self,
+        invoice_id: str,
+        *,
+        ttl: float = 30,
+        wait: float = 0,
+        on_lost: Callable[[], object] | None = None,
+    ) -> LeaseContext:
+        """Holds the lease on an invoice, or on any other id, during a `with` or `async with` block,
+        or during each call of the function that it decorates.
+
+        ttl: for how many seconds the lease outlasts this process or its network, 1 to 300.
+        wait: for how many seconds to queue while another client holds it. `math.inf`: no limit.
+        on_lost: is called once if the lease is lost: in the event loop if the lease was awaited,
+            and otherwise in another thread.
+
+        Raises `HeldByOther`, `Refused` or `Unavailable` instead of running the block. Nothing
+        interrupts the block: if the lease was lost meanwhile, its end raises `LeaseLost`.
+
+        A lease alone does not keep a customer from paying twice: use `charge_once` for that.
+        """
+        return LeaseContext(self._request(invoice_id, ttl, wait, on_lost))
+
+    def acquire(
+        self,
+        invoice_id: str,
+        *,
+        ttl: float = 30,
+        wait: float = 0,
+        on_lost: Callable[[], object] | None = None,
+    ) -> Lease:
+        """As `lease`, without a block. The lease is renewed until `Lease.release` is called."""
+        return Lease(self._request(invoice_id, ttl, wait, on_lost))._acquire()
+
+    async def acquire_async(
+        self,
+        invoice_id: str,
+        *,
+        ttl: float = 30,
+        wait: float = 0,
+        on_lost: Callable[[], object] | None = None,
+    ) -> Lease:
+        """As `acquire`, without blocking the event loop. A cancellation leaves no lease behind."""
+        return await Lease(self._request(invoice_id, ttl, wait, on_lost))._acquire_async()
+
+    def holder(self, invoice_id: str) -> Holder | None:
+        """Who holds the lease. `None`: it is free. Either may have changed when this returns."""
+        prepare_green_threads()
+        lease = self._nodes.call("GetLease", now() + self._timeout, invoice_id=invoice_id).lease
+        return (
+            Holder(lease.holder, lease.token, lease.expires_in_ms / 1000) if lease.token else None
+        )
+
+    async def holder_async(self, invoice_id: str) -> Holder | None:
+        """As `holder`, without blocking the event loop."""
+        return await asyncio.to_thread(self.holder, invoice_id)
+
+    def _request(
+        self, invoice_id: str, ttl: float, wait: float, on_lost: Callable[[], object] | None
+    ) -> Request:
+        if on_lost and is_async(on_lost):
+            raise TypeError("on_lost is not awaited: pass a plain function, such as `task.cancel`")
+        return Request(self._nodes, self._holder, self._timeout, invoice_id, ttl, wait, on_lost)
+
+    def _charge(
+        self,
+        invoice_id: str,
+        *,
+        total_minor: int,
+        currency: str,
+        customer_id: str,
+        send: Callable[[Permission], object],
+        amount_minor: int | None,
+        holder: str | None,
+        ttl: float | None,
+        send_window: float | None,
+        in_flight: float | None,
+        keys_honoured: float | None,
+        lease: Lease | None,
+        report_for: float,
+    ) -> Charge:
+        """Refuses wrong arguments before anything is sent."""
+        if not callable(send) or is_generator(send):
+            raise TypeError("send must be a function that charges when it is called")
+        if amount_minor is not None:
+            checked_amount("amount_minor", amount_minor)
+        begin = CLASSES["BeginRequest"](
+            invoice_id=invoice_id,
+            total_minor=checked_amount("total_minor", total_minor),
+            currency=currency,
+            customer_id=customer_id,
+            amount_minor=amount_minor,
+            holder=holder or self._holder or default_holder(),
+            ttl_ms=_milliseconds("ttl", ttl),
+            token=lease.token if lease else 0,
+            send_window_ms=_milliseconds("send_window", send_window),
+            in_flight_ms=_milliseconds("in_flight", in_flight),
+            keys_honoured_ms=_milliseconds("keys_honoured", keys_honoured),
+        )
+        if not _milliseconds("report_for", report_for):
+            raise TypeError("report_for must be a number of seconds")
+        if self._nodes.closed:
+            raise ValueError("the client is closed")
+        if lease:
+            if lease.invoice_id != invoice_id:
+                raise ValueError(f"the lease is on {lease.invoice_id}, and not on {invoice_id}")
+            lease.check()
+        return Charge(ChargeRequest(self._nodes, self._timeout, report_for, lease, begin))
+
+    def _report(self, key: str, outcome: dict[str, object]) -> ChargeState:
+        prepare_green_threads()
+        return finish(self._nodes, now() + self._timeout, {"key": key, **outcome})
+
+
+def _milliseconds(name: str, seconds: float | None) -> int:
+    """Zero stands for `None`, which leaves the choice to the cluster."""
+    if seconds is None:
+        return 0
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float):
+        raise TypeError(f"{name} must be a number of seconds: {seconds!r}")
+    if not 0 < seconds < math.inf:
+        raise ValueError(f"{name} must be above zero, and finite: {seconds}")
+    return max(1, round(seconds * 1000))

@@ -1,0 +1,218 @@
+"""What the caller of `Client.charge_once` passes and gets, and its form on the wire."""
+
+import enum
+import math
+import uuid
+from dataclasses import KW_ONLY, dataclass
+from typing import Any
+
+from ._runtime import now
+
+_INT64_MAX = 2**63 - 1
+# The ledger keeps no more of any text, and a node refuses a huge request.
+_TEXT_LENGTH_MAX = 1024
+_RETRY_IN_S_MAX = 31 * 24 * 3600
+
+
+@dataclass(frozen=True)
+class Charged:
+    """The customer was charged."""
+
+    payment_id: str | None = None
+    """The provider's id of the payment. Without one, the cluster derives it from the key."""
+    _: KW_ONLY
+    amount_minor: int | None = None
+    """What was taken. `None`: the amount of the permission."""
+
+
+@dataclass(frozen=True)
+class Declined:
+    """The provider has answered that it has not charged the customer."""
+
+    code: str
+    """The provider's code, such as `insufficient_funds`."""
+    _: KW_ONLY
+    retry_in: float | None = None
+    """Seconds until the next attempt. `None`: a minute, doubled with each decline."""
+    never: bool = False
+    """No further attempt follows, and the invoice needs a person."""
+
+
+@dataclass(frozen=True)
+class NotSent:
+    """No request has left this process, and none will. A time-out does not prove that."""
+
+    detail: str = ""
+    """Why. The audit log keeps it."""
+    _: KW_ONLY
+    retry_in: float | None = None
+    """Seconds until the next attempt. `None`: ten."""
+
+
+@dataclass(frozen=True)
+class Unknown:
+    """The request may have charged the customer."""
+
+    detail: str = ""
+    """Why. The audit log keeps it."""
+
+
+Outcome = Charged | Declined | NotSent | Unknown
+
+
+class Permission:
+    """The right to send one request to the provider. A `Client` makes it."""
+
+    key: str
+    """Names the attempt. Give it to the provider, so that you can find the payment by it."""
+    amount_minor: int
+    """The amount to charge, in the currency's minor unit."""
+    token: int
+    """The fencing token of the lease."""
+    continued: bool
+    """An earlier holder may have sent the same key. Only with `keys_honoured`."""
+
+    def __init__(self, granted: Any, send_until: float) -> None:
+        self.key = granted.key
+        self.amount_minor = granted.amount_minor
+        self.token = granted.token
+        self.continued = granted.continued
+        self._send_until = send_until
+
+    @property
+    def remaining(self) -> float:
+        """Seconds left to send the request. Zero once your function has ended."""
+        return max(0, self._send_until - now())
+
+    @property
+    def may_send(self) -> bool:
+        """True when your function starts. Check it again after slow preparations, and return
+        `NotSent` if it is false."""
+        return self.remaining > 0
+
+    def __repr__(self) -> str:
+        return f"Permission(key={self.key!r}, amount_minor={self.amount_minor})"
+
+    def _end(self) -> None:
+        self._send_until = -math.inf
+
+
+class ChargeReason(enum.Enum):
+    """Why an invoice may not be charged now."""
+
+    UNSPECIFIED = 0
+    """A reason that this client does not know. Read the message."""
+    PAID = 1
+    HELD = 2
+    """Another caller holds the lease."""
+    NOT_BEFORE = 3
+    """Call again after `wait`."""
+    OUTCOME_UNKNOWN = 4
+    """An attempt may have charged the customer."""
+    NEEDS_PERSON = 5
+    """The invoice was declined for good, or an operator must answer a question about its money."""
+    CANCELLED = 6
+    PAUSED = 7
+    """An operator has paused charges, or has not allowed them yet after a restore."""
+    OTHER_AMOUNT = 8
+    """Another amount is due, for example after a part payment."""
+
+
+@dataclass(frozen=True)
+class ChargeState:
+    """Why the invoice may not be charged now. A field is empty or zero with other reasons."""
+
+    reason: ChargeReason
+    message: str
+    """The reason and the next step, for people."""
+    wait: float
+    """Seconds. HELD: until the lease ends. NOT_BEFORE: until the next attempt may begin.
+    OUTCOME_UNKNOWN: until a look-up at the provider can show that nothing was charged."""
+    holder: str
+    """HELD: the holder of the lease. OUTCOME_UNKNOWN: all that have got a permission."""
+    key: str
+    """OUTCOME_UNKNOWN: the key of the attempt."""
+    payment_id: str
+    """PAID: the id of the first payment."""
+    due_minor: int
+    """OTHER_AMOUNT: what is due."""
+
+
+@dataclass(frozen=True)
+class ChargeResult:
+    """How a call of `Client.charge_once` has ended."""
+
+    outcome: Outcome | None
+    """The recorded outcome of this call's attempt. `None`: the call has got no permission."""
+    state: ChargeState
+
+    @property
+    def is_paid(self) -> bool:
+        """Whether the invoice is paid, by this call or before."""
+        return self.state.reason is ChargeReason.PAID
+
+
+def state_from_wire(state: Any) -> ChargeState:
+    reasons = {reason.value: reason for reason in ChargeReason}
+    return ChargeState(
+        reason=reasons.get(state.reason, ChargeReason.UNSPECIFIED),
+        message=state.message,
+        wait=state.wait_ms / 1000,
+        holder=state.holder,
+        key=state.key,
+        payment_id=state.payment_id,
+        due_minor=state.due_minor,
+    )
+
+
+def checked_amount(name: str, amount: object) -> int:
+    """Refuses all but a positive `int`. On the wire, zero would stand for the whole amount."""
+    if not isinstance(amount, int) or isinstance(amount, bool):
+        raise TypeError(f"{name} must be an int in the minor unit, such as cents: {amount!r}")
+    if not 0 < amount <= _INT64_MAX:
+        raise ValueError(f"{name} must be above zero, and fit into 64 bits: {amount}")
+    return amount
+
+
+def outcome_of(returned: object) -> Outcome:
+    """The outcome that a function has stated by returning this value."""
+    if not isinstance(returned, Outcome):
+        return Unknown(f"the function has returned no outcome, but {type(returned).__name__}")
+    if isinstance(returned, Charged) and returned.amount_minor is not None:
+        try:
+            checked_amount("amount_minor", returned.amount_minor)
+        except (TypeError, ValueError):
+            payment = _text(returned.payment_id) or "without an id"
+            return Unknown(f"the amount of the payment {payment} is no positive int")
+    return returned
+
+
+def outcome_to_wire(outcome: Outcome) -> dict[str, object]:
+    """The fields of a `FinishRequest`. Money may have moved, so no text or wait is refused."""
+    match outcome:
+        case Charged():
+            payment_id = _text(outcome.payment_id)
+            return {"charged": {"payment_id": payment_id, "amount_minor": outcome.amount_minor}}
+        case Declined():
+            retry = {"retry_in_ms": _wait_ms(outcome.retry_in), "never": bool(outcome.never)}
+            return {"declined": {"code": _text(outcome.code), **retry}}
+        case NotSent():
+            wait_ms = _wait_ms(outcome.retry_in)
+            return {"not_sent": {"detail": _text(outcome.detail), "retry_in_ms": wait_ms}}
+        case Unknown():
+            return {"unknown": {"detail": _text(outcome.detail)}}
+
+
+def _text(value: object) -> str:
+    """Leaves other objects out, because an exception or a response can contain a secret."""
+    if isinstance(value, bool) or not isinstance(value, str | int | uuid.UUID):
+        return ""
+    text = value if isinstance(value, str) else str(value)
+    return text[:_TEXT_LENGTH_MAX].encode(errors="backslashreplace").decode()
+
+
+def _wait_ms(seconds: object) -> int:
+    """Zero stands for the cluster's default."""
+    if not isinstance(seconds, int | float) or math.isnan(seconds):
+        return 0
+    return round(min(max(seconds, 0.001), _RETRY_IN_S_MAX) * 1000)
