@@ -1,12 +1,11 @@
 """Decides whether the application's function has ended, so that nothing of it can still send.
 
 After that report, a look-up that finds no payment lets the next attempt begin. A time-out stops
-neither a thread nor a process, so a function that has given up waiting for one has not ended. In
-doubt the answer is no, and a person confirms the end.
+neither a thread nor a process, so a function that has given up waiting for one has not ended, and a
+person must confirm its end.
 """
 
 import asyncio
-import errno
 import multiprocessing
 import queue
 import subprocess
@@ -27,19 +26,10 @@ _GIVEN_UP = (
     queue.Empty,
     subprocess.TimeoutExpired,
 )
-# A time-out inside one of these packages ends the request itself.
-_NETWORK_PACKAGES = {
-    "aiohttp",
-    "http",
-    "httpcore",
-    "httplib2",
-    "httpx",
-    "requests",
-    "socket",
-    "ssl",
-    "urllib",
-    "urllib3",
-}
+# The packages that wait for other threads, tasks or processes.
+_WAITERS = {"anyio", "async_timeout", "asyncio", "concurrent", "gevent", "multiprocessing"}
+# A time-out inside one of these packages ends the request itself, even if they use a waiter for it.
+_NETWORK = {"aiohttp", "http", "httpcore", "httpx", "socket", "ssl", "urllib3"}
 # How deep and how wide the search looks into dicts, such as `kwargs["json"]["metadata"]`.
 _DICT_DEPTH_MAX = 3
 _DICT_LENGTH_MAX = 64
@@ -74,13 +64,14 @@ def _has_given_up(error: BaseException) -> bool:
     """Whether the error has cut short a wait for anything but the network."""
     if isinstance(error, Exception) and not isinstance(error, _GIVEN_UP):
         return False
-    if isinstance(error, OSError) and error.errno == errno.ETIMEDOUT:
-        return False
     modules = {_module(frame) for frame, _ in traceback.walk_tb(error.__traceback__)}
     # `asyncio.to_thread` passes a socket's time-out on with its text, and without its traceback.
     if "asyncio.threads" in modules and str(error).endswith("timed out"):
         return False
-    return not any(module.partition(".")[0] in _NETWORK_PACKAGES for module in modules)
+    packages = {module.partition(".")[0] for module in modules}
+    # Only a `TimeoutError` can also come from the function itself, or from a provider's library.
+    has_waited = not isinstance(error, TimeoutError) or bool(packages & _WAITERS)
+    return has_waited and not packages & _NETWORK
 
 
 def _is_in_use(permission: Permission) -> bool:

@@ -64,7 +64,7 @@ class Functions(Charging):
 class Threads(Functions):
     def test_an_outcome_or_an_ordinary_exception_is_the_end(self) -> None:
         outcomes = [Charged(), Pending("PM"), Declined("no"), NotSent(), Unknown("HTTP 500")]
-        errors = [KeyError(), ConnectionResetError()]
+        errors = [KeyError(), ConnectionResetError(), TimeoutError("no reply")]
         self.check(True, *map(returning, outcomes), *map(raising, errors))
 
     def test_the_time_out_or_connection_error_of_an_http_library_is_the_end(self) -> None:
@@ -104,7 +104,14 @@ class Threads(Functions):
             command = [sys.executable, "-c", "import time; time.sleep(60)"]
             return subprocess.run(command, timeout=TIME_OUT, check=True)
 
-        grouped = raising(ExceptionGroup("", [TimeoutError()]))
+        def grouped(permission: Permission) -> object:
+            errors = []
+            try:
+                return times_out(permission)
+            except TimeoutError as error:
+                errors.append(error)
+            raise ExceptionGroup("", errors)
+
         self.check(False, times_out, raises_another_error, waits_for_a_process, grouped)
 
     def test_a_caught_time_out_is_no_end_while_a_thread_has_the_attempt(self) -> None:
@@ -118,7 +125,11 @@ class Threads(Functions):
             self.has_started.wait(PATIENCE)
             return NotSent("time-out")
 
-        self.check(False, joins, passes_only_the_reference)
+        def raises_its_own(permission: Permission) -> None:
+            joins(permission)
+            raise TimeoutError
+
+        self.check(False, joins, passes_only_the_reference, raises_its_own)
 
     def test_the_threads_of_other_invoices_do_not_count(self) -> None:
         def stalls(permission: Permission) -> Unknown:
