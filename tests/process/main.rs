@@ -4,6 +4,7 @@
 mod api;
 mod badinput;
 mod balances;
+mod charge_look_up;
 mod charge_one;
 mod charge_run;
 mod charge_script;
@@ -41,6 +42,8 @@ mod open_amounts;
 mod other_customers;
 mod own_advice;
 mod own_charge;
+mod own_exports;
+mod own_payment_advice;
 mod package;
 mod page;
 mod pauses;

@@ -7,7 +7,7 @@ use billing_explain::refusal::{Currencies, in_words, in_words_with};
 use crate::text::quoted;
 
 /// A message to the operator.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Message {
     pub what: String,
     /// What the operator should do next. May be empty.

@@ -1,29 +1,27 @@
 //! The arguments of `billingctl charge ...`.
 
-use std::{ffi::OsString, time::Duration};
+use std::path::PathBuf;
 
-use billing_core::Currency;
-use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
+use billing_sheets::TimeArg;
+use clap::{Args, Subcommand};
 
-use super::shared::{Limit, Read, timeout};
-
-const RUN_EXAMPLES: &str = "\
-Outcomes:
-  charged [PAYMENT_ID] [amount_minor=N]     N: what was taken, if it differs
-  declined [CODE] [retry=SPAN|retry=never]  the provider has answered no
-  not_sent                                  no request has left the script
-  unknown                                   a time-out, or any other error
-
-Example:
-  billingctl charge run inv-8 --total 49.00 --currency EUR \\
-      --customer cus_42 -- ./charge.sh";
+use super::{
+    charge_run::Run,
+    shared::{Limit, Read, Zone},
+    sheet::{Amounts, Dates, PaymentSheet, Sheet},
+};
 
 const RESOLVE_EXAMPLES: &str = "\
 Examples:
   billingctl charge resolve inv-7 --key demo.2.inv-7 --not-charged \\
       --evidence \"dashboard, 12:04 UTC\"
   billingctl charge resolve inv-7 --charged pi_3MtwBw \\
-      --evidence \"dashboard, 12:04 UTC\"";
+      --evidence \"dashboard, 12:04 UTC\"
+  billingctl charge resolve inv-7 --key demo.2.inv-7 --pending PM0042
+  billingctl charge resolve --file export.csv --dry-run \\
+      --complete-since 2026-12-01T00:00Z --complete-before 2026-12-02T09:00Z";
+
+const EXPORT: &str = "Reading the file";
 
 const STRIKE_EXAMPLES: &str = "\
 Examples:
@@ -37,24 +35,6 @@ Example:
 
 #[derive(Debug, Subcommand)]
 pub enum Charge {
-    /// Charge an invoice once with your own script, at any payment provider.
-    ///
-    /// Any number of machines may run this for the same invoice. It states the invoice if that is
-    /// new, and runs the script only with the cluster's permission.
-    ///
-    /// The script finds BILLING_INVOICE, BILLING_CUSTOMER, BILLING_AMOUNT_MINOR, BILLING_CURRENCY
-    /// and BILLING_KEY in its environment. It sends one request for that amount, with retries off,
-    /// and before the Unix time BILLING_SEND_BY. Then it writes one of the outcomes below to the
-    /// file that BILLING_OUTCOME names. Anything else is unknown, whatever its exit code. The
-    /// invoice is then not charged again until a person has looked the payment up.
-    ///
-    /// If the script is killed or leaves a process running, only `charged` counts. billingctl stops
-    /// such processes, and stops the script when --send-window and --in-flight are over.
-    ///
-    /// Exits with 0 only if the invoice is paid, now or earlier. 1: declined, or no permission.
-    /// 2: nothing was sent. 3: the outcome is unknown or not recorded, or the payment needs a
-    /// person. With another --output than table, the script's stdout goes to stderr.
-    #[command(after_help = RUN_EXAMPLES)]
     Run(Run),
     /// List the charges whose outcome is not known yet: CHARGING, IN_DOUBT, WAITING and REVIEW.
     ///
@@ -78,8 +58,9 @@ pub enum Charge {
     /// Record the outcome of a charge that the cluster does not know. Audited.
     ///
     /// First search the provider's records for exactly the key that `charge list` shows. If an
-    /// application has charged by itself, search for any payment of the invoice. --not-charged then
-    /// asks in a terminal whether that application's process has stopped.
+    /// application has charged by itself, search for everything of this invoice, and report what
+    /// you find as --charged, --pending or --failed. If a process of that application has not
+    /// reported its end, --not-charged asks in a terminal whether it has stopped.
     ///
     /// --not-charged is refused while a worker holds the lease, and as long as a request under the
     /// key may still succeed. A search before that time proves nothing: search again, then repeat
@@ -93,10 +74,18 @@ pub enum Charge {
     /// A reference is refused if it has paid another invoice, or if it is another payment (pi_...)
     /// than the attempt's own.
     ///
-    /// Do not resolve a running bank debit as charged: billingd learns its outcome by itself. If
-    /// you do and the debit fails, its amount is open again.
+    /// A running bank debit is not charged yet. Report an application's as --pending; a worker
+    /// learns the outcome of its own by itself. If an application's debit is resolved as charged
+    /// and then reported as failed, the invoice goes to REVIEW, and a person is asked. If a
+    /// worker's debit fails, its amount is open again.
+    ///
+    /// --file records a provider's export for the invoices that applications charge, after a
+    /// preview. Its columns are payment_id, status, date and amount, and optionally currency,
+    /// reference, key, invoice_id and return_id. A status is succeeded, pending, failed, returned
+    /// or refunded. With --complete-since and --complete-before, the unknown attempts of that
+    /// period end as not charged if the export has no payment for them.
     #[command(group = clap::ArgGroup::new("word").required(true), after_help = RESOLVE_EXAMPLES)]
-    Resolve(Resolve),
+    Resolve(Box<Resolve>),
     /// Remove a payment, credit note or refund from an invoice's balance. Audited.
     ///
     /// Use this for an entry that does not belong to the invoice, such as a test payment. It moves
@@ -144,62 +133,33 @@ pub enum Charge {
 }
 
 #[derive(Debug, Args)]
-pub struct Run {
-    /// The invoice's id. One debt must always have the same id.
-    pub invoice_id: String,
-    /// The whole invoice, with its decimal places: 49.00 or 49,00. Another total than the recorded
-    /// one is refused.
-    #[arg(long, value_name = "AMOUNT")]
-    pub total: String,
-    /// The currency (ISO 4217).
-    #[arg(long, value_name = "CODE", value_parser = currency)]
-    pub currency: Currency,
-    /// Your id of the customer.
-    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
-    pub customer: String,
-    /// The amount to charge, if less than the total is due. It must be exactly what is due.
-    #[arg(long, value_name = "AMOUNT")]
-    pub amount: Option<String>,
-    /// The holder's name, which others see. Default: user@host/pid.
-    #[arg(long, value_name = "NAME")]
-    pub holder: Option<String>,
-    /// How long the lease lasts without a renewal (1s to 5m). Default: 30s.
-    #[arg(long, value_name = "SPAN", value_parser = timeout)]
-    pub ttl: Option<Duration>,
-    /// How long after the permission the script may send its request. Default: 1m.
-    #[arg(long, value_name = "SPAN", value_parser = timeout)]
-    pub send_window: Option<Duration>,
-    /// The longest time from sending until the provider's records show the charge. Default: 5m.
-    #[arg(long, value_name = "SPAN", value_parser = timeout)]
-    pub in_flight: Option<Duration>,
-    /// Only if the script sends BILLING_KEY as an idempotency key: how long the provider promises
-    /// to honour it. The next run then continues an attempt whose outcome is unknown.
-    #[arg(long, value_name = "SPAN", value_parser = timeout)]
-    pub keys_honoured: Option<Duration>,
-    /// The script that charges, with its arguments.
-    #[arg(last = true, required = true, value_name = "COMMAND")]
-    pub command: Vec<OsString>,
-}
-
-fn currency(code: &str) -> Result<Currency, String> {
-    Currency::new(code).map_err(|error| error.to_string())
-}
-
-#[derive(Debug, Args)]
 pub struct Resolve {
     /// The invoice's id.
-    pub invoice_id: String,
+    #[arg(required_unless_present = "file")]
+    pub invoice_id: Option<String>,
     /// The idempotency key that you searched for. Default with --charged: the key of the newest
-    /// attempt.
-    #[arg(long, value_name = "KEY", required_unless_present = "charged")]
+    /// attempt. With --pending: that of the open attempt. A pending payment needs none.
+    #[arg(
+        long,
+        value_name = "KEY",
+        required_unless_present_any = ["charged", "pending", "failed", "file"]
+    )]
     pub key: Option<String>,
     /// The private key of --cert, since --key has another meaning here.
     // It has the id of the global --key, so clap leaves that flag out and passes this value up.
     #[arg(long, value_name = "FILE", help_heading = "TLS and identity")]
-    pub tls_key: Option<std::path::PathBuf>,
+    pub tls_key: Option<PathBuf>,
     /// The money has moved. REFERENCE is the provider's id of the payment or of its charge.
     #[arg(long, group = "word", value_name = "REFERENCE")]
     pub charged: Option<String>,
+    /// The provider has not decided yet, as with a running bank debit. No attempt follows until
+    /// its outcome is known. Only for an application's own charge.
+    #[arg(long, group = "word", value_name = "PAYMENT_ID")]
+    pub pending: Option<String>,
+    /// This pending payment has failed for good, which counts as a decline. Only for an
+    /// application's own charge.
+    #[arg(long, group = "word", value_name = "PAYMENT_ID")]
+    pub failed: Option<String>,
     /// No money has moved, and none will.
     #[arg(long, group = "word")]
     pub not_charged: bool,
@@ -208,7 +168,8 @@ pub struct Resolve {
         long,
         value_name = "MINOR",
         requires = "charged",
-        requires = "currency"
+        requires = "currency",
+        conflicts_with_all = ["pending", "failed"]
     )]
     pub amount: Option<i64>,
     /// The currency of --amount.
@@ -218,7 +179,65 @@ pub struct Resolve {
     /// attempt's own.
     #[arg(long, requires = "charged")]
     pub other_reference: bool,
-    /// Where the outcome can be seen.
-    #[arg(long, value_name = "TEXT")]
-    pub evidence: String,
+    /// Where the outcome can be seen. Needed with --charged and --not-charged.
+    #[arg(
+        long,
+        value_name = "TEXT",
+        required_unless_present_any = ["pending", "failed", "file"]
+    )]
+    pub evidence: Option<String>,
+    /// Instead of an id: the provider's export, as a CSV or .xlsx file. `-` reads stdin.
+    #[arg(
+        long,
+        group = "word",
+        value_name = "EXPORT",
+        conflicts_with_all = ["invoice_id", "key", "amount", "other_reference"]
+    )]
+    pub file: Option<PathBuf>,
+    #[command(flatten)]
+    pub export: ExportFile,
+}
+
+// The flags of `charge resolve --file`.
+#[derive(Debug, Args)]
+pub struct ExportFile {
+    /// Show what would happen to each line and attempt, and change nothing.
+    #[arg(long, conflicts_with = "invoice_id")]
+    pub dry_run: bool,
+    /// Do not ask before recording a file. Needed without a terminal. It does not confirm that a
+    /// process has stopped.
+    #[arg(long, short, conflicts_with = "invoice_id")]
+    pub yes: bool,
+    /// States that the export has every payment from this time on: 2026-12-01T09:00Z, or with
+    /// --time-zone also 2026-12-01. A day means its start.
+    #[arg(long, value_name = "TIME", requires = "complete_before", conflicts_with = "invoice_id", help_heading = EXPORT)]
+    pub complete_since: Option<TimeArg>,
+    /// States that the export has every payment before this time, which is at the latest when the
+    /// provider began to write it. A day means its start.
+    #[arg(long, value_name = "TIME", requires = "complete_since", conflicts_with = "invoice_id", help_heading = EXPORT)]
+    pub complete_before: Option<TimeArg>,
+    /// The unit of the amounts. Needed if none has decimal places.
+    #[arg(long, value_enum, value_name = "UNIT", conflicts_with = "invoice_id", help_heading = EXPORT)]
+    pub amounts: Option<Amounts>,
+    /// The column after the amount has its own numbers: 12,50 without quotes is two values.
+    #[arg(long, conflicts_with = "invoice_id", help_heading = EXPORT)]
+    pub numbers_after_amount: bool,
+    /// How to read 01/02/2026. Needed if no other date shows the order.
+    #[arg(long, value_enum, value_name = "ORDER", conflicts_with = "invoice_id", help_heading = EXPORT)]
+    pub dates: Option<Dates>,
+    #[command(flatten)]
+    pub sheet: Sheet,
+    #[command(flatten)]
+    pub zone: Zone,
+}
+
+impl ExportFile {
+    /// Returns the flags that say how the file writes amounts and dates.
+    pub fn notation(&self) -> PaymentSheet {
+        PaymentSheet {
+            amounts: self.amounts,
+            numbers_after_amount: self.numbers_after_amount,
+            dates: self.dates,
+        }
+    }
 }

@@ -172,8 +172,9 @@ pub enum Cluster {
     /// If applications charge by themselves, stop them, wait for their time in flight, and list
     /// their provider's payments from an hour before the backup. Resolve each open attempt of
     /// `charge list` by that list. Record each missing payment with `invoice paid ID --reference
-    /// PAYMENT_ID --amount "80.00 EUR" --even-if-unknown`. Cancel each invoice that was declined
-    /// for good since the backup, or its card is tried again.
+    /// PAYMENT_ID --amount "80.00 EUR" --even-if-unknown`. For each debit that is still running,
+    /// let the application call Begin, and then run `charge resolve ID --pending PAYMENT_ID`.
+    /// Cancel each invoice that was declined for good since the backup, or its card is tried again.
     AllowCharges {
         /// What you have compared.
         #[arg(long, value_name = "TEXT")]

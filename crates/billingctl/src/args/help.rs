@@ -27,6 +27,14 @@ const DAILY_FLAGS: &[(&str, &str)] = &[
         "--reason --file --customer --dry-run --yes",
     ),
     (
+        "billingctl charge resolve",
+        "--key --charged --pending --failed --not-charged --evidence --file --dry-run --yes",
+    ),
+    (
+        "billingctl charge run",
+        "--total --currency --customer --in-flight --sends-reference --look-up",
+    ),
+    (
         "billingctl source init",
         "--table --columns --amounts --currency --open --paid --file",
     ),

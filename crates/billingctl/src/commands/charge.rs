@@ -1,10 +1,13 @@
 //! `billingctl charge ...`: charges and payments that need an operator, and the operator's
 //! decisions about them. References are checked before they are recorded.
 
-use billing_client::{Failure, Rejection};
-use billing_explain::slips::{NewMoney, slips};
+use billing_client::{Failure, PaymentFailure, PaymentNews, Rejection};
+use billing_core::IdempotencyKey;
+use billing_explain::slips::{NewMoney, Slip, slips};
+use billing_explain::{audience::Audience, collection::invoice_step};
 use billing_proto::v1::{
-    ActRequest, ActionKind, EntryKind, InvoiceStatus, ResolveChargeRequest, StrikePaymentRequest,
+    ActRequest, ActionKind, ChargeReason, EntryKind, InvoiceStatus, PendingPayment,
+    ResolveChargeRequest, StrikePaymentRequest,
     act_request::Action,
     resolve_charge_request::{Charged, NotCharged, Word},
 };
@@ -13,6 +16,7 @@ use futures::{StreamExt, TryStreamExt};
 use super::{
     act,
     context::{Context, list_request, page_size},
+    export::{self, STATE_FIRST},
     slips::{Overrides, heed, refuse_used_reference},
 };
 use crate::{
@@ -23,7 +27,7 @@ use crate::{
         InvoiceFacts,
         invoice::{self, ChargeRow, advice_for},
     },
-    text::quoted,
+    text::{quoted, span},
 };
 
 /// Lists open charges, resolves one, strikes an entry, or forgets an object. After a change it
@@ -60,7 +64,14 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
             return context.list("invoices", empty, limit, rows).await;
         }
         Verb::Run(run) => return super::hold::charge::run(context, run).await,
-        Verb::Resolve(resolve) => self::resolve(&mut context, resolve).await?,
+        Verb::Resolve(resolve) => {
+            check_tls_key(&context)?;
+            if let Some(path) = &resolve.file {
+                let evidence = resolve.evidence.as_deref();
+                return export::run(context, path, &resolve.export, evidence).await;
+            }
+            self::resolve(&mut context, *resolve).await?
+        }
         Verb::Strike {
             invoice_id,
             reference,
@@ -134,6 +145,9 @@ async fn next_decision(cluster: &Cluster, invoice_id: &str, now: InvoiceStatus) 
                 Ok(state) if state.awaits_total() => {
                     format!("{}; after that, {decision}", advice_for(&state))
                 }
+                Ok(state) if state.has_own_charges() => {
+                    invoice_step(Audience::Operator, &state).unwrap_or(decision)
+                }
                 Ok(_) | Err(_) => decision,
             })
         }
@@ -160,10 +174,7 @@ async fn next_decision(cluster: &Cluster, invoice_id: &str, now: InvoiceStatus) 
     }
 }
 
-async fn resolve(
-    context: &mut Context<'_, '_>,
-    resolve: Resolve,
-) -> Result<(String, InvoiceStatus), Problem> {
+fn check_tls_key(context: &Context<'_, '_>) -> Result<(), Problem> {
     let credentials = &context.options.credentials;
     if credentials.cert.is_some() && credentials.tls_key.is_none() {
         return Err(Problem::failed(
@@ -171,17 +182,42 @@ async fn resolve(
             "pass --tls-key FILE, or set BILLINGCTL_KEY",
         ));
     }
+    Ok(())
+}
+
+async fn resolve(
+    context: &mut Context<'_, '_>,
+    resolve: Resolve,
+) -> Result<(String, InvoiceStatus), Problem> {
     let Resolve {
         invoice_id,
         key,
         charged,
-        not_charged: _, // clap accepts exactly one of --charged and --not-charged.
+        pending,
+        failed,
+        not_charged: _, // clap accepts exactly one outcome, or a file.
         amount,
         currency,
         other_reference,
         evidence,
         tls_key: _,
+        file: _,
+        export: _,
     } = resolve;
+    // clap requires an id without --file, and evidence with --charged and --not-charged.
+    let invoice_id = invoice_id.unwrap_or_default();
+    let evidence = evidence.unwrap_or_default();
+    if let Some(payment) = pending.as_ref().or(failed.as_ref()) {
+        let seen = Seen {
+            invoice_id: &invoice_id,
+            payment: payment.trim(),
+            key,
+            has_failed: failed.is_some(),
+            evidence: &evidence,
+        };
+        let now = report_seen(context, seen, other_reference).await?;
+        return Ok((invoice_id, now));
+    }
     if let Some(reference) = &charged {
         let new = NewMoney {
             kind: EntryKind::Payment,
@@ -193,7 +229,7 @@ async fn resolve(
     }
     let key = match key {
         Some(key) => key,
-        None => newest_key(context.cluster, &invoice_id).await?,
+        None => newest_key(context.cluster, &invoice_id, charged.as_deref()).await?,
     };
     let word = match charged {
         Some(reference) => Word::Charged(Charged {
@@ -223,6 +259,98 @@ async fn resolve(
         answer => answer?,
     };
     Ok((invoice_id, now))
+}
+
+/// An own payment that an operator has seen at the provider, as pending or as failed.
+struct Seen<'a> {
+    invoice_id: &'a str,
+    payment: &'a str,
+    key: Option<String>,
+    has_failed: bool,
+    /// May be empty.
+    evidence: &'a str,
+}
+
+/// Reports the payment as checked news, and returns the invoice's new status.
+async fn report_seen(
+    context: &mut Context<'_, '_>,
+    seen: Seen<'_>,
+    other_reference: bool,
+) -> Result<InvoiceStatus, Problem> {
+    let Seen {
+        invoice_id,
+        payment,
+        key,
+        has_failed,
+        evidence,
+    } = seen;
+    let client = context.cluster.client().await?;
+    let state = match client.get_balance(invoice_id, false).await {
+        Err(Failure::Rejected(Rejection::NotFound { .. })) => InvoiceFacts::default(),
+        read => InvoiceFacts::from(read?),
+    };
+    if state.bill.is_none() {
+        let what = format!("the ledger lacks invoice {invoice_id}");
+        return Err(Problem::refused(what, STATE_FIRST));
+    }
+    let see = format!("billingctl invoice explain {}", quoted(invoice_id));
+    let is_of_invoice = |key: &String| {
+        IdempotencyKey::parse(key).is_ok_and(|key| key.invoice.as_str() == invoice_id)
+    };
+    if let Some(key) = key.as_ref().filter(|key| !is_of_invoice(key)) {
+        let what = format!("{key} is no key of invoice {invoice_id}");
+        return Err(Problem::refused(what, format!("see its key: {see}")));
+    }
+    let is_new = pending_payment(&state, payment).is_none() && state.entry(payment).is_none();
+    if is_new && !other_reference {
+        refuse_used_reference(context, invoice_id, payment).await?;
+    }
+    let running = state.own_charge().and_then(|own| own.pending.first());
+    if let Some(running) = running.filter(|_| has_failed && is_new && key.is_none()) {
+        return Err(Problem::refused(
+            format!("{payment} is not pending, but {} is", running.payment_id),
+            format!("check the id: {see}"),
+        ));
+    }
+    let (news, key) = if has_failed {
+        // The failure of an earlier attempt's payment must never end the open attempt.
+        let failure = PaymentFailure::new("failed");
+        (PaymentNews::failed(invoice_id, payment, failure), key)
+    } else {
+        let open = state.open_attempt.as_ref();
+        let open = open.filter(|_| is_new && running.is_none());
+        let key = key.or(open.map(|attempt| attempt.idempotency_key.clone()));
+        (PaymentNews::pending(invoice_id, payment, None), key)
+    };
+    let news = news.reference(&key.unwrap_or_default()).checked();
+    let answer = client.report_payment(news.evidence(evidence)).await?;
+    if has_failed && is_new && state.open_attempt.is_some() {
+        context.say(&format!(
+            "note: {payment} was not pending, so its failure ends no attempt; see {see}"
+        ));
+    }
+    if answer.reason() == ChargeReason::NotBefore && answer.wait_ms > 0 {
+        let wait = span(answer.wait_ms);
+        context.say(&format!("note: no attempt begins for {wait}"));
+    }
+    // The news is recorded: a failed read must not look as if it were not.
+    let state = context
+        .cluster
+        .invoice(invoice_id)
+        .await
+        .map_err(|problem| {
+            let what = format!(
+                "it is recorded, but the new status is not known: {}",
+                problem.what()
+            );
+            Problem::unknown(what, see)
+        })?;
+    Ok(state.api_status())
+}
+
+fn pending_payment<'a>(state: &'a InvoiceFacts, id: &str) -> Option<&'a PendingPayment> {
+    let mut pending = state.own_charge()?.pending.iter();
+    pending.find(|pending| pending.payment_id == id)
 }
 
 /// Asks the ledger's question whether the holders of an application's own attempt have stopped.
@@ -266,7 +394,12 @@ async fn check_payment(
         other_reference,
         ..Overrides::default()
     };
-    heed(context, &slips(&state, new), overrides)
+    let mut slips = slips(&state, new);
+    // The success of a pending payment is the outcome for which the ledger waits.
+    if pending_payment(&state, new.reference).is_some() {
+        slips.retain(|slip| *slip != Slip::DebitRunning);
+    }
+    heed(context, &slips, overrides)
 }
 
 /// Until charges are allowed after a restore, refuses a reference that is neither an entry nor an
@@ -277,7 +410,9 @@ async fn refuse_lost_entry(
     state: &InvoiceFacts,
     reference: &str,
 ) -> Result<(), Problem> {
-    let is_recorded = state.entry(reference).is_some() || state.has_payment(reference);
+    let is_recorded = state.entry(reference).is_some()
+        || state.has_payment(reference)
+        || pending_payment(state, reference).is_some();
     let may_be_charge = if state.may_use_stripe() {
         state.is_at_stripe(reference)
     } else {
@@ -302,14 +437,22 @@ async fn refuse_lost_entry(
     ))
 }
 
-/// The key of the open attempt, or else of the last one. The ledger records a payment under a key
-/// of its invoice, whichever attempt made it.
-async fn newest_key(cluster: &Cluster, invoice_id: &str) -> Result<String, Problem> {
+/// The key of the pending `payment`, of the open attempt, or else of the last one. The ledger
+/// records a payment under a key of its invoice, whichever attempt made it.
+async fn newest_key(
+    cluster: &Cluster,
+    invoice_id: &str,
+    payment: Option<&str>,
+) -> Result<String, Problem> {
     let state = cluster.invoice(invoice_id).await?;
-    if let Some(attempt) = state.open_attempt {
-        return Ok(attempt.idempotency_key);
+    let pending = payment.and_then(|id| pending_payment(&state, id));
+    if let Some(pending) = pending.filter(|pending| !pending.key.is_empty()) {
+        return Ok(pending.key.clone());
     }
-    if state.attempts == 0 && state.api_status() != InvoiceStatus::Review {
+    if let Some(attempt) = &state.open_attempt {
+        return Ok(attempt.idempotency_key.clone());
+    }
+    if state.attempts == 0 && pending.is_none() && state.api_status() != InvoiceStatus::Review {
         let id = quoted(invoice_id);
         return Err(Problem::refused(
             format!("no charge of invoice {invoice_id} was ever attempted"),

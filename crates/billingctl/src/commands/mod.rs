@@ -20,6 +20,7 @@ mod dev;
 mod doctor;
 mod entry;
 mod explain;
+mod export;
 mod hold;
 mod invoice;
 mod lease;

@@ -2,6 +2,7 @@
 
 mod columns;
 mod currency_columns;
+mod export;
 mod generate;
 mod headings;
 mod items;
@@ -20,6 +21,7 @@ mod unread;
 mod whole_file;
 
 pub use billing_sheets::{Broken, Unreadable};
+pub use export::{Export, ExportLine, Status, read_export};
 pub use generate::{Plan, write_csv};
 #[cfg(any(test, fuzzing))]
 pub use notation::due_at;

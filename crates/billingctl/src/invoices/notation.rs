@@ -312,7 +312,7 @@ impl Notation {
 }
 
 /// Whether a heading is like `Due Date (UTC)` or `DueDateUtc`. `Due (UTC+2)` is not.
-fn names_utc(heading: &str) -> bool {
+pub fn names_utc(heading: &str) -> bool {
     let heading = heading.to_lowercase();
     let mut words = heading.split(|c: char| !c.is_alphabetic());
     words.any(|word| word.ends_with("utc") || word == "gmt")

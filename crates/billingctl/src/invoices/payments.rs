@@ -35,7 +35,7 @@ const DATE: usize = 4;
 const CURRENCY: usize = 5;
 /// Longer files are refused: all references stay in memory, to be compared with those of every
 /// invoice.
-const PAYMENTS_MAX: usize = 100_000;
+pub const PAYMENTS_MAX: usize = 100_000;
 
 type PaymentRow = Row<{ COLUMNS.len() }>;
 

@@ -1,0 +1,340 @@
+//! Finds the invoice and the attempt of each payment in an export. Refuses a payment whose columns
+//! contradict each other or the ledger. Calls nothing.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use billing_core::IdempotencyKey;
+use jiff::tz::TimeZone;
+
+use super::ledger::{Known, attempts, began_at, is_reference, unknown_attempt};
+use super::news::{has_failed, minor, newest};
+use crate::{
+    invoices::{Export, ExportLine, Status},
+    output::InvoiceFacts,
+    refusal::Message,
+};
+
+/// The next step for news that needs its invoice.
+pub const STATE_FIRST: &str = "if your application charges it, let it call Begin for this invoice \
+    while charges are paused or not allowed yet, which only states the invoice, and then repeat this";
+const CORRECT: &str = "correct the file, or --columns";
+/// No provider is taken to cut a key or a reference to fewer characters.
+pub const CUT_CHARS_MIN: usize = 10;
+
+/// The lines with one payment id, and where they belong.
+pub struct Payment<'a> {
+    pub id: &'a str,
+    /// In the order of the file. Never empty.
+    pub lines: Vec<&'a ExportLine>,
+    pub owner: Owner<'a>,
+}
+
+pub enum Owner<'a> {
+    Own(Target<'a>),
+    /// It belongs to no invoice that its application charges.
+    Other,
+    Refused(Message),
+}
+
+/// The invoice and the attempt of an own payment.
+pub struct Target<'a> {
+    pub state: &'a InvoiceFacts,
+    /// The key of its attempt, as the file or the ledger has it.
+    pub key: Option<String>,
+    /// `key` is that of the unknown attempt, and the file names only the invoice.
+    pub is_inferred: bool,
+    /// The file names the invoice or the attempt, and not only the payment.
+    pub is_named: bool,
+    /// The file has a payment of its attempt that has not failed.
+    pub has_live_attempt: bool,
+}
+
+/// Groups the lines by payment, in the order of the file, and finds the owner of each.
+pub fn match_payments<'a>(
+    export: &'a Export,
+    known: &'a Known,
+    zone: &TimeZone,
+) -> Vec<Payment<'a>> {
+    let mut places = HashMap::new();
+    let mut groups: Vec<Vec<&ExportLine>> = Vec::new();
+    for line in &export.lines {
+        let place = *places.entry(&line.payment_id).or_insert(groups.len());
+        if place == groups.len() {
+            groups.push(Vec::new());
+        }
+        groups[place].push(line);
+    }
+    let names = export.lines.iter().flat_map(|line| &line.attempt_names);
+    let unknown = known.invoices.values().filter_map(unknown_attempt);
+    let matcher = Matcher {
+        export,
+        known,
+        longest_name: names.map(String::len).max().unwrap_or(0),
+        unknown_keys: unknown.map(|attempt| attempt.key.as_str()).collect(),
+    };
+    let mut payments: Vec<_> = groups
+        .into_iter()
+        .map(|lines| Payment {
+            id: &lines[0].payment_id,
+            owner: matcher.owner(&lines).unwrap_or_else(Owner::Refused),
+            lines,
+        })
+        .collect();
+    infer_attempts(&mut payments, known, zone);
+    mark_live_attempts(&mut payments);
+    payments
+}
+
+fn mark_live_attempts(payments: &mut [Payment<'_>]) {
+    let mut live = HashSet::new();
+    for payment in payments.iter() {
+        if let Owner::Own(target) = &payment.owner
+            && !has_failed(&payment.lines)
+        {
+            live.extend(target.key.clone());
+        }
+    }
+    for payment in payments {
+        if let Owner::Own(target) = &mut payment.owner {
+            target.has_live_attempt = target.key.as_ref().is_some_and(|key| live.contains(key));
+        }
+    }
+}
+
+struct Matcher<'a> {
+    export: &'a Export,
+    known: &'a Known,
+    /// The length to which the provider may have cut the keys.
+    longest_name: usize,
+    unknown_keys: BTreeSet<&'a str>,
+}
+
+/// What the lines of one payment name.
+#[derive(Default)]
+struct Names<'a> {
+    invoices: BTreeSet<String>,
+    keys: BTreeSet<String>,
+    /// A key of another ledger, or a text like a reference that no attempt has.
+    foreign: Option<&'a str>,
+}
+
+impl<'a> Matcher<'a> {
+    fn owner(&self, lines: &[&'a ExportLine]) -> Result<Owner<'a>, Message> {
+        let id = lines[0].payment_id.as_str();
+        let known = self.known;
+        let holders = known.holders.get(id).map_or(&[][..], Vec::as_slice);
+        let names = self.names(lines, holders);
+        let mut invoices = names.invoices.clone();
+        if !holders.iter().any(|holder| invoices.contains(holder)) {
+            invoices.extend(holders.iter().cloned());
+        }
+        if invoices.is_empty() {
+            invoices.extend(known.former_holders.get(id).into_iter().flatten().cloned());
+        }
+        let own = invoices
+            .iter()
+            .filter_map(|invoice| known.invoices.get(invoice))
+            .find(|state| state.has_own_charges());
+        let Some(state) = own else {
+            return self.not_own(lines, &names);
+        };
+        let invoice = state.invoice_id();
+        if let Some(other) = invoices.iter().find(|other| *other != invoice) {
+            let what = match holders.first() {
+                Some(holder) if names.invoices.len() < 2 => {
+                    let named = if holder == invoice { other } else { invoice };
+                    format!("{id} is the payment of invoice {holder}, and cannot also pay {named}")
+                }
+                _ => format!("the file has {id} for two invoices, {invoice} and {other}"),
+            };
+            return Err(Message::new(what, CORRECT));
+        }
+        if let Some(foreign) = names.foreign {
+            let what = format!("{foreign} is no attempt of invoice {invoice}");
+            return Err(Message::new(what, CORRECT));
+        }
+        if self.export.broken_payments.contains(id) {
+            let what = format!("another line of {id} cannot be read, and may be newer");
+            return Err(Message::new(what, "correct that line"));
+        }
+        if holders.is_empty() && lines.iter().all(|line| line.invoice_id.is_empty()) {
+            self.refuse_cut_key(lines)?;
+        }
+        let recorded = attempts(state)
+            .iter()
+            .filter(|attempt| attempt.payment_ids.iter().any(|payment| payment == id));
+        let mut keys = names.keys;
+        keys.extend(recorded.map(|attempt| attempt.key.clone()));
+        let key = keys.pop_first();
+        if let Some((key, other)) = key.as_ref().zip(keys.first()) {
+            let what = format!("{id} cannot be the payment of both {key} and {other}");
+            return Err(Message::new(what, CORRECT));
+        }
+        Ok(Owner::Own(Target {
+            state,
+            key,
+            is_inferred: false,
+            is_named: !names.invoices.is_empty(),
+            has_live_attempt: false,
+        }))
+    }
+
+    fn names(&self, lines: &[&'a ExportLine], holders: &[String]) -> Names<'a> {
+        let mut names = Names::default();
+        for line in lines {
+            if !line.invoice_id.is_empty() {
+                names.invoices.insert(line.invoice_id.clone());
+            }
+            let invoices = holders.iter().chain([&line.invoice_id]);
+            let own_attempts = invoices
+                .filter_map(|invoice| self.known.invoices.get(invoice))
+                .flat_map(attempts);
+            for name in &line.attempt_names {
+                let is_cut =
+                    |key: &String| key.len() > name.len() && key.starts_with(name.as_str());
+                if own_attempts.clone().any(|attempt| is_cut(&attempt.key)) {
+                    continue;
+                }
+                let key = match IdempotencyKey::parse(name) {
+                    Ok(key) => Some(key).filter(|key| key.ledger == self.known.id),
+                    Err(_) if is_reference(name) => self.known.key_of(name, &line.invoice_id),
+                    // The column has the provider's or the shop's own texts too.
+                    Err(_) => continue,
+                };
+                match key {
+                    Some(key) => {
+                        names.invoices.insert(key.invoice.to_string());
+                        names.keys.insert(key.to_string());
+                    }
+                    None => names.foreign = Some(name),
+                }
+            }
+        }
+        names
+    }
+
+    /// Refuses a key that may be the start of an unknown attempt's. For example, a provider cuts
+    /// `shop.1.inv-61` to the key of `inv-6`.
+    fn refuse_cut_key(&self, lines: &[&ExportLine]) -> Result<(), Message> {
+        let names = lines.iter().flat_map(|line| &line.attempt_names);
+        for name in names.filter(|name| name.len() == self.longest_name.max(CUT_CHARS_MIN)) {
+            let mut longer = self.unknown_keys.range(name.as_str()..);
+            if let Some(key) = longer.find(|key| **key != name.as_str())
+                && key.starts_with(name.as_str())
+            {
+                return Err(Message::new(
+                    format!("the provider may have cut {key} to {name}"),
+                    "add the column invoice_id, or resolve these invoices one by one",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Tells another sale of the shop from a payment whose invoice the ledger lacks. The ledger
+    /// would permit a second charge of such an invoice.
+    fn not_own(&self, lines: &[&ExportLine], names: &Names<'_>) -> Result<Owner<'a>, Message> {
+        let known = self.known;
+        if lines.iter().all(|line| line.status == Status::Failed) {
+            return Ok(Owner::Other);
+        }
+        let is_pending = newest(lines)
+            .iter()
+            .any(|line| line.status == Status::Pending);
+        let may_be_own = known.is_restored || !names.keys.is_empty();
+        for invoice in &names.invoices {
+            let what = match known.invoices.get(invoice) {
+                None if may_be_own || is_pending => format!("the ledger lacks invoice {invoice}"),
+                Some(state) if state.attempts == 0 && (may_be_own || is_pending) => {
+                    format!("no application has called Begin for invoice {invoice}")
+                }
+                None | Some(_) => continue,
+            };
+            let is_recorded = known.holders.contains_key(&lines[0].payment_id);
+            if is_pending || !is_recorded {
+                return Err(Message::new(what, STATE_FIRST));
+            }
+        }
+        match names.foreign {
+            Some(name) if is_reference(name) && (known.is_restored || is_pending) => {
+                let what = format!("no invoice of the ledger has the reference {name}");
+                Err(Message::new(what, STATE_FIRST))
+            }
+            _ => Ok(Owner::Other),
+        }
+    }
+}
+
+/// Gives the unknown attempt's key to a payment that names only its invoice, if the invoice has no
+/// other payment that may be this attempt's.
+fn infer_attempts(payments: &mut [Payment<'_>], known: &Known, zone: &TimeZone) {
+    let mut candidates: HashMap<&str, Vec<usize>> = HashMap::new();
+    for (place, payment) in payments.iter().enumerate() {
+        match &payment.owner {
+            Owner::Own(target) => {
+                let Some(attempt) = unknown_attempt(target.state) else {
+                    continue;
+                };
+                let is_failed = payment
+                    .lines
+                    .iter()
+                    .all(|line| line.status == Status::Failed);
+                let is_candidate = match &target.key {
+                    Some(key) => *key == attempt.key,
+                    None => !is_failed && !target.has_own_entry(payment.id),
+                };
+                if is_candidate {
+                    let invoice = target.state.invoice_id();
+                    candidates.entry(invoice).or_default().push(place);
+                }
+            }
+            Owner::Refused(_) => {
+                for line in &payment.lines {
+                    candidates.entry(&line.invoice_id).or_default().push(place);
+                }
+            }
+            Owner::Other => {}
+        }
+    }
+    for places in candidates.into_values() {
+        let [place] = places[..] else {
+            continue;
+        };
+        let Payment { id, lines, owner } = &mut payments[place];
+        let is_new = !known.holders.contains_key(*id) && !known.former_holders.contains_key(*id);
+        if let Owner::Own(target) = owner
+            && target.key.is_none()
+            && is_new
+            && let Some(key) = fitting_key(lines, target.state, zone)
+        {
+            target.key = Some(key);
+            target.is_inferred = true;
+        }
+    }
+}
+
+/// Returns the key of the unknown attempt, if the payment has succeeded or is pending, has the
+/// amount that is due, and is not older than the attempt's day.
+fn fitting_key(lines: &[&ExportLine], state: &InvoiceFacts, zone: &TimeZone) -> Option<String> {
+    let attempt = unknown_attempt(state)?;
+    let day = began_at(attempt)?.to_zoned_datetime(zone.clone()).date();
+    let fits = |line: &&ExportLine| {
+        matches!(line.status, Status::Succeeded | Status::Pending)
+            && minor(line, state).is_ok_and(|minor| minor == Some(state.sums().due))
+            && line.date.is_some_and(|date| date.day >= day)
+    };
+    lines.iter().all(fits).then(|| attempt.key.clone())
+}
+
+impl Target<'_> {
+    /// Whether the ledger has this payment as that of an attempt which has ended.
+    pub fn has_own_entry(&self, payment_id: &str) -> bool {
+        self.state.entry(payment_id).is_some_and(|entry| entry.own)
+    }
+
+    /// Whether the payment belongs to the attempt that has no outcome yet.
+    pub fn is_of_open_attempt(&self) -> bool {
+        let open = self.state.open_attempt.as_ref();
+        open.is_some_and(|open| Some(&open.idempotency_key) == self.key.as_ref())
+    }
+}

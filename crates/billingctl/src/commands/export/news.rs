@@ -1,0 +1,473 @@
+//! Decides which lines of an own payment are news for the ledger, and in which order. Calls nothing.
+//!
+//! An export often dates a payment by its creation, and the ledger orders news by their dates. So
+//! only a first success, a return and a refund are sent with a date.
+
+use std::time::SystemTime;
+
+use billing_client::{PaymentFailure, PaymentNews};
+use billing_explain::facts::EntryFacts;
+use billing_proto::v1::{self, EntryKind, VoidReason};
+use jiff::{Timestamp, civil::Date};
+
+use super::ledger::{attempts, pending};
+use super::matching::Target;
+use crate::{
+    invoices::{ExportLine, Status},
+    output::InvoiceFacts,
+    refusal::Message,
+    text::quoted,
+};
+
+/// What becomes of one line.
+pub enum Step {
+    /// The text is a note for the operator, and may be empty.
+    Send(PaymentNews, String),
+    /// The failure of a payment that is not pending. The ledger only remembers it.
+    Remember(PaymentNews),
+    /// The text says why the line is no news.
+    Skip(String),
+    Refuse(Message),
+}
+
+const RECORDED: &str = "recorded before";
+
+/// Returns a step for each line of the payment, in the order in which to send them.
+pub fn steps<'a>(
+    lines: &[&'a ExportLine],
+    target: &Target<'_>,
+    now: Timestamp,
+) -> Vec<(&'a ExportLine, Step)> {
+    let planner = Planner::new(lines, target, now);
+    let (backs, statuses): (Vec<&ExportLine>, Vec<&ExportLine>) =
+        lines.iter().partition(|line| line.status.is_money_back());
+    let latest = newest(&statuses);
+    if let Some(message) = contradiction(lines, &latest) {
+        let refuse = |line| (line, Step::Refuse(message.clone()));
+        return lines.iter().copied().map(refuse).collect();
+    }
+    let mut steps: Vec<_> = backs
+        .iter()
+        .map(|line| (*line, planner.money_back(line)))
+        .collect();
+    let Some(&status) = latest.first() else {
+        return steps;
+    };
+    let is_newest = |lines: &[&ExportLine]| newest(lines).iter().any(|new| new.line == status.line);
+    let mut returns = backs.clone();
+    returns.retain(|line| line.status == Status::Returned);
+    let return_count = returns.len();
+    returns.push(status);
+    let is_after_return = return_count > 0 && is_newest(&returns);
+    let step = match status.status {
+        Status::Succeeded => planner.success(status, return_count, is_after_return),
+        _ if !is_newest(lines) => Step::Skip("its return or refund is newer".to_owned()),
+        Status::Pending => planner.pending(is_after_return),
+        _ => planner.failure(),
+    };
+    // A success comes first, so that the payment gets its amount and its date.
+    let is_first = status.status == Status::Succeeded && !is_after_return;
+    steps.insert(if is_first { 0 } else { steps.len() }, (status, step));
+    let older = statuses.into_iter().filter(|line| line.line != status.line);
+    let note = format!("line {} has its newest status", status.line);
+    steps.extend(older.map(|line| (line, Step::Skip(note.clone()))));
+    steps
+}
+
+/// Returns the newest of these lines of one payment. Lines that their dates do not order have the
+/// natural order: pending, then succeeded or failed, then returned or refunded.
+pub fn newest<'a>(lines: &[&'a ExportLine]) -> Vec<&'a ExportLine> {
+    let has_days = lines.iter().all(|line| line.date.is_some());
+    let has_times = lines
+        .iter()
+        .all(|line| line.date.is_some_and(|date| date.time.is_some()));
+    let order = |line: &ExportLine| -> (Option<Timestamp>, Option<Date>, u8) {
+        let rank = match line.status {
+            Status::Pending => 0,
+            Status::Succeeded | Status::Failed => 1,
+            Status::Returned | Status::Refunded => 2,
+        };
+        let date = line.date.filter(|_| has_days);
+        let time = date.and_then(|date| date.time).filter(|_| has_times);
+        (time, date.map(|date| date.day), rank)
+    };
+    let last = lines.iter().map(|line| order(line)).max();
+    let lines = lines.iter().copied();
+    lines.filter(|line| Some(order(line)) == last).collect()
+}
+
+/// Whether the newest status of this payment is a failure.
+pub fn has_failed(lines: &[&ExportLine]) -> bool {
+    let latest = newest(lines);
+    latest.iter().all(|line| line.status == Status::Failed)
+}
+
+/// Returns the line's amount in minor units. None: the file has no amounts.
+pub fn minor(line: &ExportLine, state: &InvoiceFacts) -> Result<Option<u64>, String> {
+    let Some(amount) = &line.amount else {
+        return Ok(None);
+    };
+    let money = amount.as_ref()?.money(state.currency)?;
+    let minor = u64::try_from(money.minor).map_err(|_| "amount is too large")?;
+    Ok(Some(minor))
+}
+
+/// Says why the lines give the payment no clear status. `latest` are its newest statuses.
+fn contradiction(lines: &[&ExportLine], latest: &[&ExportLine]) -> Option<Message> {
+    for line in lines {
+        if let Some(doubt) = &line.doubt {
+            return Some(Message::new(
+                format!("line {} may be no payment: {doubt}", line.line),
+                "give a return or a refund that status, and the id of its payment",
+            ));
+        }
+    }
+    let first = latest.first()?;
+    let other = latest.iter().find(|line| line.status != first.status)?;
+    Some(Message::new(
+        format!(
+            "line {} says {}, line {} says {}, and neither is newer",
+            first.line,
+            first.status.word(),
+            other.line,
+            other.status.word()
+        ),
+        "remove the older line",
+    ))
+}
+
+/// One payment, as the file and the ledger have it.
+struct Planner<'a> {
+    id: &'a str,
+    lines: &'a [&'a ExportLine],
+    target: &'a Target<'a>,
+    now: Timestamp,
+    /// Its newest entry.
+    entry: Option<&'a EntryFacts>,
+    /// `entry` is its attempt's payment, which no report has given the provider's id.
+    is_unnamed: bool,
+    /// `entry` records it again, after a return or a strike.
+    is_repeat: bool,
+    /// The returns and refunds of all its entries, also the struck ones.
+    backs: Vec<&'a EntryFacts>,
+    pending: Option<&'a v1::PendingPayment>,
+}
+
+impl<'a> Planner<'a> {
+    fn new(lines: &'a [&'a ExportLine], target: &'a Target<'a>, now: Timestamp) -> Planner<'a> {
+        let id = lines[0].payment_id.as_str();
+        let state = target.state;
+        let attempt = attempts(state)
+            .iter()
+            .find(|attempt| Some(&attempt.key) == target.key.as_ref());
+        // A payment that was reported without an id has the key of its attempt as its id.
+        let under_key = attempt
+            .filter(|own| own.payment_ids.is_empty() || own.payment_ids.iter().any(|of| of == id))
+            .and_then(|own| state.entry(&own.key));
+        let first = state.entry(id).or(under_key);
+        let doubted = state.own_charge().into_iter().flat_map(|own| &own.doubted);
+        let repeat = doubted
+            .filter(|doubted| doubted.payment_id == id)
+            .find_map(|doubted| state.entry(&doubted.entry_id))
+            .filter(|entry| Some(*entry) != first);
+        let takes_from_it = |back: &&EntryFacts| {
+            let of = back.payment.as_ref().map_or("", |of| of.as_str());
+            first.is_some_and(|first| first.id.as_str() == of)
+                || of
+                    .rsplit_once('#')
+                    .is_some_and(|(repeated, _)| repeated == id)
+        };
+        Planner {
+            id,
+            lines,
+            target,
+            now,
+            entry: repeat.or(first),
+            is_unnamed: first.is_some_and(|entry| entry.id.as_str() != id)
+                && attempt.is_some_and(|own| own.payment_ids.is_empty()),
+            is_repeat: repeat.is_some(),
+            backs: state.entries.iter().filter(takes_from_it).collect(),
+            pending: pending(state).iter().find(|of| of.payment_id == id),
+        }
+    }
+
+    fn invoice(&self) -> &str {
+        self.target.state.invoice_id()
+    }
+
+    /// Whether a bank has taken money of the payment back, or an operator has struck it.
+    fn is_lost(&self) -> bool {
+        self.entry.is_some_and(|entry| {
+            let is_return = |back: &&EntryFacts| {
+                back.kind == EntryKind::Dispute
+                    && !back.struck
+                    && back.takes_from(entry.id.as_str())
+            };
+            entry.struck || self.backs.iter().any(is_return)
+        })
+    }
+
+    /// The entry of the payment, if it counts.
+    fn held(&self) -> Option<&EntryFacts> {
+        self.entry.filter(|_| !self.is_lost())
+    }
+
+    fn has_attempt_paid(&self) -> bool {
+        let state = self.target.state;
+        attempts(state)
+            .iter()
+            .filter(|own| Some(&own.key) == self.target.key.as_ref())
+            .flat_map(|own| own.payment_ids.iter().chain([&own.key]))
+            .any(|id| state.has_payment(id))
+    }
+
+    fn with_key(&self, news: PaymentNews) -> PaymentNews {
+        match &self.target.key {
+            Some(key) => news.reference(key),
+            None => news,
+        }
+    }
+
+    fn dated(&self, news: PaymentNews, at: Option<Timestamp>) -> PaymentNews {
+        match at.and_then(|at| SystemTime::try_from(at.min(self.now)).ok()) {
+            Some(at) => news.at(at),
+            None => news,
+        }
+    }
+
+    fn send(&self, news: PaymentNews, note: &str) -> Step {
+        let target = self.target;
+        let state = target.state;
+        if target.key.is_none()
+            && self.entry.is_none()
+            && self.pending.is_none()
+            && let Some(unnamed) = self.unnamed_payment()
+        {
+            return Step::Refuse(Message::new(
+                format!("this may be the payment that {unnamed} has reported without an id"),
+                "if it is, write that key into the column key",
+            ));
+        }
+        let note = match &target.key {
+            Some(key) if target.is_inferred => {
+                format!("taken for the payment of {key}: it is the only new one, and fits")
+            }
+            None if note.is_empty() && self.pending.is_none() && state.open_attempt.is_some() => {
+                "names no attempt, so the open attempt stays open".to_owned()
+            }
+            _ => note.to_owned(),
+        };
+        Step::Send(self.with_key(news), note)
+    }
+
+    /// Returns the key of an attempt whose payment counts, and lacks the provider's id.
+    fn unnamed_payment(&self) -> Option<&str> {
+        let state = self.target.state;
+        attempts(state)
+            .iter()
+            .find(|own| own.payment_ids.is_empty() && state.has_payment(&own.key))
+            .map(|own| own.key.as_str())
+    }
+
+    /// `returns`: how many returns of the payment the file has.
+    fn success(&self, line: &ExportLine, returns: usize, is_after_return: bool) -> Step {
+        let state = self.target.state;
+        let amount = match minor(line, state) {
+            Ok(amount) => amount,
+            Err(reason) => return Step::Refuse(Message::new(reason, "")),
+        };
+        let news = PaymentNews::succeeded(self.invoice(), self.id, amount.map(u64::cast_signed));
+        let is_return = |back: &&&EntryFacts| back.kind == EntryKind::Dispute;
+        let recorded_returns = self.backs.iter().filter(is_return).count();
+        let is_new_return = returns > recorded_returns;
+        if self.is_lost() || (is_after_return && is_new_return) {
+            if !is_after_return && returns >= recorded_returns.max(1) {
+                return Step::Skip(RECORDED.to_owned());
+            }
+            let is_struck = |entry: &EntryFacts| entry.void_reason != VoidReason::Unspecified;
+            if self.is_repeat && self.entry.is_some_and(is_struck) {
+                return Step::Refuse(Message::new(
+                    format!("an operator has struck the second success of {}", self.id),
+                    self.see_invoice("if the provider has the money now, take that strike back"),
+                ));
+            }
+            let note =
+                "it was returned or struck, so a person is asked whether it has succeeded again";
+            return self.send(news, note);
+        }
+        if let Some(entry) = self.held() {
+            if !self.is_repeat && amount.is_some_and(|amount| amount != entry.amount) {
+                let recorded = state.sum_text(entry.amount);
+                return Step::Refuse(Message::new(
+                    format!("{} is recorded with another amount, {recorded}", self.id),
+                    self.see_invoice("compare it with the provider"),
+                ));
+            }
+            let adds_something = self.is_unnamed || self.target.is_of_open_attempt();
+            if self.is_repeat || !(adds_something || self.pending.is_some()) {
+                return Step::Skip(RECORDED.to_owned());
+            }
+        }
+        self.send(self.dated(news, line.date.map(|date| date.earliest)), "")
+    }
+
+    fn pending(&self, is_after_return: bool) -> Step {
+        let is_open = self.target.is_of_open_attempt();
+        let has_lost = self.is_lost() || (is_after_return && !self.is_repeat);
+        if self
+            .pending
+            .is_some_and(|known| !is_open || !known.key.is_empty())
+        {
+            return Step::Skip(RECORDED.to_owned());
+        }
+        if !has_lost && self.held().is_some() && !is_open {
+            return Step::Skip("the ledger has its success".to_owned());
+        }
+        let state = self.target.state;
+        let may_have_failed = state.attempts > 0 && !is_open && !self.target.is_inferred;
+        let note = if has_lost {
+            "it was returned or struck, so a person is asked whether it runs again"
+        } else if may_have_failed {
+            "if the ledger has its failure, a person is asked whether it runs again"
+        } else {
+            ""
+        };
+        self.send(PaymentNews::pending(self.invoice(), self.id, None), note)
+    }
+
+    fn failure(&self) -> Step {
+        let news = PaymentNews::failed(self.invoice(), self.id, PaymentFailure::new("failed"));
+        match (self.pending, self.entry) {
+            (Some(known), _) if known.presented_again => self.send(
+                news,
+                "it was presented again, so a person may be asked which try has failed",
+            ),
+            (Some(_), _) => self.send(news, "counts as a decline"),
+            (None, Some(_)) if self.is_lost() => Step::Skip("it was returned or struck".to_owned()),
+            (None, entry)
+                if self.target.has_live_attempt && (entry.is_none() || self.is_unnamed) =>
+            {
+                Step::Skip("the file has another payment of its attempt".to_owned())
+            }
+            (None, Some(_)) if self.is_unnamed => Step::Refuse(Message::new(
+                "its attempt has reported a payment without an id, which may be this one",
+                self.see_invoice("if that payment has failed, strike it"),
+            )),
+            (None, Some(entry)) if entry.doubtful => Step::Skip("a person is asked".to_owned()),
+            (None, Some(_)) => self.send(news, "the ledger has its money, so a person is asked"),
+            // A provider may have two ids for one payment.
+            (None, None) if self.has_attempt_paid() => self.send(
+                news,
+                "its attempt has paid under another id, so a person is asked once",
+            ),
+            (None, None) => Step::Remember(self.with_key(news)),
+        }
+    }
+
+    fn money_back(&self, line: &ExportLine) -> Step {
+        let amount = match minor(line, self.target.state) {
+            Ok(Some(amount)) => amount,
+            Ok(None) => return Step::Refuse(Message::new("amount is missing", "")),
+            Err(reason) => return Step::Refuse(Message::new(reason, "")),
+        };
+        let derived = format!("{}:{}", self.id, line.status.word());
+        let has_id = !line.return_id.is_empty();
+        let id = if has_id { &line.return_id } else { &derived };
+        let repeat = if has_id {
+            self.repeat_with_id(line, amount, &derived)
+        } else {
+            self.repeat_without_id(line, amount)
+        };
+        if let Some(step) = repeat {
+            return step;
+        }
+        let (invoice, minor) = (self.invoice(), amount.cast_signed());
+        let (news, note) = if line.status == Status::Returned {
+            let news = PaymentNews::returned(invoice, self.id, id, minor);
+            (news, "it is owed again, and charged only after a retry")
+        } else {
+            (PaymentNews::refunded(invoice, self.id, id, minor), "")
+        };
+        // The payment's own row keeps its date when its status changes.
+        let has_own_date = has_id || self.lines.iter().any(|of| !of.status.is_money_back());
+        let at = line.date.filter(|_| has_own_date).map(|date| date.latest);
+        self.send(self.dated(news, at), note)
+    }
+
+    /// Skips or refuses a return or refund that the ledger may have: under its id, or under one
+    /// that a person has typed or an earlier export has derived.
+    fn repeat_with_id(&self, line: &ExportLine, amount: u64, derived: &str) -> Option<Step> {
+        let same_kind = || self.backs.iter().filter(|back| back.kind == kind(line));
+        if let Some(known) = same_kind().find(|back| back.id.as_str() == line.return_id) {
+            // The ledger refuses another amount, and says why.
+            return (known.amount == amount).then(|| Step::Skip(RECORDED.to_owned()));
+        }
+        let in_file =
+            |back: &EntryFacts| self.lines.iter().any(|of| of.return_id == back.id.as_str());
+        let unsure = same_kind().find(|back| {
+            !back.struck && (back.is_typed || back.id.as_str() == derived) && !in_file(back)
+        })?;
+        let ids = self.lines.iter().filter(|of| of.status == line.status);
+        let is_only_one = ids
+            .map(|of| &of.return_id)
+            .all(|id| id.is_empty() || *id == line.return_id);
+        Some(if is_only_one && unsure.amount == amount {
+            Step::Skip(format!("{RECORDED}, as {}", unsure.id))
+        } else {
+            self.may_count_twice(unsure.id.as_str())
+        })
+    }
+
+    /// Skips or refuses a return or refund without an id, unless it is the payment's only one.
+    fn repeat_without_id(&self, line: &ExportLine, amount: u64) -> Option<Step> {
+        let state = self.target.state;
+        let others = self.lines.iter().filter(|of| of.status.is_money_back());
+        if let Some(other) = others.clone().find(|of| of.line != line.line) {
+            let with_ids = others.filter(|of| of.status == line.status && !of.return_id.is_empty());
+            let amounts = with_ids.filter_map(|of| minor(of, state).ok().flatten());
+            return Some(if amounts.fold(0, u64::saturating_add) == amount {
+                Step::Skip("other lines have it with its id".to_owned())
+            } else {
+                self.may_count_twice(&format!("line {}", other.line))
+            });
+        }
+        let other = self.backs.first()?;
+        // After a second success, only the returns of that entry can be this one.
+        let same_kind = self.backs.iter().filter(|back| {
+            back.kind == kind(line) && self.entry.is_some_and(|of| back.takes_from(of.id.as_str()))
+        });
+        let mut amounts = same_kind.map(|back| back.amount);
+        let is_known = amounts.clone().sum::<u64>() == amount || amounts.any(|of| of == amount);
+        let is_before_success =
+            self.is_repeat && newest(self.lines).iter().all(|of| of.line != line.line);
+        Some(
+            if is_known || (is_before_success && other.amount == amount) {
+                Step::Skip(RECORDED.to_owned())
+            } else {
+                self.may_count_twice(other.id.as_str())
+            },
+        )
+    }
+
+    fn may_count_twice(&self, other: &str) -> Step {
+        Step::Refuse(Message::new(
+            format!("this may be the same money as {other}"),
+            self.see_invoice(
+                "each return or refund needs the provider's id, in return_id and in the ledger",
+            ),
+        ))
+    }
+
+    fn see_invoice(&self, step: &str) -> String {
+        format!("{step}: billingctl invoice get {}", quoted(self.invoice()))
+    }
+}
+
+/// The kind of entry that a return or a refund gets.
+fn kind(line: &ExportLine) -> EntryKind {
+    if line.status == Status::Returned {
+        EntryKind::Dispute
+    } else {
+        EntryKind::Refund
+    }
+}

@@ -1,0 +1,182 @@
+//! Prints what an export does or would do to each line and to each unknown attempt.
+
+use std::io;
+
+use crate::{
+    args::Format,
+    commands::lines::broken_json,
+    invoices::Broken,
+    output::{Json, Printer, Row, json::object},
+    refusal::Message,
+};
+
+/// Lines of other sales that a table for people shows.
+const OTHERS_SHOWN_MAX: usize = 20;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    WouldRecord,
+    Recorded,
+    /// The ledger has the line's news, or the line is a failure that ends nothing.
+    Unchanged,
+    /// The line matches no own invoice.
+    Other,
+    Refused,
+    WouldEnd,
+    Ended,
+    /// The period does not cover the attempt.
+    Outside,
+    /// The period covers the attempt, and it stays unknown all the same.
+    Left,
+    /// The command ended before the cluster had answered.
+    Unknown,
+}
+
+impl Outcome {
+    fn word(self) -> &'static str {
+        match self {
+            Outcome::WouldRecord => "would_record",
+            Outcome::Recorded => "recorded",
+            Outcome::Unchanged => "unchanged",
+            Outcome::Other => "other",
+            Outcome::Refused => "refused",
+            Outcome::WouldEnd => "would_end",
+            Outcome::Ended => "ended",
+            Outcome::Outside | Outcome::Left => "left",
+            Outcome::Unknown => "unknown",
+        }
+    }
+}
+
+/// A line of the export, or an unknown attempt for which it has no payment.
+pub struct Item {
+    /// None: it is an attempt.
+    pub line: Option<u64>,
+    pub invoice_id: String,
+    pub key: String,
+    pub payment_id: String,
+    pub status: &'static str,
+    pub outcome: Outcome,
+    pub note: String,
+}
+
+impl Item {
+    /// Gives the item an outcome, with the reason and the next step as its note.
+    pub fn explain(&mut self, outcome: Outcome, message: Message) {
+        self.outcome = outcome;
+        self.note = match message.next.as_str() {
+            "" => message.what,
+            next => format!("{}; {next}", message.what),
+        };
+    }
+}
+
+impl Row for &Item {
+    const HEADERS: &'static [&'static str] =
+        &["LINE", "INVOICE", "PAYMENT", "STATUS", "RESULT", "NOTE"];
+    const CSV_HEADERS: &'static [&'static str] = &[
+        "line",
+        "invoice_id",
+        "payment_id",
+        "status",
+        "result",
+        "note",
+        "key",
+    ];
+    fn cells(&self) -> Vec<String> {
+        vec![
+            self.line.map(|line| line.to_string()).unwrap_or_default(),
+            self.invoice_id.clone(),
+            self.payment_id.clone(),
+            self.status.to_owned(),
+            self.outcome.word().to_owned(),
+            self.note.clone(),
+        ]
+    }
+    fn csv_cells(&self) -> Vec<String> {
+        let mut cells = self.cells();
+        cells.push(self.key.clone());
+        cells
+    }
+    fn name(&self) -> String {
+        self.invoice_id.clone()
+    }
+    fn json(self) -> Json {
+        object! {
+            line: self.line,
+            invoice_id: self.invoice_id.as_str(),
+            payment_id: self.payment_id.as_str(),
+            status: self.status,
+            result: self.outcome.word(),
+            note: self.note.as_str(),
+            key: self.key.as_str(),
+        }
+    }
+}
+
+pub struct Report {
+    pub items: Vec<Item>,
+    pub broken: Vec<Broken>,
+}
+
+impl Report {
+    pub fn count(&self, outcomes: &[Outcome]) -> u64 {
+        let items = self.items.iter();
+        items
+            .filter(|item| outcomes.contains(&item.outcome))
+            .count() as u64
+    }
+
+    /// Prints the lines in the order of the file, then the attempts, then the counts. A table for
+    /// people leaves out the unchanged lines, and most other sales.
+    pub fn print(
+        &self,
+        mut printer: Printer<'_>,
+        format: Format,
+        is_preview: bool,
+    ) -> io::Result<()> {
+        let mut rows: Vec<_> = self.items.iter().collect();
+        rows.sort_by_key(|item| item.line.unwrap_or(u64::MAX));
+        let mut others = 0;
+        rows.retain(|item| match (format, item.outcome) {
+            (Format::Table, Outcome::Other) => {
+                others += 1;
+                others <= OTHERS_SHOWN_MAX
+            }
+            (Format::Table | Format::Name, Outcome::Unchanged | Outcome::Other) => false,
+            _ => true,
+        });
+        let recorded = self.count(&[Outcome::WouldRecord, Outcome::Recorded]);
+        let unchanged = self.count(&[Outcome::Unchanged]);
+        let other = self.count(&[Outcome::Other]);
+        let refused = self.count(&[Outcome::Refused]);
+        let broken = self.broken.len() as u64;
+        let ended = self.count(&[Outcome::WouldEnd, Outcome::Ended]);
+        let left = self.count(&[Outcome::Outside, Outcome::Left]);
+        let unknown = self.count(&[Outcome::Unknown]);
+        let (record, end) = if is_preview {
+            ("would record", "would end")
+        } else {
+            ("recorded", "ended")
+        };
+        let unless_zero = |count: u64| match count {
+            0 => String::new(),
+            count => count.to_string(),
+        };
+        let lines = [
+            (record, recorded.to_string()),
+            ("unchanged", unless_zero(unchanged)),
+            ("other sales", unless_zero(other)),
+            ("refused", unless_zero(refused)),
+            ("broken", unless_zero(broken)),
+            (end, unless_zero(ended)),
+            ("left", unless_zero(left)),
+            ("unknown", unless_zero(unknown)),
+        ];
+        let summary = object! {
+            dry_run: is_preview, recorded, unchanged, other, refused, broken, ended, left, unknown,
+            broken_lines: broken_json(self.broken.clone()),
+        };
+        printer.report("results", rows, "no news.", &lines, summary)
+    }
+}

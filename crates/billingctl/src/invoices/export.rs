@@ -1,0 +1,329 @@
+//! Reads a payment provider's export, in which each line is the status of a payment. Knows no
+//! provider's format: the user names the columns.
+
+use std::{collections::HashSet, io::Read};
+
+use billing_core::Reference;
+use billing_sheets::{
+    Broken, Column, Entry, Header, Options, Row, Table, Unreadable, is_one_of, quoted,
+    split_offset, split_time, wrong,
+};
+use jiff::{
+    Timestamp, ToSpan,
+    civil::{Date, Time},
+    tz::TimeZone,
+};
+
+use super::notation::names_utc;
+use super::payment_cells::{AmountCell, AmountColumn, dates, has_currencies};
+use super::payments::PAYMENTS_MAX;
+use crate::args::PaymentSheet;
+
+const COLUMNS: [Column; 9] = [
+    Column::required("payment_id")
+        .id()
+        .aliases("id payment transactionid chargeid pspreference"),
+    Column::required("status")
+        .keyword()
+        .aliases("state paymentstatus transactionstatus recordtype"),
+    Column::expected("date")
+        .keyword()
+        .aliases("date* created* updated* bookingdate time timestamp datum"),
+    Column::expected("amount")
+        .amount()
+        .aliases("amountminor amountcents gross mainamount betrag"),
+    Column::optional("currency")
+        .keyword()
+        .aliases("currencycode maincurrency wahrung"),
+    Column::optional("reference")
+        .id()
+        .aliases("ref merchantreference referenceid referenz"),
+    Column::optional("key").id().aliases("idempotencykey"),
+    Column::optional("invoice_id")
+        .id()
+        .aliases("invoice invoiceno invoicenum*"),
+    Column::optional("return_id")
+        .id()
+        .aliases("refundid disputeid chargebackid"),
+];
+// Indexes into `COLUMNS`.
+const DATE: usize = 2;
+const AMOUNT: usize = 3;
+const CURRENCY: usize = 4;
+const REFERENCE: usize = 5;
+const KEY: usize = 6;
+const INVOICE: usize = 7;
+
+/// The words for each status, folded. Words whose meaning differs between providers are left out,
+/// such as `authorised`, `reversed` and `disputed`.
+const STATUS_WORDS: [(Status, &str); 5] = [
+    (
+        Status::Succeeded,
+        "succeeded success successful paid paidout settled captured completed confirmed",
+    ),
+    (
+        Status::Pending,
+        "pending processing submitted pendingsubmission",
+    ),
+    (Status::Failed, "failed declined refused cancelled canceled"),
+    (Status::Returned, "returned chargeback chargedback"),
+    (Status::Refunded, "refunded"),
+];
+/// In a column of types, these words mark a line that is no payment.
+const MONEY_BACK_TYPES: &str = "refund paymentrefund return chargeback dispute reversal";
+
+type ExportRow = Row<{ COLUMNS.len() }>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Status {
+    Pending,
+    Succeeded,
+    Failed,
+    Returned,
+    Refunded,
+}
+
+impl Status {
+    pub fn word(self) -> &'static str {
+        match self {
+            Status::Pending => "pending",
+            Status::Succeeded => "succeeded",
+            Status::Failed => "failed",
+            Status::Returned => "returned",
+            Status::Refunded => "refunded",
+        }
+    }
+
+    pub fn is_money_back(self) -> bool {
+        matches!(self, Status::Returned | Status::Refunded)
+    }
+}
+
+/// The date of a line.
+#[derive(Clone, Copy, Debug)]
+pub struct Dated {
+    pub day: Date,
+    /// Orders the lines of one file, even if their zone is not known. None: the line has no time.
+    pub time: Option<Timestamp>,
+    /// The time itself if its zone is known, or else the start of the day.
+    pub earliest: Timestamp,
+    /// The time itself if its zone is known, or else the end of the day.
+    pub latest: Timestamp,
+}
+
+#[derive(Debug)]
+pub struct ExportLine {
+    pub line: u64,
+    pub payment_id: String,
+    pub status: Status,
+    pub date: Option<Dated>,
+    /// None: the file has no amounts. An error matters only for an own payment.
+    pub amount: Option<Result<AmountCell, String>>,
+    /// May be empty.
+    pub currency: String,
+    /// The cells for the reference and the key that are not empty. Either may hold the other.
+    pub attempt_names: Vec<String>,
+    /// May be empty.
+    pub invoice_id: String,
+    /// The id of the return or the refund. Empty: it has none of its own.
+    pub return_id: String,
+    /// Why the line may be money that went back, although its status is that of a payment.
+    pub doubt: Option<String>,
+    /// All cells, also those of the columns that are not read.
+    pub cells: Vec<String>,
+}
+
+#[derive(Debug, Default)]
+pub struct Export {
+    pub lines: Vec<ExportLine>,
+    pub broken: Vec<Broken>,
+    /// The payment ids that the broken lines may have.
+    pub broken_payments: HashSet<String>,
+    /// Whether the file has a column for the reference, the key or the invoice id.
+    pub names_attempts: bool,
+    /// What the user must know about the columns that were not read.
+    pub notes: Vec<String>,
+}
+
+/// Reads all lines. `zone` is that of times without an offset. Refuses a file with more than
+/// [`PAYMENTS_MAX`] lines.
+pub fn read_export(
+    input: impl Read,
+    options: &Options,
+    sheet: &PaymentSheet,
+    zone: Option<&TimeZone>,
+    today: Date,
+) -> Result<Export, Unreadable> {
+    let mut table = Table::open(input, COLUMNS, options)?;
+    table.numbers_after_amount = sheet.numbers_after_amount;
+    let mut export = Export::default();
+    let mut rows = Vec::new();
+    while let Some(entry) = table.next() {
+        match entry? {
+            Entry::Row(row) => rows.push(row),
+            Entry::Broken(broken) => {
+                export.broken.push(broken);
+                export.broken_payments.extend(table.broken_ids().to_vec());
+            }
+            Entry::Skipped(_) => {}
+        }
+        if rows.len() + export.broken.len() > PAYMENTS_MAX {
+            let reason = format!("has more than {PAYMENTS_MAX} lines; export a shorter period");
+            return Err(Unreadable::Refused(reason));
+        }
+    }
+    let header = table.header();
+    check_currency(header, &rows).map_err(Unreadable::Refused)?;
+    let unread = header.ignored(|_| false);
+    export
+        .notes
+        .extend(unread.map(|list| format!("columns that are not read: {list}")));
+    export.names_attempts = [REFERENCE, KEY, INVOICE]
+        .into_iter()
+        .any(|nth| header.heading(nth).is_some());
+
+    let column =
+        |nth: usize| -> Vec<_> { rows.iter().map(|row| row.cells[nth].as_str()).collect() };
+    let amounts = header
+        .heading(AMOUNT)
+        .map(|heading| {
+            AmountColumn::new(heading, &column(AMOUNT), sheet.amounts, table.is_workbook())
+        })
+        .transpose()
+        .map_err(Unreadable::Refused)?;
+    // The provider's day may be ahead of ours.
+    let days = dates(&column(DATE), sheet.dates, today.saturating_add(1.day()));
+    let is_utc = header.heading(DATE).is_some_and(names_utc);
+    let zone = is_utc.then_some(TimeZone::UTC).or(zone.cloned());
+    for (row, day) in rows.into_iter().zip(days) {
+        let line = row.line;
+        let payment_id = row.cells[0].clone();
+        let read = day
+            .and_then(|day| {
+                day.map(|day| dated(&row.cells[DATE], day, zone.as_ref()))
+                    .transpose()
+            })
+            .and_then(|date| export_line(row, header, amounts, date));
+        match read {
+            Ok(line) => export.lines.push(line),
+            Err(reason) => {
+                export.broken.push(Broken { line, reason });
+                export.broken_payments.insert(payment_id);
+            }
+        }
+    }
+    export.broken.sort_by_key(|broken| broken.line);
+    Ok(export)
+}
+
+/// Fails if the currency of the amounts may stand in a column that is not read.
+fn check_currency(header: &Header, rows: &[ExportRow]) -> Result<(), String> {
+    let currency = &COLUMNS[CURRENCY];
+    if header.heading(AMOUNT).is_none()
+        || header.heading(CURRENCY).is_some()
+        || header.is_declined(currency.name)
+    {
+        return Ok(());
+    }
+    for (place, heading) in header.unused() {
+        let cells = rows.iter().filter_map(|row| row.all.get(place));
+        let cells: Vec<_> = cells
+            .map(String::as_str)
+            .filter(|cell| !cell.is_empty())
+            .collect();
+        if has_currencies(heading, &cells) {
+            return Err(format!(
+                "{} may be the currency of the amounts: pass --columns {}, or --columns {} if each is in its invoice's currency",
+                quoted(heading),
+                header.mapping.clone().with(currency, heading),
+                header.mapping.clone().with(currency, "")
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn dated(cell: &str, day: Date, zone: Option<&TimeZone>) -> Result<Dated, String> {
+    let (local, offset) = split_offset(cell);
+    let known_zone = offset.map(TimeZone::fixed).or(zone.cloned());
+    let zone = known_zone.clone().unwrap_or(TimeZone::UTC);
+    let at = |time| {
+        zone.to_timestamp(day.to_datetime(time))
+            .map_err(|_| wrong(cell, &"date must be a day such as 2026-12-01"))
+    };
+    // Exports add midnight to a date that has no time.
+    let time = Some(split_time(local).1).filter(|time| *time != Time::midnight());
+    let time = time.map(at).transpose()?;
+    let exact = time.filter(|_| known_zone.is_some());
+    Ok(Dated {
+        day,
+        time,
+        earliest: exact.unwrap_or(at(Time::midnight())?),
+        latest: exact.unwrap_or(at(Time::MAX)?),
+    })
+}
+
+fn export_line(
+    row: ExportRow,
+    header: &Header,
+    amounts: Option<AmountColumn>,
+    date: Option<Dated>,
+) -> Result<ExportLine, String> {
+    let [
+        payment_id,
+        word,
+        _,
+        amount,
+        currency,
+        reference,
+        key,
+        invoice_id,
+        mut return_id,
+    ] = row.cells;
+    Reference::new(&payment_id).map_err(|_| {
+        let bound = "payment_id must be 1..=128 bytes of visible text";
+        wrong(&payment_id, &bound)
+    })?;
+    let known = STATUS_WORDS
+        .iter()
+        .find(|(_, words)| is_one_of(words, &word));
+    let Some(&(status, _)) = known else {
+        let bound = "status must be succeeded, pending, failed, returned or refunded";
+        return Err(wrong(&word, &bound));
+    };
+    if return_id == payment_id {
+        return_id.clear();
+    }
+    let mut doubt = None;
+    let mut amount = amount.as_str();
+    let unsigned = amount
+        .replace(",-", ",00")
+        .replace(['-', '−', '(', ')'], "");
+    if status.is_money_back() {
+        amount = &unsigned;
+    } else if !return_id.is_empty() {
+        doubt = Some(format!("it has the return_id {}", quoted(&return_id)));
+    } else {
+        doubt = header.unused().find_map(|(place, heading)| {
+            let cell = row.all.get(place)?;
+            is_one_of(MONEY_BACK_TYPES, cell)
+                .then(|| format!("it has {} under {}", quoted(cell), quoted(heading)))
+        });
+    }
+    Ok(ExportLine {
+        line: row.line,
+        payment_id,
+        status,
+        date,
+        amount: amounts.map(|column| column.cell(amount, &currency)),
+        currency,
+        attempt_names: [reference, key]
+            .into_iter()
+            .filter(|name| !name.is_empty())
+            .collect(),
+        invoice_id,
+        return_id,
+        doubt,
+        cells: row.all,
+    })
+}
