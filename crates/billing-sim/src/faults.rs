@@ -24,7 +24,7 @@ pub enum Kind {
     Bridge,
     /// A client cannot reach the leader, but reaches the others.
     ClientCutOff,
-    /// A worker or an application cannot reach the provider.
+    /// A worker cannot reach the provider.
     ProviderCutOff,
     /// A node's process stops for some time.
     NodeStopped,
@@ -127,7 +127,7 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// Faults that treat these machines as callers, and also cut them off from the provider.
+    /// Faults that treat these machines as callers.
     pub fn with_instances(names: &[&str]) -> Faults {
         Faults {
             due: Vec::new(),
@@ -270,8 +270,7 @@ impl Faults {
                 self.cut(world, &client, &node_name(node), lasts);
             }
             Kind::ProviderCutOff => {
-                let senders = [&workers[..], &self.instances[..]].concat();
-                let sender = world.random.pick(&senders)?;
+                let sender = world.random.pick(&workers)?;
                 let lasts = world.random.between_ms(500, 10_000);
                 self.cut(world, &sender, PROVIDER, lasts);
             }

@@ -100,8 +100,9 @@ pub struct Guarantees {
     /// A look-up without a result proves, after [`Guarantees::quiet_after_ms`], that nothing was
     /// charged.
     pub nothing_found_proves: bool,
-    /// All attempts are own charges, whose holders may report after the end of their leases.
-    pub late_reports_count: bool,
+    /// All attempts are own charges. Their holders may report after the end of their leases, and
+    /// news and look-ups need no lease.
+    pub own_charges: bool,
     pub valid_for: Duration,
     pub in_flight_max: Duration,
 }
@@ -207,7 +208,7 @@ pub fn guarantees(provider: Provider) -> Guarantees {
         clocks_keep_drift: true,
         sends_are_prompt: provider != Provider::Objects,
         nothing_found_proves: true,
-        late_reports_count: false,
+        own_charges: false,
         valid_for: VALID_FOR,
         in_flight_max: IN_FLIGHT_MAX,
     }

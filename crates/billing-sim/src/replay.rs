@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use billing_core::{
-    ActionKind, AuditEvent, AuditRecord, ClusterTime, EntryKind, IdempotencyKey, InvoiceId,
-    ObjectId, SessionId,
+    ActionKind, AuditEvent, AuditRecord, ClusterTime, EntryKind, FencingToken, IdempotencyKey,
+    InvoiceId, ObjectId, SessionId,
 };
 
 use crate::clock::true_wall_ms;
@@ -61,6 +61,8 @@ pub struct Attempt {
     pub withdrawn: bool,
     /// The provider has said that its payment is under way.
     pub was_pending: bool,
+    /// It has not reported a failure since.
+    pub is_pending: bool,
 }
 
 /// One invoice, according to the records.
@@ -68,8 +70,8 @@ pub struct Attempt {
 pub struct Invoice {
     pub lease: Option<Lease>,
     pub attempt: Option<Attempt>,
-    /// The attempts that a person has ended.
-    pub resolved: Vec<Attempt>,
+    /// The attempts that have ended with an outcome.
+    ended: Vec<Attempt>,
     /// Those of them whose holder has reported unknown since. They open again.
     contradicted: Vec<Attempt>,
     pub object: Option<ObjectId>,
@@ -96,6 +98,22 @@ impl Invoice {
         let is_paid =
             |object: &ObjectId| self.charges.iter().any(|charge| charge == object.as_str());
         self.object.as_ref().filter(|object| !is_paid(object))
+    }
+
+    /// The open attempt, and those that have ended with an outcome.
+    pub fn attempts(&self) -> impl Iterator<Item = &Attempt> {
+        (self.attempt.iter().chain(&self.contradicted)).chain(&self.ended)
+    }
+
+    /// The open attempt, or else the contradicted one that this record names. On an invoice that is
+    /// in REVIEW already, that opens again without a record.
+    pub fn open_attempt_for(&self, record: &AuditRecord) -> Option<&Attempt> {
+        let is_named = |attempt: &&Attempt| Some(&attempt.key) == record.key.as_ref();
+        (self.attempt.as_ref()).or_else(|| self.contradicted.iter().find(is_named))
+    }
+
+    fn end_attempt(&mut self) {
+        self.ended.extend(self.attempt.take());
     }
 
     /// Lets a struck payment count again. `entry` is that payment, or its lost dispute.
@@ -187,8 +205,12 @@ impl Replay {
             key_is_new: !self.restored,
             withdrawn: false,
             was_pending: false,
+            is_pending: false,
         });
         let invoice = self.invoices.entry(id.clone()).or_default();
+        if invoice.attempt.is_none() {
+            invoice.attempt = take_named(&mut invoice.contradicted, record);
+        }
         let own = record.key.is_some()
             && record.key.as_ref() == invoice.attempt.as_ref().map(|attempt| &attempt.key);
         match &record.what {
@@ -206,7 +228,16 @@ impl Replay {
             | AuditEvent::SessionLost { .. }
             | AuditEvent::ForceReleased { .. }
             | AuditEvent::LeaseEnded { .. } => invoice.lease = None,
-            AuditEvent::Begun => invoice.attempt = begun,
+            AuditEvent::Begun => {
+                invoice.attempt = begun;
+                // An own attempt that was not sent opens again with its key.
+                if let Some(unsent) = take_named(&mut invoice.ended, record)
+                    && let Some(attempt) = &mut invoice.attempt
+                {
+                    attempt.earlier_tokens = unsent.earlier_tokens;
+                    attempt.earlier_tokens.push(unsent.token);
+                }
+            }
             AuditEvent::TakenOver => {
                 if let Some(attempt) = &mut invoice.attempt {
                     attempt.taken_over = true;
@@ -224,7 +255,7 @@ impl Replay {
             AuditEvent::Charged { reference } => {
                 invoice.charges.push(reference.as_str().to_owned());
                 if own {
-                    invoice.attempt = None;
+                    invoice.end_attempt();
                 }
             }
             AuditEvent::ObjectForgotten { object, .. } => {
@@ -264,12 +295,20 @@ impl Replay {
             }
             AuditEvent::Declined { proven: true, .. }
             | AuditEvent::NotCharged { proven: true, .. }
-            | AuditEvent::LookedUpNone { counts: true } => invoice.attempt = None,
-            AuditEvent::Resolved { .. } => invoice.resolved.extend(invoice.attempt.take()),
+            | AuditEvent::LookedUpNone { counts: true }
+            | AuditEvent::Resolved { .. } => invoice.end_attempt(),
+            // The ledger wants an unsent key looked up before it issues a new one.
+            AuditEvent::Unknown { .. } if !own && record.token == FencingToken::NONE => {
+                invoice.attempt = take_named(&mut invoice.ended, record);
+            }
             AuditEvent::Unknown { .. } if !own => {
-                let is_named = |ended: &&Attempt| Some(&ended.key) == record.key.as_ref();
-                let named = invoice.resolved.iter().find(is_named);
-                invoice.contradicted.extend(named.cloned());
+                let named = take_named(&mut invoice.ended, record);
+                invoice.contradicted.extend(named);
+            }
+            AuditEvent::NotCharged { .. } if own && record.token == FencingToken::NONE => {
+                if let Some(attempt) = &mut invoice.attempt {
+                    attempt.is_pending = false;
+                }
             }
             AuditEvent::PutInReview { .. } if invoice.attempt.is_none() => {
                 invoice.attempt = invoice.contradicted.pop();
@@ -293,6 +332,7 @@ impl Replay {
             AuditEvent::Pending { .. } => {
                 if let Some(attempt) = &mut invoice.attempt {
                     attempt.was_pending = true;
+                    attempt.is_pending |= own;
                 }
             }
             AuditEvent::AttemptOutdated => {
@@ -346,4 +386,11 @@ impl Replay {
             | AuditEvent::RowChanged { .. } => {}
         }
     }
+}
+
+/// Removes and returns the attempt with the record's key.
+fn take_named(attempts: &mut Vec<Attempt>, record: &AuditRecord) -> Option<Attempt> {
+    let is_named = |attempt: &Attempt| Some(&attempt.key) == record.key.as_ref();
+    let position = attempts.iter().position(is_named)?;
+    Some(attempts.remove(position))
 }

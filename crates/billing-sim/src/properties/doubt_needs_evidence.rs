@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use billing_core::{AuditEvent, ClusterTime, Finality, IdempotencyKey};
+use billing_core::{AuditEvent, ClusterTime, FencingToken, Finality, IdempotencyKey};
 
 use super::{Observation, Property, PropertyResult, on};
 use crate::profile::Guarantees;
@@ -44,8 +44,18 @@ impl Property for DoubtNeedsEvidence {
     fn step(&mut self, step: &RecordStep<'_>, guarantees: &Guarantees) -> PropertyResult {
         let record = step.record;
         let before = step.before;
-        let Some(attempt) = &before.attempt else {
+        // Only the failure of an own pending payment is a decline without a token.
+        let is_failed_payment = guarantees.own_charges && record.token == FencingToken::NONE;
+        let Some(attempt) = before.open_attempt_for(record) else {
             return match &record.what {
+                AuditEvent::NotCharged { .. } if is_failed_payment => Ok(()),
+                // After "not sent", the next holder may send the same key.
+                AuditEvent::Begun => {
+                    if let Some(key) = &record.key {
+                        self.sole.remove(&key.to_string());
+                    }
+                    Ok(())
+                }
                 AuditEvent::Declined { .. }
                 | AuditEvent::NotCharged { .. }
                 | AuditEvent::LookedUpNone { .. } => on(record, "nothing is open".to_owned()),
@@ -65,6 +75,9 @@ impl Property for DoubtNeedsEvidence {
             } => {
                 let holds = match finality {
                     Finality::None => false,
+                    Finality::Sticky if is_failed_payment => {
+                        record.key.as_ref() == Some(&attempt.key)
+                    }
                     Finality::Sticky => guarantees.sticky && attempt.key_is_new,
                     Finality::SoleSend => !attempt.taken_over && attempt.token == record.token.0,
                     Finality::Object => before.object.is_some(),
@@ -80,6 +93,14 @@ impl Property for DoubtNeedsEvidence {
                         return on(record, format!("SOLE_SEND, and {sends} came under {key}"));
                     }
                     self.sole.insert(key);
+                }
+            }
+            AuditEvent::LookedUpNone { counts: true } if guarantees.own_charges => {
+                if attempt.is_pending {
+                    return on(record, "nothing was found of a pending payment".to_owned());
+                }
+                if record.at.0 < attempt.begun_at.0 + guarantees.quiet_after_ms() {
+                    return on(record, "nothing was found, too early".to_owned());
                 }
             }
             AuditEvent::LookedUpNone { counts: true } if !guarantees.nothing_found_proves => {

@@ -15,7 +15,7 @@ use crate::replay::RecordStep;
 pub struct OneOpenAttempt;
 
 impl Property for OneOpenAttempt {
-    fn step(&mut self, step: &RecordStep<'_>, _promises: &Guarantees) -> PropertyResult {
+    fn step(&mut self, step: &RecordStep<'_>, guarantees: &Guarantees) -> PropertyResult {
         let record = step.record;
         let before = step.before;
         match (&record.what, &before.attempt) {
@@ -39,6 +39,8 @@ impl Property for OneOpenAttempt {
                 record,
                 format!("taken over under another key than {}", open.key),
             ),
+            // An own attempt leaves REVIEW when its payment is pending, or a look-up can end it.
+            (AuditEvent::Requeued { reason: None }, Some(_)) if guarantees.own_charges => Ok(()),
             (
                 AuditEvent::Requeued { .. }
                 | AuditEvent::ChargeRequested

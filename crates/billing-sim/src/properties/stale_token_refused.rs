@@ -1,7 +1,8 @@
 //! Changes that only the lease holder may make were made with the token of the current lease. The
-//! outcome of an own charge may come later, but only from a holder of its attempt.
+//! outcome of an own charge may come later from a holder of its attempt, or without any token from
+//! news or a look-up.
 
-use billing_core::{AuditEvent, FencingToken};
+use billing_core::{AuditEvent, FencingToken, Finality};
 
 use super::{Property, PropertyResult, on};
 use crate::profile::Guarantees;
@@ -18,12 +19,23 @@ impl Property for StaleTokenRefused {
             .iter()
             .any(|attempt| attempt.withdrawn || attempt.was_pending);
         let token = step.record.token.0;
-        let may_report_late = guarantees.late_reports_count
-            && (step.before.attempt.iter().chain(&step.before.resolved))
+        let may_report_late = guarantees.own_charges
+            && (step.before.attempts())
                 .filter(|attempt| Some(&attempt.key) == step.record.key.as_ref())
                 .any(|attempt| attempt.token == token || attempt.earlier_tokens.contains(&token));
         let holders_only = match &step.record.what {
             AuditEvent::NotCharged { .. } | AuditEvent::Unknown { .. } if may_report_late => false,
+            AuditEvent::NotCharged {
+                finality: Finality::Sticky,
+                ..
+            }
+            | AuditEvent::Pending { .. }
+            | AuditEvent::LookedUpNone { .. }
+            | AuditEvent::Unknown { .. }
+                if guarantees.own_charges && step.record.token == FencingToken::NONE =>
+            {
+                false
+            }
             // The ledger announces a need, or its own stop, by itself.
             AuditEvent::Postponed { .. } if step.record.invoice.is_none() => false,
             // An operator needs no lease to state a total.

@@ -95,7 +95,7 @@ const fn in_fast_shop(name: &'static str, run: fn(&mut World) -> Result<()>) -> 
     }
 }
 
-pub const ALL: [Scenario; 46] = [
+pub const ALL: [Scenario; 47] = [
     scenario!(swarm),
     scenario!(swarm_changes),
     scenario!(swarm_restores),
@@ -141,5 +141,10 @@ pub const ALL: [Scenario; 46] = [
     scenario!(waits, |_| callers(0)),
     scenario!(tunnel, |_| callers(0)),
     scenario!(own_charges),
+    Scenario {
+        name: "own_stories",
+        settings: |_| callers(0),
+        run: own_charges::stories::run,
+    },
     scenario!(batches, |_| callers(1)),
 ];

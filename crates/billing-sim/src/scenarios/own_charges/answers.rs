@@ -1,19 +1,24 @@
-//! The true answers of the application and of the operator about attempts whose outcome is unknown.
-//! Neither repeats a failed answer at once: the next round finds the question again.
+//! The true answers of people, given through the application or as an operator. Neither repeats a
+//! failed answer at once: the next round finds the question again.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use billing_client::v1::act_request::Action;
 use billing_client::v1::resolve_charge_request::{Charged, NotCharged, Word};
-use billing_client::{Client, Failure, v1};
+use billing_client::v1::{self, InvoiceStatus};
+use billing_client::{Client, Failure, PaymentNews};
 
-use super::company::{Answerer, Company, Debt, Event, Finding, Phase};
+use super::books::{Books, Payment};
+use super::company::{Company, Finding, Phase};
+use super::debt::{Answerer, Debt};
+use super::events::Event;
+use super::setup::failure;
 
 const EVIDENCE: &str = "the provider's books";
 const VISIT_EVERY: Duration = Duration::from_secs(1);
 
-/// Reports what a look-up finds, after Begin has answered that the outcome is unknown.
+/// Reports what a person finds, after Begin has answered that the outcome is unknown.
 pub async fn answer_as_application(
     client: &Client,
     company: &Company,
@@ -37,7 +42,7 @@ pub async fn answer_as_application(
         None => return,
     };
     if reported.is_ok() {
-        company.count(event, &debt.id);
+        company.count(event, debt);
     }
 }
 
@@ -45,69 +50,150 @@ pub async fn answer_as_application(
 pub async fn run_operator(client: Client, company: Arc<Company>) {
     loop {
         client.env().clock.sleep(VISIT_EVERY).await;
+        if company.phase() == Phase::NoAnswers {
+            continue;
+        }
         let Ok(listed) = list(&client).await else {
             continue;
         };
         for debt in company.debts() {
-            if let Some(invoice) = listed.iter().find(|invoice| is_of(invoice, &debt)) {
-                answer_as_operator(&client, &company, &debt, invoice).await;
+            if let Some(known) = listed.iter().find(|known| is_of(known, &debt.id)) {
+                let visit = Visit {
+                    client: &client,
+                    company: &company,
+                    debt: &debt,
+                };
+                if let Err(failure) = visit.answer(known).await {
+                    company.note(format_args!("the operator fails on {}: {failure}", debt.id));
+                }
+                company.note_change(&debt.id);
             }
         }
     }
 }
 
 /// Returns the invoices that need a person. One page holds all invoices of a run.
-pub async fn list(client: &Client) -> Result<Vec<v1::GetInvoiceResponse>, Failure> {
+pub async fn list(client: &Client) -> Result<Vec<v1::InvoiceBalance>, Failure> {
     let mut request = v1::ListCollectionRequest::default();
     request.page_size = 1_000;
-    let page = client.list_collection(request).await?;
-    let listed = page.invoices.into_iter();
-    Ok(listed.filter_map(|listed| listed.invoice).collect())
+    Ok(client.list_collection(request).await?.invoices)
 }
 
-/// Whether this is the ledger's invoice for the debt.
-pub fn is_of(invoice: &v1::GetInvoiceResponse, debt: &Debt) -> bool {
-    let stated = invoice.invoice.as_ref();
-    stated.is_some_and(|stated| stated.invoice_id == debt.id)
+/// Whether this is the ledger's invoice with this id.
+pub fn is_of(known: &v1::InvoiceBalance, id: &str) -> bool {
+    let invoice = known.invoice.as_ref();
+    let stated = invoice.and_then(|invoice| invoice.invoice.as_ref());
+    stated.is_some_and(|stated| stated.invoice_id == id)
 }
 
-async fn answer_as_operator(
-    client: &Client,
-    company: &Company,
-    debt: &Debt,
-    invoice: &v1::GetInvoiceResponse,
-) {
-    // A provider with a fault can decline a good card until the retries are used up.
-    let is_failed = invoice.status() == v1::InvoiceStatus::Failed;
-    if is_failed && debt.is_payable() && company.phase() == Phase::Answers {
-        drop(client.requeue_invoice(&debt.id, "the card works").await);
-    }
-    let Some(attempt) = &invoice.open_attempt else {
-        return;
-    };
-    if !company.is_answered_by(Answerer::Operator, debt) {
-        return;
-    }
-    let (event, word) = match company.look_up(debt, &attempt.idempotency_key, attempt.look_up_in_ms)
-    {
-        Some(Finding::Charged(reference)) => {
-            let charged = Charged {
-                reference,
-                ..Charged::default()
-            };
-            (Event::OperatorFoundCharge, Word::Charged(charged))
+/// Whether this entry of the ledger stands for the payment. It has the payment's id, that id with
+/// the number of a repeat, or the attempt's key if no report has named an id.
+pub fn names(entry: &str, payment: &Payment) -> bool {
+    entry.split('#').next() == Some(&payment.id) || entry == payment.request.key
+}
+
+/// The operator's look at one listed invoice.
+struct Visit<'a> {
+    client: &'a Client,
+    company: &'a Company,
+    debt: &'a Debt,
+}
+
+impl Visit<'_> {
+    /// Takes one step. During the faults, it answers only for attempts, because any other answer
+    /// could be outdated when it arrives.
+    async fn answer(&self, known: &v1::InvoiceBalance) -> Result<(), Failure> {
+        let invoice = known.invoice.clone().unwrap_or_default();
+        let collection = known.collection.clone().unwrap_or_default();
+        let pending = collection.own_charge.unwrap_or_default().pending;
+        let is_settled = self.company.phase() == Phase::Answers && self.company.is_quiet(self.debt);
+        let books = self.company.provider.books(self.debt);
+        match (pending.first(), &invoice.open_attempt) {
+            (Some(pending), _) if is_settled => self.check(&books, &pending.payment_id).await,
+            (_, Some(attempt)) => self.resolve_attempt(attempt).await,
+            (None, None) if is_settled => self.correct_money(&books, &invoice).await,
+            (_, None) => Ok(()),
         }
-        Some(Finding::NotCharged) => (Event::OperatorFoundNothing, Word::NotCharged(NotCharged {})),
-        None => return,
-    };
-    let mut request = v1::ActRequest::new(Action::Resolve(v1::ResolveChargeRequest {
-        invoice_id: debt.id.clone(),
-        idempotency_key: attempt.idempotency_key.clone(),
-        word: Some(word),
-        evidence: EVIDENCE.to_owned(),
-    }));
-    request.confirmed = event == Event::OperatorFoundNothing;
-    if client.act(request).await.is_ok() {
-        company.count(event, &debt.id);
     }
+
+    /// Tells the ledger whether the provider has the money of this payment.
+    async fn check(&self, books: &Books, id: &str) -> Result<(), Failure> {
+        let news = match books.paid().filter(|paid| paid.id == id) {
+            Some(paid) => {
+                PaymentNews::succeeded(&self.debt.id, id, None).reference(&paid.request.text)
+            }
+            None => PaymentNews::failed(&self.debt.id, id, failure()),
+        };
+        self.client.report_payment(news.checked()).await?;
+        self.company.count(Event::OperatorCheckedPayment, self.debt);
+        Ok(())
+    }
+
+    async fn resolve_attempt(&self, attempt: &v1::ChargeAttempt) -> Result<(), Failure> {
+        if !self.company.is_answered_by(Answerer::Operator, self.debt) {
+            return Ok(());
+        }
+        let key = &attempt.idempotency_key;
+        match self.company.look_up(self.debt, key, attempt.look_up_in_ms) {
+            Some(Finding::Charged(payment_id)) => {
+                self.resolve(key, charged(&payment_id)).await?;
+                self.company.count(Event::OperatorFoundCharge, self.debt);
+            }
+            Some(Finding::NotCharged) => {
+                self.resolve(key, Word::NotCharged(NotCharged {})).await?;
+                self.company.count(Event::OperatorFoundNothing, self.debt);
+            }
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Strikes an entry that the books lack, and records or confirms the one that they have. Retries
+    /// an invoice without money.
+    async fn correct_money(
+        &self,
+        books: &Books,
+        invoice: &v1::GetInvoiceResponse,
+    ) -> Result<(), Failure> {
+        let id = &self.debt.id;
+        let paid = books.paid();
+        let entries = &invoice.charge_references;
+        // Of two entries for one payment, the one with the provider's id stays.
+        let right = (entries.iter())
+            .filter(|entry| paid.is_some_and(|paid| names(entry, paid)))
+            .max_by_key(|entry| paid.is_some_and(|paid| **entry != paid.request.key));
+        if let Some(wrong) = entries.iter().find(|entry| Some(*entry) != right) {
+            self.client.strike_payment(id, wrong, EVIDENCE).await?;
+            return Ok(());
+        }
+        match (paid, right) {
+            (Some(paid), Some(entry)) => self.resolve(&paid.request.key, charged(entry)).await,
+            (Some(paid), None) => self.check(books, &paid.id).await,
+            (None, _) if self.debt.is_payable() || invoice.status() != InvoiceStatus::Failed => {
+                self.client.retry_invoice(id, EVIDENCE).await?;
+                self.company.count(Event::OperatorRetried, self.debt);
+                Ok(())
+            }
+            (None, _) => Ok(()),
+        }
+    }
+
+    async fn resolve(&self, key: &str, word: Word) -> Result<(), Failure> {
+        let is_not_charged = matches!(word, Word::NotCharged(_));
+        let mut request = v1::ActRequest::new(Action::Resolve(v1::ResolveChargeRequest {
+            invoice_id: self.debt.id.clone(),
+            idempotency_key: key.to_owned(),
+            word: Some(word),
+            evidence: EVIDENCE.to_owned(),
+        }));
+        request.confirmed = is_not_charged;
+        self.client.act(request).await.map(drop)
+    }
+}
+
+fn charged(entry: &str) -> Word {
+    Word::Charged(Charged {
+        reference: entry.to_owned(),
+        ..Charged::default()
+    })
 }

@@ -1,56 +1,30 @@
 //! What the instances, the operator and the judge share: the company's invoices, and the truth
-//! about its requests to the provider. Knows nothing of the ledger's state.
+//! about its charge functions. Knows nothing of the ledger's state.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
+use billing_client::Permission;
 use parking_lot::Mutex;
 
-use crate::machines::provider::ProviderMachine;
-use crate::profile::{CUSTOMERS, Provider};
+use super::books::Status;
+use super::debt::{Answerer, Debt};
+use super::events::{Event, Events};
+use super::provider::{ARRIVAL_MAX, Provider};
+use super::setup::Setup;
 use crate::random::SeededRandom;
 use crate::record::RunRecord;
 use crate::world::World;
 
-pub const SEND_WINDOW: Duration = Duration::from_secs(3);
-/// Covers the slowest network (0.9 s), the slowest provider (3 s) and a late completion (3.1 s).
-pub const IN_FLIGHT: Duration = Duration::from_secs(8);
-
 /// The parts of a run, in order.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
-    /// Faults occur, and the questions about half of the invoices are answered.
+    /// Faults occur, and the unknown outcomes of half of the invoices are answered.
     Faults,
     /// The faults are over, and no question is answered.
     NoAnswers,
     /// All questions are answered.
     Answers,
-}
-
-/// Who looks up an attempt whose outcome is unknown.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Answerer {
-    Application,
-    Operator,
-}
-
-/// An invoice in the company's own records.
-#[derive(Clone)]
-pub struct Debt {
-    pub id: String,
-    pub amount: u64,
-    pub customer: &'static str,
-    pub method: &'static str,
-    answerer: Answerer,
-    is_answered_during_faults: bool,
-}
-
-impl Debt {
-    /// Whether the provider accepts the customer's card while it has no fault.
-    pub fn is_payable(&self) -> bool {
-        !self.method.contains("Declined")
-    }
 }
 
 /// A true answer about an attempt whose outcome is unknown.
@@ -66,67 +40,25 @@ pub enum Mishap {
     Stopped,
 }
 
-/// The events that the runs must contain, because a run without them proves little.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Event {
-    KilledAfterChargeWithKeys,
-    KilledAfterChargeWithoutKeys,
-    PermissionFromRepeatedBegin,
-    PermissionUnderAcquiredLease,
-    ContinuedWithKey,
-    SentAfterWindow,
-    LateReport,
-    UnknownAfterNotCharged,
-    FunctionFailed,
-    FunctionPanicked,
-    FunctionCancelled,
-    NotSent,
-    Declined,
-    ListedAfterFaults,
-    ApplicationFoundCharge,
-    ApplicationFoundNothing,
-    OperatorFoundCharge,
-    OperatorFoundNothing,
-}
-
-impl Event {
-    const ALL: [Event; 18] = [
-        Event::KilledAfterChargeWithKeys,
-        Event::KilledAfterChargeWithoutKeys,
-        Event::PermissionFromRepeatedBegin,
-        Event::PermissionUnderAcquiredLease,
-        Event::ContinuedWithKey,
-        Event::SentAfterWindow,
-        Event::LateReport,
-        Event::UnknownAfterNotCharged,
-        Event::FunctionFailed,
-        Event::FunctionPanicked,
-        Event::FunctionCancelled,
-        Event::NotSent,
-        Event::Declined,
-        Event::ListedAfterFaults,
-        Event::ApplicationFoundCharge,
-        Event::ApplicationFoundNothing,
-        Event::OperatorFoundCharge,
-        Event::OperatorFoundNothing,
-    ];
-}
-
 /// One call of the application's charge function, in true time.
 #[derive(Clone)]
 pub struct FunctionCall {
     pub invoice: String,
-    key: String,
     pub token: u64,
+    pub is_continued: bool,
+    pub sends_reference: bool,
+    /// When the instance called the block, which was before its Begin.
+    pub asked_at: Duration,
     pub entered_at: Duration,
     /// None: the function still runs, so it may still send.
     pub ended_at: Option<Duration>,
+    /// The function has returned, and the ledger has confirmed its report.
+    pub is_reported: bool,
 }
 
 pub struct Company {
-    /// The provider honours idempotency keys.
-    pub has_keys: bool,
-    provider: Arc<ProviderMachine>,
+    pub provider: Provider,
+    pub events: Events,
     record: RunRecord,
     state: Mutex<State>,
 }
@@ -137,21 +69,23 @@ struct State {
     calls: Vec<FunctionCall>,
     /// With the name of the instance.
     mishaps: Vec<(String, Mishap)>,
-    counts: BTreeMap<Event, u64>,
+    /// By invoice: how often a webhook or the operator may have changed it.
+    changes: BTreeMap<String, u64>,
 }
 
 impl Company {
     pub fn new(world: &World) -> Company {
+        let events = Events::new(world.record.clone());
         Company {
-            has_keys: world.settings.provider != Provider::Nothing,
-            provider: world.provider.clone(),
+            provider: Provider::new(world.seed, world.record.clone(), events.clone()),
+            events,
             record: world.record.clone(),
             state: Mutex::new(State {
                 phase: Phase::Faults,
                 debts: Vec::new(),
                 calls: Vec::new(),
                 mishaps: Vec::new(),
-                counts: Event::ALL.map(|event| (event, 0)).into(),
+                changes: BTreeMap::new(),
             }),
         }
     }
@@ -164,39 +98,54 @@ impl Company {
         self.state.lock().phase = phase;
     }
 
-    /// Adds an invoice. Most customers have a card that works, and none pays by bank debit.
     pub fn issue_invoice(&self, random: &SeededRandom) -> Debt {
-        let cards = if random.below(3) == 0 { 5 } else { 3 };
-        let (customer, method) = random.one_of(&CUSTOMERS[..cards]);
         let mut state = self.state.lock();
-        let number = state.debts.len() as u64 + 1;
-        let debt = Debt {
-            // With a fixed width, no key is a part of another one.
-            id: format!("inv-{number:03}"),
-            amount: 100 + number,
-            customer,
-            method,
-            answerer: random.one_of(&[Answerer::Application, Answerer::Operator]),
-            is_answered_during_faults: random.below(2) == 0,
-        };
+        let debt = Debt::draw(state.debts.len() as u64 + 1, random);
+        self.record.note(format_args!("issued: {debt:?}"));
+        self.provider.open_account(&debt);
         state.debts.push(debt.clone());
         debt
     }
 
+    /// The invoices after the first `known` ones, the oldest first.
+    pub fn debts_after(&self, known: usize) -> Vec<Debt> {
+        self.state.lock().debts[known..].to_vec()
+    }
+
     /// All invoices so far, the oldest first.
     pub fn debts(&self) -> Vec<Debt> {
-        self.state.lock().debts.clone()
+        self.debts_after(0)
+    }
+
+    /// Lets the instances look at the invoice again, even if they know it as paid.
+    pub fn note_change(&self, invoice: &str) {
+        let mut state = self.state.lock();
+        *state.changes.entry(invoice.to_owned()).or_default() += 1;
+    }
+
+    pub fn changes(&self, debt: &Debt) -> u64 {
+        let state = self.state.lock();
+        state.changes.get(&debt.id).copied().unwrap_or(0)
     }
 
     /// Notes that the charge function runs until the result is dropped.
-    pub fn enter_function(&self, debt: &Debt, key: &str, token: u64) -> RunningFunction<'_> {
+    pub fn enter_function(
+        &self,
+        debt: &Debt,
+        setup: &Setup,
+        permission: &Permission,
+        asked_at: Duration,
+    ) -> RunningFunction<'_> {
         let mut state = self.state.lock();
         state.calls.push(FunctionCall {
             invoice: debt.id.clone(),
-            key: key.to_owned(),
-            token,
+            token: permission.token().0,
+            is_continued: permission.is_continued(),
+            sends_reference: setup.sends_reference,
+            asked_at,
             entered_at: self.record.now(),
             ended_at: None,
+            is_reported: false,
         });
         RunningFunction {
             company: self,
@@ -204,11 +153,31 @@ impl Company {
         }
     }
 
+    /// Notes that the ledger has confirmed the report of the function with this token.
+    pub fn note_reported(&self, token: u64) {
+        let mut state = self.state.lock();
+        if let Some(call) = state.calls.iter_mut().find(|call| call.token == token) {
+            call.is_reported = true;
+        }
+    }
+
     pub fn calls(&self) -> Vec<FunctionCall> {
         self.state.lock().calls.clone()
     }
 
-    /// Whether `who` answers the questions about this invoice now.
+    /// Whether no charge function runs for the invoice, and the provider has nothing left to do.
+    pub fn is_quiet(&self, debt: &Debt) -> bool {
+        self.have_functions_ended(debt, Duration::ZERO) && self.provider.is_quiet(debt)
+    }
+
+    fn have_functions_ended(&self, debt: &Debt, ago: Duration) -> bool {
+        let now = self.record.now();
+        (self.state.lock().calls.iter())
+            .filter(|call| call.invoice == debt.id)
+            .all(|call| call.ended_at.is_some_and(|at| at + ago <= now))
+    }
+
+    /// Whether `who` answers the questions about this invoice's attempts now.
     pub fn is_answered_by(&self, who: Answerer, debt: &Debt) -> bool {
         let is_time = match self.phase() {
             Phase::Faults => debt.is_answered_during_faults,
@@ -218,24 +187,24 @@ impl Company {
         is_time && debt.answerer == who
     }
 
-    /// Looks the attempt up in the provider's books. `wait_ms` is the ledger's wait for a look-up.
+    /// Looks the attempt up in the provider's books, as a person does. `wait_ms` is the ledger's
+    /// wait for that. Returns None while a payment is pending.
     ///
     /// Without a payment, it returns None until that wait is over, and every charge function for the
     /// invoice has been stopped for the time in flight. Those are the manual's conditions.
     pub fn look_up(&self, debt: &Debt, key: &str, wait_ms: u64) -> Option<Finding> {
-        let charge = self.provider.books().charge_of(&debt.id);
-        let now = self.record.now();
-        let state = self.state.lock();
-        // The books name no keys. With true answers, only the newest attempt can have charged.
-        let newest = state.calls.iter().rfind(|call| call.invoice == debt.id);
-        if let Some(charge) = charge.filter(|_| newest.is_some_and(|call| call.key == key)) {
-            return Some(Finding::Charged(charge.id));
+        let books = self.provider.books(debt);
+        let payments = books.payments().iter();
+        for payment in payments.filter(|payment| payment.request.key == key) {
+            match payment.status() {
+                Status::Succeeded | Status::Refunded(_) => {
+                    return Some(Finding::Charged(payment.id.clone()));
+                }
+                Status::Pending => return None,
+                Status::Failed | Status::Returned => {}
+            }
         }
-        let have_stopped = state
-            .calls
-            .iter()
-            .filter(|call| call.invoice == debt.id)
-            .all(|call| call.ended_at.is_some_and(|at| at + IN_FLIGHT <= now));
+        let have_stopped = self.have_functions_ended(debt, ARRIVAL_MAX);
         (wait_ms == 0 && have_stopped).then_some(Finding::NotCharged)
     }
 
@@ -249,17 +218,13 @@ impl Company {
         std::mem::take(&mut self.state.lock().mishaps)
     }
 
-    /// Counts the event, and adds it to the trace.
-    pub fn count(&self, event: Event, invoice: &str) {
-        *self.state.lock().counts.entry(event).or_default() += 1;
-        self.record.note(format_args!("{invoice}: {event:?}"));
+    /// Adds a line to the trace.
+    pub fn note(&self, line: std::fmt::Arguments<'_>) {
+        self.record.note(line);
     }
 
-    /// Adds all counts to the trace, where `tests/smoke.rs` reads them.
-    pub fn note_counts(&self) {
-        for (event, count) in &self.state.lock().counts {
-            self.record.note(format_args!("counted {event:?}: {count}"));
-        }
+    pub fn count(&self, event: Event, debt: &Debt) {
+        self.events.count(event, &debt.id);
     }
 }
 

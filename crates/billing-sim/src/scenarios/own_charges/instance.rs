@@ -1,6 +1,6 @@
-//! One instance of the application. It calls `Client::charge_once` for every invoice until that is
-//! paid, and leaves every decision to the block. During the faults, its charge function also fails,
-//! panics, stalls, and is cancelled or killed.
+//! One instance of the application. It calls the client's block for every invoice until that is
+//! paid, passes webhooks on, and leaves every decision to the ledger. During the faults, its charge
+//! function also fails, panics, stalls, and is cancelled or killed, and its look-up fails or is slow.
 
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::rc::Rc;
@@ -9,41 +9,48 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use billing_client::v1::{ChargeReason, ChargeState};
-use billing_client::{AcquireOptions, ChargeOutcome, Client, LeaseGuard, OwnCharge, Permission};
+use billing_client::{
+    AcquireOptions, ChargeOutcome, Client, LeaseGuard, LookUp, LookUpOutcome, Permission,
+};
 use billing_env::{Clock, Env, within};
 use futures::FutureExt;
 
 use super::answers;
-use super::company::{Company, Debt, Event, IN_FLIGHT, Mishap, Phase, SEND_WINDOW};
+use super::books::Status;
+use super::company::{Company, Mishap, Phase};
+use super::debt::{Debt, Method};
+use super::events::Event;
 use super::lost_replies::LossyNet;
-use super::payment::{self, CURRENCY, PaymentResult, RETRY_IN};
+use super::provider::Delivery;
+use super::setup::{Fallible, Setup, TTL, not_sent, outcome_of};
 use crate::machines::{DRIFT_DECLARED, Machine, endpoints};
-use crate::profile::KEY_RETENTION;
 
-const TTL: Duration = Duration::from_secs(3);
-/// A little less than the provider's time, because the clocks drift.
-const KEYS_HONOURED: Duration = KEY_RETENTION.saturating_sub(Duration::from_secs(2));
 /// With keys, the longest stall after which the function still sends. A stall until the provider
 /// has forgotten the key is a stated limit. Without keys, a stall may have any length.
 const STALL_WITH_KEYS_MAX: Duration = Duration::from_secs(4);
-const SCAN_EVERY: Duration = Duration::from_millis(200);
+/// Long enough for a person to say "not charged" meanwhile.
+const CUT_OFF_FOR: Duration = Duration::from_secs(16);
+const SCAN_EVERY: Duration = Duration::from_millis(100);
 /// The chance of each of the faults that an instance brings on itself.
-const FAULT_ONE_IN: u64 = 14;
+const FAULT_ONE_IN: u64 = 16;
 /// The chance that a call of the block gets a time limit which it seldom keeps.
-const CANCELLED_ONE_IN: u64 = 7;
+const CANCELLED_ONE_IN: u64 = 9;
 
 /// The machine of one instance.
 pub struct Instance {
     machine: Machine,
+    /// Which of an invoice's setups is this instance's.
+    position: usize,
     nodes: u64,
     company: Arc<Company>,
     processes_started: AtomicU64,
 }
 
 impl Instance {
-    pub fn new(machine: Machine, nodes: u64, company: Arc<Company>) -> Instance {
+    pub fn new(machine: Machine, position: usize, nodes: u64, company: Arc<Company>) -> Instance {
         Instance {
             machine,
+            position,
             nodes,
             company,
             processes_started: AtomicU64::new(0),
@@ -72,9 +79,13 @@ impl Instance {
         });
         let mut known = 0;
         loop {
-            for debt in self.company.debts().into_iter().skip(known) {
-                tokio::task::spawn_local(process.clone().collect(debt));
+            for debt in self.company.debts_after(known) {
+                let setup = debt.setups[self.position];
+                tokio::task::spawn_local(process.clone().collect(debt, setup));
                 known += 1;
+            }
+            for delivery in self.company.provider.deliver() {
+                tokio::task::spawn_local(process.clone().handle_webhook(delivery));
             }
             self.machine.clock.sleep(SCAN_EVERY).await;
         }
@@ -89,22 +100,58 @@ struct Process {
     net: LossyNet,
 }
 
+/// One call of the block.
+struct Call<'a> {
+    debt: &'a Debt,
+    setup: Setup,
+    /// Its true time.
+    asked_at: Duration,
+}
+
 impl Process {
-    async fn collect(self: Rc<Process>, debt: Debt) {
+    async fn handle_webhook(self: Rc<Process>, delivery: Delivery) {
+        let invoice = &delivery.invoice;
+        match self.client.report_payment(delivery.news.clone()).await {
+            Ok(state) => {
+                let reason = state.reason();
+                (self.company).note(format_args!("a webhook of {invoice} leaves {reason:?}"));
+                self.company.provider.acknowledge(&delivery);
+                if reason != ChargeReason::Paid {
+                    self.company.note_change(invoice);
+                }
+            }
+            Err(failure) => {
+                (self.company).note(format_args!("a webhook of {invoice} fails: {failure}"));
+            }
+        }
+    }
+
+    async fn collect(self: Rc<Process>, debt: Debt, setup: Setup) {
         let mut pause = self.machine.random.between_ms(0, 300);
         loop {
             self.machine.clock.sleep(pause).await;
             pause = self.machine.random.between_ms(500, 2_000);
-            let Some(state) = self.call_block(&debt).await else {
+            let changes = self.company.changes(&debt);
+            let call = Call {
+                debt: &debt,
+                setup,
+                asked_at: self.machine.record.now(),
+            };
+            let Some(state) = self.call_block(&call).await else {
                 continue;
             };
             match state.reason() {
-                ChargeReason::Paid => return,
+                ChargeReason::Paid => {
+                    while self.company.changes(&debt) == changes {
+                        self.machine.clock.sleep(pause).await;
+                    }
+                }
                 ChargeReason::OutcomeUnknown => {
                     answers::answer_as_application(&self.client, &self.company, &debt, &state)
                         .await;
                     pause *= 2;
                 }
+                ChargeReason::Pending => pause *= 2,
                 ChargeReason::NeedsPerson => pause *= 5,
                 _ => {}
             }
@@ -112,36 +159,37 @@ impl Process {
     }
 
     /// Calls the block once. None: the call has failed, has panicked or was cancelled.
-    async fn call_block(&self, debt: &Debt) -> Option<ChargeState> {
-        let total = debt.amount.cast_signed();
-        let mut charge = OwnCharge::new(&debt.id, total, CURRENCY, debt.customer)
-            .ttl(TTL)
-            .send_window(SEND_WINDOW)
-            .in_flight(IN_FLIGHT);
-        if self.company.has_keys {
-            charge = charge.keys_honoured(KEYS_HONOURED);
-        }
+    async fn call_block(&self, call: &Call<'_>) -> Option<ChargeState> {
+        let debt = call.debt;
+        let mut charge = call.setup.charge(&debt.id, debt.amount);
         let lease = self.maybe_acquire(debt).await;
         if let Some(lease) = &lease {
             charge = charge.under_lease(lease.token());
         }
+        let mut token = None;
         let mut is_in_function = false;
-        let block = self
-            .client
-            .charge_once(&charge, &self.holder, async |permission| {
-                if lease.is_some() {
-                    self.count(Event::PermissionUnderAcquiredLease, debt);
-                }
-                is_in_function = true;
-                let returned = self.charge(debt, &permission).await;
-                is_in_function = false;
-                returned
-            });
+        let send = async |permission: Permission| {
+            if lease.is_some() {
+                self.count(Event::PermissionUnderAcquiredLease, debt);
+            }
+            token = Some(permission.token().0);
+            is_in_function = true;
+            let returned = self.charge(call, &permission).await;
+            is_in_function = false;
+            returned
+        };
+        let block = async {
+            let client = &self.client;
+            if call.setup.look_up.is_some() {
+                let look_up = |asked| self.look_up(call, asked);
+                (client.charge_once_with_look_up(&charge, &self.holder, send, look_up)).await
+            } else {
+                client.charge_once(&charge, &self.holder, send).await
+            }
+        };
         let block = AssertUnwindSafe(block).catch_unwind();
-        let is_cancelled = self.company.phase() == Phase::Faults
-            && self.machine.random.below(CANCELLED_ONE_IN) == 0;
-        let ended = if is_cancelled {
-            // This hits the Begin, the function or the report.
+        let ended = if self.happens(CANCELLED_ONE_IN) {
+            // This hits the Begin, the look-up, the function or the report.
             let limit = self.machine.random.between_ms(1, 80);
             within(&self.machine.clock, limit, block).await
         } else {
@@ -150,7 +198,11 @@ impl Process {
         if ended.is_none() && is_in_function {
             self.count(Event::FunctionCancelled, debt);
         }
-        Some(ended?.ok()?.ok()?.state)
+        let result = ended?.ok()?.ok()?;
+        if let Some(token) = token {
+            self.company.note_reported(token);
+        }
+        Some(result.state)
     }
 
     /// Acquires the lease before some of the calls. Begin takes it in the others.
@@ -163,28 +215,57 @@ impl Process {
         acquired.ok()
     }
 
+    /// The application's look-up.
+    async fn look_up(&self, call: &Call<'_>, asked: LookUp) -> Fallible<LookUpOutcome> {
+        let debt = call.debt;
+        if self.happens(8) {
+            self.count(Event::LookUpRaised, debt);
+            return Err("the provider's search is down".into());
+        }
+        let books = self.company.provider.books(debt);
+        let found = call.setup.search(&books, &asked, debt.lag);
+        let (holder, key) = (&self.holder, asked.key());
+        (self.company).note(format_args!("{holder} finds for {key}: {found:?}"));
+        let takes = if self.happens(6) {
+            self.count(Event::LookUpAnsweredLate, debt);
+            self.machine.random.between_ms(1_000, 12_000)
+        } else {
+            self.machine.random.between_ms(1, 40)
+        };
+        self.machine.clock.sleep(takes).await;
+        match found {
+            LookUpOutcome::Charged { .. } => self.count(Event::LookUpFoundCharge, debt),
+            LookUpOutcome::Pending { .. } => self.count(Event::LookUpFoundPending, debt),
+            LookUpOutcome::Failed { .. } => self.count(Event::LookUpFoundFailure, debt),
+            _ => {}
+        }
+        Ok(found)
+    }
+
     /// The application's charge function.
-    async fn charge(&self, debt: &Debt, permission: &Permission) -> PaymentResult {
+    async fn charge(&self, call: &Call<'_>, permission: &Permission) -> Fallible<ChargeOutcome> {
+        let debt = call.debt;
         let key = permission.key();
-        let _running = self.company.enter_function(debt, key, permission.token().0);
+        let _running = (self.company).enter_function(debt, &call.setup, permission, call.asked_at);
         let holder = &self.holder;
-        let record = &self.machine.record;
-        record.note(format_args!("{holder} may send {key}"));
+        self.company.note(format_args!("{holder} may send {key}"));
         if permission.is_continued() {
             self.count(Event::ContinuedWithKey, debt);
         } else if self.net.has_lost(key) {
             self.count(Event::PermissionFromRepeatedBegin, debt);
         }
         self.maybe_fail(debt)?;
-        let outcome = self.send(debt, permission).await?;
-        record.note(format_args!("{holder} has for {key}: {outcome:?}"));
+        let outcome = self.send(call, permission).await?;
+        (self.company).note(format_args!("{holder} has for {key}: {outcome:?}"));
         self.maybe_fail(debt)?;
-        if self.has_fault() {
+        if self.happens(FAULT_ONE_IN) {
             self.suffer(Mishap::Stopped).await;
         }
         match outcome {
-            ChargeOutcome::Charged { .. } if self.has_fault() => {
-                let event = if self.company.has_keys {
+            ChargeOutcome::Charged { .. } | ChargeOutcome::Pending { .. }
+                if self.happens(FAULT_ONE_IN) =>
+            {
+                let event = if call.setup.keys_honoured.is_some() {
                     Event::KilledAfterChargeWithKeys
                 } else {
                     Event::KilledAfterChargeWithoutKeys
@@ -192,10 +273,10 @@ impl Process {
                 self.count(event, debt);
                 self.suffer(Mishap::Killed).await;
             }
-            // Some applications learn no payment id.
-            ChargeOutcome::Charged { .. } if self.machine.random.below(4) == 0 => {
+            ChargeOutcome::Charged { .. } if !debt.learns_ids => {
                 return Ok(ChargeOutcome::charged(""));
             }
+            ChargeOutcome::Pending { .. } => self.count(Event::Pending, debt),
             ChargeOutcome::Declined { .. } => self.count(Event::Declined, debt),
             ChargeOutcome::NotSent { .. } => self.count(Event::NotSent, debt),
             _ => {}
@@ -203,33 +284,47 @@ impl Process {
         Ok(outcome)
     }
 
-    /// Connects, checks the time, and sends. The process may stall between the last two.
-    async fn send(&self, debt: &Debt, permission: &Permission) -> PaymentResult {
-        let not_sent = |detail: &str| ChargeOutcome::NotSent {
-            detail: detail.to_owned(),
-            retry_in: RETRY_IN,
-        };
-        let connection = payment::connect(&self.machine).await;
-        let Some(connection) = connection.filter(|_| permission.may_send()) else {
+    /// Checks the time, and sends. The process may stall between the two.
+    async fn send(&self, call: &Call<'_>, permission: &Permission) -> Fallible<ChargeOutcome> {
+        let debt = call.debt;
+        let provider = &self.company.provider;
+        if self.happens(FAULT_ONE_IN) || !permission.may_send() {
             return Ok(not_sent("no connection in time"));
-        };
-        if self.has_fault() {
+        }
+        if self.happens(FAULT_ONE_IN) {
             let checked_at = self.machine.clock.boottime();
             self.suffer(Mishap::Stopped).await;
             let stall = self.machine.clock.boottime().since(checked_at);
-            if self.company.has_keys && stall > STALL_WITH_KEYS_MAX {
+            if call.setup.keys_honoured.is_some() && stall > STALL_WITH_KEYS_MAX {
                 return Ok(not_sent("stalled"));
             }
             if !permission.may_send() {
                 self.count(Event::SentAfterWindow, debt);
             }
         }
-        payment::send(&self.machine, connection, debt, permission).await
+        if provider.presents_unannounced(debt, permission.key(), call.asked_at) {
+            return Ok(not_sent("a stated limit"));
+        }
+        let response = provider.send(debt, call.setup.request(permission)).await;
+        // A process that is stopped reads no response.
+        let on_its_way = self.machine.random.between_ms(1, 40);
+        self.machine.clock.sleep(on_its_way).await;
+        if response.is_err() && debt.has_retrying_library {
+            self.count(Event::LibraryHidRequest, debt);
+            return Ok(not_sent("the last retry has found no connection"));
+        }
+        self.machine.record.sent(&self.holder, permission.key());
+        let payment = response?;
+        if payment.status() == Status::Failed && debt.method == Method::LostCard {
+            let code = "lost_card".to_owned();
+            return Ok(ChargeOutcome::DeclinedForGood { code });
+        }
+        Ok(outcome_of(&payment))
     }
 
     /// Now and then returns an error or panics, as a bug in the application would.
     fn maybe_fail(&self, debt: &Debt) -> Result<(), &'static str> {
-        if !self.has_fault() {
+        if !self.happens(FAULT_ONE_IN) {
             return Ok(());
         }
         if self.machine.random.below(3) == 0 {
@@ -239,8 +334,8 @@ impl Process {
         }
         self.count(Event::FunctionFailed, debt);
         if self.machine.random.below(2) == 0 {
-            // The report of unknown may then come after the result of a look-up.
-            self.net.cut_for(2 * IN_FLIGHT);
+            // The report of unknown may then come after a person's answer.
+            self.net.cut_for(CUT_OFF_FOR);
         }
         Err("a bug in the application")
     }
@@ -251,11 +346,12 @@ impl Process {
         self.machine.clock.sleep(Duration::from_millis(3)).await;
     }
 
-    fn has_fault(&self) -> bool {
-        self.company.phase() == Phase::Faults && self.machine.random.below(FAULT_ONE_IN) == 0
+    /// Decides whether a fault with this chance happens now.
+    fn happens(&self, one_in: u64) -> bool {
+        self.company.phase() == Phase::Faults && self.machine.random.below(one_in) == 0
     }
 
     fn count(&self, event: Event, debt: &Debt) {
-        self.company.count(event, &debt.id);
+        self.company.count(event, debt);
     }
 }

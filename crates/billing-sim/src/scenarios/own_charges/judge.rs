@@ -1,46 +1,124 @@
-//! Compares the ledger with the provider's books and with the company's own records. It has no
-//! exemptions. The property `one_charge` watches the books for a second charge all the time.
+//! Compares the ledger with the provider's books and with the company's own records. What it
+//! demands of an invoice depends only on those, and never on a flag of the ledger.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Result;
-use billing_client::v1::{self, InvoiceStatus};
-use billing_client::{Client, Failure};
-use billing_core::{AuditEvent, IdempotencyKey};
+use billing_client::v1::{self, CollectionCase, InvoiceStatus};
+use billing_core::AuditEvent;
 
-use super::answers::{is_of, list};
-use super::company::{Company, Debt, Event, SEND_WINDOW};
+use super::answers::{is_of, list, names};
+use super::books::{Books, Status};
+use super::company::Company;
+use super::debt::Debt;
+use super::events::Event;
+use super::setup::SEND_WINDOW;
 use crate::properties::broken;
+use crate::replay::SeenRecord;
 use crate::scenarios::steps::insist;
 use crate::world::World;
 
 /// Enough for a key's life, the time in flight, and all retries of a declined card.
 const PATIENCE: Duration = Duration::from_secs(120);
-const READ_EVERY: Duration = Duration::from_millis(500);
+const READ_EVERY: Duration = Duration::from_secs(1);
 
 /// What the ledger says about one invoice.
-struct Verdict {
-    debt: Debt,
-    /// Empty if the ledger does not have the invoice.
-    invoice: v1::GetInvoiceResponse,
-    balance: v1::Balance,
+#[derive(Debug)]
+pub struct Verdict {
+    id: String,
     /// The invoice is on the list of those that need a person.
-    is_listed: bool,
+    pub is_listed: bool,
+    /// Empty if the ledger does not have the invoice.
+    pub invoice: v1::GetInvoiceResponse,
+    balance: v1::Balance,
+    collection: v1::Collection,
 }
 
-/// The property `paid_or_listed`: without any answer, each invoice becomes PAID, or is listed for a
-/// person as FAILED or in REVIEW.
+impl Verdict {
+    fn is_paid(&self) -> bool {
+        self.invoice.status() == InvoiceStatus::Paid && !self.is_listed
+    }
+
+    /// The list and the invoice are read one after the other, so both must agree.
+    fn needs_person(&self) -> bool {
+        self.is_listed && self.collection.case() == CollectionCase::NeedsPerson
+    }
+}
+
+/// The property `one_charge`: no invoice ever has two payments that are pending or paid.
+pub fn check_one_charge(company: &Company) -> Result<()> {
+    match company.provider.double_charge() {
+        Some((invoice, what)) => Err(broken("one_charge", Some(&invoice), what)),
+        None => Ok(()),
+    }
+}
+
+/// The properties `paid_or_listed` and `needs_no_person`: without any answer, each invoice becomes
+/// PAID or is listed for a person. It is not listed for an outcome that a look-up can settle.
 pub fn check_paid_or_listed(world: &mut World, company: &Company) -> Result<()> {
-    let has_ended = |verdict: &Verdict| match verdict.invoice.status() {
-        InvoiceStatus::Paid => !verdict.is_listed,
-        InvoiceStatus::Failed | InvoiceStatus::Review => verdict.is_listed,
-        _ => false,
+    let unmet = |world: &World, debt: &Debt, verdict: &Verdict| {
+        if verdict.is_paid() {
+            None
+        } else if !verdict.needs_person() {
+            Some("paid_or_listed")
+        } else if verdict.invoice.open_attempt.is_some() && settles_by_itself(world, company, debt)
+        {
+            Some("needs_no_person")
+        } else {
+            None
+        }
     };
-    for verdict in wait_for_all(world, company, "paid_or_listed", has_ended)? {
-        check_books(world, &verdict)?;
+    for (debt, verdict) in wait_for_all(world, company, "paid_or_listed", unmet)? {
+        check_books(&company.provider.books(&debt), &verdict)?;
         if verdict.invoice.status() == InvoiceStatus::Review {
-            company.count(Event::ListedAfterFaults, &verdict.debt.id);
+            company.count(Event::ListedAfterFaults, &debt);
+        }
+    }
+    check_returns_wait(company)
+}
+
+/// Whether each holder of the invoice has reported, an instance can look each attempt up, and no
+/// bank has returned money, which needs a person anyway.
+fn settles_by_itself(world: &World, company: &Company, debt: &Debt) -> bool {
+    let calls = company.calls();
+    let is_settled_by_look_up = |permission: &SeenRecord| {
+        let token = permission.record.token.0;
+        calls.iter().any(|call| {
+            let can_look_up = debt.setups.iter().any(|setup| {
+                setup.look_up.is_some() && setup.sends_reference == call.sends_reference
+            });
+            call.token == token && call.is_reported && can_look_up
+        })
+    };
+    let books = company.provider.books(debt);
+    let mut payments = books.payments().iter();
+    permissions(world, &debt.id).all(is_settled_by_look_up)
+        && !payments.any(|payment| payment.has_been(Status::Returned))
+}
+
+/// The audit records of the invoice's permissions.
+fn permissions<'a>(world: &'a World, invoice: &str) -> impl Iterator<Item = &'a SeenRecord> {
+    world.records().iter().filter(move |seen| {
+        matches!(seen.record.what, AuditEvent::Begun | AuditEvent::TakenOver) && seen.is_of(invoice)
+    })
+}
+
+/// The property `return_waits_for_retry`: once the ledger has heard of a return, no attempt begins.
+/// To be called before the operator's first retry.
+fn check_returns_wait(company: &Company) -> Result<()> {
+    let calls = company.calls();
+    for debt in company.debts() {
+        let Some(heard_at) = company.provider.return_heard_at(&debt) else {
+            continue;
+        };
+        let mut calls = calls.iter().filter(|call| call.invoice == debt.id);
+        if let Some(call) = calls.find(|call| call.asked_at > heard_at && !call.is_continued) {
+            let what = format!(
+                "a return was reported at {heard_at:?}, and an attempt has begun at {:?}",
+                call.entered_at
+            );
+            return Err(broken("return_waits_for_retry", Some(&debt.id), what));
         }
     }
     Ok(())
@@ -49,114 +127,103 @@ pub fn check_paid_or_listed(world: &mut World, company: &Company) -> Result<()> 
 /// The property `answers_finish_list`: with true answers, each invoice that the provider accepts
 /// becomes PAID. The others become FAILED, and only they stay listed.
 pub fn check_list_finished(world: &mut World, company: &Company) -> Result<()> {
-    let has_ended = |verdict: &Verdict| match verdict.invoice.status() {
-        InvoiceStatus::Paid => !verdict.is_listed,
-        InvoiceStatus::Failed => verdict.is_listed && !verdict.debt.is_payable(),
-        _ => false,
+    const PROPERTY: &str = "answers_finish_list";
+    let unmet = |_: &World, debt: &Debt, verdict: &Verdict| {
+        let has_failed = verdict.invoice.status() == InvoiceStatus::Failed && verdict.is_listed;
+        let has_ended = verdict.is_paid() || (has_failed && !debt.is_payable());
+        (!has_ended).then_some(PROPERTY)
     };
-    for verdict in wait_for_all(world, company, "answers_finish_list", has_ended)? {
-        check_books(world, &verdict)?;
+    for (debt, verdict) in wait_for_all(world, company, PROPERTY, unmet)? {
+        check_books(&company.provider.books(&debt), &verdict)?;
     }
-    check_function_calls(world, company)?;
-    count_late_reports(world, company);
-    Ok(())
+    check_function_calls(world, company)
 }
 
-/// Waits until no charge function runs and all invoices have ended. Breaks `property` if one has not
-/// ended in time.
+/// Waits until the company and the provider are quiet, and `unmet` names no property for any
+/// invoice. If that takes too long, breaks the named property, or else `property`.
 fn wait_for_all(
     world: &mut World,
     company: &Company,
-    property: &str,
-    has_ended: impl Fn(&Verdict) -> bool,
-) -> Result<Vec<Verdict>> {
+    property: &'static str,
+    unmet: impl Fn(&World, &Debt, &Verdict) -> Option<&'static str>,
+) -> Result<Vec<(Debt, Verdict)>> {
     let deadline = world.elapsed() + PATIENCE;
+    let debts = company.debts();
     loop {
         world.run_for(READ_EVERY)?;
-        let debts = company.debts();
-        let verdicts = insist(world, "the ledger is read", async move |client| {
-            read_verdicts(&client, &debts).await
-        })?;
-        let calls = company.calls();
-        let is_running = |debt: &Debt| {
-            let mut calls = calls.iter();
-            calls.any(|call| call.invoice == debt.id && call.ended_at.is_none())
-        };
-        let open = verdicts
-            .iter()
-            .find(|verdict| !has_ended(verdict) || is_running(&verdict.debt));
+        // The books of an invoice that is quiet before and after the read fit its verdict.
+        let was_quiet: Vec<bool> = debts.iter().map(|debt| company.is_quiet(debt)).collect();
+        let ids = debts.iter().map(|debt| debt.id.clone()).collect();
+        let verdicts = read_verdicts(world, ids)?;
+        check_one_charge(company)?;
+        let mut invoices = debts.iter().zip(&verdicts).zip(was_quiet);
+        let open = invoices.find_map(|((debt, verdict), was_quiet)| {
+            let is_busy = !was_quiet || !company.is_quiet(debt);
+            let unmet = unmet(world, debt, verdict).or(is_busy.then_some(property))?;
+            Some((unmet, verdict))
+        });
         match open {
-            None => {
-                // The audit records must be as new as the verdicts.
-                world.check_properties()?;
-                return Ok(verdicts);
-            }
-            Some(open) if world.elapsed() > deadline => {
-                let what = format!("listed: {}, {:?}", open.is_listed, open.invoice);
-                return Err(broken(property, Some(&open.debt.id), what));
+            None => return Ok(debts.into_iter().zip(verdicts).collect()),
+            Some((unmet, verdict)) if world.elapsed() > deadline => {
+                return Err(broken(unmet, Some(&verdict.id), format!("{verdict:?}")));
             }
             Some(_) => {}
         }
     }
 }
 
-async fn read_verdicts(client: &Client, debts: &[Debt]) -> Result<Vec<Verdict>, Failure> {
-    let listed = list(client).await?;
-    let ids: Vec<&str> = debts.iter().map(|debt| debt.id.as_str()).collect();
-    let balances = client.get_balances(&ids, false).await?;
-    let verdicts = debts.iter().zip(balances).map(|(debt, known)| {
-        let known = known.unwrap_or_default();
-        Verdict {
-            debt: debt.clone(),
-            invoice: known.invoice.unwrap_or_default(),
-            balance: known.balance.unwrap_or_default(),
-            is_listed: listed.iter().any(|invoice| is_of(invoice, debt)),
-        }
-    });
-    Ok(verdicts.collect())
+/// Reads what the ledger says about these invoices. The audit records are at least as new.
+pub fn read_verdicts(world: &mut World, ids: Vec<String>) -> Result<Vec<Verdict>> {
+    let verdicts = insist(world, "the ledger is read", async move |client| {
+        let listed = list(&client).await?;
+        let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
+        let balances = client.get_balances(&ids, false).await?;
+        let verdicts = ids.iter().zip(balances).map(|(id, known)| {
+            let known = known.unwrap_or_default();
+            Verdict {
+                id: (*id).to_owned(),
+                is_listed: listed.iter().any(|listed| is_of(listed, id)),
+                invoice: known.invoice.unwrap_or_default(),
+                balance: known.balance.unwrap_or_default(),
+                collection: known.collection.unwrap_or_default(),
+            }
+        });
+        Ok(verdicts.collect())
+    })?;
+    world.check_properties()?;
+    Ok(verdicts)
 }
 
-/// The property `ledger_matches_books`: each charge has the invoice's amount. A PAID invoice has one
-/// charge, which the ledger has recorded once. Any other invoice has a charge only while it is in
-/// REVIEW for an open attempt.
-fn check_books(world: &World, verdict: &Verdict) -> Result<()> {
-    let debt = &verdict.debt;
-    let invoice = &verdict.invoice;
-    let rows = world.provider.books().charges_of(&debt.id);
-    let charged: Vec<_> = rows.iter().filter(|row| row.succeeded).collect();
-    let recorded = world
-        .records()
-        .iter()
-        .filter(|seen| seen.is_of(&debt.id))
-        .filter(|seen| matches!(seen.record.what, AuditEvent::Charged { .. }))
-        .count();
-    let is_asked = invoice.status() == InvoiceStatus::Review && invoice.open_attempt.is_some();
-    let matches = match (&charged[..], &invoice.charge_references[..]) {
-        ([charge], [reference]) => {
-            // A report without a payment id is recorded under the attempt's key.
-            let is_named = *reference == charge.id || IdempotencyKey::parse(reference).is_ok();
-            is_named
-                && recorded == 1
-                && (invoice.status() == InvoiceStatus::Paid || is_asked)
-                && verdict.balance.paid_minor == debt.amount.cast_signed()
-        }
-        ([_], []) => is_asked,
-        ([], []) => invoice.status() != InvoiceStatus::Paid,
-        _ => false,
-    };
-    if matches && rows.iter().all(|row| row.amount == debt.amount) {
+/// The property `ledger_matches_books`: an invoice that is not listed has exactly the money and the
+/// refunds of the books. Each payment has the invoice's amount, and the ledger asks for no refund.
+pub fn check_books(books: &Books, verdict: &Verdict) -> Result<()> {
+    let balance = &verdict.balance;
+    let has_its_money = books.paid().is_some_and(|paid| {
+        let refunded = match paid.status() {
+            Status::Refunded(amount) => amount,
+            _ => 0,
+        };
+        // An entry that is all refunded is not among the references.
+        let entries = &verdict.invoice.charge_references;
+        entries.len() <= 1
+            && entries.iter().all(|entry| names(entry, paid))
+            && balance.paid_minor == paid.request.amount.cast_signed()
+            && balance.refunded_minor == refunded.cast_signed()
+    });
+    let total = verdict.invoice.invoice.as_ref();
+    let total = total.map(|stated| stated.amount_minor);
+    let mut payments = books.payments().iter();
+    if (has_its_money || verdict.is_listed)
+        && payments.all(|payment| Some(payment.request.amount.cast_signed()) == total)
+        && balance.to_refund_minor == 0
+    {
         return Ok(());
     }
-    let property = if charged.len() > 1 {
-        "one_charge"
-    } else {
-        "ledger_matches_books"
-    };
     let what = format!(
-        "{} is owed, and {recorded} charges are audited: {invoice:?}, {:?}",
-        debt.amount, verdict.balance
+        "the books have {:?}, and the ledger {verdict:?}",
+        books.paid()
     );
-    Err(broken(property, Some(&debt.id), what))
+    Err(broken("ledger_matches_books", Some(&verdict.id), what))
 }
 
 /// The property `function_needs_permission`: the block enters the charge function once at most for
@@ -164,11 +231,8 @@ fn check_books(world: &World, verdict: &Verdict) -> Result<()> {
 fn check_function_calls(world: &World, company: &Company) -> Result<()> {
     let mut used = BTreeSet::new();
     for call in company.calls() {
-        let permission = world.records().iter().find(|seen| {
-            matches!(seen.record.what, AuditEvent::Begun | AuditEvent::TakenOver)
-                && seen.is_of(&call.invoice)
-                && seen.record.token.0 == call.token
-        });
+        let permission =
+            permissions(world, &call.invoice).find(|seen| seen.record.token.0 == call.token);
         // Clocks may drift by 1 % each.
         let until = permission.map(|seen| seen.at + SEND_WINDOW.mul_f64(1.02));
         let is_first = used.insert(call.token);
@@ -182,34 +246,4 @@ fn check_function_calls(world: &World, company: &Company) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// Counts the outcomes that a holder has reported after the end of its lease.
-fn count_late_reports(world: &World, company: &Company) {
-    let mut ended = BTreeSet::new();
-    let mut resolved = BTreeSet::new();
-    for record in world.records().iter().map(|seen| &seen.record) {
-        match (&record.what, &record.invoice) {
-            (
-                AuditEvent::LeaseExpired { .. }
-                | AuditEvent::SessionLost { .. }
-                | AuditEvent::ForceReleased { .. },
-                _,
-            ) => {
-                ended.insert(record.token.0);
-            }
-            (AuditEvent::Charged { .. } | AuditEvent::NotCharged { .. }, Some(invoice))
-                if ended.contains(&record.token.0) =>
-            {
-                company.count(Event::LateReport, invoice.as_str());
-            }
-            (AuditEvent::Resolved { .. }, _) => {
-                resolved.insert(&record.key);
-            }
-            (AuditEvent::Unknown { .. }, Some(invoice)) if resolved.contains(&record.key) => {
-                company.count(Event::UnknownAfterNotCharged, invoice.as_str());
-            }
-            _ => {}
-        }
-    }
 }

@@ -1,16 +1,22 @@
-//! Three instances of an application take the same invoices, and charge them with
-//! `Client::charge_once` and their own request to the provider. The seed decides whether the
-//! provider honours idempotency keys, and draws the swarm's faults.
+//! Three instances of an application take the same invoices, and charge them with the client's
+//! `charge_once`, with or without a look-up. Their provider has cards, debits, returns and webhooks.
+//! The seed draws the settings of each invoice, and the swarm's faults.
 //!
-//! After the faults, each invoice must be paid, declined or listed for a person. Then true answers
+//! After the faults, each invoice must have its money or be listed for a person. Then true answers
 //! must finish that list. The provider's books judge both.
 
 mod answers;
+mod books;
 mod company;
+mod debt;
+mod events;
 mod instance;
 mod judge;
 mod lost_replies;
-mod payment;
+mod provider;
+mod setup;
+mod stage;
+pub mod stories;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,59 +28,74 @@ use crate::machines::node::NodeSettings;
 use crate::profile::Provider;
 use crate::random::SeededRandom;
 use crate::world::{World, WorldSettings};
-use company::{Company, IN_FLIGHT, Mishap, Phase, SEND_WINDOW};
+use company::{Company, Mishap, Phase};
 use instance::Instance;
+use provider::ADVANCE_EVERY;
+use setup::{IN_FLIGHT_MIN, SEND_WINDOW};
 
 const INSTANCES: [&str; 3] = ["app-1", "app-2", "app-3"];
-/// There are no workers here, and the only operator is the one in `answers`.
-const FAULTS_LEFT_OUT: [Kind; 3] = [Kind::WorkerStalls, Kind::WorkerKilled, Kind::PersonActs];
+/// There are no workers here, the only operator is the one in `answers`, and the provider draws its
+/// own faults.
+const FAULTS_LEFT_OUT: [Kind; 6] = [
+    Kind::WorkerStalls,
+    Kind::WorkerKilled,
+    Kind::PersonActs,
+    Kind::ProviderCutOff,
+    Kind::ProviderMisbehaves,
+    Kind::ProviderRefuses,
+];
 
 /// The settings of the simulated world for this scenario.
 pub fn settings(random: &SeededRandom) -> WorldSettings {
-    let providers = [
-        Provider::Nothing,
-        Provider::Nothing,
-        Provider::StickyKeys,
-        Provider::LooseKeys,
-    ];
     WorldSettings {
-        provider: random.one_of(&providers),
+        // The sandbox stays idle. This kind keeps the wall clocks of a majority correct.
+        provider: Provider::Nothing,
         node: NodeSettings {
             snapshot_every: 60 + random.below(400),
             log_kept: 10 + random.below(90),
         },
-        late_completion: random.below(2) == 0,
         ..WorldSettings::default()
     }
 }
 
 /// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
-    world.guarantees.valid_for = SEND_WINDOW;
-    world.guarantees.in_flight_max = IN_FLIGHT;
-    world.guarantees.late_reports_count = true;
-    // An instance may stall between its check and its request.
-    world.guarantees.sends_are_prompt = false;
     let company = Arc::new(Company::new(world));
     let nodes = world.settings.nodes;
-    for name in INSTANCES {
-        let create = |machine| Ok(Instance::new(machine, nodes, company.clone()));
+    for (position, name) in INSTANCES.into_iter().enumerate() {
+        let create = |machine| Ok(Instance::new(machine, position, nodes, company.clone()));
         world.add_program(name, create, Instance::run)?;
     }
-    // The operator's machine accepts tasks from its first step on.
-    world.run_for(Duration::from_millis(5))?;
-    let operator = company.clone();
-    drop(world.start_as_operator(move |client| answers::run_operator(client, operator))?);
+    prepare(world)?;
+    let shared = company.clone();
+    drop(world.start_as_operator(move |client| answers::run_operator(client, shared))?);
+    // No fault stops the operator's machine, so it can keep the provider's time too.
+    let shared = company.clone();
+    drop(world.start_as_operator(async move |client| {
+        loop {
+            client.env().clock.sleep(ADVANCE_EVERY).await;
+            shared.provider.advance();
+        }
+    })?);
 
     run_with_faults(world, &company)?;
-    // The provider completes what it has postponed.
-    world.run_for(IN_FLIGHT)?;
     judge::check_paid_or_listed(world, &company)?;
     company.set_phase(Phase::Answers);
     judge::check_list_finished(world, &company)?;
-    company.note_counts();
+    company.events.count_audited(world.records());
+    company.events.note_counts();
     world.wait_until_applied()?;
     world.check_final_state()
+}
+
+/// Tells the properties what holds for own charges, and lets the operator's machine start.
+fn prepare(world: &mut World) -> Result<()> {
+    world.guarantees.valid_for = SEND_WINDOW;
+    world.guarantees.in_flight_max = IN_FLIGHT_MIN;
+    world.guarantees.own_charges = true;
+    // An instance may stall between its check and its request.
+    world.guarantees.sends_are_prompt = false;
+    world.run_for(Duration::from_millis(5))
 }
 
 /// Issues invoices and injects faults for about half a minute, and then ends all faults.
@@ -83,10 +104,7 @@ fn run_with_faults(world: &mut World, company: &Company) -> Result<()> {
         .into_iter()
         .filter(|kind| !FAULTS_LEFT_OUT.contains(kind) && world.random.below(2) == 0)
         .collect();
-    let provider = world.settings.provider.name();
-    world.note(format_args!(
-        "provider {provider}, faults of this seed: {kinds:?}"
-    ));
+    world.note(format_args!("faults of this seed: {kinds:?}"));
     let mut faults = Faults::with_instances(&INSTANCES);
     // Some seeds have many faults, others long pauses between them.
     let pause_ms_max = 1_000 + world.random.below(6_000);
@@ -117,6 +135,10 @@ fn run_with_faults(world: &mut World, company: &Company) -> Result<()> {
             }
         }
     }
+    // Only the faults needed them. The properties would look for their money in the sandbox.
+    world.invoices.clear();
     company.set_phase(Phase::NoAnswers);
-    faults.heal_all(world)
+    company.provider.end_faults();
+    faults.heal_all(world)?;
+    judge::check_one_charge(company)
 }

@@ -1,0 +1,190 @@
+//! The provider's books for one invoice: its payments, and what has become of each. They are the
+//! truth by which a run is judged, and know nothing of the ledger.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::record::RunRecord;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Status {
+    Pending,
+    Succeeded,
+    Failed,
+    /// The bank has taken all of the money back.
+    Returned,
+    /// The company has given this amount back.
+    Refunded(u64),
+}
+
+impl Status {
+    /// Whether the customer has paid. A refund is not owed again.
+    pub fn is_paid(self) -> bool {
+        matches!(self, Status::Succeeded | Status::Refunded(_))
+    }
+
+    /// Whether the customer has paid, or still may.
+    fn is_live(self) -> bool {
+        self.is_paid() || self == Status::Pending
+    }
+}
+
+/// A request to charge the customer.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// The key of the permission. Only the judge and the operator know it.
+    pub key: String,
+    /// The key or the reference, whichever the application sends.
+    pub text: String,
+    /// The text is also sent as an idempotency key.
+    pub is_idempotent: bool,
+    pub amount: u64,
+}
+
+#[derive(Clone, Debug)]
+pub struct Payment {
+    pub id: String,
+    pub invoice: String,
+    pub request: Request,
+    /// Each status with its true time, the oldest first. Never empty.
+    history: Vec<(Duration, Status)>,
+}
+
+impl Payment {
+    pub fn status(&self) -> Status {
+        self.history[self.history.len() - 1].1
+    }
+
+    /// When the payment got its status.
+    pub fn changed_at(&self) -> Duration {
+        self.history[self.history.len() - 1].0
+    }
+
+    pub fn has_been(&self, status: Status) -> bool {
+        self.history.iter().any(|(_, earlier)| *earlier == status)
+    }
+
+    /// Whether it has become pending again after a failure or a return.
+    pub fn was_presented_again(&self) -> bool {
+        let mut later = self.history.iter().skip(1);
+        later.any(|(_, status)| *status == Status::Pending)
+    }
+
+    /// The payment as it was at this time. None: it did not exist yet.
+    fn as_of(&self, time: Duration) -> Option<Payment> {
+        let mut earlier = self.clone();
+        earlier.history.retain(|(at, _)| *at <= time);
+        (!earlier.history.is_empty()).then_some(earlier)
+    }
+}
+
+/// How the provider treats idempotency keys.
+#[derive(Clone, Copy, Debug)]
+pub struct Keys {
+    pub kept_for: Duration,
+    /// A decline is stored under its key. Otherwise a repeated request can succeed.
+    pub store_declines: bool,
+}
+
+#[derive(Clone)]
+pub struct Books {
+    invoice: String,
+    keys: Keys,
+    record: RunRecord,
+    payments: Vec<Payment>,
+    /// By idempotency key: the payment as the first response has shown it.
+    responses: BTreeMap<String, Payment>,
+    double_charge: Option<String>,
+}
+
+impl Books {
+    pub fn new(invoice: &str, keys: Keys, record: RunRecord) -> Books {
+        Books {
+            invoice: invoice.to_owned(),
+            keys,
+            record,
+            payments: Vec::new(),
+            responses: BTreeMap::new(),
+            double_charge: None,
+        }
+    }
+
+    /// Returns the response that is stored under the request's idempotency key.
+    pub fn stored_response(&self, request: &Request) -> Option<Payment> {
+        let stored = self.responses.get(&request.text)?;
+        let is_kept = self.record.now() < stored.changed_at() + self.keys.kept_for;
+        (request.is_idempotent && is_kept).then(|| stored.clone())
+    }
+
+    /// Makes a new payment.
+    pub fn create(&mut self, request: Request, status: Status) -> Payment {
+        let payment = Payment {
+            id: format!("pay_{}_{}", self.invoice, self.payments.len() + 1),
+            invoice: self.invoice.clone(),
+            request,
+            history: vec![(self.record.now(), status)],
+        };
+        let request = &payment.request;
+        if request.is_idempotent && (status != Status::Failed || self.keys.store_declines) {
+            self.responses.insert(request.text.clone(), payment.clone());
+        }
+        self.payments.push(payment.clone());
+        self.note(&payment);
+        payment
+    }
+
+    /// Gives a payment a new status, and returns it.
+    ///
+    /// # Panics
+    /// If the books have no such payment.
+    pub fn change(&mut self, id: &str, status: Status) -> Payment {
+        let payment = self.payments.iter_mut().find(|payment| payment.id == id);
+        let payment = payment.expect("only a payment of these books changes");
+        payment.history.push((self.record.now(), status));
+        let payment = payment.clone();
+        self.note(&payment);
+        payment
+    }
+
+    /// Adds the payment's status to the trace, and remembers the first double charge.
+    fn note(&mut self, payment: &Payment) {
+        self.record.note(format_args!(
+            "in the books: {} of {} is {:?}",
+            payment.id,
+            payment.request.key,
+            payment.status()
+        ));
+        let live: Vec<&str> = (self.payments.iter())
+            .filter(|payment| payment.status().is_live())
+            .map(|payment| payment.id.as_str())
+            .collect();
+        if live.len() > 1 && self.double_charge.is_none() {
+            self.double_charge = Some(format!("{live:?} are pending or paid at the same time"));
+        }
+    }
+
+    /// Describes the first moment at which two payments were pending or paid.
+    pub fn double_charge(&self) -> Option<&str> {
+        self.double_charge.as_deref()
+    }
+
+    pub fn payments(&self) -> &[Payment] {
+        &self.payments
+    }
+
+    /// The payment with which the customer has paid.
+    pub fn paid(&self) -> Option<&Payment> {
+        let mut payments = self.payments.iter();
+        payments.find(|payment| payment.status().is_paid())
+    }
+
+    /// Searches the books as they were `lag` ago, by a request's text or else by the invoice.
+    /// Prefers a payment that is pending or paid, and then the newest.
+    pub fn search(&self, text: Option<&str>, lag: Duration) -> Option<Payment> {
+        let time = self.record.now().checked_sub(lag)?;
+        (self.payments.iter())
+            .filter(|payment| text.is_none_or(|text| payment.request.text == text))
+            .filter_map(|payment| payment.as_of(time))
+            .max_by_key(|payment| payment.status().is_live())
+    }
+}

@@ -1,0 +1,133 @@
+//! An invoice in the company's own records. Each draws its own customer, provider and settings, so
+//! that one run has many combinations. None draws one that is a stated limit.
+
+use std::time::Duration;
+
+use super::books::Keys;
+use super::setup::{IN_FLIGHT_MIN, Search, Setup};
+use crate::profile::KEY_RETENTION;
+use crate::random::SeededRandom;
+
+/// A little less than the provider's time, because the clocks drift.
+const KEYS_HONOURED: Duration = KEY_RETENTION.saturating_sub(Duration::from_secs(2));
+/// With the time that a request takes, it stays below the time in flight of each look-up.
+const LAG_MS_MAX: u64 = 5_000;
+
+/// How the customer pays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    Card,
+    Debit,
+    /// Always declined.
+    EmptyCard,
+    /// Always declined for good.
+    LostCard,
+}
+
+/// Who looks up an attempt whose outcome is unknown, once it needs a person.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Answerer {
+    Application,
+    Operator,
+}
+
+/// What the provider's webhooks are like.
+#[derive(Clone, Copy, Debug)]
+pub struct Webhooks {
+    /// Only returns and refunds are announced, and no debit is presented again.
+    pub only_money_back: bool,
+    pub have_dates: bool,
+    /// The share of webhooks with a reference, in halves: 0, 1 or 2.
+    pub halves_with_reference: u64,
+    pub delay_ms_max: u64,
+}
+
+#[derive(Clone, Debug)]
+pub struct Debt {
+    pub id: String,
+    pub amount: u64,
+    pub method: Method,
+    /// One for each instance.
+    pub setups: [Setup; 3],
+    /// The HTTP library retries after a time-out, and raises only its last error.
+    pub has_retrying_library: bool,
+    /// The application learns the id of a payment that succeeds at once.
+    pub learns_ids: bool,
+    pub keys: Keys,
+    /// How far the provider's search lags.
+    pub lag: Duration,
+    pub webhooks: Webhooks,
+    pub answerer: Answerer,
+    pub is_answered_during_faults: bool,
+}
+
+impl Debt {
+    pub fn draw(number: u64, random: &SeededRandom) -> Debt {
+        let method = match random.below(12) {
+            0 => Method::EmptyCard,
+            1 => Method::LostCard,
+            2..7 => Method::Card,
+            _ => Method::Debit,
+        };
+        let setups = draw_setups(random);
+        let all_look_up = setups.iter().all(|setup| {
+            setup.look_up.is_some() && setup.sends_reference == setups[0].sends_reference
+        });
+        let all_have_keys = setups.iter().all(|setup| setup.keys_honoured.is_some());
+        Debt {
+            // With a fixed width, no key is a part of another one.
+            id: format!("inv-{number:03}"),
+            amount: 100 + number,
+            method,
+            setups,
+            // A caller that needs a new key must be able to look the old one up.
+            has_retrying_library: all_look_up && all_have_keys && random.below(3) > 0,
+            learns_ids: random.below(5) > 0,
+            keys: Keys {
+                kept_for: KEY_RETENTION,
+                store_declines: random.below(2) == 0,
+            },
+            lag: random.between_ms(0, LAG_MS_MAX),
+            webhooks: Webhooks {
+                // A debit needs a webhook or a look-up.
+                only_money_back: (all_look_up || method != Method::Debit) && random.below(2) == 0,
+                have_dates: random.below(3) > 0,
+                halves_with_reference: random.below(3),
+                delay_ms_max: random.one_of(&[300, 4_000, 12_000]),
+            },
+            answerer: random.one_of(&[Answerer::Application, Answerer::Operator]),
+            is_answered_during_faults: random.below(2) == 0,
+        }
+    }
+
+    /// Whether the customer's payments succeed once the faults are over.
+    pub fn is_payable(&self) -> bool {
+        matches!(self.method, Method::Card | Method::Debit)
+    }
+}
+
+/// The instances agree for two invoices in three. They differ for the third, as during a rollout.
+fn draw_setups(random: &SeededRandom) -> [Setup; 3] {
+    if random.below(3) == 0 {
+        std::array::from_fn(|_| draw_setup(random))
+    } else {
+        [draw_setup(random); 3]
+    }
+}
+
+fn draw_setup(random: &SeededRandom) -> Setup {
+    let look_up = random.one_of(&[None, Some(Search::ByAttempt), Some(Search::ByInvoice)]);
+    let has_keys = random.below(2) == 0;
+    let in_flight = match look_up {
+        Some(_) => Duration::from_secs(random.one_of(&[8, 10])),
+        // The request of a holder that stalls must still arrive within the life of its key.
+        None if has_keys => Duration::from_secs(5),
+        None => IN_FLIGHT_MIN,
+    };
+    Setup {
+        look_up,
+        keys_honoured: has_keys.then_some(KEYS_HONOURED),
+        sends_reference: random.below(2) == 0,
+        in_flight,
+    }
+}

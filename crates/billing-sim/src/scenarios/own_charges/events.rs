@@ -1,0 +1,133 @@
+//! Counts the events that the runs must contain, because a run without them proves little.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use billing_core::{AuditEvent, FencingToken};
+use parking_lot::Mutex;
+
+use crate::record::RunRecord;
+use crate::replay::SeenRecord;
+
+macro_rules! events {
+    ($($name:ident,)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Event {
+            $($name,)*
+        }
+
+        const ALL: &[Event] = &[$(Event::$name,)*];
+    };
+}
+
+events! {
+    KilledAfterChargeWithKeys,
+    KilledAfterChargeWithoutKeys,
+    PermissionFromRepeatedBegin,
+    PermissionUnderAcquiredLease,
+    PermissionGivenBack,
+    ContinuedWithKey,
+    SentAfterWindow,
+    LateReport,
+    UnknownAfterNotCharged,
+    FunctionFailed,
+    FunctionPanicked,
+    FunctionCancelled,
+    NotSent,
+    LibraryHidRequest,
+    KeyKept,
+    UnsentKeyLookedUp,
+    Declined,
+    Pending,
+    FailureEndedAttempt,
+    PresentedAgain,
+    Returned,
+    Refunded,
+    WebhookRepeated,
+    WebhookOvertaken,
+    LookUpRaised,
+    LookUpAnsweredLate,
+    LookUpFoundCharge,
+    LookUpFoundPending,
+    LookUpFoundFailure,
+    LookUpEndedAttempt,
+    ListedAfterFaults,
+    ApplicationFoundCharge,
+    ApplicationFoundNothing,
+    OperatorFoundCharge,
+    OperatorFoundNothing,
+    OperatorCheckedPayment,
+    OperatorRetried,
+}
+
+/// Clones share their counts.
+#[derive(Clone)]
+pub struct Events {
+    record: RunRecord,
+    counts: Arc<Mutex<BTreeMap<Event, u64>>>,
+}
+
+impl Events {
+    pub fn new(record: RunRecord) -> Events {
+        let counts = ALL.iter().map(|event| (*event, 0)).collect();
+        Events {
+            record,
+            counts: Arc::new(Mutex::new(counts)),
+        }
+    }
+
+    /// Counts the event, and adds it to the trace.
+    pub fn count(&self, event: Event, invoice: &str) {
+        *self.counts.lock().entry(event).or_default() += 1;
+        self.record.note(format_args!("{invoice}: {event:?}"));
+    }
+
+    /// Counts the events that only the audit log shows.
+    pub fn count_audited(&self, records: &[SeenRecord]) {
+        let mut ended_leases = BTreeSet::new();
+        let mut begun = BTreeSet::new();
+        let mut resolved = BTreeSet::new();
+        for record in records.iter().map(|seen| &seen.record) {
+            let has_no_token = record.token == FencingToken::NONE;
+            let event = match &record.what {
+                AuditEvent::LeaseExpired { .. }
+                | AuditEvent::SessionLost { .. }
+                | AuditEvent::ForceReleased { .. } => {
+                    ended_leases.insert(record.token.0);
+                    None
+                }
+                AuditEvent::Resolved { .. } => {
+                    resolved.insert(&record.key);
+                    None
+                }
+                AuditEvent::Begun => (!begun.insert(&record.key)).then_some(Event::KeyKept),
+                AuditEvent::NotCharged {
+                    reason: Some(reason),
+                    ..
+                } if reason.as_str().contains("not reached") => Some(Event::PermissionGivenBack),
+                AuditEvent::NotCharged { proven: true, .. } if has_no_token => {
+                    Some(Event::FailureEndedAttempt)
+                }
+                AuditEvent::Charged { .. } | AuditEvent::NotCharged { .. } => {
+                    (ended_leases.contains(&record.token.0)).then_some(Event::LateReport)
+                }
+                AuditEvent::Unknown { .. } if has_no_token => Some(Event::UnsentKeyLookedUp),
+                AuditEvent::Unknown { .. } => {
+                    (resolved.contains(&record.key)).then_some(Event::UnknownAfterNotCharged)
+                }
+                AuditEvent::LookedUpNone { counts: true } => Some(Event::LookUpEndedAttempt),
+                _ => None,
+            };
+            if let Some((event, invoice)) = event.zip(record.invoice.as_ref()) {
+                self.count(event, invoice.as_str());
+            }
+        }
+    }
+
+    /// Adds all counts to the trace, where `tests/smoke.rs` reads them.
+    pub fn note_counts(&self) {
+        for (event, count) in self.counts.lock().iter() {
+            self.record.note(format_args!("counted {event:?}: {count}"));
+        }
+    }
+}

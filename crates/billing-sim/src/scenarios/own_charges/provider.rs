@@ -1,0 +1,358 @@
+//! A provider with cards and bank debits. It decides by chance what becomes of each request and
+//! each payment, and sends webhooks twice, late and in any order. It lives in memory, so it draws
+//! the faults of its network itself.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use billing_client::PaymentNews;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::books::{Books, Payment, Request, Status};
+use super::debt::{Debt, Method};
+use super::events::{Event, Events};
+use super::setup::{dated_news_of, news_of};
+use crate::random::SeededRandom;
+use crate::record::RunRecord;
+
+/// Each request that is not lost has been executed after this time.
+pub const ARRIVAL_MAX: Duration = Duration::from_secs(2);
+/// How often [`Provider::advance`] must be called.
+pub const ADVANCE_EVERY: Duration = Duration::from_millis(10);
+/// A webhook is sent again until the ledger has taken it.
+const REDELIVERY: Duration = Duration::from_secs(4);
+
+pub struct Provider {
+    record: RunRecord,
+    random: SeededRandom,
+    events: Events,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// Requests get lost, and payments of good customers fail or come back.
+    has_faults: bool,
+    accounts: BTreeMap<String, Account>,
+}
+
+/// All that the provider has of one invoice.
+struct Account {
+    debt: Debt,
+    books: Books,
+    arriving: Vec<Arriving>,
+    plans: Vec<Plan>,
+    webhooks: Vec<Webhook>,
+    /// The payments that are presented again, or will be.
+    presented_again: Vec<Payment>,
+}
+
+/// A request on its way.
+struct Arriving {
+    at: Duration,
+    request: Request,
+    /// None: the response gets lost.
+    respond: Option<oneshot::Sender<Payment>>,
+}
+
+/// What will become of a payment.
+struct Plan {
+    payment: String,
+    next_at: Duration,
+    /// Never empty.
+    statuses: Vec<Status>,
+}
+
+struct Webhook {
+    /// The payment as it was when the webhook was made.
+    payment: Payment,
+    due_at: Duration,
+    /// When the ledger's answer to it first reached an instance.
+    heard_at: Option<Duration>,
+}
+
+/// A webhook that an instance has received.
+pub struct Delivery {
+    pub invoice: String,
+    pub news: PaymentNews,
+    position: usize,
+}
+
+impl Provider {
+    pub fn new(seed: u64, record: RunRecord, events: Events) -> Provider {
+        Provider {
+            record,
+            random: SeededRandom::new(seed, "own provider"),
+            events,
+            state: Mutex::new(State {
+                has_faults: true,
+                accounts: BTreeMap::new(),
+            }),
+        }
+    }
+
+    pub fn end_faults(&self) {
+        self.state.lock().has_faults = false;
+    }
+
+    pub fn open_account(&self, debt: &Debt) {
+        let account = Account {
+            debt: debt.clone(),
+            books: Books::new(&debt.id, debt.keys, self.record.clone()),
+            arriving: Vec::new(),
+            plans: Vec::new(),
+            webhooks: Vec::new(),
+            presented_again: Vec::new(),
+        };
+        self.state.lock().accounts.insert(debt.id.clone(), account);
+    }
+
+    fn with_account<T>(&self, invoice: &str, work: impl FnOnce(&mut Account) -> T) -> T {
+        let mut state = self.state.lock();
+        let account = state.accounts.get_mut(invoice);
+        work(account.expect("each invoice has an account from its issue on"))
+    }
+
+    pub fn books(&self, debt: &Debt) -> Books {
+        self.with_account(&debt.id, |account| account.books.clone())
+    }
+
+    /// Returns the first invoice that was charged twice, and how.
+    pub fn double_charge(&self) -> Option<(String, String)> {
+        let state = self.state.lock();
+        state.accounts.iter().find_map(|(invoice, account)| {
+            Some((invoice.clone(), account.books.double_charge()?.to_owned()))
+        })
+    }
+
+    /// Sends a request on its way. The receiver fails if the request or its response is lost.
+    pub fn send(&self, debt: &Debt, request: Request) -> oneshot::Receiver<Payment> {
+        let (respond, response) = oneshot::channel();
+        let has_faults = self.state.lock().has_faults;
+        let prompt = self.random.between_ms(1, 60);
+        let slow = self.random.between_ms(500, 1_900);
+        let (delay, respond) = match self.random.below(12) {
+            0 | 1 if has_faults => return response,
+            2 if has_faults => (prompt, None),
+            3 if has_faults => (slow, None),
+            4 if has_faults => (slow, Some(respond)),
+            _ => (prompt, Some(respond)),
+        };
+        let arriving = Arriving {
+            at: self.record.now() + delay,
+            request,
+            respond,
+        };
+        self.with_account(&debt.id, |account| account.arriving.push(arriving));
+        response
+    }
+
+    /// Executes the requests that have arrived, and changes the payments whose time has come.
+    pub fn advance(&self) {
+        let now = self.record.now();
+        let mut state = self.state.lock();
+        let has_faults = state.has_faults;
+        for account in state.accounts.values_mut() {
+            let arrived: Vec<Arriving> = (account.arriving)
+                .extract_if(.., |arriving| arriving.at <= now)
+                .collect();
+            for arrived in arrived {
+                let stored = account.books.stored_response(&arrived.request);
+                let payment =
+                    stored.unwrap_or_else(|| self.execute(account, arrived.request, has_faults));
+                if let Some(respond) = arrived.respond {
+                    // The instance may have given up, or died.
+                    drop(respond.send(payment));
+                }
+            }
+            let due: Vec<Plan> = (account.plans)
+                .extract_if(.., |plan| plan.next_at <= now)
+                .collect();
+            for plan in due {
+                self.change(account, plan);
+            }
+        }
+    }
+
+    fn execute(&self, account: &mut Account, request: Request, has_faults: bool) -> Payment {
+        let mut statuses = self.draw_statuses(&account.debt, has_faults);
+        let payment = account.books.create(request, statuses.remove(0));
+        if statuses.contains(&Status::Pending) {
+            account.presented_again.push(payment.clone());
+        }
+        self.announce(account, &payment);
+        self.schedule(account, payment.id.clone(), statuses);
+        payment
+    }
+
+    /// Draws the whole life of a new payment.
+    fn draw_statuses(&self, debt: &Debt, has_faults: bool) -> Vec<Status> {
+        use Status::{Failed, Pending, Refunded, Returned, Succeeded};
+        let refunded = Refunded(self.random.one_of(&[10, debt.amount]));
+        let last = self.random.one_of(&[Succeeded, Succeeded, Failed]);
+        let presents_again = !debt.webhooks.only_money_back;
+        match (debt.method, has_faults.then(|| self.random.below(12))) {
+            (Method::EmptyCard | Method::LostCard, _) | (Method::Card, Some(0..3)) => vec![Failed],
+            (Method::Card, Some(3)) => vec![Succeeded, Returned],
+            (Method::Card, Some(4)) => vec![Succeeded, refunded],
+            (Method::Card, _) => vec![Succeeded],
+            (Method::Debit, Some(0 | 1)) if presents_again => vec![Pending, Failed, Pending, last],
+            (Method::Debit, Some(0..5)) => vec![Pending, Failed],
+            (Method::Debit, Some(5)) if presents_again => {
+                vec![Pending, Succeeded, Returned, Pending, last]
+            }
+            (Method::Debit, Some(5 | 6)) => vec![Pending, Succeeded, Returned],
+            (Method::Debit, Some(7)) => vec![Pending, Succeeded, refunded],
+            (Method::Debit, _) => vec![Pending, Succeeded],
+        }
+    }
+
+    fn schedule(&self, account: &mut Account, payment: String, statuses: Vec<Status>) {
+        if !statuses.is_empty() {
+            account.plans.push(Plan {
+                payment,
+                next_at: self.record.now() + self.random.between_ms(300, 4_000),
+                statuses,
+            });
+        }
+    }
+
+    /// Gives the payment its next status.
+    fn change(&self, account: &mut Account, mut plan: Plan) {
+        // Without dates, no ledger can put a second presentation in order with news that it has
+        // overtaken. That is a stated limit.
+        let is_too_early = plan.statuses[0] == Status::Pending
+            && !account.debt.webhooks.have_dates
+            && account
+                .first_heard(|told| told.id == plan.payment && has_ended(told))
+                .is_none();
+        if is_too_early {
+            return self.schedule(account, plan.payment, plan.statuses);
+        }
+        let status = plan.statuses.remove(0);
+        let payment = account.books.change(&plan.payment, status);
+        match status {
+            Status::Pending => self.events.count(Event::PresentedAgain, &payment.invoice),
+            Status::Returned => self.events.count(Event::Returned, &payment.invoice),
+            Status::Refunded(_) => self.events.count(Event::Refunded, &payment.invoice),
+            Status::Succeeded | Status::Failed => {}
+        }
+        self.announce(account, &payment);
+        self.schedule(account, plan.payment, plan.statuses);
+    }
+
+    /// Queues one or two webhooks about the payment's status, each with a delay of its own.
+    fn announce(&self, account: &mut Account, payment: &Payment) {
+        let webhooks = account.debt.webhooks;
+        let is_money_back = matches!(payment.status(), Status::Returned | Status::Refunded(_));
+        if webhooks.only_money_back && !is_money_back {
+            return;
+        }
+        for _ in 0..self.random.one_of(&[1, 1, 2]) {
+            account.webhooks.push(Webhook {
+                payment: payment.clone(),
+                due_at: self.record.now() + self.random.between_ms(0, webhooks.delay_ms_max),
+                heard_at: None,
+            });
+        }
+    }
+
+    /// Hands the webhooks that are due to an instance.
+    pub fn deliver(&self) -> Vec<Delivery> {
+        let now = self.record.now();
+        let mut deliveries = Vec::new();
+        for account in self.state.lock().accounts.values_mut() {
+            let kind = account.debt.webhooks;
+            for (position, webhook) in account.webhooks.iter_mut().enumerate() {
+                if webhook.heard_at.is_some() || webhook.due_at > now {
+                    continue;
+                }
+                webhook.due_at = now + REDELIVERY;
+                let payment = &webhook.payment;
+                let mut news = if kind.have_dates {
+                    dated_news_of(payment)
+                } else {
+                    news_of(payment)
+                };
+                let has_reference = self.random.below(2) < kind.halves_with_reference;
+                if has_reference {
+                    news = news.reference(&payment.request.text);
+                }
+                self.record.note(format_args!(
+                    "webhook: {} was {:?} at {:?}; with reference: {has_reference}",
+                    payment.id,
+                    payment.status(),
+                    payment.changed_at()
+                ));
+                deliveries.push(Delivery {
+                    invoice: payment.invoice.clone(),
+                    news,
+                    position,
+                });
+            }
+        }
+        deliveries
+    }
+
+    /// Notes that the ledger has taken the webhook.
+    pub fn acknowledge(&self, delivery: &Delivery) {
+        self.with_account(&delivery.invoice, |account| {
+            let payment = &account.webhooks[delivery.position].payment;
+            let newest_heard = (account.webhooks.iter())
+                .filter(|other| other.heard_at.is_some() && other.payment.id == payment.id)
+                .map(|other| other.payment.changed_at())
+                .max();
+            if newest_heard == Some(payment.changed_at()) {
+                self.events.count(Event::WebhookRepeated, &delivery.invoice);
+            } else if newest_heard > Some(payment.changed_at()) {
+                self.events
+                    .count(Event::WebhookOvertaken, &delivery.invoice);
+            }
+            let heard_at = &mut account.webhooks[delivery.position].heard_at;
+            heard_at.get_or_insert(self.record.now());
+        });
+    }
+
+    /// Whether no request is on its way, no payment will change, and all webhooks are taken.
+    pub fn is_quiet(&self, debt: &Debt) -> bool {
+        self.with_account(&debt.id, |account| {
+            let mut webhooks = account.webhooks.iter();
+            account.arriving.is_empty()
+                && account.plans.is_empty()
+                && webhooks.all(|webhook| webhook.heard_at.is_some())
+        })
+    }
+
+    /// When the ledger had first heard of a return.
+    pub fn return_heard_at(&self, debt: &Debt) -> Option<Duration> {
+        self.with_account(&debt.id, |account| {
+            account.first_heard(|told| told.status() == Status::Returned)
+        })
+    }
+
+    /// Whether the debit of another attempt than `key` is presented again, and the ledger may not
+    /// have known that at `asked_at`. An attempt that begins then is a stated limit.
+    pub fn presents_unannounced(&self, debt: &Debt, key: &str, asked_at: Duration) -> bool {
+        self.with_account(&debt.id, |account| {
+            account.presented_again.iter().any(|payment| {
+                let heard_at =
+                    account.first_heard(|told| told.id == payment.id && told.was_presented_again());
+                payment.request.key != key && heard_at.is_none_or(|at| at >= asked_at)
+            })
+        })
+    }
+}
+
+impl Account {
+    /// When the ledger had first taken a webhook about such a payment.
+    fn first_heard(&self, is_wanted: impl Fn(&Payment) -> bool) -> Option<Duration> {
+        (self.webhooks.iter())
+            .filter(|webhook| is_wanted(&webhook.payment))
+            .filter_map(|webhook| webhook.heard_at)
+            .min()
+    }
+}
+
+fn has_ended(payment: &Payment) -> bool {
+    matches!(payment.status(), Status::Failed | Status::Returned)
+}

@@ -1,0 +1,134 @@
+//! How an application uses the client, and how it translates what its provider says.
+
+use std::error::Error;
+use std::time::{Duration, UNIX_EPOCH};
+
+use billing_client::{
+    ChargeOutcome, LookUp, LookUpOutcome, OwnCharge, PaymentFailure, PaymentNews, Permission,
+};
+
+use super::books::{Books, Payment, Request, Status};
+use crate::clock::true_wall_ms;
+
+pub const CURRENCY: &str = "USD";
+pub const CUSTOMER: &str = "ana";
+pub const TTL: Duration = Duration::from_secs(3);
+pub const SEND_WINDOW: Duration = Duration::from_secs(3);
+/// The shortest time in flight that an application states.
+pub const IN_FLIGHT_MIN: Duration = Duration::from_secs(3);
+/// The ledger's default waits would make a run last for days.
+pub const RETRY_IN: Duration = Duration::from_secs(1);
+const DECLINE_CODE: &str = "insufficient_funds";
+
+/// The result of a function that the application gives to the client.
+pub type Fallible<T> = Result<T, Box<dyn Error + Send + Sync>>;
+
+/// How a look-up finds a payment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Search {
+    /// By the key or the reference. It shows a returned payment as paid.
+    ByAttempt,
+    /// It also shows the declines of earlier attempts, and a returned payment as failed.
+    ByInvoice,
+}
+
+/// The settings with which one instance charges one invoice.
+#[derive(Clone, Copy, Debug)]
+pub struct Setup {
+    pub look_up: Option<Search>,
+    pub keys_honoured: Option<Duration>,
+    pub sends_reference: bool,
+    pub in_flight: Duration,
+}
+
+impl Setup {
+    pub fn charge(&self, invoice: &str, amount: u64) -> OwnCharge {
+        let mut charge = OwnCharge::new(invoice, amount.cast_signed(), CURRENCY, CUSTOMER)
+            .ttl(TTL)
+            .send_window(SEND_WINDOW)
+            .in_flight(self.in_flight);
+        if let Some(honoured) = self.keys_honoured {
+            charge = charge.keys_honoured(honoured);
+        }
+        if self.sends_reference {
+            charge = charge.sends_reference();
+        }
+        charge
+    }
+
+    pub fn request(&self, permission: &Permission) -> Request {
+        let text = self.text(permission.key(), permission.reference());
+        Request {
+            key: permission.key().to_owned(),
+            text: text.to_owned(),
+            is_idempotent: self.keys_honoured.is_some(),
+            amount: permission.amount_minor().cast_unsigned(),
+        }
+    }
+
+    /// Looks the attempt up in books whose search lags by `lag`.
+    pub fn search(&self, books: &Books, asked: &LookUp, lag: Duration) -> LookUpOutcome {
+        let is_by_attempt = self.look_up == Some(Search::ByAttempt);
+        let text = is_by_attempt.then(|| self.text(asked.key(), asked.reference()));
+        let Some(payment) = books.search(text, lag) else {
+            return LookUpOutcome::NoPayment;
+        };
+        match payment.status() {
+            Status::Pending => LookUpOutcome::pending(&payment.id),
+            Status::Succeeded | Status::Refunded(_) => LookUpOutcome::charged(&payment.id),
+            Status::Returned if is_by_attempt => LookUpOutcome::charged(&payment.id),
+            Status::Failed | Status::Returned => LookUpOutcome::Failed {
+                payment_id: payment.id,
+                failure: failure(),
+            },
+        }
+    }
+
+    fn text<'a>(&self, key: &'a str, reference: &'a str) -> &'a str {
+        if self.sends_reference { reference } else { key }
+    }
+}
+
+pub fn failure() -> PaymentFailure {
+    PaymentFailure::new(DECLINE_CODE).retry_in(RETRY_IN)
+}
+
+pub fn not_sent(detail: &str) -> ChargeOutcome {
+    ChargeOutcome::NotSent {
+        detail: detail.to_owned(),
+        retry_in: Some(RETRY_IN),
+    }
+}
+
+/// Translates the response to a request.
+pub fn outcome_of(payment: &Payment) -> ChargeOutcome {
+    match payment.status() {
+        Status::Pending => ChargeOutcome::pending(&payment.id, Duration::from_secs(5)),
+        Status::Succeeded | Status::Refunded(_) => ChargeOutcome::charged(&payment.id),
+        Status::Failed | Status::Returned => ChargeOutcome::Declined {
+            code: DECLINE_CODE.to_owned(),
+            retry_in: Some(RETRY_IN),
+        },
+    }
+}
+
+/// Translates a webhook about the payment's status, without its date and its reference.
+pub fn news_of(payment: &Payment) -> PaymentNews {
+    let Payment { id, invoice, .. } = payment;
+    let amount = payment.request.amount.cast_signed();
+    match payment.status() {
+        Status::Pending => PaymentNews::pending(invoice, id, None),
+        Status::Succeeded => PaymentNews::succeeded(invoice, id, Some(amount)),
+        Status::Failed => PaymentNews::failed(invoice, id, failure()),
+        Status::Returned => PaymentNews::returned(invoice, id, &format!("return_{id}"), amount),
+        Status::Refunded(part) => {
+            PaymentNews::refunded(invoice, id, &format!("refund_{id}"), part.cast_signed())
+        }
+    }
+}
+
+/// Like [`news_of`], with the provider's date.
+pub fn dated_news_of(payment: &Payment) -> PaymentNews {
+    let unix_ms = true_wall_ms(payment.changed_at());
+    news_of(payment).at(UNIX_EPOCH + Duration::from_millis(unix_ms))
+}

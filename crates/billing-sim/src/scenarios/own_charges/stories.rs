@@ -1,0 +1,392 @@
+//! The scenario `own_stories`: for each rule about own payments, a short history that goes wrong
+//! without it. They run side by side without faults, each on an invoice with the story's name. The
+//! provider's books judge them first, and then each must end as its row in `STORIES` says.
+
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use billing_client::v1::own_charge_service_client::OwnChargeServiceClient;
+use billing_client::v1::{self, InvoiceStatus};
+use billing_client::{LookUp, LookUpOutcome};
+use billing_env::within;
+use futures::future::{LocalBoxFuture, join};
+use parking_lot::Mutex;
+
+use super::books::Status::{Failed, Pending, Returned, Succeeded};
+use super::books::{Books, Keys};
+use super::judge::{check_books, read_verdicts};
+use super::setup::{
+    CURRENCY, CUSTOMER, Fallible, IN_FLIGHT_MIN, Search, Setup, dated_news_of, news_of,
+};
+use super::stage::Fate::{Answered, Hidden, RequestLost, ResponseLost};
+use super::stage::{AMOUNT, Stage};
+use crate::properties::broken;
+use crate::scenarios::raw;
+use crate::world::World;
+
+/// A little more than the wait after a decline.
+const RETRY_MS: u64 = 1_200;
+/// A little more than the send window and the time in flight.
+const FLIGHT_MS: u64 = 6_500;
+const KEYS: Keys = Keys {
+    kept_for: Duration::from_secs(10),
+    store_declines: true,
+};
+
+const PLAIN: Setup = Setup {
+    look_up: None,
+    keys_honoured: None,
+    sends_reference: false,
+    in_flight: IN_FLIGHT_MIN,
+};
+/// A further holder may follow for three seconds.
+const WITH_KEYS: Setup = Setup {
+    keys_honoured: Some(Duration::from_secs(9)),
+    ..PLAIN
+};
+const LOOKING_UP: Setup = Setup {
+    look_up: Some(Search::ByAttempt),
+    ..PLAIN
+};
+/// For a search that lags by 10 seconds.
+const PATIENT: Setup = Setup {
+    in_flight: Duration::from_secs(12),
+    ..LOOKING_UP
+};
+
+struct Story {
+    name: &'static str,
+    play: fn(&Stage) -> LocalBoxFuture<'_, Result<()>>,
+    ends: InvoiceStatus,
+}
+
+macro_rules! story {
+    ($name:ident, $ends:ident) => {
+        Story {
+            name: stringify!($name),
+            play: |stage| Box::pin($name(stage)),
+            ends: InvoiceStatus::$ends,
+        }
+    };
+}
+
+const STORIES: &[Story] = &[
+    story!(an_unknown_attempt_is_not_sent_again, Review),
+    story!(no_payment_does_not_end_a_debit, Paid),
+    story!(a_debit_that_is_presented_again_blocks, Paid),
+    story!(late_news_does_not_end_the_next_attempt, Paid),
+    story!(an_old_failure_does_not_end_a_second_presentation, Paid),
+    story!(a_lagging_search_does_not_end_a_second_presentation, Paid),
+    story!(a_failure_waits_for_a_stalled_holder, Paid),
+    story!(the_failure_of_a_paid_payment_is_a_question, Review),
+    story!(a_success_after_a_return_prevents_a_retry, Review),
+    story!(a_return_on_an_open_invoice_waits_for_a_retry, Failed),
+    story!(a_return_of_an_unnamed_payment_is_listed, Review),
+    story!(a_reference_does_not_continue_a_key, Paid),
+    story!(a_hidden_request_keeps_its_key, Paid),
+    story!(an_early_look_up_proves_nothing, Paid),
+    story!(a_cancelled_function_may_still_send, Paid),
+    story!(an_outdated_answer_brings_no_money_back, Failed),
+    story!(an_earlier_decline_does_not_end_the_attempt, Paid),
+    story!(the_longer_time_in_flight_holds, Paid),
+    story!(a_blind_look_up_ends_three_attempts, Failed),
+    story!(a_late_copy_of_a_refused_begin_opens_nothing, Paid),
+];
+
+/// Runs the scenario described at the top of this file. Fails if a check or a property fails.
+pub fn run(world: &mut World) -> Result<()> {
+    super::prepare(world)?;
+    let nodes = world.settings.nodes;
+    let mut jobs = Vec::new();
+    for story in STORIES {
+        let books = Books::new(story.name, KEYS, world.record.clone());
+        jobs.push(world.start_as_operator(async move |client| {
+            let stage = Stage {
+                client,
+                invoice: story.name.to_owned(),
+                nodes,
+                books: Mutex::new(books),
+            };
+            let played = (story.play)(&stage).await;
+            (stage.books.into_inner(), played)
+        })?);
+    }
+    let mut ends = Vec::new();
+    for (story, job) in STORIES.iter().zip(jobs) {
+        let (books, played) = world.done(story.name, job)?;
+        if let Some(what) = books.double_charge() {
+            return Err(broken("one_charge", Some(story.name), what.to_owned()));
+        }
+        ends.push((books, played));
+    }
+    let ids = STORIES.iter().map(|story| story.name.to_owned()).collect();
+    let verdicts = read_verdicts(world, ids)?;
+    for ((story, (books, played)), verdict) in STORIES.iter().zip(ends).zip(verdicts) {
+        let wrong = |what| broken("story_holds", Some(story.name), what);
+        played.map_err(|error| wrong(format!("{error:#}")))?;
+        check_books(&books, &verdict)?;
+        let needs_person = story.ends != InvoiceStatus::Paid;
+        if verdict.invoice.status() != story.ends || verdict.is_listed != needs_person {
+            return Err(wrong(format!("it must end {:?}: {verdict:?}", story.ends)));
+        }
+    }
+    world.wait_until_applied()?;
+    world.check_final_state()
+}
+
+/// A look-up that searches in the wrong place.
+async fn blind(_: LookUp) -> Fallible<LookUpOutcome> {
+    Ok(LookUpOutcome::NoPayment)
+}
+
+/// Makes a debit that fails, and lets the ledger hear of that.
+async fn failed_debit(stage: &Stage) -> Result<()> {
+    stage.call(PLAIN, Answered(Pending)).await?;
+    let failed = stage.change(Failed).await?;
+    stage.tell(dated_news_of(&failed)).await
+}
+
+/// Lets the application try to charge, and then the first payment succeed.
+async fn call_and_succeed(stage: &Stage) -> Result<()> {
+    stage.wait_ms(RETRY_MS).await;
+    stage.call(PLAIN, Answered(Succeeded)).await?;
+    let succeeded = stage.change(Succeeded).await?;
+    stage.tell(dated_news_of(&succeeded)).await
+}
+
+async fn an_unknown_attempt_is_not_sent_again(stage: &Stage) -> Result<()> {
+    stage.call(PLAIN, ResponseLost(Succeeded)).await?;
+    stage.wait_ms(RETRY_MS).await;
+    stage.call(PLAIN, Answered(Succeeded)).await
+}
+
+async fn no_payment_does_not_end_a_debit(stage: &Stage) -> Result<()> {
+    stage.call(LOOKING_UP, Answered(Pending)).await?;
+    stage.wait_ms(FLIGHT_MS).await;
+    (stage.call_lagging(LOOKING_UP, Answered(Succeeded), 60)).await?;
+    call_and_succeed(stage).await
+}
+
+async fn a_debit_that_is_presented_again_blocks(stage: &Stage) -> Result<()> {
+    failed_debit(stage).await?;
+    let again = stage.change(Pending).await?;
+    stage.tell(dated_news_of(&again)).await?;
+    call_and_succeed(stage).await
+}
+
+async fn late_news_does_not_end_the_next_attempt(stage: &Stage) -> Result<()> {
+    stage.call(PLAIN, Answered(Pending)).await?;
+    let pending = stage.first_payment()?;
+    let failed = stage.change(Failed).await?;
+    stage.tell(dated_news_of(&failed)).await?;
+    stage.wait_ms(RETRY_MS).await;
+    stage.call(LOOKING_UP, ResponseLost(Succeeded)).await?;
+    stage.tell(dated_news_of(&pending)).await?;
+    stage.tell(dated_news_of(&failed)).await?;
+    stage.wait_ms(RETRY_MS).await;
+    stage.call(LOOKING_UP, Answered(Succeeded)).await
+}
+
+async fn an_old_failure_does_not_end_a_second_presentation(stage: &Stage) -> Result<()> {
+    failed_debit(stage).await?;
+    let failed = stage.first_payment()?;
+    let again = stage.change(Pending).await?;
+    stage.tell(dated_news_of(&again)).await?;
+    stage.tell(dated_news_of(&failed)).await?;
+    call_and_succeed(stage).await
+}
+
+/// The attempt has ended with a shorter time in flight than the look-up needs.
+async fn a_lagging_search_does_not_end_a_second_presentation(stage: &Stage) -> Result<()> {
+    failed_debit(stage).await?;
+    stage.wait_ms(10_000).await;
+    let again = stage.change(Pending).await?;
+    stage.tell(dated_news_of(&again)).await?;
+    stage.wait_ms(FLIGHT_MS).await;
+    (stage.call_lagging(PATIENT, Answered(Succeeded), 10)).await?;
+    call_and_succeed(stage).await
+}
+
+/// The second holder's debit fails, and the first holder sends after the end of the key's life.
+async fn a_failure_waits_for_a_stalled_holder(stage: &Stage) -> Result<()> {
+    let stall = async |permission| {
+        stage.wait_ms(15_000).await;
+        stage.send(WITH_KEYS.request(&permission), Answered(Succeeded))
+    };
+    let meanwhile = async {
+        stage.wait_ms(500).await;
+        (stage.client.force_release(&stage.invoice, "stalled")).await?;
+        stage.wait_ms(RETRY_MS).await;
+        stage.call(WITH_KEYS, Answered(Pending)).await?;
+        stage.wait_ms(FLIGHT_MS).await;
+        let failed = stage.change(Failed).await?;
+        stage.tell(dated_news_of(&failed)).await?;
+        stage.wait_ms(RETRY_MS).await;
+        stage.call(WITH_KEYS, Answered(Succeeded)).await
+    };
+    let (stalled, others) = join(stage.call_with(WITH_KEYS, stall, blind), meanwhile).await;
+    stalled.and(others)
+}
+
+async fn the_failure_of_a_paid_payment_is_a_question(stage: &Stage) -> Result<()> {
+    stage.call(PLAIN, Answered(Succeeded)).await?;
+    let failed = stage.change(Failed).await?;
+    stage.tell(dated_news_of(&failed)).await
+}
+
+/// The provider announces only the success of the second presentation. The operator retries each
+/// invoice that is FAILED.
+async fn a_success_after_a_return_prevents_a_retry(stage: &Stage) -> Result<()> {
+    stage.call(PLAIN, Answered(Succeeded)).await?;
+    stage.tell(news_of(&stage.change(Returned).await?)).await?;
+    stage.tell(news_of(&stage.change(Succeeded).await?)).await?;
+    let invoice = stage.client.get_invoice(&stage.invoice, false).await?;
+    if invoice.status() == InvoiceStatus::Failed {
+        (stage.client.retry_invoice(&stage.invoice, "unpaid")).await?;
+    }
+    stage.call(PLAIN, Answered(Succeeded)).await
+}
+
+/// The search shows the returned payment as failed, so the application begins a second attempt. The
+/// return is reported while that attempt is open, and then the attempt is declined.
+async fn a_return_on_an_open_invoice_waits_for_a_retry(stage: &Stage) -> Result<()> {
+    let setup = Setup {
+        look_up: Some(Search::ByInvoice),
+        ..PLAIN
+    };
+    stage.call(setup, ResponseLost(Succeeded)).await?;
+    let returned = stage.change(Returned).await?;
+    stage.wait_ms(FLIGHT_MS).await;
+    stage.call(setup, RequestLost).await?;
+    stage.tell(dated_news_of(&returned)).await?;
+    for _ in 0..2 {
+        stage.wait_ms(FLIGHT_MS).await;
+        stage.call(setup, Answered(Succeeded)).await?;
+    }
+    Ok(())
+}
+
+/// The holder has learnt no payment id, and the webhook has no reference.
+async fn a_return_of_an_unnamed_payment_is_listed(stage: &Stage) -> Result<()> {
+    let send = async |permission| {
+        stage.execute(PLAIN.request(&permission), Succeeded);
+        Ok(billing_client::ChargeOutcome::charged(""))
+    };
+    stage.call_with(PLAIN, send, blind).await?;
+    let returned = stage.change(Returned).await?;
+    stage.tell(dated_news_of(&returned)).await
+}
+
+async fn a_reference_does_not_continue_a_key(stage: &Stage) -> Result<()> {
+    let with_reference = Setup {
+        sends_reference: true,
+        ..WITH_KEYS
+    };
+    stage.call(WITH_KEYS, ResponseLost(Succeeded)).await?;
+    stage.wait_ms(RETRY_MS).await;
+    stage.call(with_reference, Answered(Succeeded)).await?;
+    stage.call(WITH_KEYS, Answered(Succeeded)).await
+}
+
+async fn a_hidden_request_keeps_its_key(stage: &Stage) -> Result<()> {
+    stage.call(WITH_KEYS, Hidden(Succeeded)).await?;
+    stage.wait_ms(RETRY_MS).await;
+    stage.call(WITH_KEYS, Answered(Succeeded)).await
+}
+
+async fn an_early_look_up_proves_nothing(stage: &Stage) -> Result<()> {
+    stage.call(LOOKING_UP, ResponseLost(Succeeded)).await?;
+    for _ in 0..2 {
+        (stage.call_lagging(LOOKING_UP, Answered(Succeeded), 2)).await?;
+        stage.wait_ms(FLIGHT_MS).await;
+    }
+    Ok(())
+}
+
+/// The function has handed its request to a thread, which sends it much later.
+async fn a_cancelled_function_may_still_send(stage: &Stage) -> Result<()> {
+    let mut handed_over = None;
+    let hand_over = async |permission| {
+        handed_over = Some(LOOKING_UP.request(&permission));
+        std::future::pending().await
+    };
+    let call = stage.call_with(LOOKING_UP, hand_over, blind);
+    within(&*stage.client.env().clock, Duration::from_secs(1), call).await;
+    stage.wait_ms(FLIGHT_MS).await;
+    stage.call(LOOKING_UP, Answered(Succeeded)).await?;
+    let request = handed_over.ok_or_else(|| anyhow!("the function has not run"))?;
+    stage.execute(request, Succeeded);
+    stage.call(LOOKING_UP, Answered(Succeeded)).await
+}
+
+/// The return is reported while the answer "charged" is on its way.
+async fn an_outdated_answer_brings_no_money_back(stage: &Stage) -> Result<()> {
+    stage.call(LOOKING_UP, Answered(Pending)).await?;
+    let paid = stage.change(Succeeded).await?;
+    let send = async |permission| stage.send(LOOKING_UP.request(&permission), RequestLost);
+    let look_up = async |_| {
+        let returned = stage.change(Returned).await?;
+        stage.tell(dated_news_of(&returned)).await?;
+        Ok(LookUpOutcome::charged(&paid.id))
+    };
+    stage.call_with(LOOKING_UP, send, look_up).await
+}
+
+async fn an_earlier_decline_does_not_end_the_attempt(stage: &Stage) -> Result<()> {
+    let setup = Setup {
+        look_up: Some(Search::ByInvoice),
+        ..PLAIN
+    };
+    stage.call(setup, Answered(Failed)).await?;
+    stage.wait_ms(FLIGHT_MS).await;
+    stage.call(setup, ResponseLost(Succeeded)).await?;
+    for _ in 0..2 {
+        stage.call_lagging(setup, Answered(Succeeded), 2).await?;
+        stage.wait_ms(FLIGHT_MS).await;
+    }
+    Ok(())
+}
+
+async fn the_longer_time_in_flight_holds(stage: &Stage) -> Result<()> {
+    stage.call(PLAIN, ResponseLost(Succeeded)).await?;
+    for _ in 0..2 {
+        stage.wait_ms(FLIGHT_MS).await;
+        (stage.call_lagging(PATIENT, Answered(Succeeded), 10)).await?;
+    }
+    Ok(())
+}
+
+/// Three requests are lost. Each further one would charge, and the look-up would not see it.
+async fn a_blind_look_up_ends_three_attempts(stage: &Stage) -> Result<()> {
+    let charges = ResponseLost(Succeeded);
+    for fate in [RequestLost, RequestLost, RequestLost, charges, charges] {
+        let send = async |permission| stage.send(LOOKING_UP.request(&permission), fate);
+        stage.call_with(LOOKING_UP, send, blind).await?;
+        stage.wait_ms(FLIGHT_MS).await;
+    }
+    Ok(())
+}
+
+/// The network delivers a Begin twice: during the wait after a decline, and after it. No client
+/// waits for the second answer.
+async fn a_late_copy_of_a_refused_begin_opens_nothing(stage: &Stage) -> Result<()> {
+    stage.call(PLAIN, Answered(Failed)).await?;
+    let mut begin = v1::BeginRequest::default();
+    begin.invoice_id = stage.invoice.clone();
+    begin.total_minor = AMOUNT.cast_signed();
+    begin.currency = CURRENCY.to_owned();
+    begin.customer_id = CUSTOMER.to_owned();
+    begin.holder = "other-app".to_owned();
+    begin.request_id = vec![7; 16];
+    begin.ttl_ms = 1_000;
+    let send = async |channel| {
+        let mut service = OwnChargeServiceClient::new(channel);
+        service.begin(begin.clone()).await
+    };
+    for _ in 0..2 {
+        // Either copy may be refused.
+        drop(raw::insist(stage.client.env(), stage.nodes, 1, &send).await);
+        stage.wait_ms(2 * RETRY_MS).await;
+    }
+    stage.call(PLAIN, Answered(Succeeded)).await
+}
