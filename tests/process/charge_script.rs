@@ -13,26 +13,26 @@ use tempfile::TempDir;
 
 use crate::common::{billingctl, command, start_cluster};
 
-const INVOICE: &str = "--total 49.00 --currency EUR --customer cus_42";
+pub const INVOICE: &str = "--total 49.00 --currency EUR --customer cus_42";
 /// The provider takes no idempotency key. Its books are a file with one line for each charge.
-const TAKE: &str = "echo $BILLING_INVOICE $BILLING_AMOUNT_MINOR >> books";
-const CHARGED: &str = "echo charged pay_$BILLING_INVOICE > $BILLING_OUTCOME";
-const UNTIL_GO: &str = "echo ready; until [ -e go ]; do sleep 0.1; done";
-const NOT_RUN: &str = "the script was not run";
+pub const TAKE: &str = "echo $BILLING_INVOICE $BILLING_AMOUNT_MINOR >> books";
+pub const CHARGED: &str = "echo charged pay_$BILLING_INVOICE > $BILLING_OUTCOME";
+pub const UNTIL_GO: &str = "echo ready; until [ -e go ]; do sleep 0.1; done";
+pub const NOT_RUN: &str = "the script was not run";
 
 /// A cluster, whose folder is the working folder of all scripts.
-struct Shop {
-    cluster: Cluster,
+pub struct Shop {
+    pub cluster: Cluster,
     folder: TempDir,
 }
 
 impl Shop {
-    async fn start(nodes: usize) -> Result<Shop> {
+    pub async fn start(nodes: usize) -> Result<Shop> {
         let (folder, cluster) = start_cluster(nodes, &[]).await?;
         Ok(Shop { cluster, folder })
     }
 
-    fn read(&self, file: &str) -> String {
+    pub fn read(&self, file: &str) -> String {
         fs::read_to_string(self.folder.path().join(file)).unwrap_or_default()
     }
 
@@ -50,12 +50,12 @@ impl Shop {
     }
 
     /// Starts `script` in a shell as the charge of 49.00 EUR. `id` may be followed by flags.
-    fn charge(&self, id: &str, script: &str) -> Result<Process> {
+    pub fn charge(&self, id: &str, script: &str) -> Result<Process> {
         let line = format!("billingctl charge run {id} {INVOICE} -- sh -c");
         self.spawn(&line, Some(script))
     }
 
-    async fn expect(&self, id: &str, script: &str, code: i32, words: &[&str]) -> Result<()> {
+    pub async fn expect(&self, id: &str, script: &str, code: i32, words: &[&str]) -> Result<()> {
         let ended = self.charge(id, script)?.expect_exit(code, words).await;
         ended.with_context(|| format!("{id}: {script}"))
     }
@@ -65,7 +65,7 @@ impl Shop {
         self.expect(id, TAKE, code, &[NOT_RUN]).await
     }
 
-    async fn wait_for_end_of_lease(&self, id: &str) -> Result<()> {
+    pub async fn wait_for_end_of_lease(&self, id: &str) -> Result<()> {
         let is_free = async || Ok(self.cluster.client.get_lease(id, false).await?.is_none());
         wait_until("the lease ends", TIMEOUT, is_free).await
     }
@@ -133,6 +133,8 @@ async fn only_a_valid_line_states_an_outcome_whatever_the_exit_code() -> Result<
         ("charged cDI=\ncharged cDI=\n", 0, "charged (cDI=)"),
         ("charged p3 amount_minor=4900", 0, "is paid"),
         ("charged p4 amount_minor=4400", 3, "needs a person"),
+        ("pending p8", 4, "pending (p8); the payment p8 is pending"),
+        ("pending p9 expected_in=5d", 4, "p9 is pending"),
         ("declined", 1, "may begin in"),
         ("declined poor retry=2h", 1, "may begin in 7200000 ms"),
         ("declined stolen retry=never", 1, "needs a person"),
@@ -147,6 +149,10 @@ async fn only_a_valid_line_states_an_outcome_whatever_the_exit_code() -> Result<
         ("charged amount_minor=", 3, invalid),
         ("declined poor retry=soon", 3, invalid),
         ("not_sent perhaps", 3, invalid),
+        ("pending", 3, invalid),
+        ("pending expected_in=5d", 3, invalid),
+        ("pending p10 expected_in=5", 3, invalid),
+        ("no_payment", 3, invalid),
         ("ok", 3, invalid),
     ];
     for (nth, (text, code, words)) in cases.into_iter().enumerate() {
@@ -179,7 +185,7 @@ async fn only_a_valid_line_states_an_outcome_whatever_the_exit_code() -> Result<
 
 #[tokio::test]
 #[ignore = "long"]
-async fn only_charged_counts_if_the_script_is_killed_or_leaves_a_process() -> Result<()> {
+async fn only_a_payment_counts_if_the_script_is_killed_or_leaves_a_process() -> Result<()> {
     let shop = Shop::start(1).await?;
     let orphan = "setsid env -i sleep 300 & echo $! > orphan";
     for (id, line, rest, code) in [
@@ -188,6 +194,7 @@ async fn only_charged_counts_if_the_script_is_killed_or_leaves_a_process() -> Re
         ("c", "charged", orphan, 0),
         ("d", "declined", orphan, 3),
         ("e", "not_sent", orphan, 3),
+        ("f", "pending p1", orphan, 4),
     ] {
         let script = format!("echo {line} > $BILLING_OUTCOME; {rest}");
         shop.expect(id, &script, code, &[]).await?;

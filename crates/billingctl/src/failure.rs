@@ -26,6 +26,8 @@ pub enum Exit {
     Refused,
     Failed,
     Unknown,
+    /// Only `charge run`: the provider has not decided about a payment yet.
+    Pending,
     /// The exit code of a command that ran under a lease, or one that the user chose.
     Command(u8),
     /// Ctrl-C has ended a command under a lease, the wait for that lease, or `charge run`.
@@ -39,6 +41,7 @@ impl Exit {
             Exit::Refused => 1,
             Exit::Failed => 2,
             Exit::Unknown => 3,
+            Exit::Pending => 4,
             Exit::Command(code) => code,
             Exit::Interrupted => 130,
         }

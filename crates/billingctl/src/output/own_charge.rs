@@ -1,6 +1,6 @@
 //! How the result of `billingctl charge run` looks.
 
-use billing_client::{ChargeOutcome, ChargeResult};
+use billing_client::{ChargeOutcome, ChargeResult, LookUpOutcome};
 use billing_proto::v1;
 
 use super::{
@@ -36,6 +36,7 @@ pub fn card(invoice_id: &str, result: &ChargeResult) -> Card {
                 key: state.key.as_str(),
                 payment_id: state.payment_id.as_str(),
                 due_minor: state.due_minor,
+                reference: state.reference.as_str(),
             },
         },
     }
@@ -49,6 +50,9 @@ pub fn outcome_text(outcome: &ChargeOutcome) -> String {
             amount_minor: Some(minor),
         } => format!("{payment_id} amount_minor={minor}"),
         ChargeOutcome::Charged {
+            payment_id: text, ..
+        }
+        | ChargeOutcome::Pending {
             payment_id: text, ..
         }
         | ChargeOutcome::Declined { code: text, .. }
@@ -70,6 +74,18 @@ fn outcome_word(outcome: &ChargeOutcome) -> &'static str {
         ChargeOutcome::Charged { .. } => "charged",
         ChargeOutcome::Declined { .. } | ChargeOutcome::DeclinedForGood { .. } => "declined",
         ChargeOutcome::NotSent { .. } => "not_sent",
+        ChargeOutcome::Pending { .. } => "pending",
+        _ => "unknown",
+    }
+}
+
+/// The first word of the look-up's line in the outcome file.
+pub fn answer_word(answer: &LookUpOutcome) -> &'static str {
+    match answer {
+        LookUpOutcome::Charged { .. } => "charged",
+        LookUpOutcome::Pending { .. } => "pending",
+        LookUpOutcome::Failed { .. } => "failed",
+        LookUpOutcome::NoPayment => "no_payment",
         _ => "unknown",
     }
 }

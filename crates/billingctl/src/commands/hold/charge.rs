@@ -1,22 +1,24 @@
 //! `billingctl charge run ... -- COMMAND`: runs a script as the function of
 //! [`Client::charge_once`], which gets the permission, renews the lease, and reports the outcome.
+//! The command of `--look-up` is the second function of [`Client::charge_once_with_look_up`].
 
 use std::{
     error::Error, fs::Permissions, os::unix::fs::PermissionsExt, path::Path, pin::pin, process,
 };
 
-use billing_client::{ChargeError, ChargeOutcome, ChargeResult, Client, OwnCharge};
+use billing_client::{ChargeError, ChargeOutcome, ChargeResult, Client, LookUpOutcome, OwnCharge};
 use billing_core::Currency;
 use billing_proto::{Failure, v1::ChargeReason};
 use billing_sheets::{customer_id, typed_amount};
+use futures::{FutureExt, future::BoxFuture};
 use tokio::sync::oneshot;
 
-use super::{default_holder, listen, script, witness::Arrivals};
+use super::{default_holder, listen, look_up, script, witness::Arrivals};
 use crate::{
     args::{Format, Run},
     commands::context::Context,
     failure::{Exit, Problem, one_line},
-    output::own_charge::{card, outcome_text},
+    output::own_charge::{answer_word, card, outcome_text},
     text::{decimal, quoted},
 };
 
@@ -33,10 +35,16 @@ pub async fn run(mut context: Context<'_, '_>, run: Run) -> Result<Exit, Problem
             let what = format!("cannot make a folder for the outcome file: {error}");
             Problem::failed(what, "nothing was charged; check TMPDIR")
         })?;
-    let file = folder.path().join("outcome");
-    let ended = charge_once(&context, &client, &charge, &run, &file, &mut arrivals)
-        .await
-        .and_then(|result| conclude(&mut context, &run, result));
+    let ended = charge_once(
+        &context,
+        &client,
+        &charge,
+        &run,
+        folder.path(),
+        &mut arrivals,
+    )
+    .await
+    .and_then(|(found, result)| conclude(&mut context, &run, found.as_ref(), result));
     // The client takes an unanswered Begin back, because the invoice would otherwise need a person.
     client.given_back(context.options.timeout).await;
     if !arrivals.finish(&*context.env.clock).await {
@@ -85,6 +93,9 @@ fn own_charge(run: &Run) -> Result<OwnCharge, Problem> {
     if let Some(honoured) = run.keys_honoured {
         charge = charge.keys_honoured(honoured);
     }
+    if run.sends_reference {
+        charge = charge.sends_reference();
+    }
     Ok(charge)
 }
 
@@ -103,41 +114,56 @@ fn unattended_amount(text: &str, currency: Currency) -> Result<u64, String> {
     typed_amount(text, currency)
 }
 
-/// Gets the permission, runs the script, and reports its outcome.
+/// Runs the look-up if the cluster asks for it, gets the permission, runs the script, and reports
+/// its outcome. Returns the look-up's answer too.
 ///
-/// An interruption means something else in each of these steps. So the client's function only hands
-/// the permission over, and waits for the outcome.
+/// An interruption means something else in each of these steps. So the client's functions only hand
+/// their argument over, and wait for the result.
 async fn charge_once(
     context: &Context<'_, '_>,
     client: &Client,
     charge: &OwnCharge,
     run: &Run,
-    outcome_file: &Path,
+    folder: &Path,
     arrivals: &mut Arrivals,
-) -> Result<ChargeResult, Problem> {
+) -> Result<(Option<LookUpOutcome>, ChargeResult), Problem> {
     // After a crash, a person must be able to check that this very process has stopped.
     let this_process = || format!("{}/{}", default_holder(), process::id());
     let holder = run.holder.clone().unwrap_or_else(this_process);
-    let (permission_sender, permission_receiver) = oneshot::channel();
-    let (outcome_sender, outcome_receiver) = oneshot::channel::<ChargeOutcome>();
-    let mut charging = pin!(
-        client.charge_once(charge, &holder, |permission| async move {
-            // A send fails only after this future is no longer polled.
-            let _ = permission_sender.send(permission);
-            outcome_receiver
+    let (send, permission_receiver, outcome_sender) = hand_over();
+    let (ask, attempt_receiver, answer_sender) = hand_over();
+    let mut charging = pin!(async {
+        let result = if run.look_up.is_some() {
+            client
+                .charge_once_with_look_up(charge, &holder, send, ask)
                 .await
-                .map_err(Box::<dyn Error + Send + Sync>::from)
-        })
-    );
-    let permission = tokio::select! {
-        biased;
-        result = &mut charging => return result.map_err(|error| unfinished(run, error)),
-        Ok(permission) = permission_receiver => permission,
-        _ = arrivals.next_interruption() => {
-            return Err(Problem::failed("interrupted; the script was not run", ""));
+        } else {
+            client.charge_once(charge, &holder, send).await
+        };
+        result.map_err(|error| unfinished(run, error))
+    });
+    let mut permission_receiver = permission_receiver.fuse();
+    let mut attempt_receiver = attempt_receiver.fuse();
+    let mut answer_sender = Some(answer_sender);
+    let mut found = None;
+    let permission = loop {
+        let attempt = tokio::select! {
+            biased;
+            result = &mut charging => return Ok((found, result?)),
+            Ok(permission) = &mut permission_receiver => break permission,
+            Ok(attempt) = &mut attempt_receiver => attempt,
+            _ = arrivals.next_interruption() => {
+                return Err(Problem::failed("interrupted; the script was not run", ""));
+            }
+        };
+        let answer = look_up::run(context, run, &attempt, &folder.join("answer"), arrivals).await;
+        let answer = answer.map_err(|why| no_answer(run, &why))?;
+        if let Some(sender) = answer_sender.take() {
+            let _ = sender.send(answer.clone());
         }
+        found = Some(answer);
     };
-    let outcome = script::run(context, run, &permission, outcome_file, arrivals).await;
+    let outcome = script::run(context, run, &permission, &folder.join("outcome"), arrivals).await;
     let _ = outcome_sender.send(outcome.clone());
     let impatience = async {
         if !arrivals.was_interrupted() {
@@ -147,9 +173,36 @@ async fn charge_once(
     };
     tokio::select! {
         biased;
-        result = charging => result.map_err(|error| unfinished(run, error)),
+        result = charging => Ok((found, result?)),
         () = impatience => Err(not_reported(run, permission.key(), &outcome, "interrupted")),
     }
+}
+
+/// What a function of the client returns.
+type Returned<R> = BoxFuture<'static, Result<R, Box<dyn Error + Send + Sync>>>;
+
+/// Returns a function for the client, the receiver of its argument, and the sender of its result.
+fn hand_over<A, R: Send + 'static>() -> (
+    impl FnOnce(A) -> Returned<R>,
+    oneshot::Receiver<A>,
+    oneshot::Sender<R>,
+) {
+    let (argument_sender, argument_receiver) = oneshot::channel();
+    let (result_sender, result_receiver) = oneshot::channel();
+    let function = move |argument| -> Returned<R> {
+        // A send fails only after the client's future is no longer polled.
+        let _ = argument_sender.send(argument);
+        Box::pin(async { Ok(result_receiver.await?) })
+    };
+    (function, argument_receiver, result_sender)
+}
+
+fn no_answer(run: &Run, why: &str) -> Problem {
+    let id = &run.invoice_id;
+    Problem::unknown(
+        format!("{id}: the look-up has given no answer ({why}); the script was not run"),
+        "nothing has changed; repeat once the look-up works",
+    )
 }
 
 fn unfinished(run: &Run, error: ChargeError) -> Problem {
@@ -190,6 +243,7 @@ fn explain(run: &Run) -> String {
 fn conclude(
     context: &mut Context<'_, '_>,
     run: &Run,
+    found: Option<&LookUpOutcome>,
     result: ChargeResult,
 ) -> Result<Exit, Problem> {
     if context.options.output != Format::Table {
@@ -200,11 +254,22 @@ fn conclude(
     let attempt = outcome
         .as_ref()
         .map_or_else(|| "the script was not run".to_owned(), outcome_text);
-    let what = format!("{}: {attempt}; {}", run.invoice_id, state.message);
+    let looked_up = found.map_or_else(String::new, |found| {
+        format!("the look-up has answered {}; ", answer_word(found))
+    });
+    let what = format!(
+        "{}: {looked_up}{attempt}; {}",
+        run.invoice_id, state.message
+    );
     match (state.reason(), outcome) {
         (ChargeReason::Paid, _) => {
             context.say(&what);
             Ok(Exit::Done)
+        }
+        // Not 1, at which a caller may dun the customer, and not 3, at which it may call a person.
+        (ChargeReason::Pending, _) => {
+            context.say(&what);
+            Ok(Exit::Pending)
         }
         (ChargeReason::OutcomeUnknown, _) => Err(Problem::unknown(what, explain(run))),
         (ChargeReason::OtherAmount, None) => {

@@ -83,8 +83,10 @@ impl Descendants {
                 }
                 Err(Errno::CHILD) => return false,
                 Ok(None) | Err(_) => {
-                    let is_descendant = |child| !self.spared.contains(child);
-                    return self.spared.is_empty() || own_children().iter().any(is_descendant);
+                    let is_descendant = |child: &Pid| !self.spared.contains(child);
+                    return self.spared.is_empty()
+                        || own_children().iter().any(is_descendant)
+                        || listed_children().iter().any(is_descendant);
                 }
             }
         }
@@ -127,6 +129,23 @@ pub fn own_children() -> Vec<Pid> {
         .into_iter()
         .flatten()
         .map(|child| child.id)
+        .collect()
+}
+
+/// The children that the kernel lists for this process's threads. Unlike a search, this shows those
+/// of other users where `/proc` hides them. Empty on a kernel without these lists.
+fn listed_children() -> Vec<Pid> {
+    let threads = fs::read_dir("/proc/self/task")
+        .into_iter()
+        .flatten()
+        .flatten();
+    let lists: Vec<String> = threads
+        .filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok())
+        .collect();
+    lists
+        .iter()
+        .flat_map(|list| list.split_whitespace())
+        .filter_map(|id| Pid::from_raw(id.parse().ok()?))
         .collect()
 }
 

@@ -6,7 +6,8 @@
 //! once, with reports of the [`witness`] and the [`bystander`]. docs/reference/shell.md describes the
 //! result.
 //!
-//! `billingctl charge run` uses the same processes: see [`charge`], [`script`] and [`outcome`].
+//! `billingctl charge run` uses the same processes: see [`charge`], [`script`], [`look_up`] and
+//! [`outcome`].
 
 mod backstop;
 mod bystander;
@@ -14,6 +15,7 @@ pub mod charge;
 mod descendants;
 mod helper;
 mod link;
+mod look_up;
 mod outcome;
 mod relay;
 mod script;

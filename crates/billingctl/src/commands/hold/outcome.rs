@@ -1,4 +1,4 @@
-//! Reads the file in which the script of `charge run` states its outcome.
+//! Reads the file in which the script of `charge run` states its outcome, or its look-up its answer.
 //!
 //! No error quotes the file, because the audit log keeps the error and the file can hold a secret.
 
@@ -9,23 +9,34 @@ use std::{
     time::Duration,
 };
 
-use billing_client::ChargeOutcome;
+use billing_client::{ChargeOutcome, LookUpOutcome, PaymentFailure};
 
 /// A longer file states no outcome.
 const FILE_BYTES_MAX: u64 = 4_096;
 const BYTE_ORDER_MARK: char = '\u{feff}';
-const MALFORMED: &str = "the script's line in $BILLING_OUTCOME is not a valid outcome";
 
 /// Returns the outcome in the file. It is unknown unless the file has exactly one valid statement.
 pub fn read(path: &Path) -> ChargeOutcome {
-    let stated = match read_text(path) {
-        Ok(text) => parse(&text),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => parse(""),
-        Err(error) => {
-            return ChargeOutcome::Unknown(format!("cannot read $BILLING_OUTCOME: {error}"));
-        }
+    let stated = read_line(path).and_then(|line| {
+        let malformed = "the script's line in $BILLING_OUTCOME is not a valid outcome";
+        parse_outcome(&line).ok_or_else(|| malformed.to_owned())
+    });
+    stated.unwrap_or_else(ChargeOutcome::Unknown)
+}
+
+/// Returns the answer of a look-up, or why the file has not exactly one valid answer.
+pub fn read_answer(path: &Path) -> Result<LookUpOutcome, String> {
+    let malformed = "its line in $BILLING_OUTCOME is not a valid answer";
+    parse_answer(&read_line(path)?).ok_or_else(|| malformed.to_owned())
+}
+
+fn read_line(path: &Path) -> Result<String, String> {
+    let text = match read_text(path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+        Err(error) => return Err(format!("cannot read $BILLING_OUTCOME: {error}")),
     };
-    stated.unwrap_or_else(|why| ChargeOutcome::Unknown(why.to_owned()))
+    Ok(only_line(&text)?.to_owned())
 }
 
 fn read_text(path: &Path) -> io::Result<String> {
@@ -44,7 +55,7 @@ fn read_text(path: &Path) -> io::Result<String> {
 }
 
 /// Ignores empty lines, and repeats of the first line.
-fn parse(text: &str) -> Result<ChargeOutcome, &'static str> {
+fn only_line(text: &str) -> Result<&str, &'static str> {
     let mut lines = text
         .trim_start_matches(BYTE_ORDER_MARK)
         .split(['\n', '\r'])
@@ -56,10 +67,10 @@ fn parse(text: &str) -> Result<ChargeOutcome, &'static str> {
     if lines.any(|line| line != first) {
         return Err("the script has written different lines to $BILLING_OUTCOME");
     }
-    parse_line(first).ok_or(MALFORMED)
+    Ok(first)
 }
 
-fn parse_line(line: &str) -> Option<ChargeOutcome> {
+fn parse_outcome(line: &str) -> Option<ChargeOutcome> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let (kind, rest) = words.split_first()?;
     match *kind {
@@ -72,6 +83,14 @@ fn parse_line(line: &str) -> Option<ChargeOutcome> {
             Some(ChargeOutcome::Charged {
                 payment_id: payment_id.to_owned(),
                 amount_minor,
+            })
+        }
+        "pending" => {
+            let (payment_id, span) = name_and_option(rest, "expected_in=")?;
+            let expected_in = span.map(humantime::parse_duration).transpose().ok()?;
+            (!payment_id.is_empty()).then(|| ChargeOutcome::Pending {
+                payment_id: payment_id.to_owned(),
+                expected_in,
             })
         }
         "declined" => {
@@ -94,6 +113,43 @@ fn parse_line(line: &str) -> Option<ChargeOutcome> {
     }
 }
 
+fn parse_answer(line: &str) -> Option<LookUpOutcome> {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    match words.as_slice() {
+        ["no_payment"] => Some(LookUpOutcome::NoPayment),
+        // Without an id, the author may mean that the look-up itself has failed.
+        ["failed", payment_id, rest @ ..] if is_name(payment_id) => {
+            let (code, retry) = name_and_option(rest, "retry=")?;
+            let failure = PaymentFailure::new(code);
+            Some(LookUpOutcome::Failed {
+                payment_id: (*payment_id).to_owned(),
+                failure: match retry {
+                    Some("never") => failure.never(),
+                    Some(span) => failure.retry_in(humantime::parse_duration(span).ok()?),
+                    None => failure,
+                },
+            })
+        }
+        _ => match parse_outcome(line)? {
+            ChargeOutcome::Charged {
+                payment_id,
+                amount_minor,
+            } => Some(LookUpOutcome::Charged {
+                payment_id,
+                amount_minor,
+            }),
+            ChargeOutcome::Pending {
+                payment_id,
+                expected_in,
+            } => Some(LookUpOutcome::Pending {
+                payment_id,
+                expected_in,
+            }),
+            _ => None,
+        },
+    }
+}
+
 /// Splits `[NAME] [OPTION=VALUE]` into the name, which may be empty, and the value. Returns `None`
 /// for any other words, so that a misspelt option does not count as a name.
 fn name_and_option<'w>(words: &[&'w str], option: &str) -> Option<(&'w str, Option<&'w str>)> {
@@ -105,8 +161,12 @@ fn name_and_option<'w>(words: &[&'w str], option: &str) -> Option<(&'w str, Opti
     };
     match *names {
         [] => Some(("", value)),
-        // An id in Base64 can end with `=`.
-        [name] if !name.trim_end_matches('=').contains('=') => Some((name, value)),
+        [name] if is_name(name) => Some((name, value)),
         _ => None,
     }
+}
+
+/// Whether the word is no option. An id in Base64 can end with `=`.
+fn is_name(word: &str) -> bool {
+    !word.trim_end_matches('=').contains('=')
 }

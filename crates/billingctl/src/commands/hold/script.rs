@@ -19,6 +19,7 @@ use crate::{
 };
 
 /// Runs the script. Returns when it and all of its descendants that billingctl can reach have ended.
+/// If others remain, the report does not say that the function has ended.
 pub async fn run(
     context: &Context<'_, '_>,
     run: &Run,
@@ -48,6 +49,7 @@ pub async fn run(
             return ChargeOutcome::not_sent("the watchdog has not started the script in time");
         }
         _ if processes == Processes::OutOfReach => {
+            permission.note_still_running();
             "the script has left processes that billingctl may not signal"
         }
         _ if has_exited_alone => return outcome::read(outcome_file),
@@ -60,9 +62,9 @@ pub async fn run(
         StopReason::WatchdogGone => "the watchdog ended or hung, so the script was killed",
     };
     // A process that was stopped may have sent a request after the line was written. So only a
-    // payment still counts.
+    // payment, whose line can only follow the request, still counts.
     match outcome::read(outcome_file) {
-        charged @ ChargeOutcome::Charged { .. } => charged,
+        payment @ (ChargeOutcome::Charged { .. } | ChargeOutcome::Pending { .. }) => payment,
         _ => ChargeOutcome::Unknown(doubt.to_owned()),
     }
 }
@@ -87,6 +89,7 @@ fn launch<'r>(
             ("BILLING_INVOICE", text(run.invoice_id.clone())),
             ("BILLING_TOKEN", text(permission.token().0.to_string())),
             ("BILLING_KEY", text(permission.key().to_owned())),
+            ("BILLING_REFERENCE", text(permission.reference().to_owned())),
             (
                 "BILLING_AMOUNT_MINOR",
                 text(permission.amount_minor().to_string()),

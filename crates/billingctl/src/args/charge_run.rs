@@ -1,0 +1,105 @@
+//! The arguments of `billingctl charge run`.
+
+use std::{ffi::OsString, time::Duration};
+
+use billing_core::Currency;
+use clap::{Args, builder::NonEmptyStringValueParser};
+
+use super::shared::timeout;
+
+const EXAMPLES: &str = "\
+Outcomes of the script:
+  charged [PAYMENT_ID] [amount_minor=N]     N: what was taken, if it differs
+  pending PAYMENT_ID [expected_in=SPAN]     the provider decides later
+  declined [CODE] [retry=SPAN|retry=never]  the provider has answered no
+  not_sent                                  no request has left the script
+  unknown                                   a time-out, or any other error
+
+Answers of the look-up, besides charged and pending:
+  failed PAYMENT_ID [CODE] [retry=SPAN|retry=never]
+  no_payment
+
+Example:
+  billingctl charge run inv-8 --total 49.00 --currency EUR \\
+      --customer cus_42 -- ./charge.sh";
+
+/// Charge an invoice once with your own script, at any payment provider.
+///
+/// Any number of machines may run this for the same invoice. It states the invoice if that is
+/// new, and runs the script only with the cluster's permission.
+///
+/// The script finds BILLING_INVOICE, BILLING_CUSTOMER, BILLING_AMOUNT_MINOR, BILLING_CURRENCY,
+/// BILLING_KEY and BILLING_REFERENCE in its environment. It sends one request for that amount,
+/// with retries off, and before the Unix time BILLING_SEND_BY. Then it writes one of the outcomes
+/// below to the file that BILLING_OUTCOME names. Anything else is unknown, whatever its exit code.
+/// The invoice is then not charged again until --look-up, `charge resolve` or a webhook has said
+/// what happened.
+///
+/// If the script is killed or leaves a process running, only `charged` and `pending` count.
+/// billingctl stops such processes, and stops the script when --send-window and --in-flight are
+/// over.
+///
+/// Exits with 0 only if the invoice is paid, now or earlier. 1: declined, or no permission.
+/// 2: nothing was sent. 3: the outcome is unknown or not recorded, or the payment needs a
+/// person. 4: a payment is pending. With another --output than table, the script's stdout goes to
+/// stderr.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct Run {
+    /// The invoice's id. One debt must always have the same id.
+    pub invoice_id: String,
+    /// The whole invoice, with its decimal places: 49.00 or 49,00. Another total than the recorded
+    /// one is refused.
+    #[arg(long, value_name = "AMOUNT")]
+    pub total: String,
+    /// The currency (ISO 4217).
+    #[arg(long, value_name = "CODE", value_parser = currency)]
+    pub currency: Currency,
+    /// Your id of the customer.
+    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
+    pub customer: String,
+    /// The amount to charge, if less than the total is due. It must be exactly what is due.
+    #[arg(long, value_name = "AMOUNT")]
+    pub amount: Option<String>,
+    /// The holder's name, which others see. Default: user@host/pid.
+    #[arg(long, value_name = "NAME")]
+    pub holder: Option<String>,
+    /// How long the lease lasts without a renewal (1s to 5m). Default: 30s.
+    #[arg(long, value_name = "SPAN", value_parser = timeout)]
+    pub ttl: Option<Duration>,
+    /// How long after the permission the script may send its request. Default: 1m.
+    #[arg(long, value_name = "SPAN", value_parser = timeout)]
+    pub send_window: Option<Duration>,
+    /// The longest time from sending until the provider's records show the charge. Default: 5m.
+    ///
+    /// --look-up needs this flag, because a provider's search can lag by many hours.
+    #[arg(long, value_name = "SPAN", value_parser = timeout)]
+    pub in_flight: Option<Duration>,
+    /// Only if the script sends the key or the reference as an idempotency key: how long the
+    /// provider promises to honour it. The next run then continues an attempt whose outcome is
+    /// unknown.
+    #[arg(long, value_name = "SPAN", value_parser = timeout)]
+    pub keys_honoured: Option<Duration>,
+    /// The script gives the provider BILLING_REFERENCE, which has 20 letters and digits, and not
+    /// BILLING_KEY.
+    ///
+    /// Only a run with the same setting continues the attempt or looks it up.
+    #[arg(long)]
+    pub sends_reference: bool,
+    /// A command for `sh -c` that asks the provider about an earlier attempt, if that is pending or
+    /// its outcome is unknown.
+    ///
+    /// It gets BILLING_KEY, BILLING_REFERENCE and a pending payment's BILLING_PAYMENT_ID. It writes
+    /// one of the answers below to BILLING_OUTCOME, and exits with 0 within --send-window. Anything
+    /// else changes nothing.
+    #[arg(long, value_name = "COMMAND", requires = "in_flight")]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub look_up: Option<String>,
+    /// The script that charges, with its arguments.
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    pub command: Vec<OsString>,
+}
+
+fn currency(code: &str) -> Result<Currency, String> {
+    Currency::new(code).map_err(|error| error.to_string())
+}
