@@ -1,5 +1,5 @@
 // Charges invoices once, however many copies of this program run. Needs Java 17, and no package.
-// Copy all but `charge` and `main`. docs/reference/http-leases.md explains it.
+// Copy it, and replace `charge`, `lookUp`, `onWebhook` and `main`. docs/reference/http-leases.md explains it.
 //
 //   BILLINGD_URLS=http://127.0.0.1:8101 PROVIDER_URL=http://127.0.0.1:9000 java ChargeOnce.java inv-7
 import java.io.IOException;
@@ -8,10 +8,13 @@ import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
+import java.time.Duration;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.StringJoiner;
 import java.util.UUID;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
@@ -27,9 +30,17 @@ public class ChargeOnce {
     static final HttpClient HTTP = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
     static volatile int lastGoodNode = 0;
 
-    /** Sends one request to the provider, with retries off, and returns the fields of the report. */
+    /**
+     * Sends one request to the provider, with retries off, and returns the fields of the report. Once
+     * it has ended, no thread or task of it may still send.
+     */
     interface Send {
-        Map<String, Object> once(String key, long amountMinor) throws Exception;
+        Map<String, Object> once(String key, String reference, long amountMinor) throws Exception;
+    }
+
+    /** Searches the provider for an earlier attempt, and returns the fields of the answer. */
+    interface LookUp {
+        Map<String, Object> find(String key, String reference) throws Exception;
     }
 
     /** `error` is what `send` has thrown, or null. */
@@ -37,14 +48,24 @@ public class ChargeOnce {
 
     /**
      * Calls `send` if this process may charge the invoice now, and reports what it returns. `send`
-     * should end within the lease's `ttl_ms`. Returns the invoice's state, such as "paid". Always
-     * safe to call again.
+     * should end within the lease's `ttl_ms`. Calls `lookUp` first if an earlier attempt is pending or
+     * its outcome is unknown. If that throws, nothing changes. Returns the invoice's state, such as
+     * "paid". Always safe to call again.
      */
-    static State chargeOnce(Map<String, Object> invoice, Send send) throws IOException, InterruptedException {
-        var begin = new HashMap<>(invoice);
-        begin.putAll(Map.of("holder", HOLDER, "request_id", UUID.randomUUID().toString(), "repeat", false));
-        Answer begun = call("begin", begin, 30);
-        if ("no_permission".equals(begun.get("code"))) return new State(begun.get("reason"), begun.get("message"), null);
+    static State chargeOnce(Map<String, Object> invoice, Send send, LookUp lookUp) throws Exception {
+        Answer begun = begin(invoice);
+        String ticket = begun.get("look_up_ticket");
+        if (ticket != null) {
+            var found = new HashMap<>(lookUp.find(begun.get("key"), begun.get("reference")));
+            found.putAll(Map.of("key", begun.get("key"), "ticket", ticket));
+            Answer state = report("answer-look-up", found, 30);
+            boolean isFree = "not_before".equals(state.get("reason")) && state.number("wait_ms") == 0;
+            if (!isFree) return new State(state.get("reason"), state.get("message"), null);
+            begun = begin(invoice);
+        }
+        if ("no_permission".equals(begun.get("code"))) {
+            return new State(begun.get("reason"), begun.get("message"), null);
+        }
         if (begun.status != 200) throw new IOException("nothing was charged: " + begun.get("detail"));
 
         String key = begun.get("key");
@@ -53,7 +74,7 @@ public class ChargeOnce {
         Exception error = null;
         if (begun.ageMs() < 0.98 * leftMs - 100) {
             try {
-                report.putAll(send.once(key, begun.number("amount_minor")));
+                report.putAll(send.once(key, begun.get("reference"), begun.number("amount_minor")));
             } catch (Exception thrown) {
                 // The request may have arrived. The error stays here: its text can contain a secret.
                 report.putAll(Map.of("outcome", "unknown", "detail", "the application's function has thrown"));
@@ -64,9 +85,9 @@ public class ChargeOnce {
         }
         report.putAll(Map.of("key", key, "token", begun.get("token")));
         boolean interrupted = Thread.interrupted() || error instanceof InterruptedException;
+        report.putIfAbsent("function_ended", !interrupted && !hasOnlyStoppedWaiting(error));
         try {
-            Answer finished = call("finish", report, 300);
-            if (finished.status != 200) throw new IOException(finished.get("detail"));
+            Answer finished = report("finish", report, 300);
             return new State(finished.get("reason"), finished.get("message"), error);
         } catch (IOException | InterruptedException cause) {
             interrupted |= cause instanceof InterruptedException;
@@ -74,6 +95,37 @@ public class ChargeOnce {
         } finally {
             if (interrupted) Thread.currentThread().interrupt();
         }
+    }
+
+    /** Whether another thread may still send, as after `Future.get` with a time-out. */
+    static boolean hasOnlyStoppedWaiting(Throwable error) {
+        return error instanceof TimeoutException || error instanceof InterruptedException
+                || error instanceof CancellationException || error != null && hasOnlyStoppedWaiting(error.getCause());
+    }
+
+    /** Asks for a permission. If an answer was lost and none came, gives back the one that it may have had. */
+    static Answer begin(Map<String, Object> invoice) throws IOException, InterruptedException {
+        Map<String, Object> request =
+                Map.of("invoice_id", invoice.get("invoice_id"), "request_id", UUID.randomUUID().toString());
+        var fields = new HashMap<>(invoice);
+        fields.putAll(request);
+        fields.putAll(Map.of("holder", HOLDER, "has_look_up", true, "repeat", false));
+        Answer begun = null;
+        try {
+            begun = call("begin", fields, 30);
+            return begun;
+        } finally {
+            boolean mayHidePermission = begun == null || begun.status != 200 && fields.get("repeat").equals(true);
+            if (mayHidePermission) report("give-back", new HashMap<>(request), 30);
+        }
+    }
+
+    /** Sends a request that is safe to repeat, and returns the invoice's state. Throws unless it is recorded. */
+    static Answer report(String route, Map<String, Object> fields, int seconds)
+            throws IOException, InterruptedException {
+        Answer answer = call(route, fields, seconds);
+        if (answer.status != 200) throw new IOException(route + " is refused: " + answer.get("detail"));
+        return answer;
     }
 
     /** Tries one node after the other for `seconds`, and marks each further Begin as a repeat. */
@@ -101,13 +153,18 @@ public class ChargeOnce {
             throws ExecutionException, TimeoutException, InterruptedException {
         var request = HttpRequest.newBuilder(URI.create(url)).header("Content-Type", "application/json");
         if (token != null) request.header("Authorization", "Bearer " + token);
-        request.POST(HttpRequest.BodyPublishers.ofString(toJson(fields)));
+        return send(request.POST(HttpRequest.BodyPublishers.ofString(toJson(fields))), seconds);
+    }
+
+    static Answer send(HttpRequest.Builder request, int seconds)
+            throws ExecutionException, TimeoutException, InterruptedException {
         long sentNanos = System.nanoTime();
         long sentWallMs = System.currentTimeMillis();
-        // The request's own time-out would not cover the body of the response.
+        // The request's own time-out closes its connection, but does not cover the body of the response.
+        request.timeout(Duration.ofSeconds(seconds));
         var pending = HTTP.sendAsync(request.build(), HttpResponse.BodyHandlers.ofString());
         try {
-            var response = pending.get(seconds, TimeUnit.SECONDS);
+            var response = pending.get(seconds + 1, TimeUnit.SECONDS);
             return new Answer(response.statusCode(), response.body(), sentNanos, sentWallMs);
         } finally {
             pending.cancel(true);
@@ -144,29 +201,86 @@ public class ChargeOnce {
         return json.toString();
     }
 
-    /** Your call to the provider. Report a decline only if its answer says that it has not charged. */
-    static Map<String, Object> charge(String invoiceId, String key, long amountMinor) throws Exception {
-        Map<String, Object> fields = Map.of("invoice_id", invoiceId, "amount_minor", amountMinor, "reference", key);
+    /**
+     * Your call to the provider. Report a decline only if its answer says that it has not charged. Let
+     * every exception of the HTTP client pass: even after a connection error, the request may have arrived.
+     */
+    static Map<String, Object> charge(String invoiceId, String reference, long amountMinor) throws Exception {
+        Map<String, Object> fields =
+                Map.of("invoice_id", invoiceId, "amount_minor", amountMinor, "reference", reference);
         Answer answer = post(System.getenv("PROVIDER_URL") + "/charges", null, fields, 20);
         // `get` suits only flat answers. Read a real provider's answer with a JSON library.
         String id = answer.get("id");
         String code = answer.get("code");
         if (answer.status == 200 && id != null) return Map.of("outcome", "charged", "payment_id", id);
+        if (answer.status == 202 && id != null) return Map.of("outcome", "pending", "payment_id", id);
         if (answer.status == 402 && code != null) return Map.of("outcome", "declined", "code", code);
         return Map.of("outcome", "unknown", "detail", "status " + answer.status);
     }
 
-    public static void main(String[] invoiceIds) throws InterruptedException {
-        long ttlMs = Long.parseLong(System.getenv().getOrDefault("TTL_MS", "30000"));
-        for (String id : invoiceIds) {
-            Map<String, Object> invoice =
-                    Map.of("invoice_id", id, "total_minor", 4900, "currency", "EUR", "customer_id", "cus_42", "ttl_ms", ttlMs);
+    /** Your search at the provider. Only an empty list means "no payment", and any doubt must throw. */
+    static Map<String, Object> lookUp(String key, String reference) throws Exception {
+        var url = URI.create(System.getenv("PROVIDER_URL") + "/payments?reference=" + reference);
+        Answer answer = send(HttpRequest.newBuilder(url), 20);
+        Matcher list = Pattern.compile("\"payments\"\\s*:\\s*\\[(.*)]", Pattern.DOTALL).matcher(answer.json);
+        if (answer.status != 200 || !list.find()) throw new IOException("the search has failed");
+        if (list.group(1).isBlank()) return Map.of("answer", "no_payment");
+        List<Answer> payments = Pattern.compile("}\\s*,").splitAsStream(list.group(1))
+                .map(json -> new Answer(200, json, 0, 0)).toList();
+        for (Answer paid : payments) {
+            if ("succeeded".equals(paid.get("status"))) {
+                return Map.of("answer", "charged", "payment_id", paid.get("id"));
+            }
+        }
+        for (Answer open : payments) {
+            if (!"failed".equals(open.get("status"))) {
+                return Map.of("answer", "pending", "payment_id", open.get("id"));
+            }
+        }
+        return Map.of("answer", "failed", "payment_id", payments.get(0).get("id"));
+    }
+
+    /**
+     * Your webhook handler calls this once it has checked the provider's signature. If it throws, answer
+     * with an error, so that the provider repeats the event. No look-up sees a return or a refund.
+     */
+    static String onWebhook(String json) throws IOException, InterruptedException {
+        Answer event = new Answer(200, json, 0, 0);
+        var news = new HashMap<String, Object>();
+        // `status` is succeeded, pending, failed, returned or refunded. `id` is that of a return or a refund.
+        for (String name : List.of("invoice_id", "payment_id", "reference", "status", "code", "id")) {
+            news.put(name, event.get(name));
+        }
+        for (String name : List.of("at_unix_ms", "amount_minor")) {
+            if (event.get(name) != null) news.put(name, event.number(name));
+        }
+        return report("report-payment", news, 10).get("reason");
+    }
+
+    public static void main(String[] args) throws IOException, InterruptedException {
+        if (args.length == 2 && args[0].equals("--webhook")) {
+            System.out.println(onWebhook(args[1]));
+            return;
+        }
+        for (String id : args) {
+            Map<String, Object> invoice = Map.of(
+                    "invoice_id", id, "total_minor", 4900, "currency", "EUR", "customer_id", "cus_42",
+                    "sends_reference", true,
+                    "ttl_ms", setting("TTL_MS", 30_000),
+                    // The longest time until your provider's search shows a payment.
+                    "in_flight_ms", setting("IN_FLIGHT_MS", 36 * 3_600_000),
+                    "send_window_ms", setting("SEND_WINDOW_MS", 60_000));
             try {
-                State state = chargeOnce(invoice, (key, amountMinor) -> charge(id, key, amountMinor));
+                Send send = (key, reference, amountMinor) -> charge(id, reference, amountMinor);
+                State state = chargeOnce(invoice, send, ChargeOnce::lookUp);
                 System.out.println(id + " " + state.reason + ": " + state.message);
-            } catch (IOException error) {
+            } catch (Exception error) {
                 System.out.println(id + " error: " + error.getMessage());
             }
         }
+    }
+
+    static long setting(String name, long otherwise) {
+        return System.getenv(name) == null ? otherwise : Long.parseLong(System.getenv(name));
     }
 }

@@ -1,5 +1,5 @@
 // Charges invoices once, however many copies of this program run. Needs Node 20, and no package.
-// Copy `chargeOnce` and `call`. docs/reference/http-leases.md explains them.
+// Copy `chargeOnce`, `begin`, `report` and `call`. docs/reference/http-leases.md explains them.
 //
 //   BILLINGD_URLS=http://127.0.0.1:8101 PROVIDER_URL=http://127.0.0.1:9000 node charge_once.mjs inv-7
 import { randomUUID } from "node:crypto";
@@ -11,11 +11,23 @@ const headers = { "content-type": "application/json" };
 if (process.env.BILLINGD_TOKEN) headers.authorization = `Bearer ${process.env.BILLINGD_TOKEN}`;
 
 // Calls `send(permission)` if this process may charge the invoice now, and reports what it returns.
-// `send` must send one request, with retries off, and should end within the lease's `ttl_ms`.
-// Returns the invoice's state, such as { reason: "paid" }. Always safe to call again.
-async function chargeOnce(invoice, send) {
-  const begin = { ...invoice, holder: `${hostname()}/${process.pid}`, request_id: randomUUID() };
-  const { status, body, age } = await call("begin", 30_000, (repeat) => ({ ...begin, repeat }));
+// `send` must send one request, with retries off, and should end within the lease's `ttl_ms`. Once it
+// has ended, nothing of it may still send: abort a slow request, and never race it against a timer.
+//
+// Calls `lookUp(state)` first if an earlier attempt is pending or its outcome is unknown. If that
+// throws, nothing changes. Returns the invoice's state, such as { reason: "paid" }. Always safe to
+// call again.
+async function chargeOnce(invoice, send, lookUp) {
+  const terms = { ...invoice, has_look_up: lookUp !== undefined };
+  let begun = await begin(terms);
+  const asked = begun.body.state;
+  if (asked?.look_up_ticket) {
+    const found = await lookUp(asked);
+    const state = await report("answer-look-up", 30_000, { ...found, key: asked.key, ticket: asked.look_up_ticket });
+    if (state.reason !== "not_before" || state.wait_ms > 0) return state;
+    begun = await begin(terms);
+  }
+  const { status, body, age } = begun;
   if (body.code === "no_permission") return body.state;
   if (status !== 200) throw new Error(`nothing was charged: ${body.detail}`);
 
@@ -32,13 +44,35 @@ async function chargeOnce(invoice, send) {
     }
   }
   try {
-    const finished = await call("finish", 300_000, () => ({ ...outcome, key, token }));
-    if (finished.status !== 200) throw new Error(finished.body.detail);
-    return error === undefined ? finished.body.state : { ...finished.body.state, error };
+    const state = await report("finish", 300_000, { function_ended: true, ...outcome, key, token });
+    return error === undefined ? state : { ...state, error };
   } catch (cause) {
-    const report = JSON.stringify(outcome);
-    throw new Error(`${report} of attempt ${key} is not recorded: ${cause.message}`, { cause });
+    throw new Error(`${JSON.stringify(outcome)} of attempt ${key} is not recorded: ${cause.message}`, { cause });
   }
+}
+
+// Asks for a permission. If an answer was lost and none came, gives back the one that it may have had.
+async function begin(terms) {
+  const request = { invoice_id: terms.invoice_id, request_id: randomUUID() };
+  const fields = { ...terms, ...request, holder: `${hostname()}/${process.pid}` };
+  let wasRepeated = false;
+  let begun;
+  try {
+    begun = await call("begin", 30_000, (repeat) => {
+      wasRepeated = repeat;
+      return { ...fields, repeat };
+    });
+    return begun;
+  } finally {
+    if (wasRepeated && begun?.status !== 200) await report("give-back", 30_000, request);
+  }
+}
+
+// Sends a request that is safe to repeat, and returns the invoice's state. Throws unless it is recorded.
+async function report(route, limit, fields) {
+  const { status, body } = await call(route, limit, () => fields);
+  if (status !== 200) throw new Error(`${route} is refused: ${body.detail}`);
+  return body.state;
 }
 
 // Tries one node after the other for `limit` ms. `fields` learns whether this is a repeat.
@@ -67,8 +101,9 @@ async function call(route, limit, fields) {
 }
 
 // Your call to the provider. Report a decline only if its answer says that it has not charged.
-async function charge(invoice_id, { key, amount_minor }) {
-  const body = new Blob([JSON.stringify({ invoice_id, amount_minor, reference: key })]);
+// Let every error of fetch pass: even after a connection error, the request may have arrived.
+async function charge(invoice_id, { reference, amount_minor }) {
+  const body = new Blob([JSON.stringify({ invoice_id, amount_minor, reference })]);
   const response = await fetch(`${process.env.PROVIDER_URL}/charges`, {
     method: "POST",
     headers: { "content-type": "application/json", "content-length": body.size },
@@ -80,17 +115,52 @@ async function charge(invoice_id, { key, amount_minor }) {
   });
   const { id, code } = await response.json();
   if (response.status === 200 && id) return { outcome: "charged", payment_id: id };
+  if (response.status === 202 && id) return { outcome: "pending", payment_id: id };
   if (response.status === 402 && code) return { outcome: "declined", code };
   return { outcome: "unknown", detail: `status ${response.status}` };
 }
 
-const ttl_ms = Number(process.env.TTL_MS ?? 30_000);
-for (const invoice_id of process.argv.slice(2)) {
-  const invoice = { invoice_id, total_minor: 4900, currency: "EUR", customer_id: "cus_42", ttl_ms };
-  try {
-    const state = await chargeOnce(invoice, (permission) => charge(invoice_id, permission));
-    console.log(`${invoice_id} ${state.reason}: ${state.message}`);
-  } catch (error) {
-    console.log(`${invoice_id} error: ${error.message}`);
+// Your search at the provider. Only an empty list means "no payment", and any doubt must throw.
+async function lookUp({ reference }) {
+  const url = `${process.env.PROVIDER_URL}/payments?reference=${reference}`;
+  const response = await fetch(url, { redirect: "error", signal: AbortSignal.timeout(20_000) });
+  const { payments } = await response.json();
+  if (response.status !== 200 || !Array.isArray(payments)) throw new Error("the search has failed");
+  if (payments.length === 0) return { answer: "no_payment" };
+  const paid = payments.find(({ status }) => status === "succeeded");
+  if (paid) return { answer: "charged", payment_id: paid.id };
+  const running = payments.find(({ status }) => status !== "failed");
+  if (running) return { answer: "pending", payment_id: running.id };
+  return { answer: "failed", payment_id: payments[0].id, code: payments[0].code };
+}
+
+// Your webhook handler calls this once it has checked the provider's signature. If it throws, answer
+// with an error, so that the provider repeats the event. No look-up sees a return or a refund.
+async function onWebhook({ invoice_id, payment_id, reference, status, at_unix_ms, amount_minor, code, id }) {
+  // `status` is succeeded, pending, failed, returned or refunded. `id` is that of a return or a refund.
+  const news = { invoice_id, payment_id, reference, status, at_unix_ms, amount_minor, code, id };
+  return report("report-payment", 10_000, news);
+}
+
+const terms = {
+  total_minor: 4900,
+  currency: "EUR",
+  customer_id: "cus_42",
+  sends_reference: true,
+  ttl_ms: Number(process.env.TTL_MS ?? 30_000),
+  // The longest time until your provider's search shows a payment.
+  in_flight_ms: Number(process.env.IN_FLIGHT_MS ?? 36 * 3_600_000),
+  send_window_ms: Number(process.env.SEND_WINDOW_MS ?? 60_000),
+};
+if (process.argv[2] === "--webhook") {
+  console.log((await onWebhook(JSON.parse(process.argv[3]))).reason);
+} else {
+  for (const invoice_id of process.argv.slice(2)) {
+    try {
+      const state = await chargeOnce({ ...terms, invoice_id }, (permission) => charge(invoice_id, permission), lookUp);
+      console.log(`${invoice_id} ${state.reason}: ${state.message}`);
+    } catch (error) {
+      console.log(`${invoice_id} error: ${error.message}`);
+    }
   }
 }

@@ -1,13 +1,14 @@
-//! Runs the examples for Node and Java against a provider that loses an answer and redirects, and
-//! through a proxy that loses every second answer of the node.
+//! Runs the examples for Node and Java against a provider that loses requests and answers,
+//! redirects and debits, and through a proxy that loses every second answer of the node.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result};
-use billing_testkit::harness::{free_ports, run};
+use billing_testkit::harness::{TIMEOUT, free_ports, run, wait_until};
 use billing_testkit::http::Request;
 use billing_testkit::require_command;
 use futures::future::BoxFuture;
@@ -15,16 +16,21 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::start;
+use super::charges::refusal;
+use super::{begin, charge_request, start, with};
 
-/// Each invoice, and its state after the example. A lost answer follows a good one, because HTTP
-/// clients are most ready to send again on a connection that they have used before.
-const INVOICES: [(&str, &str); 5] = [
-    (r#"RE "7"\a/b"#, "paid"),
-    ("lost", "outcome_unknown"),
-    ("poor", "not_before"),
-    ("moved", "outcome_unknown"),
-    ("misdirected", "outcome_unknown"),
+/// Each invoice, its state after the first pass of the example, and after the second, which looks
+/// payments up. A lost answer follows a good one, because HTTP clients are most ready to send again
+/// on a connection that they have used before.
+const INVOICES: [(&str, &str, &str); 8] = [
+    (r#"RE "7"\a/b"#, "paid", "paid"),
+    ("lost", "outcome_unknown", "paid"),
+    ("poor", "not_before", "not_before"),
+    ("moved", "outcome_unknown", "paid"),
+    ("misdirected", "outcome_unknown", "error"),
+    ("debit", "pending", "pending"),
+    ("bounced", "pending", "not_before"),
+    ("unsearchable", "outcome_unknown", "error"),
 ];
 
 /// A status and a body. None: the server closes the connection without an answer.
@@ -52,12 +58,12 @@ async fn answer_requests(mut stream: BufReader<TcpStream>, handler: Handler) -> 
                 return Ok(());
             }
         }
-        let head = head.to_ascii_lowercase();
         let path = head.split(' ').nth(1).context("no path")?;
-        let length = head
+        let headers = head.to_ascii_lowercase();
+        let length = headers
             .lines()
             .find_map(|line| line.strip_prefix("content-length: "));
-        let mut body = vec![0; length.context("no length")?.parse()?];
+        let mut body = vec![0; length.unwrap_or("0").parse()?];
         stream.read_exact(&mut body).await?;
         // A request without JSON counts too.
         let body = serde_json::from_slice(&body).unwrap_or_default();
@@ -86,48 +92,139 @@ fn lossy_proxy(node: String) -> Handler {
     })
 }
 
-/// Answers by the invoice's id, and appends each request to `requests`.
+/// Loses each answer that has a permission, so that the first to pass comes after its lease has ended.
+fn late_proxy(node: String) -> Handler {
+    Arc::new(move |path, body| {
+        let node = node.clone();
+        Box::pin(async move {
+            let request = Request::new(&format!("POST {path}")).json(&body);
+            let response = request.send(&node).await.ok()?;
+            let answer = response.json().ok()?;
+            answer["token"]
+                .is_null()
+                .then_some((response.status, answer))
+        })
+    })
+}
+
+/// Answers by the invoice's id, and appends each request for a charge to `requests`.
 fn provider(requests: Arc<Mutex<Vec<Value>>>) -> Handler {
-    Arc::new(move |_, body| {
-        let answer = match body["invoice_id"].as_str() {
-            Some("lost") => None,
-            Some("poor") => Some((402, json!({"code": "no_funds"}))),
-            Some("moved") => Some((307, json!({}))),
-            Some("misdirected") => Some((421, json!({}))),
-            _ => Some((200, json!({"id": "pay_1"}))),
+    Arc::new(move |path, body| {
+        let mut requests = requests.lock().expect("no panic");
+        let answer = if let Some(reference) = path.strip_prefix("/payments?reference=") {
+            let sent = requests.iter().find(|sent| sent["reference"] == reference);
+            search(sent.and_then(|sent| sent["invoice_id"].as_str()))
+        } else {
+            let id = body["invoice_id"].as_str().unwrap_or_default();
+            let is_first = requests.iter().all(|sent| sent["invoice_id"] != id);
+            let answer = match id {
+                "lost" | "unsearchable" => None,
+                "poor" => Some((402, json!({"code": "no_funds"}))),
+                "moved" if is_first => Some((307, json!({}))),
+                "misdirected" => Some((421, json!({}))),
+                "debit" | "bounced" => Some((202, json!({"id": format!("pay_{id}")}))),
+                _ => Some((200, json!({"id": format!("pay_{}", requests.len())}))),
+            };
+            requests.push(body);
+            answer
         };
-        requests.lock().expect("no panic").push(body);
         Box::pin(async move { answer })
     })
+}
+
+/// Answers the search for the reference that this invoice was sent with.
+fn search(invoice_id: Option<&str>) -> Answer {
+    let failed = json!({"id": "pay_bounced", "status": "failed", "code": "AM04"});
+    let payments = match invoice_id? {
+        "lost" => json!([failed, {"id": "pay_lost", "status": "succeeded"}]),
+        "debit" => json!([{"id": "pay_debit", "status": "submitted"}]),
+        "bounced" => json!([failed]),
+        "misdirected" => return Some((503, json!({"payments": []}))),
+        "unsearchable" => return Some((200, json!({"error": "slow down"}))),
+        _ => json!([]),
+    };
+    Some((200, json!({"payments": payments})))
+}
+
+/// Runs the example, and returns each line of its output up to the colon.
+async fn run_example(
+    (program, file): (&str, &str),
+    variables: &[(&str, &str)],
+    arguments: &[&str],
+) -> Result<Vec<String>> {
+    let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/billing-server/examples");
+    let mut command = Command::new(program);
+    command.arg(examples.join(file)).args(arguments);
+    command.envs(variables.iter().copied());
+    let finished = tokio::task::spawn_blocking(move || run(&mut command)).await??;
+    let printed = finished.expect(0, &[])?;
+    let lines = printed.lines().filter_map(|line| line.split(':').next());
+    Ok(lines.map(str::to_owned).collect())
 }
 
 async fn sends_each_charge_once(program: &str, file: &str) -> Result<()> {
     if !require_command(program, &["--version"]) {
         return Ok(());
     }
+    let example = (program, file);
     let (_folder, cluster) = start(1, &[]).await?;
+    let node = &cluster.http_address(1);
     let requests = Arc::new(Mutex::new(Vec::new()));
     let provider = serve(provider(requests.clone())).await?;
-    let proxy = serve(lossy_proxy(cluster.http_address(1))).await?;
-    let dead_node = format!("http://127.0.0.1:{}", free_ports(1)?[0]);
+    let proxy = serve(lossy_proxy(node.clone())).await?;
+    let urls = format!("http://127.0.0.1:{},{proxy}", free_ports(1)?[0]);
+    let variables = [
+        ("BILLINGD_URLS", urls.as_str()),
+        ("PROVIDER_URL", &provider),
+        ("SEND_WINDOW_MS", "10000"),
+        ("IN_FLIGHT_MS", "1"),
+    ];
+    let ids = INVOICES.map(|(id, _, _)| id);
+    let first = INVOICES.map(|(id, reason, _)| format!("{id} {reason}"));
+    assert_eq!(run_example(example, &variables, &ids).await?, first);
 
-    let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/billing-server/examples");
-    let ids = INVOICES.map(|(id, _)| id);
-    let mut command = Command::new(program);
-    command.arg(examples.join(file)).args(ids).args(&ids[..2]);
-    command.env("BILLINGD_URLS", format!("{dead_node},{proxy}"));
-    command.env("PROVIDER_URL", provider);
-    let finished = tokio::task::spawn_blocking(move || run(&mut command)).await??;
-    let printed = finished.expect(0, &[])?;
+    wait_until("the time in flight is over", TIMEOUT, async || {
+        Ok(refusal(node, &begin("unsearchable", "ben")).await?["wait_ms"] == 0)
+    })
+    .await?;
+    let second = INVOICES.map(|(id, _, reason)| format!("{id} {reason}"));
+    assert_eq!(run_example(example, &variables, &ids).await?, second);
 
-    let lines = printed.lines().filter_map(|line| line.split(':').next());
-    let expected = INVOICES.iter().chain(&INVOICES[..2]);
-    let expected = expected.map(|(id, reason)| format!("{id} {reason}"));
-    assert!(lines.eq(expected), "{printed}");
-    let requests = requests.lock().expect("no panic");
-    let sent: Vec<_> = requests.iter().map(|sent| &sent["invoice_id"]).collect();
-    assert_eq!(sent, ids);
-    assert!(requests.iter().all(|sent| sent["amount_minor"] == 4_900));
+    let succeeded = json!({"invoice_id": "debit", "payment_id": "pay_debit", "status": "succeeded",
+        "amount_minor": 4_900, "at_unix_ms": 1_790_000_000_000_i64});
+    let returned = with(with(succeeded.clone(), "status", "returned"), "id", "rt_1");
+    let returned = with(returned, "at_unix_ms", 1_790_000_001_000_i64);
+    for (event, reason) in [(succeeded, "paid"), (returned, "needs_person")] {
+        let arguments = ["--webhook", &event.to_string()];
+        assert_eq!(
+            run_example(example, &variables, &arguments).await?,
+            [reason]
+        );
+    }
+
+    let late = serve(late_proxy(node.clone())).await?;
+    let variables = [
+        ("BILLINGD_URLS", late.as_str()),
+        ("PROVIDER_URL", &provider),
+        ("TTL_MS", "1000"),
+    ];
+    run_example(example, &variables, &["unreceived"]).await?;
+    wait_until("the permission is given back", TIMEOUT, async || {
+        let response = charge_request("begin", &begin("unreceived", "ben"))
+            .send(node)
+            .await?;
+        Ok(response.status == 200)
+    })
+    .await?;
+
+    let mut sent = BTreeMap::new();
+    for request in requests.lock().expect("no panic").iter() {
+        assert_eq!(request["amount_minor"], 4_900);
+        *sent.entry(request["invoice_id"].to_string()).or_insert(0) += 1;
+    }
+    // Only the search for `moved` has shown that its first request made no payment.
+    let expected = ids.map(|id| (json!(id).to_string(), if id == "moved" { 2 } else { 1 }));
+    assert_eq!(sent, BTreeMap::from(expected));
     Ok(())
 }
 

@@ -8,16 +8,16 @@ use serde_json::{Value, json};
 use super::{acquire, begin, call, charge_request, problem, start, with};
 use crate::common::billingctl;
 
-async fn post(node: &str, route: &str, body: &Value) -> Result<Response> {
+pub async fn post(node: &str, route: &str, body: &Value) -> Result<Response> {
     charge_request(route, body).send(node).await
 }
 
-async fn permission(node: &str, body: &Value) -> Result<Value> {
+pub async fn permission(node: &str, body: &Value) -> Result<Value> {
     post(node, "begin", body).await?.ok()?.json()
 }
 
 /// Checks that Begin fails with status 409 and without a permission's fields. Returns the state.
-async fn refusal(node: &str, body: &Value) -> Result<Value> {
+pub async fn refusal(node: &str, body: &Value) -> Result<Value> {
     let response = post(node, "begin", body).await?;
     problem(&response, 409, "no_permission")?;
     let mut body = response.json()?;
@@ -25,12 +25,12 @@ async fn refusal(node: &str, body: &Value) -> Result<Value> {
     Ok(body["state"].take())
 }
 
-fn report(permission: &Value, outcome: &str) -> Value {
+pub fn report(permission: &Value, outcome: &str) -> Value {
     json!({"key": permission["key"], "token": permission["token"], "outcome": outcome})
 }
 
 /// Returns the state after the report.
-async fn finish(node: &str, report: &Value) -> Result<Value> {
+pub async fn finish(node: &str, report: &Value) -> Result<Value> {
     Ok(post(node, "finish", report).await?.ok()?.json()?["state"].take())
 }
 
@@ -87,6 +87,8 @@ async fn each_outcome_leads_to_its_state() -> Result<()> {
         ),
         ("d", "unknown", "detail", json!("late"), "outcome_unknown"),
         ("e", "charged", "outcome", Value::Null, "outcome_unknown"),
+        ("h", "pending", "payment_id", json!("pay_1"), "pending"),
+        ("i", "pending", "payment_id", Value::Null, "outcome_unknown"),
         ("f", "charged", "amount_minor", json!(3_000), "needs_person"),
         ("g", "charged", "currency", json!("USD"), "needs_person"),
     ] {
@@ -153,12 +155,12 @@ async fn a_lease_shows_the_open_attempt_and_its_holder_continues_it_only_with_ke
     let lease = call(node, "acquire", &acquire("inv-7", "ben")).await?;
     let open = json!({"number": 1, "key": first["key"]});
     assert_eq!(lease["open_attempt"], open);
-    let under_lease = with(begin("inv-7", "ben"), "token", lease["token"].clone());
-    let state = refusal(node, &under_lease).await?;
+    // A refusal uses its request id up.
+    let under_lease = || with(begin("inv-7", "ben"), "token", lease["token"].clone());
+    let state = refusal(node, &under_lease()).await?;
     assert_eq!(state["reason"], "outcome_unknown");
-    let continuing = with_keys(under_lease);
     let next = wait_for("the wait after a failed try is over", TIMEOUT, async || {
-        let response = post(node, "begin", &continuing).await?;
+        let response = post(node, "begin", &with_keys(under_lease())).await?;
         (response.status == 200)
             .then(|| response.json())
             .transpose()
@@ -194,6 +196,7 @@ async fn a_begin_that_could_mean_wrong_money_is_refused() -> Result<()> {
         ("total_minor", json!("4900"), "such as cents"),
         ("total_minor", json!(-1), "total_minor must be"),
         ("repeat", json!("false"), "repeat must be true or false"),
+        ("has_look_up", json!(1), "has_look_up must be true or false"),
         ("token", json!(1), "token must be a string"),
         ("in_flight_ms", json!(0), "above 0"),
         ("keys_honoured_ms", json!(86_400), "more than send_window"),

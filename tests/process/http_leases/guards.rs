@@ -121,7 +121,7 @@ async fn roles_and_owners_count_as_over_grpc_and_the_cookie_does_not() -> Result
 }
 
 #[tokio::test]
-async fn begin_and_finish_need_the_roles_worker_and_gate() -> Result<()> {
+async fn the_routes_of_a_charge_need_the_roles_worker_and_gate() -> Result<()> {
     let setup = NodeSetup::new()?;
     let node = &setup.http;
     let shop = create_token(&setup, "shop", "worker,gate")?;
@@ -137,10 +137,17 @@ async fn begin_and_finish_need_the_roles_worker_and_gate() -> Result<()> {
         }
         request.bearer(&shop).send(node).await?.ok()?.json()
     };
-    let granted = only_shop_may(charge_request("begin", &begin("inv-7", "shop"))).await?;
+    let first = begin("inv-7", "shop");
+    let granted = only_shop_may(charge_request("begin", &first)).await?;
     let report = json!({"key": granted["key"], "token": granted["token"], "outcome": "charged"});
     let finished = only_shop_may(charge_request("finish", &report)).await?;
     assert_eq!(finished["state"]["reason"], "paid");
+    let news = json!({"invoice_id": "inv-7", "payment_id": "pay_1", "status": "succeeded"});
+    only_shop_may(charge_request("report-payment", &news)).await?;
+    let answer = json!({"key": granted["key"], "ticket": "0-0", "answer": "no_payment"});
+    only_shop_may(charge_request("answer-look-up", &answer)).await?;
+    let request = json!({"invoice_id": "inv-7", "request_id": first["request_id"]});
+    only_shop_may(charge_request("give-back", &request)).await?;
     Ok(())
 }
 

@@ -6,6 +6,7 @@ mod charges;
 mod description;
 mod examples;
 mod guards;
+mod payments;
 mod waits;
 
 use anyhow::{Context, Result, ensure};

@@ -1,0 +1,269 @@
+//! The life of a payment over HTTP: pending, news, look-ups, and a permission that is given back.
+
+use anyhow::{Context, Result};
+use billing_testkit::harness::{TIMEOUT, wait_for};
+use serde_json::{Value, json};
+
+use super::charges::{finish, permission, post, refusal, report};
+use super::{begin, problem, start, with};
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// A Begin of a caller with a look-up, whose time in flight is over at once.
+fn begin_with_look_up(invoice_id: &str) -> Value {
+    let mut body = begin(invoice_id, "ana");
+    body["sends_reference"] = json!(true);
+    body["has_look_up"] = json!(true);
+    body["in_flight_ms"] = json!(1);
+    body["send_window_ms"] = json!(1_000);
+    body
+}
+
+async fn state_after(node: &str, route: &str, body: &Value) -> Result<Value> {
+    Ok(post(node, route, body).await?.ok()?.json()?["state"].take())
+}
+
+/// Leaves an attempt whose outcome is unknown, and returns its permission.
+async fn lose_outcome(node: &str, invoice_id: &str, function_ended: bool) -> Result<Value> {
+    let granted = permission(node, &begin_with_look_up(invoice_id)).await?;
+    let unknown = with(
+        report(&granted, "unknown"),
+        "function_ended",
+        function_ended,
+    );
+    finish(node, &unknown).await?;
+    Ok(granted)
+}
+
+/// Returns an answer with a ticket that was issued after the time in flight.
+async fn answer(node: &str, invoice_id: &str, word: &str) -> Result<Value> {
+    let asked = wait_for("a look-up counts", TIMEOUT, async || {
+        let state = refusal(node, &begin_with_look_up(invoice_id)).await?;
+        Ok((state["wait_ms"].as_u64().unwrap_or(0) == 0).then_some(state))
+    })
+    .await?;
+    Ok(json!({"key": asked["key"], "ticket": asked["look_up_ticket"], "answer": word}))
+}
+
+/// Leaves the pending payment `pay_INVOICE`, and returns news about it that lacks a status.
+async fn start_debit(node: &str, invoice_id: &str) -> Result<Value> {
+    let granted = permission(node, &begin_with_look_up(invoice_id)).await?;
+    let payment_id = format!("pay_{invoice_id}");
+    let mut pending = with(report(&granted, "pending"), "payment_id", &*payment_id);
+    pending["expected_in_ms"] = json!(120 * HOUR_MS);
+    pending["function_ended"] = json!(true);
+    finish(node, &pending).await?;
+
+    let reference = granted["reference"].as_str().context("no reference")?;
+    assert_eq!(reference.len(), 20);
+    let state = refusal(node, &begin(invoice_id, "ben")).await?;
+    assert_eq!(state["reason"], "pending");
+    assert!(state["key"] == granted["key"] && state["reference"] == reference);
+    assert!(state["payment_id"] == payment_id && state.get("look_up_ticket").is_none());
+    Ok(json!({"invoice_id": invoice_id, "payment_id": payment_id, "reference": reference}))
+}
+
+#[tokio::test]
+async fn news_ends_a_pending_payment_and_counts_once() -> Result<()> {
+    let (_folder, cluster) = start(1, &[]).await?;
+    let node = &cluster.http_address(1);
+    for (id, fields, reason) in [
+        ("a", json!({"status": "succeeded"}), "paid"),
+        ("b", json!({"status": "pending"}), "pending"),
+        ("c", json!({"status": "failed", "code": 51}), "not_before"),
+        (
+            "d",
+            json!({"status": "failed", "never": true}),
+            "needs_person",
+        ),
+        (
+            "e",
+            json!({"status": "succeeded", "amount_minor": 3_000}),
+            "needs_person",
+        ),
+        (
+            "f",
+            json!({"status": "returned", "id": "rt_1", "amount_minor": 4_900}),
+            "needs_person",
+        ),
+        (
+            "g",
+            json!({"status": "refunded", "id": "rf_1", "amount_minor": 4_900}),
+            "paid",
+        ),
+    ] {
+        let mut news = start_debit(node, id).await?;
+        for (field, value) in fields.as_object().context("no fields")? {
+            news[field] = value.clone();
+        }
+        for _ in 0..2 {
+            let state = state_after(node, "report-payment", &news).await?;
+            assert_eq!(state["reason"], reason, "{id}");
+        }
+        let state = refusal(node, &begin(id, "ben")).await?;
+        assert_eq!(state["reason"], reason, "{id}");
+    }
+    let waiting = refusal(node, &begin("c", "ben")).await?;
+    assert!(
+        waiting["wait_ms"].as_u64() > Some(23 * HOUR_MS),
+        "{waiting}"
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn doubtful_news_is_refused() -> Result<()> {
+    let (_folder, cluster) = start(1, &[]).await?;
+    let node = &cluster.http_address(1);
+    let mut returned = with(start_debit(node, "a").await?, "status", "returned");
+    returned["id"] = json!("rt_1");
+    returned["amount_minor"] = json!(4_900);
+    for (field, value, words) in [
+        ("status", json!("paid"), "expected one of `succeeded`"),
+        ("payment_id", json!(true), "payment_id must be"),
+        ("id", Value::Null, "id must be"),
+        ("id", json!("pay_a"), "not that of its payment"),
+        ("amount_minor", Value::Null, "amount_minor must be"),
+        ("amount", json!(49), "unknown field `amount`"),
+        ("at_unix_ms", json!(1_798_000_000), "in milliseconds"),
+        ("checked", json!(true), "unknown field `checked`"),
+    ] {
+        let response = post(
+            node,
+            "report-payment",
+            &with(returned.clone(), field, value),
+        )
+        .await?;
+        let detail = problem(&response, 400, "invalid_request")?;
+        assert!(detail.contains(words), "{field}: {detail}");
+    }
+    let foreign = with(returned, "invoice_id", "other");
+    problem(
+        &post(node, "report-payment", &foreign).await?,
+        409,
+        "refused",
+    )?;
+    assert_eq!(
+        refusal(node, &begin("a", "ben")).await?["reason"],
+        "pending"
+    );
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn only_a_plain_no_payment_after_the_functions_end_permits_a_new_attempt() -> Result<()> {
+    let (_folder, cluster) = start(1, &[]).await?;
+    let node = &cluster.http_address(1);
+    let first = lose_outcome(node, "ended", true).await?;
+    lose_outcome(node, "running", false).await?;
+
+    let nothing = answer(node, "ended", "no_payment").await?;
+    let mut wrong = vec![
+        json!({"key": nothing["key"], "ticket": nothing["ticket"]}),
+        json!({"key": nothing["key"], "answer": "no_payment"}),
+        with(nothing.clone(), "ticket", ""),
+        with(nothing.clone(), "payment_id", "pay_1"),
+        with(nothing.clone(), "outcome", "charged"),
+    ];
+    let words = [
+        "",
+        "none",
+        "No_Payment",
+        "not_charged",
+        "unknown",
+        "failed",
+        "pending",
+    ];
+    let others = [Value::Null, json!(false), json!(3), json!({}), json!([])];
+    for value in words.map(Value::from).into_iter().chain(others) {
+        wrong.push(with(nothing.clone(), "answer", value));
+    }
+    for body in wrong {
+        let response = post(node, "answer-look-up", &body).await?;
+        problem(&response, 400, "invalid_request").with_context(|| body.to_string())?;
+    }
+    let state = refusal(node, &begin("ended", "ben")).await?;
+    assert_eq!(state["reason"], "outcome_unknown");
+
+    let state = state_after(node, "answer-look-up", &nothing).await?;
+    assert!(
+        state["reason"] == "not_before" && state["wait_ms"] == 0,
+        "{state}"
+    );
+    let second = permission(node, &begin_with_look_up("ended")).await?;
+    assert_ne!(second["reference"], first["reference"]);
+
+    let nothing = answer(node, "running", "no_payment").await?;
+    let state = state_after(node, "answer-look-up", &nothing).await?;
+    assert_eq!(state["reason"], "outcome_unknown");
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_look_up_finds_a_payment_and_only_its_outcome_ends_a_pending_one() -> Result<()> {
+    let (_folder, cluster) = start(1, &[]).await?;
+    let node = &cluster.http_address(1);
+    lose_outcome(node, "a", false).await?;
+    lose_outcome(node, "b", true).await?;
+    for (id, word, payment_id, reason) in [
+        ("a", "charged", Some("pay_a"), "paid"),
+        ("b", "pending", Some("pay_b"), "pending"),
+        ("b", "no_payment", None, "pending"),
+        ("b", "failed", Some("pay_earlier"), "pending"),
+        ("b", "failed", Some("pay_b"), "not_before"),
+    ] {
+        let found = with(answer(node, id, word).await?, "payment_id", payment_id);
+        let state = state_after(node, "answer-look-up", &found).await?;
+        assert_eq!(state["reason"], reason, "{id} {word}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_look_up_needs_the_time_in_flight_and_the_setting_of_the_attempt() -> Result<()> {
+    let (_folder, cluster) = start(1, &[]).await?;
+    let node = &cluster.http_address(1);
+    let unstated = post(node, "begin", &with(begin("a", "ana"), "has_look_up", true)).await?;
+    assert!(problem(&unstated, 400, "invalid_request")?.contains("in_flight_ms"));
+
+    lose_outcome(node, "a", true).await?;
+    for sends_reference in [false, true] {
+        let body = with(begin_with_look_up("a"), "sends_reference", sends_reference);
+        let state = refusal(node, &body).await?;
+        assert_eq!(state["look_up_ticket"].is_string(), sends_reference);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_permission_that_is_given_back_needs_no_person_and_is_not_given_again() -> Result<()> {
+    let (_folder, cluster) = start(1, &[]).await?;
+    let node = &cluster.http_address(1);
+    let name =
+        |body: &Value| json!({"invoice_id": body["invoice_id"], "request_id": body["request_id"]});
+    let lost = begin("a", "ana");
+    permission(node, &lost).await?;
+    let state = state_after(node, "give-back", &name(&lost)).await?;
+    assert_eq!(state["reason"], "not_before");
+    assert!(
+        state_after(node, "give-back", &name(&lost))
+            .await?
+            .is_null()
+    );
+    wait_for("the next caller may charge", TIMEOUT, async || {
+        let response = post(node, "begin", &begin("a", "ben")).await?;
+        Ok((response.status == 200).then_some(()))
+    })
+    .await?;
+
+    let late = begin("b", "ana");
+    assert!(
+        state_after(node, "give-back", &name(&late))
+            .await?
+            .is_null()
+    );
+    problem(&post(node, "begin", &late).await?, 410, "lease_ended")?;
+    Ok(())
+}
