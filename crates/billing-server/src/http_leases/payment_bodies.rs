@@ -123,6 +123,9 @@ pub struct GiveBackRequest {
     #[schema(min_length = 1, max_length = 128, example = "inv-7")]
     invoice_id: String,
     /// As in the `begin`.
+    #[schema(
+        pattern = "^[0-9a-fA-F]{8}-[0-9a-fA-F]{4}-4[0-9a-fA-F]{3}-[89abAB][0-9a-fA-F]{3}-[0-9a-fA-F]{12}$"
+    )]
     request_id: String,
 }
 
