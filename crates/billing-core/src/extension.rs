@@ -223,6 +223,8 @@ extension! {
         first_token: FencingToken = 13, since 7;
         /// The time of the first permission.
         began_at: WallTime = 14, since 7;
+        /// The invoice has got another customer or currency since this own attempt has ended.
+        has_former_payer: () = 15, since 7;
         #[cfg(test)]
         test_number: u64 = 1_000_000, since 2;
     }

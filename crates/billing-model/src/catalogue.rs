@@ -191,15 +191,6 @@ const fn news(all_dated: bool, warning_needed: Warning) -> SearchConfig {
     own_payment(PaymentModel::News(NewsSettings {
         all_dated,
         warning_needed,
-        confirms_unclear: false,
-    }))
-}
-
-const fn news_with_confirmation(all_dated: bool) -> SearchConfig {
-    own_payment(PaymentModel::News(NewsSettings {
-        all_dated,
-        warning_needed: Warning::Clear,
-        confirms_unclear: true,
     }))
 }
 
@@ -1063,8 +1054,8 @@ pub const SEARCHES: &[SearchConfig] = &[
     ),
     double(
         "news/confirmed",
-        "fault: a look-up confirms an unclear payment, and late news of its first failure then ends it",
-        news_with_confirmation(true),
+        "a look-up confirms an unclear payment, and late news of its first failure then ends it",
+        without(NEWS, Rule::ConfirmedPaymentHasNoDate),
     ),
     double(
         "news/unannounced",
@@ -1093,8 +1084,8 @@ pub const SEARCHES: &[SearchConfig] = &[
     ),
     double(
         "news-undated/confirmed",
-        "fault: the same, after a look-up has confirmed that the payment is pending",
-        news_with_confirmation(false),
+        "the same, after a look-up has confirmed that the payment is pending",
+        without(NEWS_UNDATED, Rule::ConfirmedPaymentHasNoDate),
     ),
     misleading(
         "news-undated/blind-retry",

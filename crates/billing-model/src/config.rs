@@ -209,6 +209,8 @@ pub enum Rule {
     UndatedFailureIsUnclear,
     /// A failure with a later date does not end a payment that is unclear.
     DateEndsNoUnclearPayment,
+    /// Nor does it once a look-up has confirmed that payment as pending: the payment keeps no date.
+    ConfirmedPaymentHasNoDate,
     /// A look-up's failure counts only a time in flight after the last news of "pending".
     FoundFailureWaits,
     /// If news can lack dates, the operator looks at the provider before retrying after a return.
@@ -322,9 +324,6 @@ pub struct NewsSettings {
     pub all_dated: bool,
     /// The ledger must prevent a second charge after this warning. After less, it must list it.
     pub warning_needed: Warning,
-    /// A look-up may answer "pending" for a payment that is unclear. The base searches leave that
-    /// out, because it allows a second charge: see the limits in docs/internals/model.md.
-    pub confirms_unclear: bool,
 }
 
 /// A model of what follows an application's own call to its provider.

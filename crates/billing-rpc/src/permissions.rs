@@ -153,7 +153,7 @@ pub fn permit(caller: &Principal, method: &str) -> Result<(), Status> {
     let needs_all = sender == Some(Sender::WorkerAndGate);
     let has = |role: &Role| caller.roles().contains(role);
     let is_permitted = if needs_all {
-        needed.iter().all(has)
+        needed.iter().all(has) || (has(&Clerk) && CLERK_METHODS.contains(&method))
     } else {
         needed.is_empty() || needed.iter().any(has)
     };

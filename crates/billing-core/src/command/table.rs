@@ -346,7 +346,7 @@ command_table! {
     ReportPayment(news) {
         release: 7, work: Ongoing,
         calls: [
-            "ReportPayment" => Gate,
+            "ReportPayment" => WorkerAndGate,
             "ReportPayment without checked" => WorkerAndGate,
             "ReportPayment with checked" => Operator
         ],

@@ -270,6 +270,52 @@ fn a_key_that_was_not_sent_is_looked_up_before_a_new_one() {
 }
 
 #[test]
+fn the_unsent_payment_of_a_former_payer_is_a_question() {
+    check(
+        "
+        from release 7
+         0s  ana asks inv of 80 to ana keys 1h looks 1s    => L.1.inv of 80 within 60000 ms, token 1
+         0s  ana finishes inv/1 unsent ended token 1       => not before 10000 ms
+         1s  op states inv of 80 to ben formerly ana late  => corrected
+       5min  ben asks inv of 80 to ben keys 1h looks 1s    => look up; unknown: L.1.inv of ana, look up in 0 ms
+       5min  ben answers inv/1 charged id P1               => needs a person: REVIEW
+             alarm: inv P1: charged under an attempt that was not open
+    ",
+    );
+}
+
+#[test]
+fn news_without_an_attempt_is_a_question_after_a_change_of_the_payer() {
+    check(
+        "
+        from release 7
+         0s  ana asks inv of 80 to ana keys 1h looks 1s    => L.1.inv of 80 within 60000 ms, token 1
+         0s  ana finishes inv/1 unsent ended token 1       => not before 10000 ms
+         1s  op states inv of 80 to ben formerly ana late  => corrected
+       5min  web tells inv P1 succeeded                    => needs a person: REVIEW
+             alarm: inv P1: charged under an attempt that was not open
+    ",
+    );
+}
+
+#[test]
+fn the_first_failure_does_not_end_a_second_presentation_that_a_look_up_has_confirmed() {
+    check(
+        "
+        from release 7
+         0s  ana asks inv of 80 looks 1h              => L.1.inv of 80 within 60000 ms, token 1
+         0s  ana finishes inv/1 pending id P1 token 1 => pending: P1 of L.1.inv
+         1d  ben asks inv of 80 looks 1h              => look up; pending: P1 of L.1.inv
+         1d  ben answers inv/1 failed id P1           => not before 86400000 ms
+        25h  web tells inv P1 pending dated 1s        => pending: P1 of L.1.inv
+         2d  ben asks inv of 80 looks 1h              => look up; pending: P1 of L.1.inv
+         2d  ben answers inv/1 pending id P1          => pending: P1 of L.1.inv
+         2d  web tells inv P1 failed dated 1d         => pending: P1 of L.1.inv
+    ",
+    );
+}
+
+#[test]
 fn an_export_ends_only_an_attempt_whose_whole_time_it_covers() {
     check(
         "

@@ -500,6 +500,63 @@ fn a_key_that_has_made_a_payment_is_not_kept() {
 }
 
 #[test]
+fn a_payment_that_is_presented_again_counts_with_the_amount_that_its_news_names() {
+    check_returned(
+        "
+         3d  web tells inv P1 pending dated 3d          => pending: P1 of L.1.inv
+         5d  web tells inv P1 succeeded of 70 dated 5d  => needs a person: FAILED
+         5d  balance of inv                             => FAILED, owed 80, paid 70, disputed 80, due 10
+    ",
+    );
+}
+
+#[test]
+fn a_further_return_takes_from_the_entry_that_has_the_money() {
+    check_debit(
+        "
+         1d  web tells inv P1 returned R1 of 20        => needs a person: FAILED
+         1d  web tells inv P1 succeeded of 80          => needs a person: REVIEW
+             alarm: inv P1#2: charged under an attempt that was not open
+         1d  op strikes P1#2 of inv                    => FAILED
+         1d  op retries inv                            => PENDING
+         1d  ben asks inv of 80 charging 20            => L.3.inv of 20 within 60000 ms, token 2
+         1d  ben finishes inv/3 charged id P2 token 2  => paid by P1
+         9d  web tells inv P1 returned R2 of 60        => needs a person: FAILED
+         9d  balance of inv                            => FAILED, owed 80, paid 20, disputed 80, due 60
+    ",
+    );
+}
+
+#[test]
+fn a_success_after_a_strike_counts_only_the_part_that_was_lost() {
+    check_debit(
+        "
+         1d  web tells inv P1 returned R1 of 20  => needs a person: FAILED
+         1d  web tells inv P1 succeeded of 80    => needs a person: REVIEW
+             alarm: inv P1#2: charged under an attempt that was not open
+         1d  op strikes P1#2 of inv              => FAILED
+         2d  web tells inv P1 succeeded of 80    => needs a person: REVIEW
+             alarm: inv P1#3: charged under an attempt that was not open
+         2d  balance of inv                      => REVIEW, owed 80, paid 80, disputed 20
+    ",
+    );
+}
+
+#[test]
+fn a_debit_is_presented_again_after_a_return_from_its_first_entry() {
+    check_debit(
+        "
+         1d  web tells inv P1 returned R1 of 20 dated 1d  => needs a person: FAILED
+         2d  web tells inv P1 pending dated 2d            => pending: P1 of L.1.inv
+         3d  web tells inv P1 succeeded dated 3d          => paid by P1
+         4d  web tells inv P1 returned R2 of 60 dated 4d  => needs a person: FAILED
+         5d  web tells inv P1 pending dated 5d            => pending: P1 of L.1.inv
+         6d  web tells inv P1 succeeded dated 6d          => paid by P1
+    ",
+    );
+}
+
+#[test]
 fn not_charged_for_a_paid_attempt_is_a_question() {
     check(
         "

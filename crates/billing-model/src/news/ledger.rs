@@ -169,11 +169,17 @@ impl Ledger {
         if self.is_paid() {
             self.date_same_status(model, source);
         } else if self.is_pending {
+            let doubts_date = model.has(Rule::ConfirmedPaymentHasNoDate);
             if order == Order::Later && !source.is_news() {
+                if self.is_unclear && doubts_date {
+                    self.date = None;
+                }
                 self.is_unclear = false;
             }
             self.is_waiting |= starts_wait && source.date().is_none_or(|date| !self.is_late(date));
-            self.date_same_status(model, source);
+            if !is_again || self.date.is_some() || !doubts_date {
+                self.date_same_status(model, source);
+            }
         } else if is_again && order == Order::Earlier {
             // The failure has overtaken this report, and now counts as the attempt's decline.
             self.has_attempt_ended |= !matches!(source, Source::LookUp { .. });

@@ -166,8 +166,6 @@ impl NewsModel {
                 let look_up = state.look_up.take()?;
                 let found = state.status_at(look_up.found);
                 let is_pending = found == Status::Pending;
-                let confirms_unclear = is_pending && state.ledger.is_unclear;
-                only_if(!confirms_unclear || self.settings.confirms_unclear)?;
                 if !look_up.is_outdated || state.ledger.is_new_payment(found) {
                     // After a failure, a look-up's "pending" looks like that of a lagging search.
                     if !is_pending || state.ledger.is_pending {

@@ -256,7 +256,7 @@ impl Ledger {
         let is_same_payer =
             (&before.customer, before.currency) == (&submit.customer, submit.currency);
         if !is_same_payer && self.has(Addition::OwnPayments) {
-            invoice.change().expire_kept_key();
+            invoice.change().note_new_payer();
         }
         // The whole debt answers the question about an open amount, and workers go on.
         let is_answer = invoice.extension.open_amount_at.is_some()

@@ -103,7 +103,7 @@ impl Ledger {
     }
 
     /// Audits where a person has seen the payment's status. Older workers cannot read a new kind of
-    /// record, so a pending payment is a postponement.
+    /// record, so that of a pending payment has only words.
     fn audit_check(
         &mut self,
         invoice: &Invoice,
@@ -125,10 +125,11 @@ impl Ledger {
                 verdict: Resolution::NotCharged,
                 evidence,
             },
-            PaymentStatus::Pending { .. } => match Detail::new(evidence.as_str()) {
-                Ok(reason) => AuditEvent::Postponed { reason },
-                Err(_) => return,
-            },
+            PaymentStatus::Pending { .. } => {
+                let payment = &news.payment;
+                let words = format!("a person saw payment {payment} still running: \"{evidence}\"");
+                return self.audit_decision(&invoice.id, &words);
+            }
             // Their entries have the person's name.
             PaymentStatus::Returned(_) | PaymentStatus::Refunded(_) => return,
         };

@@ -67,6 +67,8 @@ impl Ledger {
         record.amount = payment.amount;
         record.currency = payment.currency;
         record.at = at;
+        let is_of_other = invoice.has_former_payer(Some(number));
+        let doubt = doubt.or(is_of_other.then_some(Doubt::AttemptNotOpen));
         let before = invoice.attempt(number).map(|attempt| attempt.state);
         self.record_doubted_money_in(invoice, self.posting(&record), Some(keyed), doubt)?;
         let contradicted = match before {

@@ -50,11 +50,17 @@ impl Ledger {
         payment.attempt = report.attempt.or(payment.attempt);
         if let Some(pending) = &mut payment.pending {
             pending.expected_at = pending.expected_at.or(expected_at);
-            pending.is_unclear &= order != Order::Later || report.source == Source::News;
+            if pending.is_unclear && order == Order::Later && report.source != Source::News {
+                pending.is_unclear = false;
+                // Its date may be that of the first presentation, whose failure would look later.
+                payment.dated.take_if(|_| pending.is_again);
+            }
             if report.source == Source::News && (report.at.is_none() || report.at > payment.dated) {
                 pending.heard_at = Some(self.scalars.now);
             }
-            payment.dated = payment.dated.max(report.at);
+            if !pending.is_again || payment.dated.is_some() {
+                payment.dated = payment.dated.max(report.at);
+            }
             return Ok(());
         }
         payment.date_new_status(report.at);

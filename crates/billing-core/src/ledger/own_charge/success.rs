@@ -26,7 +26,7 @@ impl Ledger {
     ) -> Result<(), Rejection> {
         let id = report.payment;
         if let Some(lost) = invoice.loss_of(id) {
-            return self.record_success_after_loss(invoice, report, lost);
+            return self.record_success_after_loss(invoice, report, lost, amount, currency);
         }
         let entry = invoice.entry_of(id);
         let known = invoice.tracked(id);
@@ -48,7 +48,9 @@ impl Ledger {
         }
         let is_resubmitted = report.source == Source::Person || (is_pending && is_later);
         let has_failed = known.is_some_and(|payment| payment.failure.is_some());
-        let is_doubted = report.is_foreign || (has_failed && !is_resubmitted);
+        let is_doubted = report.is_foreign
+            || invoice.has_former_payer(report.attempt)
+            || (has_failed && !is_resubmitted);
         let doubt = is_doubted.then_some(Doubt::AttemptNotOpen);
         // A payment that was pending after the end of its attempt contradicts nothing.
         let has_outlived = is_pending && !invoice.is_unresolved(report.attempt);
@@ -94,7 +96,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Records a payment again that was returned or struck, for the amount that it has lost. A late
+    /// Records a payment again that was returned or struck, by default for what it has lost. A late
     /// webhook and a second presentation look alike, so an operator must confirm it. Only a success
     /// that is dated after a new "pending" needs no question.
     ///
@@ -105,6 +107,8 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         report: Report<'_>,
         lost: AmountMinor,
+        amount: Option<AmountMinor>,
+        currency: Option<Currency>,
     ) -> Result<(), Rejection> {
         let id = report.payment;
         let order = invoice.order_of(&report);
@@ -117,16 +121,24 @@ impl Ledger {
             Source::News => order == Order::Later && invoice.is_pending(id),
             Source::Holder | Source::LookUp(_) => false,
         };
-        let repeats = invoice.change().track(id)?.repeats + 1;
-        let mut record =
-            RecordEntry::new(&invoice.id, &repeated_id(id, repeats), EntryKind::Payment);
-        record.amount = Some(lost);
-        record.at = report.at;
-        let doubt = (!is_sure).then_some(Doubt::AttemptNotOpen);
-        // The request of a newer attempt may have presented the payment again.
+        // The request of a newer attempt may have presented the payment again, for its own amount.
         let keyed = (report.attempt)
             .filter(|_| invoice.is_unresolved(report.attempt))
             .map(ReportedAttempt::resolved);
+        let has_part = invoice.entries_of(id).any(|entry| invoice.holds(&entry));
+        let amount = match amount {
+            // News names the whole payment, also if the bank has taken only a part.
+            Some(stated) if has_part => Some(stated.min(lost)),
+            None if keyed.is_none() => Some(lost),
+            _ => amount,
+        };
+        let repeats = invoice.change().track(id)?.repeats + 1;
+        let mut record =
+            RecordEntry::new(&invoice.id, &repeated_id(id, repeats), EntryKind::Payment);
+        record.amount = amount;
+        record.currency = currency;
+        record.at = report.at;
+        let doubt = (!is_sure).then_some(Doubt::AttemptNotOpen);
         self.record_doubted_money_in(invoice, self.posting(&record), keyed, doubt)?;
         let changed = invoice.change();
         changed.track(id)?.repeats = repeats;
@@ -154,15 +166,16 @@ impl Ledger {
             && (invoice.is_pending(id) || invoice.loss_of(id).is_none());
         let is_return = matches!(kind(id.clone()), EntryKind::Dispute { .. });
         let account = invoice.account();
-        let line = account.book.line(&invoice.entry_of(id));
+        let mut entry = invoice.entry_to_take_from(id, back.amount, is_return);
+        let line = account.book.line(&entry);
         let is_struck = line.is_some_and(|line| line.void.is_some());
         let is_all_lost = !is_struck && line.is_some_and(|line| line.is_all_lost());
         // A further return of a payment that is all lost belongs to a second presentation.
         let brings_success = line.is_none() || (is_return && is_all_lost);
         if brings_success {
             self.record_success(invoice, report, None, None)?;
+            entry = invoice.entry_of(id);
         }
-        let entry = invoice.entry_of(id);
         if is_return && !is_struck {
             let ends_pending = brings_success && invoice.holds(&entry);
             let changed = invoice.change();
@@ -254,6 +267,29 @@ impl Invoice {
             None => is_lowered,
         };
         (newest, is_guess)
+    }
+
+    /// Returns the entry of the payment from which a return or a refund takes `amount`: the newest one
+    /// that has so much left, or else the one with the most. A payment that was recorded again has
+    /// several, and an operator may have struck the newest.
+    fn entry_to_take_from(
+        &self,
+        id: &Reference,
+        amount: AmountMinor,
+        is_return: bool,
+    ) -> Reference {
+        let account = self.account();
+        let taken = |entry: &Reference| {
+            let line = account.book.line(entry).filter(|line| line.counts);
+            let left = line.map_or(0, |line| {
+                let gone = if is_return { line.lost } else { line.refunded };
+                line.amount.saturating_sub(gone)
+            });
+            left.min(amount.get())
+        };
+        // Of equal entries, this returns the last.
+        let best = self.entries_of(id).max_by_key(taken);
+        best.unwrap_or_else(|| id.clone())
     }
 
     /// Returns a payment that an own attempt has made, other than this entry.

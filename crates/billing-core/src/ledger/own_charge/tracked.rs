@@ -188,22 +188,35 @@ impl Invoice {
         repeated.map_or(entry, |payment| &payment.id)
     }
 
-    /// Returns how much of the payment a bank has taken back or an operator has voided.
+    /// Returns the ids of the payment's journal entries, the first one first.
+    pub(super) fn entries_of(&self, id: &Reference) -> impl Iterator<Item = Reference> {
+        let repeats = self.tracked(id).map_or(0, |payment| payment.repeats);
+        let first = self.recorded_id_of(id).unwrap_or(id).clone();
+        std::iter::once(first).chain((1..=repeats).map(move |repeat| repeated_id(id, repeat)))
+    }
+
+    /// Returns how much of the payment a bank has taken back or an operator has voided, and no later
+    /// entry has brought again.
     pub(super) fn loss_of(&self, id: &Reference) -> Option<AmountMinor> {
-        let entry = self.entry_of(id);
-        if !self.has_charge(&entry) {
+        if !self.has_charge(&self.entry_of(id)) {
             return None;
         }
         let account = self.account();
-        let line = account.book.line(&entry)?;
-        let lost = match line.void.map(|void| void.reason) {
-            Some(VoidReason::Struck) => line.amount,
-            // The provider's word lets an undone transfer count again: see `repeat_money_in`.
-            Some(VoidReason::Undone) if *line.kind() == EntryKind::Payment => line.amount,
-            Some(VoidReason::Undone | VoidReason::Reversed | VoidReason::OtherCustomer) => 0,
-            None => line.lost,
-        };
-        AmountMinor::new(lost).ok()
+        let (mut whole, mut kept, mut lost) = (None, 0_u64, 0);
+        for entry in self.entries_of(id) {
+            let line = account.book.line(&entry)?;
+            lost = match line.void.map(|void| void.reason) {
+                Some(VoidReason::Struck) => line.amount,
+                // The provider's word lets an undone transfer count again: see `repeat_money_in`.
+                Some(VoidReason::Undone) if *line.kind() == EntryKind::Payment => line.amount,
+                Some(VoidReason::Undone | VoidReason::Reversed | VoidReason::OtherCustomer) => 0,
+                None => line.lost,
+            };
+            whole.get_or_insert(line.amount);
+            kept = kept.saturating_add(line.amount.saturating_sub(lost));
+        }
+        // The newest entry may be larger than the first.
+        AmountMinor::new(lost.max(whole?.saturating_sub(kept))).ok()
     }
 
     /// Whether the merchant still has money of this journal entry.

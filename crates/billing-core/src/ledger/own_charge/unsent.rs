@@ -39,6 +39,7 @@ impl Ledger {
     ) -> Option<AttemptNumber> {
         let attempt = self.unsent_attempt(invoice)?;
         let is_same = attempt.decline.is_none()
+            && attempt.extension.has_former_payer.is_none()
             && begin.times.keys_honoured.is_some()
             && attempt.has_setting_of(caller)
             && invoice.amount_of_attempt(attempt) == Some(begin.amount);
@@ -106,16 +107,22 @@ impl Ledger {
 }
 
 impl Invoice {
-    /// Keeps the next attempt from sending an unsent key again, because the provider may know that key
-    /// with another customer or currency. A look-up still comes before the new key.
-    pub(crate) fn expire_kept_key(&mut self) {
-        let ended = self
-            .attempts
-            .iter_mut()
-            .filter(|attempt| !attempt.is_unresolved());
-        for own in ended.filter_map(|attempt| attempt.extension.own.as_mut()) {
-            own.continued_until = own.continued_until.map(|_| Default::default());
+    /// Notes that the own attempts so far were for another customer or currency. Their keys are not
+    /// sent again, and a payment that one of them has made after all is a question.
+    pub(crate) fn note_new_payer(&mut self) {
+        for attempt in &mut self.attempts {
+            if attempt.own().is_some() && !attempt.is_unresolved() {
+                attempt.extension.has_former_payer = Some(());
+            }
         }
+    }
+
+    /// Whether attempt `number` was for another customer or currency than the invoice has now.
+    /// Without a number: whether any attempt was.
+    pub(super) fn has_former_payer(&self, number: Option<AttemptNumber>) -> bool {
+        (self.attempts.iter())
+            .filter(|attempt| number.is_none_or(|number| attempt.number == number))
+            .any(|attempt| attempt.extension.has_former_payer.is_some())
     }
 }
 
