@@ -70,11 +70,12 @@ async fn a_pending_payment_has_an_exit_code_of_its_own_until_a_look_up_ends_it()
     first_attempt(&shop, "a", debit, 4).await?;
     let state = refusal(&shop, "a", 4).await?["state"].take();
     assert_eq!(state["reason"], "PENDING");
-    let names = ["key", "reference", "payment_id"].map(|name| state[name].as_str().unwrap_or("?"));
+    // The key is not set, so a script cannot send another name than its look-up searches for.
+    let names = ["reference", "payment_id"].map(|name| state[name].as_str().unwrap_or("?"));
     assert_eq!(shop.read("sent").trim(), names.join(" "));
-    assert_eq!(names[1].len(), 20);
+    assert_eq!(names[0].len(), 20);
 
-    // The look-up gets the names of the attempt, and no amount to charge.
+    // The look-up gets the same name, and no amount to charge.
     let still_pending = "echo $BILLING_KEY $BILLING_REFERENCE $BILLING_PAYMENT_ID \
         $BILLING_AMOUNT_MINOR > asked; echo pending $BILLING_PAYMENT_ID > $BILLING_OUTCOME";
     look_up(&shop, "a", still_pending, 4, &["PM_a is pending"]).await?;
@@ -92,6 +93,9 @@ async fn a_pending_payment_has_an_exit_code_of_its_own_until_a_look_up_ends_it()
         let failed = format!("echo failed $BILLING_PAYMENT_ID {rest} > $BILLING_OUTCOME");
         look_up(&shop, id, &failed, 1, &[words]).await?;
     }
+    first_attempt(&shop, "e", debit, 4).await?;
+    let less = "echo charged $BILLING_PAYMENT_ID amount_minor=1 > $BILLING_OUTCOME";
+    look_up(&shop, "e", less, 3, &["invoice explain e"]).await?;
     assert_eq!(shop.read("books"), "");
     Ok(())
 }
@@ -201,7 +205,13 @@ async fn the_scripts_of_the_manual_read_the_providers_answers() -> Result<()> {
         ("a", r#"{"error": "slow down"}"#, 3, NO_ANSWER),
         (
             "a",
-            r#"{"payments": [{"id": "p1", "status": "new"}]}"#,
+            r#"{"payments": [{"id": "p1", "status": "returned"}]}"#,
+            3,
+            NO_ANSWER,
+        ),
+        (
+            "a",
+            r#"{"payments": [{"id": "p1", "status": "pending"}]}"#,
             4,
             "answered pending",
         ),

@@ -61,31 +61,41 @@ async fn charge(invoice_id: &str, permission: Permission) -> Result<ChargeOutcom
 /// Searches for the payment of an attempt whose outcome is unknown. Only an empty list means "no
 /// payment". After an error, nothing changes.
 async fn look_up(attempt: LookUp) -> Result<LookUpOutcome, AnyError> {
-    let request = Request::new(&format!("GET /payments?reference={}", attempt.reference()));
+    let reference = attempt.reference().ok_or("sends_reference is not set")?;
+    let request = Request::new(&format!("GET /payments?reference={reference}"));
     let body = call_provider(request).await?.ok()?.json()?;
-    match list(&body, "payments")?.first() {
-        Some(payment) => Ok(LookUpOutcome::charged(text(payment, "id")?)),
-        None => Ok(LookUpOutcome::NoPayment),
+    let payment = match list(&body, "payments")?.as_slice() {
+        [] => return Ok(LookUpOutcome::NoPayment),
+        [payment] => payment,
+        _ => return Err("several payments have this reference".into()),
+    };
+    let id = text(payment, "id")?;
+    match text(payment, "status")? {
+        "succeeded" => Ok(LookUpOutcome::charged(id)),
+        "pending" => Ok(LookUpOutcome::pending(id)),
+        "failed" => Ok(LookUpOutcome::failed(id, text(payment, "code")?)),
+        status => Err(format!("payment {id} is {status}").into()),
     }
 }
 
-/// Reports the payments that banks have taken back, which no look-up shows. A repeat changes
-/// nothing. A webhook handler would make the same call.
+/// Reports the money that has gone back, which no look-up shows: a bank's returns, and the shop's
+/// refunds. A repeat changes nothing. A webhook handler would make the same call.
 async fn report_returns(client: &Client) -> Result<(), AnyError> {
     let response = call_provider(Request::new("GET /returns")).await?;
     let body = response.ok()?.json()?;
-    for returned in list(&body, "returns")? {
-        let invoice_id = text(returned, "invoice_id")?;
-        let news = PaymentNews::returned(
-            invoice_id,
-            text(returned, "payment_id")?,
-            text(returned, "id")?,
-            returned["amount_minor"].as_i64().ok_or("no amount_minor")?,
-        );
-        let news = news.reference(text(returned, "reference")?);
-        // One refusal must not hide the returns after it.
+    for back in list(&body, "returns")? {
+        let invoice_id = text(back, "invoice_id")?;
+        let (payment_id, id) = (text(back, "payment_id")?, text(back, "id")?);
+        let amount_minor = back["amount_minor"].as_i64().ok_or("no amount_minor")?;
+        let news = match text(back, "kind")? {
+            "return" => PaymentNews::returned(invoice_id, payment_id, id, amount_minor),
+            "refund" => PaymentNews::refunded(invoice_id, payment_id, id, amount_minor),
+            kind => return Err(format!("{id} is a {kind}").into()),
+        };
+        let news = news.reference(text(back, "reference")?);
+        // One refusal must not hide the entries after it.
         if let Err(failure) = client.report_payment(news).await {
-            eprintln!("{invoice_id}: its return is not recorded: {failure}");
+            eprintln!("{invoice_id}: {id} is not recorded: {failure}");
         }
     }
     Ok(())

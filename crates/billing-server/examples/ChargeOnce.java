@@ -40,7 +40,7 @@ public class ChargeOnce {
 
     /** Searches the provider for an earlier attempt, and returns the fields of the answer. */
     interface LookUp {
-        Map<String, Object> find(String key, String reference) throws Exception;
+        Map<String, Object> find(String reference, String pendingId) throws Exception;
     }
 
     /** `error` is what `send` has thrown, or null. */
@@ -56,7 +56,7 @@ public class ChargeOnce {
         Answer begun = begin(invoice);
         String ticket = begun.get("look_up_ticket");
         if (ticket != null) {
-            var found = new HashMap<>(lookUp.find(begun.get("key"), begun.get("reference")));
+            var found = new HashMap<>(lookUp.find(begun.get("reference"), begun.get("payment_id")));
             found.putAll(Map.of("key", begun.get("key"), "ticket", ticket));
             Answer state = report("answer-look-up", found, 30);
             boolean isFree = "not_before".equals(state.get("reason")) && state.number("wait_ms") == 0;
@@ -219,7 +219,7 @@ public class ChargeOnce {
     }
 
     /** Your search at the provider. Only an empty list means "no payment", and any doubt must throw. */
-    static Map<String, Object> lookUp(String key, String reference) throws Exception {
+    static Map<String, Object> lookUp(String reference, String pendingId) throws Exception {
         var url = URI.create(System.getenv("PROVIDER_URL") + "/payments?reference=" + reference);
         Answer answer = send(HttpRequest.newBuilder(url), 20);
         Matcher list = Pattern.compile("\"payments\"\\s*:\\s*\\[(.*)]", Pattern.DOTALL).matcher(answer.json);
@@ -233,11 +233,16 @@ public class ChargeOnce {
             }
         }
         for (Answer open : payments) {
-            if (!"failed".equals(open.get("status"))) {
+            if ("pending".equals(open.get("status"))) {
                 return Map.of("answer", "pending", "payment_id", open.get("id"));
             }
         }
-        return Map.of("answer", "failed", "payment_id", payments.get(0).get("id"));
+        Answer failed = payments.get(0);
+        for (Answer payment : payments) {
+            if (!"failed".equals(payment.get("status"))) throw new IOException("a payment has an unknown status");
+            if (payment.get("id").equals(pendingId)) failed = payment;
+        }
+        return Map.of("answer", "failed", "payment_id", failed.get("id"));
     }
 
     /**

@@ -44,7 +44,9 @@ async function chargeOnce(invoice, send, lookUp) {
     }
   }
   try {
-    const state = await report("finish", 300_000, { function_ended: true, ...outcome, key, token });
+    // A function that returns no outcome may have left its request running.
+    const function_ended = outcome?.outcome !== undefined;
+    const state = await report("finish", 300_000, { outcome: "unknown", function_ended, ...outcome, key, token });
     return error === undefined ? state : { ...state, error };
   } catch (cause) {
     throw new Error(`${JSON.stringify(outcome)} of attempt ${key} is not recorded: ${cause.message}`, { cause });
@@ -121,7 +123,7 @@ async function charge(invoice_id, { reference, amount_minor }) {
 }
 
 // Your search at the provider. Only an empty list means "no payment", and any doubt must throw.
-async function lookUp({ reference }) {
+async function lookUp({ reference, payment_id }) {
   const url = `${process.env.PROVIDER_URL}/payments?reference=${reference}`;
   const response = await fetch(url, { redirect: "error", signal: AbortSignal.timeout(20_000) });
   const { payments } = await response.json();
@@ -129,9 +131,11 @@ async function lookUp({ reference }) {
   if (payments.length === 0) return { answer: "no_payment" };
   const paid = payments.find(({ status }) => status === "succeeded");
   if (paid) return { answer: "charged", payment_id: paid.id };
-  const running = payments.find(({ status }) => status !== "failed");
+  const running = payments.find(({ status }) => status === "pending");
   if (running) return { answer: "pending", payment_id: running.id };
-  return { answer: "failed", payment_id: payments[0].id, code: payments[0].code };
+  if (payments.some(({ status }) => status !== "failed")) throw new Error("a payment has an unknown status");
+  const failed = payments.find(({ id }) => id === payment_id) ?? payments[0];
+  return { answer: "failed", payment_id: failed.id, code: failed.code };
 }
 
 // Your webhook handler calls this once it has checked the provider's signature. If it throws, answer

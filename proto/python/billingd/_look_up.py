@@ -30,14 +30,30 @@ _log = logging.getLogger("billingd")
 
 @dataclass(frozen=True)
 class LookUp:
-    """The attempt that your look-up is to find at the provider."""
+    """The attempt that your look-up is to find at the provider.
 
-    key: str
-    """The key of its permission."""
-    reference: str
-    """The reference of its permission."""
+    It has only the name that `sends_reference` says you send. A search for the other one would find
+    no payment, and the customer would pay again.
+    """
+
+    _name: str
+    _is_reference: bool
     payment_id: str | None
     """The provider's id of the pending payment. `None`: the outcome is unknown."""
+
+    @property
+    def key(self) -> str:
+        """The key of its permission. Raises `ValueError` with `sends_reference=True`."""
+        if self._is_reference:
+            raise ValueError("with sends_reference=True, send and search for the reference")
+        return self._name
+
+    @property
+    def reference(self) -> str:
+        """The reference of its permission. Raises `ValueError` without `sends_reference=True`."""
+        if not self._is_reference:
+            raise ValueError("search for the key, or send the reference with sends_reference=True")
+        return self._name
 
 
 @dataclass(frozen=True)
@@ -58,7 +74,7 @@ def charge(
     result = first.run(send)
     if look_up is None or not first.look_up_ticket:
         return result
-    answer = _answer_of(look_up(_question(result.state)), result.state)
+    answer = _answer_of(look_up(_question(request, result.state)), result.state)
     if answer is None:
         return result
     state = _report(request, result.state.key, first.look_up_ticket, answer)
@@ -75,7 +91,7 @@ async def charge_async(
     result = await first.run_async(send)
     if look_up is None or not first.look_up_ticket:
         return result
-    found = look_up(_question(result.state))
+    found = look_up(_question(request, result.state))
     answer = _answer_of(await found if inspect.isawaitable(found) else found, result.state)
     if answer is None:
         return result
@@ -86,8 +102,10 @@ async def charge_async(
     return ChargeResult(None, state)
 
 
-def _question(state: ChargeState) -> LookUp:
-    return LookUp(state.key, state.reference, state.payment_id or None)
+def _question(request: ChargeRequest, state: ChargeState) -> LookUp:
+    is_reference = request.begin.sends_reference
+    name = state.reference if is_reference else state.key
+    return LookUp(name, is_reference, state.payment_id or None)
 
 
 def _answer_of(found: object, asked: ChargeState) -> dict[str, object] | None:

@@ -198,8 +198,18 @@ class LookUps(Payments):
 
         result = self.look_up(look_up)
         self.assertEqual((result.is_paid, result.outcome), (True, None))
-        self.assertEqual(asked, [LookUp(state.key, state.reference, None)])
+        self.assertEqual([(it.key, it.payment_id) for it in asked], [(state.key, None)])
         self.assertFalse(self.provider.payments)
+
+    def test_a_search_for_the_reference_needs_its_setting(self) -> None:
+        self.begin(Unknown())
+        with self.assertRaisesRegex(ValueError, "search for the key"):
+            self.look_up(lambda attempt: Charged(attempt.reference))
+
+    def test_a_caller_that_sends_the_reference_cannot_search_for_the_key(self) -> None:
+        self.begin(Unknown(), sends_reference=True)
+        with self.assertRaisesRegex(ValueError, "search for the reference"):
+            self.look_up(lambda attempt: Charged(attempt.key), sends_reference=True)
 
     def test_a_look_up_follows_a_debit_to_its_failure(self) -> None:
         self.begin(Unknown())

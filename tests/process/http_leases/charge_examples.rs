@@ -137,7 +137,7 @@ fn search(invoice_id: Option<&str>) -> Answer {
     let failed = json!({"id": "pay_bounced", "status": "failed", "code": "AM04"});
     let payments = match invoice_id? {
         "lost" => json!([failed, {"id": "pay_lost", "status": "succeeded"}]),
-        "debit" => json!([{"id": "pay_debit", "status": "submitted"}]),
+        "debit" => json!([{"id": "pay_debit", "status": "pending"}]),
         "bounced" => json!([failed]),
         "misdirected" => return Some((503, json!({"payments": []}))),
         "unsearchable" => return Some((200, json!({"error": "slow down"}))),

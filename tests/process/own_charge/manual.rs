@@ -76,7 +76,7 @@ async fn a_late_fee_is_not_charged_until_the_total_is_corrected() -> Result<()> 
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let declined = [
         ("4900", "4400"),
-        (r#"charged={"payment_id": "pay_1"}"#, "declined={}"),
+        (r#"charged={"payment_id": "pay_30"}"#, "declined={}"),
     ];
     run_program(
         &cluster,

@@ -17,26 +17,33 @@ use super::types::{
 use crate::client::Client;
 
 /// The attempt that the application is to find at its provider.
+///
+/// It has only the name that [`OwnCharge`] says you send. A search for the other one would find no
+/// payment, and the customer would pay again.
 #[derive(Clone, Debug)]
-pub struct LookUp(v1::ChargeState);
+pub struct LookUp {
+    state: v1::ChargeState,
+    sends_reference: bool,
+}
 
 impl LookUp {
-    /// The key of the attempt's permission.
+    /// The key of the attempt's permission. None: you have set [`OwnCharge::sends_reference`].
     #[must_use]
-    pub fn key(&self) -> &str {
-        &self.0.key
+    pub fn key(&self) -> Option<&str> {
+        (!self.sends_reference).then_some(&self.state.key)
     }
 
-    /// The reference of the attempt's permission.
+    /// The reference of the attempt's permission. None: you have not set
+    /// [`OwnCharge::sends_reference`].
     #[must_use]
-    pub fn reference(&self) -> &str {
-        &self.0.reference
+    pub fn reference(&self) -> Option<&str> {
+        self.sends_reference.then_some(&self.state.reference)
     }
 
     /// The provider's id of the pending payment. None: the outcome is unknown.
     #[must_use]
     pub fn payment_id(&self) -> Option<&str> {
-        Some(self.0.payment_id.as_str()).filter(|id| !id.is_empty())
+        Some(self.state.payment_id.as_str()).filter(|id| !id.is_empty())
     }
 }
 
@@ -155,7 +162,11 @@ impl Client {
                 let mut request = v1::AnswerLookUpRequest::default();
                 request.key = asked.key.clone();
                 request.ticket = asked.look_up_ticket.clone();
-                let found = look_up(LookUp(asked)).await;
+                let attempt = LookUp {
+                    state: asked,
+                    sends_reference: charge.request.sends_reference,
+                };
+                let found = look_up(attempt).await;
                 let found = found.map_err(|error| ChargeError::LookUpFailed(error.to_string()))?;
                 request.answer = Some(found.into_wire());
                 let state = self.state_after(request).await;

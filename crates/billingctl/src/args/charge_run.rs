@@ -28,8 +28,8 @@ Example:
 /// Any number of machines may run this for the same invoice. It states the invoice if that is
 /// new, and runs the script only with the cluster's permission.
 ///
-/// The script finds BILLING_INVOICE, BILLING_CUSTOMER, BILLING_AMOUNT_MINOR, BILLING_CURRENCY,
-/// BILLING_KEY and BILLING_REFERENCE in its environment. It sends one request for that amount,
+/// The script finds BILLING_INVOICE, BILLING_CUSTOMER, BILLING_AMOUNT_MINOR, BILLING_CURRENCY
+/// and BILLING_KEY in its environment. It sends one request for that amount,
 /// with retries off, and before the Unix time BILLING_SEND_BY. Then it writes one of the outcomes
 /// below to the file that BILLING_OUTCOME names. Anything else is unknown, whatever its exit code.
 /// The invoice is then not charged again until --look-up, `charge resolve` or a webhook has said
@@ -80,8 +80,8 @@ pub struct Run {
     /// unknown.
     #[arg(long, value_name = "SPAN", value_parser = timeout)]
     pub keys_honoured: Option<Duration>,
-    /// The script gives the provider BILLING_REFERENCE, which has 20 letters and digits, and not
-    /// BILLING_KEY.
+    /// Set BILLING_REFERENCE, which has 20 letters and digits, in place of BILLING_KEY. The script
+    /// gives it to the provider.
     ///
     /// Only a run with the same setting continues the attempt or looks it up.
     #[arg(long)]
@@ -89,9 +89,9 @@ pub struct Run {
     /// A command for `sh -c` that asks the provider about an earlier attempt, if that is pending or
     /// its outcome is unknown.
     ///
-    /// It gets BILLING_KEY, BILLING_REFERENCE and a pending payment's BILLING_PAYMENT_ID. It writes
-    /// one of the answers below to BILLING_OUTCOME, and exits with 0 within --send-window. Anything
-    /// else changes nothing.
+    /// It gets BILLING_KEY or BILLING_REFERENCE, and a pending payment's BILLING_PAYMENT_ID. It
+    /// writes one of the answers below to BILLING_OUTCOME, and exits with 0 within --send-window.
+    /// Anything else changes nothing.
     #[arg(long, value_name = "COMMAND", requires = "in_flight")]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub look_up: Option<String>,

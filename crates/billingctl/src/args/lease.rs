@@ -93,7 +93,8 @@ pub enum Lease {
     ///
     /// The holder's token is no longer valid. A charge attempt that is open under it becomes
     /// IN_DOUBT, and the next worker continues it. An attempt of `charge run` or of another own
-    /// charge needs a person, unless its provider honours keys or its holder still reports.
+    /// charge needs a person, unless its provider honours keys, its holder still reports, or a
+    /// look-up finds its payment.
     ForceRelease {
         /// The invoice's id.
         invoice_id: String,

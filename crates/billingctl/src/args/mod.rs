@@ -63,6 +63,7 @@ Exit codes:
   1  refused by the cluster or by billingctl; nothing changed (in a batch, the other invoices did)
   2  failed: the change was not made, no node was reached, or the command line was wrong
   3  unknown: the answer was lost, or the outcome is not known yet; read the invoice before acting on it
+  4  pending: only from `charge run`, while the provider has not decided about the payment
 
 Data goes to stdout, messages go to stderr.";
 

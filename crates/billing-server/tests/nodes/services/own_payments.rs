@@ -69,13 +69,16 @@ async fn lose_answer(client: &Client, invoice: &str) -> Result<(String, String)>
 async fn a_look_up_gets_the_names_of_the_attempt_and_pays_the_invoice() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let client = cluster.client()?;
-    let (key, reference) = lose_answer(&client, "inv-7").await?;
+    let (_, reference) = lose_answer(&client, "inv-7").await?;
     assert_eq!(reference.len(), 20);
     assert_eq!(needing_person(&client).await?, [""; 0]);
 
     let send = |_| ready(Err(AnyError::from("a second request")));
     let look_up = |attempt: LookUp| {
-        assert_eq!((attempt.key(), attempt.reference()), (&*key, &*reference));
+        assert_eq!(
+            (attempt.key(), attempt.reference()),
+            (None, Some(&*reference))
+        );
         assert_eq!(attempt.payment_id(), None);
         ready(Ok(LookUpOutcome::charged("pay_1")))
     };

@@ -224,8 +224,9 @@ impl Process {
         }
         let books = self.company.provider.books(debt);
         let found = call.setup.search(&books, &asked, debt.lag);
-        let (holder, key) = (&self.holder, asked.key());
-        (self.company).note(format_args!("{holder} finds for {key}: {found:?}"));
+        let holder = &self.holder;
+        let name = asked.key().or(asked.reference()).unwrap_or_default();
+        (self.company).note(format_args!("{holder} finds for {name}: {found:?}"));
         let takes = if self.happens(6) {
             self.count(Event::LookUpAnsweredLate, debt);
             self.machine.random.between_ms(1_000, 12_000)

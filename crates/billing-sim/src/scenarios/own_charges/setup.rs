@@ -69,7 +69,7 @@ impl Setup {
     /// Looks the attempt up in books whose search lags by `lag`.
     pub fn search(&self, books: &Books, asked: &LookUp, lag: Duration) -> LookUpOutcome {
         let is_by_attempt = self.look_up == Some(Search::ByAttempt);
-        let text = is_by_attempt.then(|| self.text(asked.key(), asked.reference()));
+        let text = asked.key().or(asked.reference()).filter(|_| is_by_attempt);
         let Some(payment) = books.search(text, lag) else {
             return LookUpOutcome::NoPayment;
         };

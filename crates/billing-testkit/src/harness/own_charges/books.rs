@@ -81,6 +81,7 @@ impl ProviderBooks {
             .map(|payment| {
                 json!({
                     "id": format!("return_of_{}", payment.id),
+                    "kind": "return",
                     "payment_id": payment.id,
                     "invoice_id": payment.charge.invoice_id,
                     "amount_minor": payment.charge.amount_minor,

@@ -16,8 +16,8 @@
 //! - `POST /charges` takes the JSON fields `invoice_id`, `amount_minor` and `reference`. It answers
 //!   200 with the payment's `id`, or 402 with a decline's `code`.
 //! - `GET /payments?reference=TEXT` answers with the list `payments`. Each has `id` and `status`.
-//! - `GET /returns` answers with the list `returns`. Each has its `id`, and the `payment_id`,
-//!   `invoice_id`, `amount_minor` and `reference` of its payment.
+//! - `GET /returns` answers with the list `returns`. Each has its `id` and `kind`, and the
+//!   `payment_id`, `invoice_id`, `amount_minor` and `reference` of its payment.
 
 mod books;
 mod provider;

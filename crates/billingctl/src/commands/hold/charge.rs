@@ -277,6 +277,12 @@ fn conclude(
             let next = format!("if your books agree, repeat with --amount {due}");
             Err(Problem::refused(what, next))
         }
+        // The look-up has found money, such as another amount.
+        (ChargeReason::NeedsPerson, None)
+            if matches!(found, Some(LookUpOutcome::Charged { .. })) =>
+        {
+            Err(Problem::unknown(what, explain(run)))
+        }
         (
             _,
             None | Some(ChargeOutcome::Declined { .. } | ChargeOutcome::DeclinedForGood { .. }),

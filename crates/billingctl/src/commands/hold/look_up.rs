@@ -71,8 +71,8 @@ fn variables(
         ("BILLING_INVOICE", text(&run.invoice_id)),
         ("BILLING_CURRENCY", text(run.currency.as_str())),
         ("BILLING_CUSTOMER", text(&run.customer)),
-        ("BILLING_KEY", text(attempt.key())),
-        ("BILLING_REFERENCE", text(attempt.reference())),
+        ("BILLING_KEY", attempt.key().and_then(text)),
+        ("BILLING_REFERENCE", attempt.reference().and_then(text)),
         (
             "BILLING_PAYMENT_ID",
             text(attempt.payment_id().unwrap_or_default()),

@@ -83,13 +83,19 @@ fn launch<'r>(
         .in_flight
         .unwrap_or(Duration::from_millis(OWN_IN_FLIGHT_MS));
     let text = |value: String| Some(value.into());
+    // The script must send the name for which the look-up searches.
+    let (key, reference) = if run.sends_reference {
+        (None, text(permission.reference().to_owned()))
+    } else {
+        (text(permission.key().to_owned()), None)
+    };
     Launch {
         command: &run.command,
         variables: vec![
             ("BILLING_INVOICE", text(run.invoice_id.clone())),
             ("BILLING_TOKEN", text(permission.token().0.to_string())),
-            ("BILLING_KEY", text(permission.key().to_owned())),
-            ("BILLING_REFERENCE", text(permission.reference().to_owned())),
+            ("BILLING_KEY", key),
+            ("BILLING_REFERENCE", reference),
             (
                 "BILLING_AMOUNT_MINOR",
                 text(permission.amount_minor().to_string()),
