@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use std::{collections::BTreeMap, thread};
 
 use anyhow::{Context, Result, bail};
-use billing_model::catalogue::{self, SEARCHES};
+use billing_model::catalogue::{self, searches};
 use billing_model::config::{SearchConfig, SearchResult};
 use billing_model::search::{SearchOutcome, search};
 use clap::{Parser, Subcommand};
@@ -80,7 +80,7 @@ fn run(args: Args) -> Result<bool> {
             Ok(show(config))
         }
         Command::List => {
-            for config in SEARCHES {
+            for config in searches() {
                 println!(
                     "{:<42} {:<8} {}",
                     config.name,
@@ -101,7 +101,7 @@ fn run_all(names: &[String], jobs: usize) -> Result<bool> {
                 .iter()
                 .any(|name| config.name.starts_with(name.as_str()))
     };
-    let chosen: Vec<&SearchConfig> = SEARCHES.iter().filter(begins).collect();
+    let chosen: Vec<&SearchConfig> = searches().filter(begins).collect();
     if chosen.is_empty() {
         bail!(
             "no search begins with {}; `billing-model list` names them",

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use billing_model::catalogue::{self, SEARCHES, SLOW};
+use billing_model::catalogue::{self, SLOW, searches};
 use billing_model::config::{SearchConfig, SearchResult};
 use billing_model::search::search;
 
 fn check(profile: &str) {
-    let chosen: Vec<&SearchConfig> = SEARCHES
-        .iter()
+    let chosen: Vec<&SearchConfig> = searches()
         .filter(|config| config.name.split('/').next() == Some(profile))
         .filter(|config| !SLOW.contains(&config.name))
         .collect();
@@ -87,18 +86,17 @@ fn a_permission_that_never_arrived_needs_no_person() {
 
 #[test]
 fn names_are_unique_and_slow_ones_exist() {
-    let names: BTreeSet<&str> = SEARCHES.iter().map(|config| config.name).collect();
-    assert_eq!(names.len(), SEARCHES.len());
+    let names: BTreeSet<&str> = searches().map(|config| config.name).collect();
+    assert_eq!(names.len(), searches().count());
     assert!(SLOW.iter().all(|name| names.contains(name)));
 }
 
 /// Otherwise a double charge would prove nothing about the missing rule.
 #[test]
 fn every_profile_has_a_safe_search() {
-    for config in SEARCHES {
+    for config in searches() {
         let profile = config.name.split('/').next();
-        let safe = SEARCHES
-            .iter()
+        let safe = searches()
             .any(|base| base.expected == SearchResult::Safe && profile == Some(base.name));
         assert!(safe, "{} has no profile that is safe", config.name);
     }
