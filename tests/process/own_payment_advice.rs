@@ -199,6 +199,27 @@ async fn a_pending_payment_that_is_one_too_many_or_unclear_leaves_the_list() -> 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
+async fn a_debit_that_came_back_without_news_is_not_taken_for_a_failure() -> Result<()> {
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    let shop = Shop::new(&cluster);
+    shop.debit("inv", "dd_1").await?;
+    shop.tell(PaymentNews::pending("inv", "dd_2", None)).await?;
+    let said = [
+        "even if it came back later",
+        "record any return or refund",
+        "cancelled before it was collected",
+    ];
+    expect_words(&cluster, "inv", &said, &["or returned"])?;
+
+    let seen = "billingctl charge resolve inv --pending dd_1 --evidence 'it was closed as paid'";
+    shell(&cluster, seen)?;
+    let cited = "A person saw payment dd_1 still running: \"it was closed as paid\".";
+    expect_words(&cluster, "inv", &[cited], &[])?;
+    cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn a_cancellation_and_a_transfer_wait_for_a_pending_payment() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let shop = Shop::new(&cluster);

@@ -72,7 +72,7 @@ pub(super) fn clause(
             payment,
             is_again: false,
         } => format!(
-            "your provider shows that {} has succeeded for this invoice, and was not returned",
+            "your provider shows that {} has succeeded for this invoice, even if it came back later",
             name(payment)
         ),
         Condition::PendingSucceeded {
@@ -82,10 +82,15 @@ pub(super) fn clause(
             "your provider shows that {} was collected, and has not failed or been returned since",
             name(payment)
         ),
-        Condition::PendingEnded { payment } => format!(
-            "your provider shows that {} is not for this invoice, or has failed or was cancelled \
-             or returned, and no further try of it is scheduled",
-            name(payment)
+        Condition::PendingEnded { payment, is_again } => format!(
+            "your provider shows that {} is not for this invoice, or has failed or was {}, and no \
+             further try of it is scheduled",
+            name(payment),
+            if *is_again {
+                "cancelled or returned"
+            } else {
+                "cancelled before it was collected"
+            }
         ),
         Condition::PendingRuns { payment } => {
             format!(
@@ -332,6 +337,13 @@ pub(super) fn warning(audience: Audience, warning: &Warning, currency: &str) -> 
                                    paid --amount"
                 .to_owned(),
         },
+        Warning::ReturnMayFollow => match audience {
+            Audience::Clerk => "ask your operator to record any return or refund of it",
+            Audience::Operator => {
+                "record any return or refund of it with billingctl charge resolve --file EXPORT"
+            }
+        }
+        .to_owned(),
         Warning::ExportResolvesMany if audience == Audience::Clerk => return None,
         Warning::ExportResolvesMany => {
             "for many invoices at once, use your provider's export: billingctl charge resolve \

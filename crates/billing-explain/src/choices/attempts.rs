@@ -57,14 +57,20 @@ pub(super) fn unreported(state: &InvoiceFacts) -> Vec<Choice> {
         key: Some(key.clone()),
         payment: None,
     };
-    let mut choices = own_payments::outcomes(state);
-    choices.push(Choice::new(found, charged(state, &key)).warn([Warning::PaymentsMayDiffer]));
-    choices.push(Choice::new(runs, record_pending));
-    // The ledger refuses "not charged" while any payment is pending.
+    let found = Choice::new(found, charged(state, &key)).warn([Warning::PaymentsMayDiffer]);
+    let runs = Choice::new(runs, record_pending);
+    // The ledger refuses "not charged" while any payment is pending. The success of that payment
+    // ends the attempt, which may have made another one.
     if !pending.is_empty() {
-        choices.push(Choice::otherwise(Action::Wait(Event::PaymentEnded)));
+        let mut choices = vec![runs];
+        choices.extend(own_payments::outcomes(
+            state,
+            Some(Warning::PaymentsMayDiffer),
+        ));
+        choices.extend([found, Choice::otherwise(Action::Wait(Event::PaymentEnded))]);
         return choices;
     }
+    let mut choices = vec![found, runs];
     if let Some(holder) = state.running_holders() {
         let may_send = Condition::HolderMaySend {
             holder: holder.to_owned(),

@@ -7,25 +7,34 @@ use super::vocabulary::{Action, Choice, Condition, Event, Warning};
 use crate::cause::Cause;
 use crate::facts::{InvoiceFacts, StepFacts};
 
-/// Returns the choices that end each pending payment.
-pub(super) fn outcomes(state: &InvoiceFacts) -> Vec<Choice> {
+/// Returns the choices that end each pending payment. `after_success` joins each success.
+///
+/// A debit that was collected and then returned has not failed: after a failure, the next attempt
+/// needs no retry. One that was presented again has its return or failure recorded already.
+pub(super) fn outcomes(state: &InvoiceFacts, after_success: Option<Warning>) -> Vec<Choice> {
     let mut choices = Vec::new();
     for pending in state.pending_payments() {
         let payment = || pending.payment_id.clone();
+        let is_again = pending.presented_again;
         let has_succeeded = Condition::PendingSucceeded {
             payment: payment(),
-            is_again: pending.presented_again,
+            is_again,
         };
         let succeed = Action::ResolveSucceeded {
             invoice: id(state),
             payment: payment(),
         };
-        let has_ended = Condition::PendingEnded { payment: payment() };
+        let has_ended = Condition::PendingEnded {
+            payment: payment(),
+            is_again,
+        };
         let fail = Action::ResolveFailed {
             invoice: id(state),
             payment: payment(),
         };
-        choices.push(Choice::new(has_succeeded, succeed));
+        let return_may_follow = (!is_again).then_some(Warning::ReturnMayFollow);
+        let warnings = after_success.clone().into_iter().chain(return_may_follow);
+        choices.push(Choice::new(has_succeeded, succeed).warn(warnings));
         choices.push(Choice::new(has_ended, fail));
     }
     choices
@@ -34,7 +43,7 @@ pub(super) fn outcomes(state: &InvoiceFacts) -> Vec<Choice> {
 /// Only its outcome ends a pending payment. A person's "still running" makes an unclear one clear,
 /// and changes nothing for any other.
 pub(super) fn pending(state: &InvoiceFacts) -> Vec<Choice> {
-    let mut choices = outcomes(state);
+    let mut choices = outcomes(state, None);
     let pending = state.pending_payments().iter();
     for unclear in pending.filter(|payment| payment.unclear) {
         let payment = unclear.payment_id.clone();

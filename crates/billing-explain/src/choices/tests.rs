@@ -41,14 +41,14 @@ const TABLE: &[(NextStepKind, &str, &str, &[&str])] = {
             "Always: ResolveNotCharged, ExportResolvesMany",
         ]),
         (ResolveAttempt, "", "attempt, own charges, pending p1", &[
-            "PendingSucceeded: ResolveSucceeded",
+            "PaymentRunning: ResolvePending",
+            "PendingSucceeded: ResolveSucceeded, PaymentsMayDiffer, ReturnMayFollow",
             "PendingEnded: ResolveFailed",
             "PaymentUnrecorded: ResolveCharged, PaymentsMayDiffer",
-            "PaymentRunning: ResolvePending",
             "Always: Wait",
         ]),
         (ResolveAttempt, "", "own charges, unclear p1", &[
-            "PendingSucceeded: ResolveSucceeded",
+            "PendingSucceeded: ResolveSucceeded, ReturnMayFollow",
             "PendingEnded: ResolveFailed",
             "PendingRuns: ResolvePending",
             "Always: Wait",

@@ -31,11 +31,12 @@ pub enum Condition {
     /// The application's provider has not decided about a payment for the invoice that is none of
     /// `known`.
     PaymentRunning { known: Vec<String> },
-    /// The pending payment has succeeded for this invoice, and its money has not gone back. With
-    /// `is_again`, it has failed or was returned before, and only a later success counts.
+    /// The pending payment has succeeded for this invoice. With `is_again`, it has failed or was
+    /// returned before, and only a later success counts, whose money has not gone back.
     PendingSucceeded { payment: String, is_again: bool },
-    /// The pending payment has failed, was cancelled or returned, or is not for this invoice.
-    PendingEnded { payment: String },
+    /// The pending payment has failed, was cancelled, or is not for this invoice. With `is_again`,
+    /// a return counts too.
+    PendingEnded { payment: String, is_again: bool },
     /// The provider has not decided about the pending payment.
     PendingRuns { payment: String },
     /// The provider does not show that this returned or struck payment has succeeded since.
@@ -448,6 +449,8 @@ pub enum Warning {
     DebitCanFail,
     /// The application may have charged another amount, or more than once.
     PaymentsMayDiffer,
+    /// The payment may have been returned or refunded since, which is recorded next.
+    ReturnMayFollow,
     /// An export of the provider resolves many attempts at once.
     ExportResolvesMany,
     /// The struck payment may still be running, so the invoice's next advice comes before a retry.

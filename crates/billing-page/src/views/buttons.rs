@@ -57,13 +57,15 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
         ),
         Action::MarkSucceeded => (
             "Mark as succeeded",
-            "You confirm that the provider has collected this payment, and that it was not \
-             returned. It is recorded as new money. A running debit can still fail.",
+            "You confirm that the provider has collected this payment. It is recorded as new \
+             money. A running debit can still fail. If the bank has returned it since, ask your \
+             operator to record that next.",
         ),
         Action::MarkFailed => (
             "Mark as failed",
-            "You confirm that this payment can no longer pay the invoice. Your application may \
-             then charge what is open. If the payment succeeds after all, the customer pays twice.",
+            "You confirm that this try of the payment has brought no money, and can no longer \
+             pay the invoice. Your application may then charge what is open. If the payment \
+             succeeds after all, the customer pays twice.",
         ),
         Action::Keep => (
             "Keep the overpayment",

@@ -397,7 +397,7 @@ async fn check_payment(
     let mut slips = slips(&state, new);
     // The success of a pending payment is the outcome for which the ledger waits.
     if pending_payment(&state, new.reference).is_some() {
-        slips.retain(|slip| *slip != Slip::DebitRunning);
+        slips.retain(|slip| !matches!(slip, Slip::DebitRunning | Slip::Replaces { .. }));
     }
     heed(context, &slips, overrides)
 }
