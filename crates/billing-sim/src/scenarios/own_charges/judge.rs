@@ -13,7 +13,7 @@ use super::books::{Books, Status};
 use super::company::Company;
 use super::debt::Debt;
 use super::events::Event;
-use super::setup::SEND_WINDOW;
+use super::setup::{SEND_WINDOW, Search};
 use crate::properties::broken;
 use crate::replay::SeenRecord;
 use crate::scenarios::steps::insist;
@@ -62,7 +62,8 @@ pub fn check_paid_or_listed(world: &mut World, company: &Company) -> Result<()> 
             None
         } else if !verdict.needs_person() {
             Some("paid_or_listed")
-        } else if verdict.invoice.open_attempt.is_some() && settles_by_itself(world, company, debt)
+        } else if let Some(attempt) = &verdict.invoice.open_attempt
+            && settles_by_itself(world, company, debt, &attempt.idempotency_key)
         {
             Some("needs_no_person")
         } else {
@@ -78,20 +79,24 @@ pub fn check_paid_or_listed(world: &mut World, company: &Company) -> Result<()> 
     check_returns_wait(company)
 }
 
-/// Whether each holder of the invoice has reported, an instance can look each attempt up, and no
-/// bank has returned money, which needs a person anyway.
-fn settles_by_itself(world: &World, company: &Company, debt: &Debt) -> bool {
+/// Whether the attempt with this key needs no person: each holder of the invoice has reported, an
+/// instance can look each attempt up, and no bank has returned money, which needs a person anyway.
+fn settles_by_itself(world: &World, company: &Company, debt: &Debt, key: &str) -> bool {
     let calls = company.calls();
+    let books = company.provider.books(debt);
+    // A search by invoice then shows that payment, and says nothing about this attempt.
+    let has_other_paid = books.paid().is_some_and(|paid| paid.request.key != key);
+    let sees_attempt = |search| search == Search::ByAttempt || !has_other_paid;
     let is_settled_by_look_up = |permission: &SeenRecord| {
         let token = permission.record.token.0;
         calls.iter().any(|call| {
             let can_look_up = debt.setups.iter().any(|setup| {
-                setup.look_up.is_some() && setup.sends_reference == call.sends_reference
+                setup.look_up.is_some_and(sees_attempt)
+                    && setup.sends_reference == call.sends_reference
             });
             call.token == token && call.is_reported && can_look_up
         })
     };
-    let books = company.provider.books(debt);
     let mut payments = books.payments().iter();
     permissions(world, &debt.id).all(is_settled_by_look_up)
         && !payments.any(|payment| payment.has_been(Status::Returned))
