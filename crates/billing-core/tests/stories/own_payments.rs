@@ -1,8 +1,8 @@
 //! An own payment that takes time or comes back: pending, later news, and the reference.
 
-use billing_core::IdempotencyKey;
+use billing_core::{Config, IdempotencyKey};
 
-use crate::check::check;
+use crate::check::{Play, check};
 
 /// Plays a story after Ana's debit `P1` of 80 has become pending.
 fn check_debit(story: &str) {
@@ -554,6 +554,34 @@ fn a_debit_is_presented_again_after_a_return_from_its_first_entry() {
          6d  web tells inv P1 succeeded dated 6d          => paid by P1
     ",
     );
+}
+
+#[test]
+fn a_payment_that_may_count_twice_shows_no_sum_to_refund() {
+    check(
+        "
+        from release 7
+         0s  ana asks inv of 80                  => L.1.inv of 80 within 60000 ms, token 1
+         1s  ana finishes inv/1 charged token 1  => paid by L.1.inv
+         2s  web tells inv P1 succeeded          => needs a person: REVIEW
+             alarm: inv P1: charged a second time
+             alarm: inv P1: charged a second time
+         2s  balance of inv                      => REVIEW, owed 80, paid 160
+    ",
+    );
+}
+
+#[test]
+fn a_report_without_an_id_may_repeat_news_without_a_reference() {
+    for news in ["succeeded", "returned R1 of 80"] {
+        let mut play = Play::new(Config::default(), 7, true);
+        play.bootstrap();
+        play.ask(0, "ana asks inv of 80");
+        play.ask(1_000, &format!("web tells inv P1 {news}"));
+        let answer = play.ask(2_000, "ana finishes inv/1 charged token 1");
+        assert_eq!(answer, "needs a person: REVIEW", "{news}");
+        assert_eq!(play.view("inv").unwrap().balance.to_refund, 0, "{news}");
+    }
 }
 
 #[test]

@@ -84,7 +84,9 @@ pub(super) fn unexpected_report(state: &InvoiceFacts, step: &StepFacts) -> Vec<C
             replace(),
         ));
     }
-    if state.sums().to_refund > 0 {
+    // The ledger shows no sum to refund while an own payment may count twice.
+    let sums = state.sums();
+    if sums.to_refund > 0 || (state.has_own_charges() && sums.paid > sums.refunded + sums.owed) {
         choices.extend(refund_by_books(state, entry_id));
     }
     let amount = state.open_minor().unsigned_abs();

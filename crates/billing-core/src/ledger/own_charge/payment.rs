@@ -70,6 +70,10 @@ impl Ledger {
         let is_of_other = invoice.has_former_payer(Some(number));
         let doubt = doubt.or(is_of_other.then_some(Doubt::AttemptNotOpen));
         let before = invoice.attempt(number).map(|attempt| attempt.state);
+        let may_repeat_news = self.has(Addition::OwnPayments)
+            && payment.id.is_none()
+            && invoice.payment_of_attempt(number).is_none()
+            && invoice.has_unclaimed_payment();
         self.record_doubted_money_in(invoice, self.posting(&record), Some(keyed), doubt)?;
         let contradicted = match before {
             None => {
@@ -78,6 +82,7 @@ impl Ledger {
             }
             // Its only holder has said that it has not charged.
             Some(AttemptState::Declined) => invoice.payment_of_attempt(number).cloned(),
+            Some(_) if may_repeat_news => invoice.unnamed_payment_of(Some(number)),
             Some(_) => None,
         };
         if let Some(payment) = contradicted.or(invoice.payment_contradicted_by(number, &charged)) {
@@ -166,6 +171,15 @@ impl Ledger {
 }
 
 impl Invoice {
+    /// Whether the journal has a payment that belongs to no attempt, even one that was returned. A
+    /// report without an id may mean that payment.
+    fn has_unclaimed_payment(&self) -> bool {
+        self.entry_views().iter().any(|entry| {
+            entry.kind == EntryKind::Payment
+                && self.attempt_of(self.provider_id_of(&entry.id)).is_none()
+        })
+    }
+
     /// Returns the provider's id of a payment of attempt `number`. A report without one means the
     /// attempt's pending payment, or the one that it has lost.
     pub(super) fn id_of(&self, number: AttemptNumber, payment: &OwnPayment) -> Option<Reference> {

@@ -188,6 +188,14 @@ impl Invoice {
         repeated.map_or(entry, |payment| &payment.id)
     }
 
+    /// Whether this entry records a payment again, or any own payment lacks the provider's id.
+    pub(crate) fn may_repeat_own_payment(&self, entry: &Reference) -> bool {
+        let is_unnamed = |attempt: &Attempt| {
+            attempt.own().is_some() && self.unnamed_payment_of(Some(attempt.number)).is_some()
+        };
+        self.repeated_payment(entry) != entry || self.attempts.iter().any(is_unnamed)
+    }
+
     /// Returns the ids of the payment's journal entries, the first one first.
     pub(super) fn entries_of(&self, id: &Reference) -> impl Iterator<Item = Reference> {
         let repeats = self.tracked(id).map_or(0, |payment| payment.repeats);

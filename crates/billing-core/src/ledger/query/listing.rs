@@ -376,7 +376,9 @@ fn amounts(invoice: &Invoice) -> Option<(Currency, [u64; Group::ALL.len()])> {
 
 fn is_refund_unsure(invoice: &Invoice) -> bool {
     let account = invoice.account();
-    invoice.guesses_excess(&account) || account.is_cancelled_debt_paid()
+    invoice.guesses_excess(&account)
+        || account.is_cancelled_debt_paid()
+        || invoice.may_count_payment_twice(&account)
 }
 
 fn awaiting(invoice: &Invoice) -> Option<(Currency, [u64; Group::ALL.len()])> {
