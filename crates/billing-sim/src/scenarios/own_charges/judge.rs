@@ -218,7 +218,10 @@ pub fn check_books(books: &Books, verdict: &Verdict) -> Result<()> {
     let total = verdict.invoice.invoice.as_ref();
     let total = total.map(|stated| stated.amount_minor);
     let mut payments = books.payments().iter();
-    if (has_its_money || verdict.is_listed)
+    // FAILED invites a retry, so that listing excuses no missing money.
+    let is_asked = verdict.is_listed
+        && !(verdict.invoice.status() == InvoiceStatus::Failed && books.paid().is_some());
+    if (has_its_money || is_asked)
         && payments.all(|payment| Some(payment.request.amount.cast_signed()) == total)
         && balance.to_refund_minor == 0
     {

@@ -337,7 +337,14 @@ impl Provider {
             account.presented_again.iter().any(|payment| {
                 let heard_at =
                     account.first_heard(|told| told.id == payment.id && told.was_presented_again());
-                payment.request.key != key && heard_at.is_none_or(|at| at >= asked_at)
+                let mut in_books = account.books.payments().iter();
+                let has_stopped = in_books.any(|now| {
+                    now.id == payment.id
+                        && (now.has_been(Status::Failed) || now.has_been(Status::Returned))
+                });
+                has_stopped
+                    && payment.request.key != key
+                    && heard_at.is_none_or(|at| at >= asked_at)
             })
         })
     }
