@@ -329,6 +329,13 @@ async fn an_export_that_may_hide_a_payment_ends_no_attempt() -> Result<()> {
         "pay-lost-1,paid,TODAY,80.00,EUR,GC-3,,",
     ])?;
     shop.ctl(&command, 1, &[may_be_it]).await?;
+    // The invoices' ids do not show what the column of references holds.
+    shop.write(&[
+        "pay-known-1,paid,TODAY,80.00,EUR,GC-1,known,",
+        "pay-debit-1,pending,TODAY,80.00,EUR,GC-2,debit,",
+        "pay-lost-1,paid,TODAY,80.00,EUR,GC-3,,",
+    ])?;
+    shop.ctl(&command, 1, &[may_be_it]).await?;
     shop.write(&[known, debit])?;
     let unnamed = format!("{command} --columns reference=,invoice_id=");
     shop.ctl(&unnamed, 1, &["has no column"]).await?;
@@ -433,7 +440,7 @@ async fn a_line_that_names_only_its_invoice_settles_the_attempt_only_if_it_fits(
 
     let audit = shop.audit().await?;
     shop.load(&lines, 0, &["no news"]).await?;
-    let cases: [(&[&str], &str); 7] = [
+    let cases: [(&[&str], &str); 8] = [
         (
             &["p1,paid,TODAY,80.00,EUR,,failed,"],
             "payment of invoice fits",
@@ -444,6 +451,7 @@ async fn a_line_that_names_only_its_invoice_settles_the_attempt_only_if_it_fits(
         ),
         (&["p1,paid,TODAY,70.00,EUR,,fits,"], "another amount"),
         (&["p8,paid,TODAY,80.00,EUR,,unnamed,"], "without an id"),
+        (&["p9,failed,TODAY,80.00,EUR,,unnamed,"], "without an id"),
         (
             &[
                 "p8,paid,TODAY,80.00,EUR,,old,",
@@ -481,7 +489,8 @@ async fn a_key_that_the_provider_may_have_cut_pays_no_invoice() -> Result<()> {
     shop.charge("inv-6", Fate::RequestLost).await?;
     shop.charge("inv-61", Fate::ReplyLost("succeeded")).await?;
     let cut = "p1,paid,TODAY,80.00,EUR,local.1.inv-6,,";
-    shop.load(&[cut], 1, &["may have cut local.1.inv-61"])
+    let other_sale = "p2,paid,TODAY,9.00,EUR,the order of a mug and a spoon,,";
+    shop.load(&[cut, other_sale], 1, &["may have cut local.1.inv-61"])
         .await?;
     shop.load(&["p1,paid,TODAY,80.00,EUR,local.1.inv-6,inv-61,"], 0, &[])
         .await?;
@@ -545,6 +554,45 @@ async fn overlapping_exports_count_each_return_and_refund_once() -> Result<()> {
     shop.load(&[paid], 0, &["needs a person"]).await?;
     assert_eq!(shop.status("back").await?, InvoiceStatus::Review);
     shop.load(&[paid], 0, &["no news"]).await?;
+    shop.cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_part_without_an_id_is_refused_if_it_could_count_wrongly() -> Result<()> {
+    let (_folder, mut shop) = open_shop().await?;
+    shop.charge("a", Fate::Charged).await?;
+    let part = "pay-a-1,returned,TODAY,30.00,EUR,,,";
+    shop.load(&[part], 1, &["only a part"]).await?;
+    let paid = "pay-a-1,paid,2020-01-01,80.00,EUR,,,";
+    let first = "pay-a-1,refunded,2020-01-02,10.00,EUR,,,";
+    shop.load(&[paid, first], 0, &["recorded"]).await?;
+    shop.load(&[paid, first], 0, &["no news"]).await?;
+    let second = "pay-a-1,refunded,TODAY,10.00,EUR,,,";
+    shop.load(&[paid, second], 1, &["may be the same money"])
+        .await?;
+    let sums = shop.sums("a").await?;
+    assert_eq!((sums.refunded_minor, sums.disputed_minor), (1_000, 0));
+    shop.cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn a_complete_export_has_the_payments_that_no_attempt_lists() -> Result<()> {
+    let (_folder, mut shop) = open_shop().await?;
+    shop.charge("back", Fate::Charged).await?;
+    let back = PaymentNews::returned("back", "pay-back-1", "ret-1", 8_000);
+    shop.cluster.client.report_payment(back).await?;
+    shop.charge("hook", Fate::ReplyLost("succeeded")).await?;
+    let without_reference = PaymentNews::succeeded("hook", "pay-hook-1", None);
+    shop.cluster
+        .client
+        .report_payment(without_reference)
+        .await?;
+    shop.charge("lost", Fate::RequestLost).await?;
+    let command = format!("{LOAD} {}", shop.period(&["lost"]).await?);
+    shop.write(&["pay-mug,paid,TODAY,9.00,EUR,order 17,,"])?;
+    let words = ["lacks 2 payments", "pay-back-1", "pay-hook-1"];
+    shop.ctl(&command, 1, &words).await?;
     shop.cluster.stop().await
 }
 

@@ -7,7 +7,8 @@ use billing_core::{
     AttemptNumber, IdempotencyKey, InvoiceId, LedgerId,
     limits::{REFERENCE_LENGTH, REFERENCES_TRIED},
 };
-use billing_proto::v1::{self, InvoiceStatus, VoidReason};
+use billing_explain::facts::EntryFacts;
+use billing_proto::v1::{self, EntryKind, InvoiceStatus, VoidReason};
 use futures::TryStreamExt;
 use jiff::Timestamp;
 
@@ -199,14 +200,41 @@ impl Known {
         let Some(period) = period else {
             return;
         };
-        for attempt in attempts(state) {
-            if began_at(attempt).is_some_and(|at| period.since < at && at < period.before) {
-                let payments = attempt.payment_ids.iter();
-                self.payments_of_period
-                    .extend(payments.map(|id| (id.clone(), state.invoice_id().to_owned())));
-            }
-        }
+        let is_within = |at: Timestamp| period.since < at && at < period.before;
+        let of_attempts = attempts(state)
+            .iter()
+            .filter(|attempt| began_at(attempt).is_some_and(is_within))
+            .flat_map(|attempt| attempt.payment_ids.iter().map(String::as_str));
+        // No attempt lists a payment that was returned, or whose news had no reference.
+        let is_listed = |id: &str| {
+            let mut listed = attempts(state).iter().flat_map(|own| &own.payment_ids);
+            listed.any(|known| known == id)
+        };
+        let others = (state.entries.iter())
+            .filter(|entry| state.has_own_charges() && is_at_provider(entry))
+            .filter(|entry| recorded_at(entry).is_some_and(is_within))
+            .map(|entry| entry.id.as_str())
+            .filter(|id| !is_listed(id));
+        let invoice = state.invoice_id();
+        let payments = of_attempts.chain(others);
+        self.payments_of_period
+            .extend(payments.map(|id| (id.to_owned(), invoice.to_owned())));
     }
+}
+
+/// Whether the entry is a payment under the provider's id, which no operator has struck. A second
+/// success has a `#` in its id.
+fn is_at_provider(entry: &EntryFacts) -> bool {
+    entry.kind == EntryKind::Payment
+        && entry.void_reason == VoidReason::Unspecified
+        && entry.split_from.is_none()
+        && IdempotencyKey::parse(entry.id.as_str()).is_err()
+        && !entry.id.as_str().contains('#')
+}
+
+/// Returns the entry's date: that of its news, or else the time at which it was recorded.
+pub fn recorded_at(entry: &EntryFacts) -> Option<Timestamp> {
+    Timestamp::from_millisecond(entry.at?.0.try_into().ok()?).ok()
 }
 
 /// Whether the text has the form of a permission's reference, in any letter case.

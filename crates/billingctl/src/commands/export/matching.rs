@@ -43,8 +43,8 @@ pub struct Target<'a> {
     pub key: Option<String>,
     /// `key` is that of the unknown attempt, and the file names only the invoice.
     pub is_inferred: bool,
-    /// The file names the invoice or the attempt, and not only the payment.
-    pub is_named: bool,
+    /// The file has the key or the reference of its attempt.
+    pub has_attempt_name: bool,
     /// The file has a payment of its attempt that has not failed.
     pub has_live_attempt: bool,
 }
@@ -65,11 +65,13 @@ pub fn match_payments<'a>(
         groups[place].push(line);
     }
     let names = export.lines.iter().flat_map(|line| &line.attempt_names);
+    let prefix = format!("{}.", known.id);
+    let keys = names.filter(|name| name.starts_with(&prefix));
     let unknown = known.invoices.values().filter_map(unknown_attempt);
     let matcher = Matcher {
         export,
         known,
-        longest_name: names.map(String::len).max().unwrap_or(0),
+        longest_key: keys.map(String::len).max().unwrap_or(0),
         unknown_keys: unknown.map(|attempt| attempt.key.as_str()).collect(),
     };
     let mut payments: Vec<_> = groups
@@ -105,7 +107,7 @@ struct Matcher<'a> {
     export: &'a Export,
     known: &'a Known,
     /// The length to which the provider may have cut the keys.
-    longest_name: usize,
+    longest_key: usize,
     unknown_keys: BTreeSet<&'a str>,
 }
 
@@ -163,6 +165,7 @@ impl<'a> Matcher<'a> {
         let recorded = attempts(state)
             .iter()
             .filter(|attempt| attempt.payment_ids.iter().any(|payment| payment == id));
+        let has_attempt_name = !names.keys.is_empty();
         let mut keys = names.keys;
         keys.extend(recorded.map(|attempt| attempt.key.clone()));
         let key = keys.pop_first();
@@ -174,7 +177,7 @@ impl<'a> Matcher<'a> {
             state,
             key,
             is_inferred: false,
-            is_named: !names.invoices.is_empty(),
+            has_attempt_name,
             has_live_attempt: false,
         }))
     }
@@ -217,7 +220,7 @@ impl<'a> Matcher<'a> {
     /// `shop.1.inv-61` to the key of `inv-6`.
     fn refuse_cut_key(&self, lines: &[&ExportLine]) -> Result<(), Message> {
         let names = lines.iter().flat_map(|line| &line.attempt_names);
-        for name in names.filter(|name| name.len() == self.longest_name.max(CUT_CHARS_MIN)) {
+        for name in names.filter(|name| name.len() == self.longest_key.max(CUT_CHARS_MIN)) {
             let mut longer = self.unknown_keys.range(name.as_str()..);
             if let Some(key) = longer.find(|key| **key != name.as_str())
                 && key.starts_with(name.as_str())

@@ -10,7 +10,7 @@ use billing_explain::facts::EntryFacts;
 use billing_proto::v1::{self, EntryKind, VoidReason};
 use jiff::{Timestamp, civil::Date};
 
-use super::ledger::{attempts, pending};
+use super::ledger::{attempts, pending, recorded_at};
 use super::matching::Target;
 use crate::{
     invoices::{ExportLine, Status},
@@ -235,19 +235,22 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// Refuses a new payment without a key, if it may be one that was reported without an id.
+    fn refuse_unnamed(&self) -> Option<Step> {
+        let is_new = self.target.key.is_none() && self.entry.is_none() && self.pending.is_none();
+        let unnamed = self.unnamed_payment().filter(|_| is_new)?;
+        Some(Step::Refuse(Message::new(
+            format!("this may be the payment that {unnamed} has reported without an id"),
+            "if it is, write that key into the column key; otherwise remove the line",
+        )))
+    }
+
     fn send(&self, news: PaymentNews, note: &str) -> Step {
+        if let Some(refusal) = self.refuse_unnamed() {
+            return refusal;
+        }
         let target = self.target;
         let state = target.state;
-        if target.key.is_none()
-            && self.entry.is_none()
-            && self.pending.is_none()
-            && let Some(unnamed) = self.unnamed_payment()
-        {
-            return Step::Refuse(Message::new(
-                format!("this may be the payment that {unnamed} has reported without an id"),
-                "if it is, write that key into the column key",
-            ));
-        }
         let note = match &target.key {
             Some(key) if target.is_inferred => {
                 format!("taken for the payment of {key}: it is the only new one, and fits")
@@ -360,7 +363,7 @@ impl<'a> Planner<'a> {
                 news,
                 "its attempt has paid under another id, so a person is asked once",
             ),
-            (None, None) => Step::Remember(self.with_key(news)),
+            (None, None) => (self.refuse_unnamed()).unwrap_or(Step::Remember(self.with_key(news))),
         }
     }
 
@@ -418,7 +421,9 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// Skips or refuses a return or refund without an id, unless it is the payment's only one.
+    /// Skips or refuses a return or refund without an id, unless it is the payment's only one. A
+    /// return must also be whole: a webhook may bring it again under its id, and the two parts would
+    /// both be owed.
     fn repeat_without_id(&self, line: &ExportLine, amount: u64) -> Option<Step> {
         let state = self.target.state;
         let others = self.lines.iter().filter(|of| of.status.is_money_back());
@@ -431,13 +436,26 @@ impl<'a> Planner<'a> {
                 self.may_count_twice(&format!("line {}", other.line))
             });
         }
-        let other = self.backs.first()?;
+        let Some(other) = self.backs.first() else {
+            let paid = self.entry.map_or(state.sums().due, |entry| entry.amount);
+            return (line.status == Status::Returned && amount < paid).then(|| {
+                Step::Refuse(Message::new(
+                    "this returns only a part of the payment, and has no id",
+                    "write the provider's id of the return into the column return_id",
+                ))
+            });
+        };
         // After a second success, only the returns of that entry can be this one.
         let same_kind = self.backs.iter().filter(|back| {
             back.kind == kind(line) && self.entry.is_some_and(|of| back.takes_from(of.id.as_str()))
         });
+        let last = same_kind.clone().filter_map(|back| recorded_at(back)).max();
+        let is_later = (line.date.zip(last)).is_some_and(|(date, at)| date.earliest > at);
+        // A second part of the same size looks like a repeat, except for its date.
+        let may_be_second = is_later && self.entry.is_some_and(|entry| amount < entry.amount);
         let mut amounts = same_kind.map(|back| back.amount);
-        let is_known = amounts.clone().sum::<u64>() == amount || amounts.any(|of| of == amount);
+        let is_known = !may_be_second
+            && (amounts.clone().sum::<u64>() == amount || amounts.any(|of| of == amount));
         let is_before_success =
             self.is_repeat && newest(self.lines).iter().all(|of| of.line != line.line);
         Some(

@@ -145,9 +145,11 @@ struct Suspects<'a> {
     known: &'a Known,
     /// The invoice for each text that names an invoice with an unknown attempt, in lower case.
     names: BTreeMap<String, Vec<&'a str>>,
-    /// Whether the file has shown that own payments have their name in a column that is read. The
-    /// column could otherwise hold the provider's own references.
-    are_names_proven: bool,
+    /// The file has own payments, and each has its key or reference. Those columns could otherwise
+    /// hold the provider's own references.
+    are_attempt_names_proven: bool,
+    /// The same for the invoices' ids.
+    are_invoice_ids_proven: bool,
     /// For each invoice, a line that names it in some cell.
     named: HashMap<String, u64>,
     /// The cells that were looked up as the start of a name.
@@ -174,14 +176,19 @@ impl<'a> Suspects<'a> {
             names.entry(loose_id(invoice)).or_default().push(invoice);
             nameless.extend(state.currency.map(|currency| (currency, HashMap::new())));
         }
-        let mut own = payments.iter().filter_map(|payment| match &payment.owner {
-            Owner::Own(target) => Some(target),
+        let own = payments.iter().filter_map(|payment| match &payment.owner {
+            Owner::Own(target) => Some((payment, target)),
             Owner::Other | Owner::Refused(_) => None,
         });
+        let own: Vec<_> = own.collect();
+        let has_id = |line: &&ExportLine| !line.invoice_id.is_empty();
         Suspects {
             known,
             names,
-            are_names_proven: own.clone().next().is_some() && own.all(|target| target.is_named),
+            are_attempt_names_proven: !own.is_empty()
+                && own.iter().all(|(_, target)| target.has_attempt_name),
+            are_invoice_ids_proven: !own.is_empty()
+                && (own.iter()).all(|(payment, _)| payment.lines.iter().any(has_id)),
             named: HashMap::new(),
             starts: HashSet::new(),
             nameless,
@@ -195,8 +202,10 @@ impl<'a> Suspects<'a> {
         }
         for line in &payment.lines {
             self.add_mentions(line);
-            let has_name = !line.attempt_names.is_empty() || !line.invoice_id.is_empty();
-            if holders.is_none() && !(has_name && self.are_names_proven) {
+            let names_other_sale = (self.are_attempt_names_proven
+                && !line.attempt_names.is_empty())
+                || (self.are_invoice_ids_proven && !line.invoice_id.is_empty());
+            if holders.is_none() && !names_other_sale {
                 self.add_nameless(line);
             }
         }
