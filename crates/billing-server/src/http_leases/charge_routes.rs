@@ -44,7 +44,7 @@ async fn begin(
     caller: HttpCaller,
     JsonBody(request): JsonBody<BeginRequest>,
 ) -> Result<Response, Problem> {
-    let request = v1::BeginRequest::try_from(request)?;
+    let request: v1::BeginRequest = caller.convert("Begin", request)?;
     let sends_reference = request.sends_reference;
     let mut charges = caller.own_charges();
     let call = charges.begin(caller.request(request));
@@ -91,7 +91,7 @@ async fn finish(
     caller: HttpCaller,
     ReportBody(request): ReportBody<FinishRequest>,
 ) -> Result<Response, Problem> {
-    let request = v1::FinishRequest::try_from(request)?;
+    let request: v1::FinishRequest = caller.convert("Finish", request)?;
     let mut charges = caller.own_charges();
     let call = charges.finish(caller.request(request));
     let finished = caller.response(call).await.map_err(Problem::of_charge)?;
@@ -110,7 +110,7 @@ async fn report_payment(
     caller: HttpCaller,
     JsonBody(request): JsonBody<ReportPaymentRequest>,
 ) -> Result<Response, Problem> {
-    let request = v1::ReportPaymentRequest::try_from(request)?;
+    let request: v1::ReportPaymentRequest = caller.convert("ReportPayment", request)?;
     let mut payments = caller.own_payments();
     let call = payments.report_payment(caller.request(request));
     let recorded = caller.response(call).await.map_err(Problem::of_charge)?;
@@ -130,7 +130,7 @@ async fn answer_look_up(
     caller: HttpCaller,
     JsonBody(request): JsonBody<AnswerLookUpRequest>,
 ) -> Result<Response, Problem> {
-    let request = v1::AnswerLookUpRequest::try_from(request)?;
+    let request: v1::AnswerLookUpRequest = caller.convert("AnswerLookUp", request)?;
     let mut payments = caller.own_payments();
     let call = payments.answer_look_up(caller.request(request));
     let recorded = caller.response(call).await.map_err(Problem::of_charge)?;
@@ -150,7 +150,7 @@ async fn give_back(
     caller: HttpCaller,
     JsonBody(request): JsonBody<GiveBackRequest>,
 ) -> Result<Response, Problem> {
-    let request = v1::GiveBackRequest::try_from(request)?;
+    let request: v1::GiveBackRequest = caller.convert("GiveBack", request)?;
     let mut payments = caller.own_payments();
     let call = payments.give_back(caller.request(request));
     let given = caller.response(call).await.map_err(Problem::of_charge)?;

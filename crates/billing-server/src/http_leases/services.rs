@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
-use billing_access::Origin;
+use billing_access::{Access, Origin};
 use billing_proto::v1::invoice_service_client::InvoiceServiceClient;
 use billing_proto::v1::lease_service_client::LeaseServiceClient;
 use billing_proto::v1::own_charge_service_client::OwnChargeServiceClient;
@@ -26,6 +26,7 @@ use crate::server::Serving;
 pub struct Services {
     node: Node,
     api: ClientApi,
+    access: Option<Arc<Access>>,
     waits: Arc<Semaphore>,
     waits_max: usize,
 }
@@ -36,6 +37,7 @@ impl Services {
         Services {
             node: serving.node().clone(),
             api: serving.api(),
+            access: serving.access(),
             waits: Arc::new(Semaphore::new(waits_max)),
             waits_max,
         }
@@ -63,6 +65,29 @@ impl FromRequestParts<Services> for HttpCaller {
 }
 
 impl HttpCaller {
+    /// Converts a request's body. If it is invalid and the caller lacks the roles for `method`, the
+    /// roles are the problem. The gRPC service checks them for a valid request.
+    pub fn convert<B, M>(&self, method: &str, body: B) -> Result<M, Problem>
+    where
+        M: TryFrom<B, Error = Problem>,
+    {
+        M::try_from(body).map_err(|invalid| match self.permit(method) {
+            Ok(()) => invalid,
+            Err(refusal) => Failure::from(refusal).into(),
+        })
+    }
+
+    fn permit(&self, method: &str) -> Result<(), Status> {
+        let Some(access) = &self.services.access else {
+            return Ok(());
+        };
+        let header = self.authorization.as_ref().map(HeaderValue::as_bytes);
+        let caller = access
+            .identify(Some(&self.origin), header)
+            .map_err(|error| Status::unauthenticated(error.to_string()))?;
+        billing_rpc::permit(&caller, method)
+    }
+
     /// A client for requests from [`HttpCaller::request`].
     pub fn leases(&self) -> LeaseServiceClient<ClientApi> {
         LeaseServiceClient::new(self.services.api.clone())
