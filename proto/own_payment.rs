@@ -201,9 +201,9 @@ mod tests {
             let back = report_payment_request::MoneyBack { id, amount_minor };
             news(0, Status::Returned(back)).map_err(|refused| refused.field)
         };
-        assert_eq!(returned("", 80), Err("id"));
-        assert_eq!(returned("PM1", 80), Err("id"));
-        assert_eq!(returned("RT1", 0), Err("amount_minor"));
+        assert_eq!(returned("", 80), Err("id".into()));
+        assert_eq!(returned("PM1", 80), Err("id".into()));
+        assert_eq!(returned("RT1", 0), Err("amount_minor".into()));
         assert!(returned("RT1", 80).is_ok());
     }
 }
