@@ -45,8 +45,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     builder
         // Each service trait is implemented for `Arc<dyn ...>`, so that billing-rpc is compiled without billing-server.
         .trait_attribute(".", "#[async_trait] #[auto_impl::auto_impl(Arc)]")
-        // It was released with these traits, which prost drops for a list of messages.
+        // They were released with these traits, which prost drops for a list of messages.
         .type_attribute(".billing.v1.GetLedgerResponse", "#[derive(Eq, Hash)]")
+        .message_attribute(".billing.v1.OwnCharge", "#[derive(Eq, Hash)]")
+        .message_attribute(".billing.v1.Collection", "#[derive(Eq, Hash)]")
         .codec_path("crate::codec::SmallBufferCodec")
         .bytes(".raft.v1")
         // An answer over the Pipeline is moved a dozen times between ledger and caller: only what nearly all of them are is

@@ -63,7 +63,7 @@ impl ReleasedDev {
     pub async fn start(release: &Release, files: &Path) -> Result<ReleasedDev> {
         let archive = release.folder().join("api.tar.xz");
         let lock = fs::File::open(&archive)?;
-        lock.lock()?;
+        rustix::fs::flock(&lock, rustix::fs::FlockOperation::LockExclusive)?;
         unpack(&archive, files)?;
         let setup = read_json(&files.join("dev/dev.json"))?;
         let ports = &setup["ports"];

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use crate::table::{FACTS, Release, since};
 
 /// Changes that docs/CHANGELOG.md announces: subject, released fact, today's fact.
-const ANNOUNCED: [(&str, &str, &str); 15] = [
+const ANNOUNCED: [(&str, &str, &str); 9] = [
     ("billing-worker --concurrency", "default 16", "default 64"),
     ("billing-worker --grace", "default 30s", "default 5s"),
     // The released annotation was that of the generator under `@contextmanager`. Callers have
@@ -37,37 +37,6 @@ const ANNOUNCED: [(&str, &str, &str); 15] = [
     ),
     ("list row 19", "to_refund_minor=5000", "to_refund_minor=0"),
     ("list row 22", "to_refund_minor=5000", "to_refund_minor=0"),
-    // An outcome is what the program's own `send` has returned, so an older one sees no `Pending`.
-    (
-        "ChargeResult.__init__",
-        "outcome: Charged | Declined | NotSent | Unknown | None",
-        "outcome: Charged | Declined | NotSent | Unknown | Pending | None",
-    ),
-    (
-        "ChargeResult.outcome",
-        "attribute: Charged | Declined | NotSent | Unknown | None",
-        "attribute: Charged | Declined | NotSent | Unknown | Pending | None",
-    ),
-    (
-        "NotReported.__init__",
-        "outcome: Charged | Declined | NotSent | Unknown",
-        "outcome: Charged | Declined | NotSent | Unknown | Pending",
-    ),
-    (
-        "NotReported.outcome",
-        "attribute: Charged | Declined | NotSent | Unknown",
-        "attribute: Charged | Declined | NotSent | Unknown | Pending",
-    ),
-    (
-        "Client.charge_once",
-        "send: Callable[[Permission], Charged | Declined | NotSent | Unknown]",
-        "send: Callable[[Permission], Charged | Declined | NotSent | Unknown | Pending]",
-    ),
-    (
-        "Client.charge_once_async",
-        "send: Callable[[Permission], Awaitable[Charged | Declined | NotSent | Unknown]]",
-        "send: Callable[[Permission], Awaitable[Charged | Declined | NotSent | Unknown | Pending]]",
-    ),
 ];
 
 /// Facts by subject. A file has one line for each subject, with a tab before each fact.

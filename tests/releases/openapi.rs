@@ -39,6 +39,11 @@ fn add_node(api: &mut Facts, file: &Value, subject: &str, node: &Value) {
                     add_node(api, file, subject, part);
                 }
             }
+            ("oneOf", Value::Array(cases)) => {
+                for (place, case) in cases.iter().enumerate() {
+                    add_child(api, &format!("case {place}"), case);
+                }
+            }
             ("parameters", Value::Array(parameters)) => {
                 for parameter in parameters {
                     add_child(api, &format!("parameter {}", parameter["name"]), parameter);
