@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use billing_client::v1::act_request::Action;
 use billing_client::v1::resolve_charge_request::{Charged, NotCharged, Word};
-use billing_client::v1::{self, InvoiceStatus};
+use billing_client::v1::{self, InvoiceStatus, NextStepKind};
 use billing_client::{Client, Failure, PaymentNews};
 
 use super::books::{Books, Payment};
@@ -111,7 +111,12 @@ impl Visit<'_> {
         match (pending.first(), &invoice.open_attempt) {
             (Some(pending), _) if is_settled => self.check(&books, &pending.payment_id).await,
             (_, Some(attempt)) => self.resolve_attempt(attempt).await,
-            (None, None) if is_settled => self.correct_money(&books, &invoice).await,
+            (None, None) if is_settled => match &known.next_step {
+                Some(step) if step.kind() == NextStepKind::ExplainRefund => {
+                    self.explain_refund(&step.entry_id).await
+                }
+                _ => self.correct_money(&books, &invoice).await,
+            },
             (_, None) => Ok(()),
         }
     }
@@ -127,6 +132,14 @@ impl Visit<'_> {
         self.client.report_payment(news.checked()).await?;
         self.company.count(Event::OperatorCheckedPayment, self.debt);
         Ok(())
+    }
+
+    /// The ledger asks this if one payment had two entries when it was refunded. No customer has
+    /// paid too much, so each refund is a gift.
+    async fn explain_refund(&self, refund: &str) -> Result<(), Failure> {
+        let gift = v1::ExplainRefundAction::new(&self.debt.id, refund, true);
+        let request = v1::ActRequest::new(Action::ExplainRefund(gift));
+        self.client.act(request).await.map(drop)
     }
 
     async fn resolve_attempt(&self, attempt: &v1::ChargeAttempt) -> Result<(), Failure> {
