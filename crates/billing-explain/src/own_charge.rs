@@ -8,6 +8,7 @@ use crate::advice::advice_for;
 use crate::advice::commands::{await_dispute, correct_total, record_pending};
 use crate::audience::Audience;
 use crate::facts::{EntryFacts, InvoiceFacts};
+use crate::own_payment::permission;
 use crate::prose::is_about_lost_attempts;
 use crate::text::{in_quotes, quoted, span};
 
@@ -62,32 +63,6 @@ impl EntryFacts {
     pub(crate) fn key(&self) -> Option<IdempotencyKey> {
         self.id.as_str().parse().ok().filter(|_| self.own)
     }
-}
-
-/// Says who was permitted to make the open attempt, and by which text the provider knows it.
-fn permission(state: &InvoiceFacts) -> Option<String> {
-    let holders = in_quotes(&state.own_charge()?.holder);
-    let name = match state.sent_reference() {
-        Some(reference) => format!("reference {reference}"),
-        None => format!("key {}", state.open_attempt.as_ref()?.idempotency_key),
-    };
-    Some(format!(
-        "{holders} was permitted to charge under the {name}"
-    ))
-}
-
-/// Says what a person must know about an attempt in REVIEW, without a full stop.
-pub(crate) fn unreported(state: &InvoiceFacts) -> Option<String> {
-    let has_ended = state.running_holders().is_none();
-    let remark = if !state.pending_payments().is_empty() || !has_ended {
-        ""
-    } else if state.awaits_look_up() {
-        ", and can send nothing more; the application has not looked the payment up for a day, and \
-         its next look-up would still settle this"
-    } else {
-        ", and can send nothing more"
-    };
-    Some(permission(state)? + remark)
 }
 
 /// Returns what a person confirms with "not charged". None: the invoice has no open own attempt, or

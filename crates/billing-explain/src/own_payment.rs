@@ -1,5 +1,5 @@
-//! What people read about an application's payments that are pending, or whose reports contradict
-//! each other. [`crate::choices`] has the answers.
+//! What people read about an application's payments that are unknown or pending, or whose reports
+//! contradict each other. [`crate::choices`] has the answers.
 
 use billing_proto::v1::{self, InvoiceStatus};
 use jiff::tz::TimeZone;
@@ -44,6 +44,32 @@ impl InvoiceFacts {
             entry.is_some_and(|entry| entry.doubtful && !entry.struck)
         })
     }
+}
+
+/// Says who was permitted to make the open attempt, and by which text the provider knows it.
+pub(crate) fn permission(state: &InvoiceFacts) -> Option<String> {
+    let holders = in_quotes(&state.own_charge()?.holder);
+    let name = match state.sent_reference() {
+        Some(reference) => format!("reference {reference}"),
+        None => format!("key {}", state.open_attempt.as_ref()?.idempotency_key),
+    };
+    Some(format!(
+        "{holders} was permitted to charge under the {name}"
+    ))
+}
+
+/// Says what a person must know about an attempt in REVIEW, without a full stop.
+pub(crate) fn unreported(state: &InvoiceFacts) -> Option<String> {
+    let has_ended = state.running_holders().is_none();
+    let remark = if !state.pending_payments().is_empty() || !has_ended {
+        ""
+    } else if state.awaits_look_up() {
+        ", and can send nothing more; the application has not looked the payment up for a day, and \
+         its next look-up would still settle this"
+    } else {
+        ", and can send nothing more"
+    };
+    Some(permission(state)? + remark)
 }
 
 /// Formats a pending payment: `pay_7, since 2026-12-01 10:00 CET, expected by 2026-12-04 10:00 CET`.

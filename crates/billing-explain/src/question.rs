@@ -9,8 +9,8 @@ use crate::books::both_books;
 use crate::cause::Cause;
 use crate::facts::{InvoiceFacts, StepFacts};
 use crate::journal::rule_change_clause;
+use crate::own_payment;
 use crate::text::{customer_name, in_quotes};
-use crate::{own_charge, own_payment};
 
 /// Says why an invoice is in REVIEW or needs its total, beginning in lower case and with a full stop.
 pub fn question(state: &InvoiceFacts) -> String {
@@ -149,7 +149,7 @@ pub(crate) fn background(audience: Audience, state: &InvoiceFacts) -> Option<Str
     let (cause, step) = state.question()?;
     let entry = audience.reference(step.entry_id());
     Some(match cause {
-        Cause::Unreported => own_charge::unreported(state)?,
+        Cause::Unreported => own_payment::unreported(state)?,
         Cause::PaymentOnClosedRow => "your database has closed the invoice".to_owned(),
         Cause::Gap => format!(
             "no entry covers {}, which billingd does not charge",

@@ -123,10 +123,9 @@ impl PaymentNews {
     /// Says when the payment got this status, by the provider's clock. It tells late news from a
     /// debit that is presented again. Without it, the cluster may have to ask a person.
     pub fn at(mut self, at: SystemTime) -> Self {
-        let since_epoch = at
-            .duration_since(SystemTime::UNIX_EPOCH)
-            .unwrap_or_default();
-        self.0.at_unix_ms = i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX);
+        let at = prost_types::Timestamp::from(at);
+        let ms = i64::from(at.nanos / 1_000_000);
+        self.0.at_unix_ms = at.seconds.saturating_mul(1_000).saturating_add(ms);
         self
     }
 

@@ -10,7 +10,6 @@ use crate::debt::{FormerPayer, Owner, Stated};
 use crate::ids::{AmountMinor, CustomerId};
 use crate::journal::FactKind;
 use crate::ledger::attempt::invoices::check_same_bill;
-use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase, Submission};
@@ -255,8 +254,8 @@ impl Ledger {
         self.end_request(invoice);
         let is_same_payer =
             (&before.customer, before.currency) == (&submit.customer, submit.currency);
-        if !is_same_payer && self.has(Addition::OwnPayments) {
-            invoice.change().note_new_payer();
+        if !is_same_payer {
+            self.note_new_payer(invoice);
         }
         // The whole debt answers the question about an open amount, and workers go on.
         let is_answer = invoice.extension.open_amount_at.is_some()

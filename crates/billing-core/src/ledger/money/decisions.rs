@@ -10,7 +10,6 @@ use crate::ids::{AttemptNumber, ClusterTime, FencingToken, Reference};
 use crate::journal::{FactKind, Origin};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
-use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
@@ -87,9 +86,7 @@ impl Ledger {
                 return invoice.status_reply();
             }
             AttemptState::Open | AttemptState::Withdrawn => {}
-            // It may wait days for its payment or its look-up.
-            AttemptState::Closing if attempt.own().is_some() && self.has(Addition::OwnPayments) => {
-            }
+            AttemptState::Closing if self.may_wait_for_days(attempt) => {}
             AttemptState::Closing
             | AttemptState::Settled
             | AttemptState::Declined
@@ -280,7 +277,7 @@ impl Ledger {
         let number = resolve.key.number;
         // Only the operator says that this payment has succeeded.
         self.context.origin = Origin::Operator;
-        if self.has(Addition::OwnPayments) && self.resolve_own_charged(invoice, number, charged)? {
+        if self.resolve_own_charged(invoice, number, charged)? {
             self.audit_resolved(invoice, resolve, Some(number));
             return invoice.status_reply();
         }

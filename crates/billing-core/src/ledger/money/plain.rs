@@ -8,7 +8,6 @@ use crate::debt::{InvoiceNextStep, NextStepKind};
 use crate::entry::{Balance, EntryKind};
 use crate::journal::{Doubt, Fact, FactKind, Origin};
 use crate::ledger::Ledger;
-use crate::ledger::legacy::Addition;
 use crate::ledger::record::state::Invoice;
 use crate::rule;
 
@@ -117,13 +116,6 @@ impl Invoice {
     pub(crate) fn guesses_excess(&self, account: &Account) -> bool {
         account.row.is_some() && !keeps_nothing(&account.book)
     }
-
-    /// Whether two entries may be one own payment, and no operator has answered yet. For example, a
-    /// holder reports a payment without its id, and a webhook names the id without the reference.
-    pub(crate) fn may_count_payment_twice(&self, account: &Account) -> bool {
-        let mut asked = account.questions.iter();
-        asked.any(|(entry, _)| self.may_repeat_own_payment(entry))
-    }
 }
 
 impl Account {
@@ -173,8 +165,7 @@ impl Ledger {
             && self
                 .next_step(invoice, account)
                 .is_some_and(|step| step.kind == NextStepKind::SplitPayment);
-        let may_count_twice =
-            self.has(Addition::OwnPayments) && invoice.may_count_payment_twice(account);
+        let may_count_twice = self.hides_own_excess(invoice);
         if self.hides_excess(invoice, account) || may_be_owed || awaits_split || may_count_twice {
             balance.to_refund = 0;
         }

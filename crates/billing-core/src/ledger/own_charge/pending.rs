@@ -6,6 +6,7 @@ use crate::command::{Finality, OwnRetry, PaymentFailure};
 use crate::ids::{Detail, FencingToken, Reference};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::settle::{NextAttempt, record_decline};
+use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Decline, Invoice, Phase, Proof};
@@ -16,6 +17,11 @@ use crate::reply::AttemptState;
 use crate::rule;
 
 impl Ledger {
+    /// Whether the attempt can wait days for its pending payment or its look-up.
+    pub(crate) fn may_wait_for_days(&self, attempt: &Attempt) -> bool {
+        attempt.own().is_some() && self.has(Addition::OwnPayments)
+    }
+
     /// Records that a payment is pending, unless the ledger knows a later status.
     pub(super) fn record_pending(
         &mut self,

@@ -8,6 +8,7 @@ use crate::ids::{AmountMinor, AttemptNumber, Reference};
 use crate::journal::Doubt;
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
+use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase};
@@ -204,6 +205,13 @@ impl Ledger {
         Ok(())
     }
 
+    /// Whether readers see no sum to refund, because an own payment may count twice.
+    pub(crate) fn hides_own_excess(&self, invoice: &Invoice) -> bool {
+        self.has(Addition::OwnPayments)
+            && invoice.has_own_charges()
+            && invoice.may_count_payment_twice()
+    }
+
     /// Makes an open invoice FAILED if a bank has returned money since its last retry. The balance
     /// does that only for an invoice that was closed at the time of the return.
     pub(crate) fn stop_after_return(&mut self, invoice: &mut InvoiceHandle) {
@@ -220,6 +228,9 @@ impl Ledger {
         number: AttemptNumber,
         charged: &Charged,
     ) -> Result<bool, Rejection> {
+        if !self.has(Addition::OwnPayments) {
+            return Ok(false);
+        }
         let entry = &charged.reference;
         let id = invoice.provider_id_of(entry).clone();
         let is_own = invoice.attempt(number).and_then(Attempt::own).is_some();

@@ -188,12 +188,14 @@ impl Invoice {
         repeated.map_or(entry, |payment| &payment.id)
     }
 
-    /// Whether this entry records a payment again, or any own payment lacks the provider's id.
-    pub(crate) fn may_repeat_own_payment(&self, entry: &Reference) -> bool {
-        let is_unnamed = |attempt: &Attempt| {
+    /// Whether two entries may be one own payment, and no operator has answered yet. For example, a
+    /// holder reports a payment without its id, and a webhook names the id without the reference.
+    pub(crate) fn may_count_payment_twice(&self) -> bool {
+        let has_unnamed = self.attempts.iter().any(|attempt| {
             attempt.own().is_some() && self.unnamed_payment_of(Some(attempt.number)).is_some()
-        };
-        self.repeated_payment(entry) != entry || self.attempts.iter().any(is_unnamed)
+        });
+        (self.account().questions.iter())
+            .any(|(entry, _)| has_unnamed || self.repeated_payment(entry) != entry)
     }
 
     /// Returns the ids of the payment's journal entries, the first one first.

@@ -104,19 +104,22 @@ impl Ledger {
         self.append_audit(what, Some(&invoice.id), FencingToken::NONE, Some(number));
         true
     }
-}
 
-impl Invoice {
     /// Notes that the own attempts so far were for another customer or currency. Their keys are not
     /// sent again, and a payment that one of them has made after all is a question.
-    pub(crate) fn note_new_payer(&mut self) {
-        for attempt in &mut self.attempts {
+    pub(crate) fn note_new_payer(&self, invoice: &mut InvoiceHandle) {
+        if !self.has(Addition::OwnPayments) {
+            return;
+        }
+        for attempt in &mut invoice.change().attempts {
             if attempt.own().is_some() && !attempt.is_unresolved() {
                 attempt.extension.has_former_payer = Some(());
             }
         }
     }
+}
 
+impl Invoice {
     /// Whether attempt `number` was for another customer or currency than the invoice has now.
     /// Without a number: whether any attempt was.
     pub(super) fn has_former_payer(&self, number: Option<AttemptNumber>) -> bool {

@@ -378,7 +378,7 @@ fn is_refund_unsure(invoice: &Invoice) -> bool {
     let account = invoice.account();
     invoice.guesses_excess(&account)
         || account.is_cancelled_debt_paid()
-        || invoice.may_count_payment_twice(&account)
+        || invoice.may_count_payment_twice()
 }
 
 fn awaiting(invoice: &Invoice) -> Option<(Currency, [u64; Group::ALL.len()])> {

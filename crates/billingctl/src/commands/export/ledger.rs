@@ -12,7 +12,6 @@ use billing_proto::v1::{self, EntryKind, InvoiceStatus, VoidReason};
 use futures::TryStreamExt;
 use jiff::Timestamp;
 
-use super::Period;
 use crate::{
     cluster::{Cluster, invoices},
     commands::context::list_request,
@@ -20,6 +19,13 @@ use crate::{
     invoices::ExportLine,
     output::InvoiceFacts,
 };
+
+/// The time for which the export has all payments.
+#[derive(Clone, Copy)]
+pub struct Period {
+    pub since: Timestamp,
+    pub before: Timestamp,
+}
 
 /// The part of the ledger that concerns an export.
 pub struct Known {

@@ -7,7 +7,7 @@ use billing_core::IdempotencyKey;
 use jiff::tz::TimeZone;
 
 use super::ledger::{Known, attempts, began_at, is_reference, unknown_attempt};
-use super::news::{has_failed, minor, newest};
+use super::lines::{has_failed, minor, newest};
 use crate::{
     invoices::{Export, ExportLine, Status},
     output::InvoiceFacts,

@@ -2,6 +2,7 @@
 //! attempts that a complete export lacks. See docs/reference/shell.md.
 
 mod ledger;
+mod lines;
 mod matching;
 mod news;
 mod period;
@@ -19,10 +20,10 @@ use jiff::{Timestamp, ZonedDateTime};
 
 pub use self::matching::STATE_FIRST;
 use self::{
-    ledger::{Known, unknown_attempt},
+    ledger::{Known, Period, unknown_attempt},
     matching::{Owner, Payment, match_payments},
     news::Step,
-    period::{Period, Verdict},
+    period::Verdict,
     report::{Item, Outcome, Report},
 };
 use super::{

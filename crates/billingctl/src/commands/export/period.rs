@@ -7,9 +7,9 @@ use billing_core::{Currency, limits::REFERENCE_LENGTH};
 use billing_sheets::{currencies, folded};
 use jiff::{Timestamp, ToSpan, civil::Date, tz::TimeZone};
 
-use super::ledger::{Known, attempts, began_at, pending, timestamp, unknown_attempt};
+use super::ledger::{Known, Period, attempts, began_at, pending, timestamp, unknown_attempt};
+use super::lines::{has_failed, newest};
 use super::matching::{CUT_CHARS_MIN, Owner, Payment};
-use super::news::{has_failed, newest};
 use crate::{
     failure::Problem,
     invoices::{Export, ExportLine, Status},
@@ -19,13 +19,6 @@ use crate::{
 
 /// Payments that one message names.
 const NAMED_MAX: usize = 5;
-
-/// The time for which the export has all payments.
-#[derive(Clone, Copy)]
-pub struct Period {
-    pub since: Timestamp,
-    pub before: Timestamp,
-}
 
 /// What the statement means for an unknown attempt.
 pub enum Verdict {
