@@ -218,9 +218,11 @@ pub fn check_books(books: &Books, verdict: &Verdict) -> Result<()> {
     let total = verdict.invoice.invoice.as_ref();
     let total = total.map(|stated| stated.amount_minor);
     let mut payments = books.payments().iter();
-    // FAILED invites a retry, so that listing excuses no missing money.
-    let is_asked = verdict.is_listed
-        && !(verdict.invoice.status() == InvoiceStatus::Failed && books.paid().is_some());
+    // A listing that invites a retry excuses no missing money. A pending payment forbids the retry.
+    let own = verdict.collection.own_charge.as_ref();
+    let invites_retry = verdict.invoice.status() == InvoiceStatus::Failed
+        && own.is_none_or(|own| own.pending.is_empty());
+    let is_asked = verdict.is_listed && !(invites_retry && books.paid().is_some());
     if (has_its_money || is_asked)
         && payments.all(|payment| Some(payment.request.amount.cast_signed()) == total)
         && balance.to_refund_minor == 0
