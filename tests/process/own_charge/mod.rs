@@ -228,7 +228,13 @@ async fn rust_finds_lost_payments_and_reports_a_return() -> Result<()> {
     let is_listed = async |_: &OwnChargeRun, cluster: &Cluster| {
         let mut request = billing_client::v1::ListCollectionRequest::default();
         request.set_reason(billing_client::v1::PersonReason::MoneyReturned);
-        Ok(cluster.client.list_collection(request).await?.invoices.len() == 1)
+        Ok(cluster
+            .client
+            .list_collection(request)
+            .await?
+            .invoices
+            .len()
+            == 1)
     };
     run.until(&mut cluster, "the return is listed", is_listed)
         .await?;
