@@ -282,7 +282,8 @@ async fn an_export_that_may_hide_a_payment_ends_no_attempt() -> Result<()> {
     let period = shop.period(&["lost"]).await?;
     let command = format!("{LOAD} {period}");
     let lines = shop.lines();
-    let (known, debit) = (lines[0].as_str(), lines[1].as_str());
+    let known = lines[0].as_str();
+    let debit = lines[1].as_str();
     let reference = shop.payments("lost")[0].reference.clone();
     let audit = shop.audit().await?;
 

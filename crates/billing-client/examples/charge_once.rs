@@ -85,7 +85,8 @@ async fn report_returns(client: &Client) -> Result<(), AnyError> {
     let body = response.ok()?.json()?;
     for back in list(&body, "returns")? {
         let invoice_id = text(back, "invoice_id")?;
-        let (payment_id, id) = (text(back, "payment_id")?, text(back, "id")?);
+        let payment_id = text(back, "payment_id")?;
+        let id = text(back, "id")?;
         let amount_minor = back["amount_minor"].as_i64().ok_or("no amount_minor")?;
         let news = match text(back, "kind")? {
             "return" => PaymentNews::returned(invoice_id, payment_id, id, amount_minor),

@@ -256,7 +256,7 @@ pub(crate) fn event(event: &AuditEvent) -> Option<(String, Option<String>)> {
             detail.as_ref().map(ToString::to_string),
         ),
         AuditEvent::Pending { .. } => ("A payment was reported as still running", None),
-        // Only the failure of a pending payment is final whatever a holder says.
+        // For an own charge, the ledger marks only the failure of a pending payment as sticky.
         AuditEvent::NotCharged {
             code,
             finality: Finality::Sticky,

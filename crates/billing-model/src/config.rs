@@ -195,7 +195,7 @@ pub enum Rule {
     LateNewsIsDropped,
     /// News raises that date even if it changes no status.
     AllNewsRaisesDate,
-    /// A return is recorded whatever its date is.
+    /// The ledger records a return even if its date is older than the payment's.
     ReturnIsNeverDropped,
     /// A return is recorded even if its success is not.
     ReturnProvesSuccess,

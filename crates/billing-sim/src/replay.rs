@@ -100,7 +100,7 @@ impl Invoice {
         self.object.as_ref().filter(|object| !is_paid(object))
     }
 
-    /// The open attempt, and those that have ended with an outcome.
+    /// Returns the open attempt, and the attempts that have ended with an outcome.
     pub fn attempts(&self) -> impl Iterator<Item = &Attempt> {
         (self.attempt.iter().chain(&self.contradicted)).chain(&self.ended)
     }

@@ -181,7 +181,7 @@ impl Invoice {
     }
 
     /// Returns the provider's id of a payment of attempt `number`. A report without one means the
-    /// attempt's pending payment, or the one that it has lost.
+    /// attempt's pending payment, or its payment that a bank has returned or a person has struck.
     pub(super) fn id_of(&self, number: AttemptNumber, payment: &OwnPayment) -> Option<Reference> {
         let pending = self.pending_of(number).map(|pending| &pending.id);
         let lost = match self

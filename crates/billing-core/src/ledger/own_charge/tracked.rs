@@ -212,7 +212,9 @@ impl Invoice {
             return None;
         }
         let account = self.account();
-        let (mut whole, mut kept, mut lost) = (None, 0_u64, 0);
+        let mut whole = None;
+        let mut kept = 0_u64;
+        let mut lost = 0;
         for entry in self.entries_of(id) {
             let line = account.book.line(&entry)?;
             lost = match line.void.map(|void| void.reason) {

@@ -161,8 +161,8 @@ impl Visit<'_> {
         Ok(())
     }
 
-    /// Strikes an entry that the books lack, and records or confirms the one that they have. Retries
-    /// an invoice without money.
+    /// Strikes an entry that the books lack, and records or confirms the books' payment. Retries an
+    /// invoice without money.
     async fn correct_money(
         &self,
         books: &Books,

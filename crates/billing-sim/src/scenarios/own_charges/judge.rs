@@ -27,7 +27,7 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Verdict {
     id: String,
-    /// The invoice is on the list of those that need a person.
+    /// The ledger lists the invoice as needing a person.
     pub is_listed: bool,
     /// Empty if the ledger does not have the invoice.
     pub invoice: v1::GetInvoiceResponse,

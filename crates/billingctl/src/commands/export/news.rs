@@ -346,7 +346,8 @@ impl<'a> Planner<'a> {
         if let Some(step) = repeat {
             return step;
         }
-        let (invoice, minor) = (self.invoice(), amount.cast_signed());
+        let invoice = self.invoice();
+        let minor = amount.cast_signed();
         let (news, note) = if line.status == Status::Returned {
             let news = PaymentNews::returned(invoice, self.id, id, minor);
             (news, "it is owed again, and charged only after a retry")
