@@ -291,6 +291,11 @@ impl From<&OwnChargeView> for v1::OwnCharge {
             expected_at: pending.expected_at.map(timestamp),
             presented_again: pending.is_again,
             unclear: pending.is_unclear,
+            dated: pending.dated.map(timestamp),
+        });
+        let lost = view.lost.iter().map(|lost| v1::LostPayment {
+            payment_id: lost.payment.to_string(),
+            key: text_or_empty(lost.key.as_ref()),
         });
         let doubted = view.doubted.iter().map(|doubted| v1::DoubtedPayment {
             entry_id: doubted.entry.to_string(),
@@ -309,6 +314,7 @@ impl From<&OwnChargeView> for v1::OwnCharge {
             attempts: attempts.collect(),
             pending: pending.collect(),
             doubted: doubted.collect(),
+            lost: lost.collect(),
         }
     }
 }

@@ -70,8 +70,8 @@ pub use lost_change::{LostChange, LostChangeKind};
 pub use money::Money;
 pub use order::OrderView;
 pub use own_charge::{
-    DoubtedPaymentView, LookUpTicket, OwnAttemptView, OwnChargeState, OwnChargeView, OwnPermission,
-    PendingPaymentView,
+    DoubtedPaymentView, LookUpTicket, LostPaymentView, OwnAttemptView, OwnChargeState,
+    OwnChargeView, OwnPermission, PendingPaymentView,
 };
 pub use refusal::{RefusalKind, refusal_kind};
 pub use rejection::{Bound, MembershipReason, Rejection};

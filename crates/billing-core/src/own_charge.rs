@@ -168,8 +168,9 @@ impl fmt::Display for OwnChargeState {
             Self::NotBefore { wait_ms } => write!(f, "the next attempt may begin in {wait_ms} ms"),
             Self::OutcomeUnknown { key, holder, .. } => write!(
                 f,
-                "{holder} may have charged the customer under the key {key}: look the payment up \
-                 at the provider, and report what you find"
+                "{holder} may have charged the customer under the key {key} or its reference {}: \
+                 look the payment up at the provider, and report what you find",
+                key.reference()
             ),
             Self::NeedsPerson { status } => write!(
                 f,
@@ -215,6 +216,7 @@ pub struct OwnChargeView {
     /// The oldest first.
     pub attempts: Vec<OwnAttemptView>,
     pub pending: Vec<PendingPaymentView>,
+    pub lost: Vec<LostPaymentView>,
     pub doubted: Vec<DoubtedPaymentView>,
 }
 
@@ -242,6 +244,17 @@ pub struct PendingPaymentView {
     pub is_again: bool,
     /// Its news may be late, or belong elsewhere.
     pub is_unclear: bool,
+    /// The provider's date of its newest news, if that had one.
+    pub dated: Option<WallTime>,
+}
+
+/// A payment that has failed or was returned. The provider may present it again under its id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LostPaymentView {
+    pub payment: Reference,
+    /// None: no known attempt has made it.
+    pub key: Option<IdempotencyKey>,
 }
 
 /// A payment that was recorded again after a return or a strike, or whose id another invoice has.

@@ -152,6 +152,14 @@ mod switch {
         LostAttemptsAreLimited,
         /// A Begin that was refused or given back gets no permission later.
         RefusalUsesUpRequest,
+        /// A holder that has reported the end of its function needs no confirmation by a person.
+        EndedHolderNeedsNoPerson,
+        /// After a correction of the customer or the currency, no earlier key is sent again.
+        NewPayerGetsNewKey,
+        /// A second presentation that a look-up confirms forgets the date of the first.
+        ConfirmedDebitHasNoDate,
+        /// Two entries that may be one payment show no sum to refund before an operator's answer.
+        NoRefundOfPaymentInQuestion,
 
         // The ledger: leases, sessions, waiters and repeated requests.
         /// ReleaseLease ends the lease only if it presents the current token.

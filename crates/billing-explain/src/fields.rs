@@ -194,7 +194,7 @@ impl From<&v1::OwnCharge> for Json {
             holders_ended: own.holders_ended, has_look_up: own.has_look_up,
             sends_reference: own.sends_reference,
             in_flight_until: own.in_flight_until.as_ref().map(time), attempts: own.attempts.clone(),
-            pending: own.pending.clone(), doubted: own.doubted.clone(),
+            pending: own.pending.clone(), doubted: own.doubted.clone(), lost: own.lost.clone(),
         }
     }
 }
@@ -215,7 +215,14 @@ impl From<v1::PendingPayment> for Json {
             since: pending.since.as_ref().map(time),
             expected_at: pending.expected_at.as_ref().map(time),
             presented_again: pending.presented_again, unclear: pending.unclear,
+            dated: pending.dated.as_ref().map(time),
         }
+    }
+}
+
+impl From<v1::LostPayment> for Json {
+    fn from(lost: v1::LostPayment) -> Json {
+        object! { payment_id: lost.payment_id, key: lost.key, }
     }
 }
 

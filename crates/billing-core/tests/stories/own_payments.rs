@@ -362,6 +362,43 @@ fn the_success_of_a_struck_id_is_a_question() {
 }
 
 #[test]
+fn a_late_unknown_does_not_open_the_attempt_of_a_returned_payment() {
+    check(
+        "
+        from release 7
+         0s  ana asks inv of 80                           => L.1.inv of 80 within 60000 ms, token 1
+         1s  web tells inv P1 succeeded ref 1             => paid by P1
+         2d  web tells inv P1 returned R1 of 80           => needs a person: FAILED
+         2d  ana finishes inv/1 unknown ended token 1     => needs a person: FAILED
+    ",
+    );
+}
+
+#[test]
+fn an_attempt_that_is_open_again_ends_with_its_payment_that_was_recorded_again() {
+    for answer in [
+        "op resolves inv/1 charged P1",
+        "op resolves inv/1 charged P1#2",
+    ] {
+        check(&format!(
+            "
+            from release 7
+             0s  ana asks inv of 80                   => L.1.inv of 80 within 60000 ms, token 1
+             1s  web tells inv P1 succeeded ref 1     => paid by P1
+             1d  op strikes P1 of inv                 => FAILED
+             2d  web tells inv P1 succeeded           => needs a person: REVIEW
+                 alarm: inv P1#2: charged under an attempt that was not open
+             2d  ana finishes inv/1 unknown token 1   => unknown: L.1.inv of ana, look up in 300000 ms
+             3d  {answer}                             => REVIEW
+             3d  ben asks inv of 80                   => needs a person: REVIEW
+             3d  op resolves inv/1 charged P1#2       => PAID
+             3d  balance of inv                       => PAID, owed 80, paid 80
+        "
+        ));
+    }
+}
+
+#[test]
 fn a_person_may_record_a_returned_payment_again() {
     check_returned(
         "

@@ -61,6 +61,7 @@ impl Ledger {
             .attempt(number)
             .and_then(|attempt| attempt.is_running(token))
             == Some(true)
+            && rule!(EndedHolderNeedsNoPerson)
             && let Some(attempt) = invoice.change().attempt_mut(number)
             && let Some(running) = &mut attempt.extension.running_holders
         {

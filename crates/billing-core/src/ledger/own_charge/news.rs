@@ -70,6 +70,7 @@ impl Ledger {
         let unnamed = (invoice.attempts.iter())
             .filter(|_| is_new && !matches!(news.status, PaymentStatus::Pending { .. }))
             .find_map(|attempt| invoice.unnamed_payment_of(Some(attempt.number)));
+        let next_record = self.audit.last_index() + 1;
         match &news.status {
             PaymentStatus::Succeeded { amount, currency } => {
                 self.record_success(invoice, report, *amount, *currency)?;
@@ -88,6 +89,11 @@ impl Ledger {
                 let kind = |payment| EntryKind::Refund { payment };
                 self.record_money_back(invoice, report, back, kind)?;
             }
+        }
+        // News may come before the invoice's first Begin.
+        if is_new && !invoice.has_own_charges() && invoice.has_charge(payment) {
+            invoice.give_to_application();
+            self.note_unchecked_from(next_record);
         }
         if let Some(entry) = unnamed {
             self.question_payment(invoice, entry);

@@ -59,7 +59,8 @@ impl Ledger {
             if pending.is_unclear && order == Order::Later && report.source != Source::News {
                 pending.is_unclear = false;
                 // Its date may be that of the first presentation, whose failure would look later.
-                payment.dated.take_if(|_| pending.is_again);
+                let is_outdated = pending.is_again && rule!(ConfirmedDebitHasNoDate);
+                payment.dated.take_if(|_| is_outdated);
             }
             if report.source == Source::News && (report.at.is_none() || report.at > payment.dated) {
                 pending.heard_at = Some(self.scalars.now);

@@ -3,15 +3,24 @@
 
 use crate::ids::{AttemptNumber, RetryInMs};
 use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Phase};
+use crate::ledger::record::state::{Attempt, Phase, Proof};
 use crate::reply::{AttemptState, ReviewReason};
 
 impl Ledger {
     /// Notes a holder's word that attempt `number` may have charged. Does nothing unless a person
     /// has ended that attempt, by "not charged" or by striking its payment.
     pub(super) fn contradict_person(&mut self, invoice: &mut InvoiceHandle, number: AttemptNumber) {
-        let is_ended_by_person = |attempt: &Attempt| attempt.state == AttemptState::Cancelled;
+        let is_ended_by_person = |attempt: &Attempt| {
+            let is_returned = match &attempt.proof {
+                Some(Proof::Struck { reference, .. }) => {
+                    self.has(Addition::OwnPayments) && invoice.is_returned(reference)
+                }
+                _ => false,
+            };
+            attempt.state == AttemptState::Cancelled && !is_returned
+        };
         if invoice.attempt(number).is_some_and(is_ended_by_person) {
             if let Some(own) = invoice.change().own_attempt_mut(number) {
                 own.is_contradicted = true;

@@ -17,10 +17,15 @@ impl Ledger {
     /// Notes that the newest audit record has a payment of this invoice, if that has own charges.
     pub(crate) fn note_unchecked_payment(&mut self, invoice: &Invoice) {
         if invoice.has_own_charges() && self.has(Addition::OwnPayments) {
-            let last = self.audit.last_index();
-            let first = self.unchecked_payments().map_or(last, |known| known.first);
-            self.extension.unchecked_payments = Some(UncheckedPayments { first, last });
+            self.note_unchecked_from(self.audit.last_index());
         }
+    }
+
+    /// Notes that the audit records from the index `first` on have an own payment.
+    pub(super) fn note_unchecked_from(&mut self, first: u64) {
+        let last = self.audit.last_index();
+        let first = self.unchecked_payments().map_or(first, |known| known.first);
+        self.extension.unchecked_payments = Some(UncheckedPayments { first, last });
     }
 
     /// Audits that a report has named the provider's id of the payment with this `entry`, so that

@@ -4,11 +4,12 @@ use super::tracked::{Order, Report, Source, repeated_id};
 use crate::command::{Charged, MoneyBack, OwnPayment, RecordEntry};
 use crate::currency::Currency;
 use crate::entry::EntryKind;
-use crate::ids::{AmountMinor, AttemptNumber, Reference};
+use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
 use crate::journal::Doubt;
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::legacy::Addition;
+use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase};
@@ -87,14 +88,35 @@ impl Ledger {
         let is_first_entry = charged.reference == *report.payment;
         if let Some(number) = report.attempt
             && invoice.is_unresolved(report.attempt)
-            && is_first_entry
         {
-            self.record_outcome(invoice, ReportedAttempt::resolved(number), charged)?;
+            if is_first_entry {
+                self.record_outcome(invoice, ReportedAttempt::resolved(number), charged)?;
+            } else {
+                self.settle_by_repeated_entry(invoice, number, &charged.reference);
+            }
         }
         if is_first_entry && invoice.has_other_sum(&charged.reference, charged) {
             self.question_payment(invoice, charged.reference.clone());
         }
         Ok(())
+    }
+
+    /// Ends the unresolved attempt with an entry such as `pay_7#2`, which was recorded before that
+    /// attempt was open again or had named the payment. A question about the entry stays.
+    fn settle_by_repeated_entry(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        number: AttemptNumber,
+        entry: &Reference,
+    ) {
+        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+            let changed = invoice.change();
+            changed.settle_attempt(number, entry);
+            changed.end_waits(ledger.scalars.now);
+            let reference = entry.clone();
+            let what = AuditEvent::Charged { reference };
+            ledger.append_audit(what, Some(&invoice.id), FencingToken::NONE, Some(number));
+        });
     }
 
     /// Records a payment again that was returned or struck, by default for what it has lost. A late
@@ -210,6 +232,7 @@ impl Ledger {
         self.has(Addition::OwnPayments)
             && invoice.has_own_charges()
             && invoice.may_count_payment_twice()
+            && rule!(NoRefundOfPaymentInQuestion)
     }
 
     /// Makes an open invoice FAILED if a bank has returned money since its last retry. The balance
@@ -235,7 +258,8 @@ impl Ledger {
         let id = invoice.provider_id_of(entry).clone();
         let is_own = invoice.attempt(number).and_then(Attempt::own).is_some();
         let is_open = is_own && invoice.is_unresolved(Some(number));
-        let is_news = if invoice.holds(entry) {
+        let is_recorded_again = is_open && id == *entry && invoice.holds(&invoice.entry_of(&id));
+        let is_news = if invoice.holds(entry) || is_recorded_again {
             // It was recorded without its key, or the operator confirms it.
             is_open
                 && invoice

@@ -236,6 +236,13 @@ impl Invoice {
         self.charges.iter().any(|charge| charge.reference == *entry)
     }
 
+    /// Whether a bank has taken all of this journal entry back, and no operator has struck it.
+    pub(super) fn is_returned(&self, entry: &Reference) -> bool {
+        let account = self.account();
+        let line = account.book.line(entry);
+        line.is_some_and(|line| line.void.is_none() && line.is_all_lost())
+    }
+
     /// Returns the own attempt that has named this payment before.
     pub(super) fn attempt_of(&self, id: &Reference) -> Option<AttemptNumber> {
         let entry = self.recorded_id_of(id).unwrap_or(id);

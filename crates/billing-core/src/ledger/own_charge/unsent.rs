@@ -108,7 +108,7 @@ impl Ledger {
     /// Notes that the own attempts so far were for another customer or currency. Their keys are not
     /// sent again, and a payment that one of them has made after all is a question.
     pub(crate) fn note_new_payer(&self, invoice: &mut InvoiceHandle) {
-        if !self.has(Addition::OwnPayments) {
+        if !self.has(Addition::OwnPayments) || !rule!(NewPayerGetsNewKey) {
             return;
         }
         for attempt in &mut invoice.change().attempts {

@@ -4,7 +4,8 @@ use crate::ids::Reference;
 use crate::ledger::Ledger;
 use crate::ledger::record::state::{Attempt, Invoice};
 use crate::own_charge::{
-    DoubtedPaymentView, OwnAttempt, OwnAttemptView, OwnChargeView, PendingPaymentView,
+    DoubtedPaymentView, LostPaymentView, OwnAttempt, OwnAttemptView, OwnChargeView,
+    PendingPaymentView,
 };
 
 impl Ledger {
@@ -38,6 +39,7 @@ impl Ledger {
                 .map(|attempt| self.attempt_view(invoice, attempt))
                 .collect(),
             pending: self.pending_views(invoice),
+            lost: self.lost_views(invoice),
             doubted: invoice.doubted_views(),
         })
     }
@@ -68,6 +70,22 @@ impl Ledger {
                 expected_at: pending.expected_at,
                 is_again: pending.is_again,
                 is_unclear: pending.is_unclear,
+                dated: payment.dated,
+            })
+            .collect()
+    }
+
+    fn lost_views(&self, invoice: &Invoice) -> Vec<LostPaymentView> {
+        let payments = invoice.tracked_payments().iter();
+        payments
+            .filter(|payment| payment.pending.is_none())
+            .filter(|payment| !invoice.holds(&invoice.entry_of(&payment.id)))
+            .filter(|payment| {
+                payment.failure.is_some() || invoice.is_returned(&invoice.entry_of(&payment.id))
+            })
+            .map(|payment| LostPaymentView {
+                payment: payment.id.clone(),
+                key: payment.attempt.map(|number| self.own_key(invoice, number)),
             })
             .collect()
     }

@@ -101,6 +101,22 @@ async fn an_id_that_news_names_later_counts_on_either_invoice() -> Result<()> {
 }
 
 #[tokio::test]
+async fn news_before_the_first_begin_is_checked_too() -> Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let client = cluster.client()?;
+    pay(&client, "inv-61", "pay_1").await?;
+    assert_eq!(listed_after_a_second(&client).await?, [""; 0]);
+    let news = PaymentNews::succeeded("inv-6", "pay_1", Some(TOTAL_MINOR));
+    client.report_payment(news).await?;
+    assert_eq!(listed_after_a_second(&client).await?, ["inv-6"]);
+
+    let send = |_| async { Err("no request may be sent".into()) };
+    let result = (client.charge_once(&own_charge("inv-6"), "ana", send)).await?;
+    assert_eq!(result.state.reason(), v1::ChargeReason::NeedsPerson);
+    cluster.stop_all().await
+}
+
+#[tokio::test]
 async fn shares_transfers_and_struck_payments_are_not_listed() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     let client = cluster.client()?;
