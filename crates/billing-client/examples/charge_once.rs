@@ -73,6 +73,8 @@ async fn look_up(attempt: LookUp) -> Result<LookUpOutcome, AnyError> {
     match text(payment, "status")? {
         "succeeded" => Ok(LookUpOutcome::charged(id)),
         "pending" => Ok(LookUpOutcome::pending(id)),
+        // Only a final failure counts.
+        "failed" if payment["will_retry"] == true => Ok(LookUpOutcome::pending(id)),
         "failed" => Ok(LookUpOutcome::failed(id, text(payment, "code")?)),
         status => Err(format!("payment {id} is {status}").into()),
     }

@@ -35,7 +35,7 @@ public class ChargeOnce {
      * it has ended, no thread or task of it may still send.
      */
     interface Send {
-        Map<String, Object> once(String key, String reference, long amountMinor) throws Exception;
+        Map<String, Object> once(String reference, long amountMinor) throws Exception;
     }
 
     /** Searches the provider for an earlier attempt, and returns the fields of the answer. */
@@ -74,7 +74,7 @@ public class ChargeOnce {
         Exception error = null;
         if (begun.ageMs() < 0.98 * leftMs - 100) {
             try {
-                report.putAll(send.once(key, begun.get("reference"), begun.number("amount_minor")));
+                report.putAll(send.once(begun.get("reference"), begun.number("amount_minor")));
             } catch (Exception thrown) {
                 // The request may have arrived. The error stays here: its text can contain a secret.
                 report.putAll(Map.of("outcome", "unknown", "detail", "the application's function has thrown"));
@@ -109,7 +109,7 @@ public class ChargeOnce {
                 Map.of("invoice_id", invoice.get("invoice_id"), "request_id", UUID.randomUUID().toString());
         var fields = new HashMap<>(invoice);
         fields.putAll(request);
-        fields.putAll(Map.of("holder", HOLDER, "has_look_up", true, "repeat", false));
+        fields.putAll(Map.of("holder", HOLDER, "sends_reference", true, "has_look_up", true, "repeat", false));
         Answer begun = null;
         try {
             begun = call("begin", fields, 30);
@@ -184,7 +184,7 @@ public class ChargeOnce {
 
         /** Returns the first string or whole number with this name at any depth, or null. */
         String get(String name) {
-            Matcher field = Pattern.compile('"' + name + "\"\\s*:\\s*(?:(\\d+)|\"((?:[^\"\\\\]|\\\\.)*+)\")").matcher(json);
+            Matcher field = Pattern.compile('"' + name + "\"\\s*:\\s*(?:(\\d+|true|false)|\"((?:[^\"\\\\]|\\\\.)*+)\")").matcher(json);
             if (!field.find()) return null;
             // billingd's texts have no control characters, so it escapes only quotes and backslashes.
             return field.group(1) != null ? field.group(1) : field.group(2).replaceAll("\\\\([\"\\\\/])", "$1");
@@ -233,7 +233,8 @@ public class ChargeOnce {
             }
         }
         for (Answer open : payments) {
-            if ("pending".equals(open.get("status"))) {
+            // Only a final failure counts.
+            if ("pending".equals(open.get("status")) || "true".equals(open.get("will_retry"))) {
                 return Map.of("answer", "pending", "payment_id", open.get("id"));
             }
         }
@@ -253,6 +254,7 @@ public class ChargeOnce {
         Answer event = new Answer(200, json, 0, 0);
         var news = new HashMap<String, Object>();
         // `status` is succeeded, pending, failed, returned or refunded. `id` is that of a return or a refund.
+        // A failed debit that the provider will retry is pending.
         for (String name : List.of("invoice_id", "payment_id", "reference", "status", "code", "id")) {
             news.put(name, event.get(name));
         }
@@ -270,13 +272,12 @@ public class ChargeOnce {
         for (String id : args) {
             Map<String, Object> invoice = Map.of(
                     "invoice_id", id, "total_minor", 4900, "currency", "EUR", "customer_id", "cus_42",
-                    "sends_reference", true,
                     "ttl_ms", setting("TTL_MS", 30_000),
                     // The longest time until your provider's search shows a payment.
                     "in_flight_ms", setting("IN_FLIGHT_MS", 36 * 3_600_000),
                     "send_window_ms", setting("SEND_WINDOW_MS", 60_000));
             try {
-                Send send = (key, reference, amountMinor) -> charge(id, reference, amountMinor);
+                Send send = (reference, amountMinor) -> charge(id, reference, amountMinor);
                 State state = chargeOnce(invoice, send, ChargeOnce::lookUp);
                 System.out.println(id + " " + state.reason + ": " + state.message);
             } catch (Exception error) {

@@ -14,15 +14,15 @@ if (process.env.BILLINGD_TOKEN) headers.authorization = `Bearer ${process.env.BI
 // `send` must send one request, with retries off, and should end within the lease's `ttl_ms`. Once it
 // has ended, nothing of it may still send: abort a slow request, and never race it against a timer.
 //
-// Calls `lookUp(state)` first if an earlier attempt is pending or its outcome is unknown. If that
+// Calls `lookUp(attempt)` first if an earlier attempt is pending or its outcome is unknown. If that
 // throws, nothing changes. Returns the invoice's state, such as { reason: "paid" }. Always safe to
 // call again.
 async function chargeOnce(invoice, send, lookUp) {
-  const terms = { ...invoice, has_look_up: lookUp !== undefined };
+  const terms = { ...invoice, sends_reference: true, has_look_up: lookUp !== undefined };
   let begun = await begin(terms);
   const asked = begun.body.state;
   if (asked?.look_up_ticket) {
-    const found = await lookUp(asked);
+    const found = await lookUp({ reference: asked.reference, payment_id: asked.payment_id });
     const state = await report("answer-look-up", 30_000, { ...found, key: asked.key, ticket: asked.look_up_ticket });
     if (state.reason !== "not_before" || state.wait_ms > 0) return state;
     begun = await begin(terms);
@@ -31,12 +31,12 @@ async function chargeOnce(invoice, send, lookUp) {
   if (body.code === "no_permission") return body.state;
   if (status !== 200) throw new Error(`nothing was charged: ${body.detail}`);
 
-  const { key, token, send_within_ms, expires_in_ms } = body;
+  const { key, reference, amount_minor, token, send_within_ms, expires_in_ms } = body;
   let outcome = { outcome: "not_sent", detail: "the permission came too late", retry_in_ms: 0 };
   let error;
   if (age() < 0.98 * Math.min(send_within_ms, expires_in_ms) - 100) {
     try {
-      outcome = await send(body);
+      outcome = await send({ reference, amount_minor });
     } catch (thrown) {
       // The request may have arrived. The error stays here, because its text can contain a secret.
       outcome = { outcome: "unknown", detail: "the application's function has thrown" };
@@ -131,7 +131,8 @@ async function lookUp({ reference, payment_id }) {
   if (payments.length === 0) return { answer: "no_payment" };
   const paid = payments.find(({ status }) => status === "succeeded");
   if (paid) return { answer: "charged", payment_id: paid.id };
-  const running = payments.find(({ status }) => status === "pending");
+  // Only a final failure counts.
+  const running = payments.find(({ status, will_retry }) => status === "pending" || will_retry);
   if (running) return { answer: "pending", payment_id: running.id };
   if (payments.some(({ status }) => status !== "failed")) throw new Error("a payment has an unknown status");
   const failed = payments.find(({ id }) => id === payment_id) ?? payments[0];
@@ -142,6 +143,7 @@ async function lookUp({ reference, payment_id }) {
 // with an error, so that the provider repeats the event. No look-up sees a return or a refund.
 async function onWebhook({ invoice_id, payment_id, reference, status, at_unix_ms, amount_minor, code, id }) {
   // `status` is succeeded, pending, failed, returned or refunded. `id` is that of a return or a refund.
+  // A failed debit that the provider will retry is pending.
   const news = { invoice_id, payment_id, reference, status, at_unix_ms, amount_minor, code, id };
   return report("report-payment", 10_000, news);
 }
@@ -150,7 +152,6 @@ const terms = {
   total_minor: 4900,
   currency: "EUR",
   customer_id: "cus_42",
-  sends_reference: true,
   ttl_ms: Number(process.env.TTL_MS ?? 30_000),
   // The longest time until your provider's search shows a payment.
   in_flight_ms: Number(process.env.IN_FLIGHT_MS ?? 36 * 3_600_000),

@@ -213,7 +213,7 @@ class Charge:
     def _may_start(self, permission: Permission) -> bool:
         self._refuse_child()
         # An older node has ignored the setting, and would let a caller with the key continue.
-        if self._request.begin.sends_reference and not permission.reference:
+        if self._request.begin.sends_reference and not permission._reference:
             self._returned = NotSent("the node knows no references")
             raise needs_upgrade("sends_reference")
         lease = self._request.lease
@@ -398,6 +398,7 @@ class Charge:
     def _report(self, permission: Permission, outcome: Outcome) -> ChargeResult | NotReported:
         request = self._request
         self._end_callers_lease()
+        self._check_name(permission)
         until = now() + request.report_for
         try:
             with suppress(Unavailable):
@@ -411,6 +412,18 @@ class Charge:
             failure.__cause__ = error
             _log.error("%s", failure)
             return failure
+
+    def _check_name(self, permission: Permission) -> None:
+        """If the function has sent the other name than its setting says, a look-up searches in
+        vain. Its "no payment" then needs a person, as if the function still ran."""
+        other = "key" if self._request.begin.sends_reference else "reference"
+        if permission._names_read == {other}:
+            self._may_go_on = True
+            message = (
+                "no look-up can find attempt %s: send the reference with sends_reference=True, "
+                "and the key without it"
+            )
+            _log.warning(message, permission._key)
 
     def _finish(self, permission: Permission, outcome: Outcome, until: float) -> ChargeState:
         """Repeats a denied report, because new credentials may arrive in time."""

@@ -76,7 +76,7 @@ def _has_given_up(error: BaseException) -> bool:
 
 def _is_in_use(permission: Permission) -> bool:
     """Whether another thread or task has the permission, its key or its reference in a variable."""
-    wanted = {id(value) for value in (permission, permission.key, permission.reference) if value}
+    wanted = {id(value) for value in (permission, permission._key, permission._reference) if value}
     for stack in _stacks():
         # That leaves out this caller, the callers for other invoices, and the charges' own threads.
         if any(_module(frame) == f"{__package__}._charge" for frame in stack):

@@ -80,11 +80,6 @@ Outcome = Charged | Declined | NotSent | Unknown | Pending
 class Permission:
     """The right to send one request to the provider. A `Client` makes it."""
 
-    key: str
-    """Names the attempt. Give it to the provider, so that you can find the payment by it."""
-    reference: str
-    """Names the attempt in 20 capital letters and digits, for a provider that would cut the key.
-    Send it only with `sends_reference=True`."""
     amount_minor: int
     """The amount to charge, in the currency's minor unit."""
     token: int
@@ -93,12 +88,26 @@ class Permission:
     """An earlier holder may have sent the same key. Only with `keys_honoured`."""
 
     def __init__(self, granted: Any, send_until: float) -> None:
-        self.key = granted.key
-        self.reference = getattr(granted, "reference", "")
+        self._key: str = granted.key
+        self._reference: str = getattr(granted, "reference", "")
+        self._names_read: set[str] = set()
         self.amount_minor = granted.amount_minor
         self.token = granted.token
         self.continued = granted.continued
         self._send_until = send_until
+
+    @property
+    def key(self) -> str:
+        """Names the attempt. Give it to the provider, so that you can find the payment by it."""
+        self._names_read.add("key")
+        return self._key
+
+    @property
+    def reference(self) -> str:
+        """Names the attempt in 20 capital letters and digits, for a provider that would cut the
+        key. Send it only with `sends_reference=True`."""
+        self._names_read.add("reference")
+        return self._reference
 
     @property
     def remaining(self) -> float:
@@ -112,7 +121,7 @@ class Permission:
         return self.remaining > 0
 
     def __repr__(self) -> str:
-        return f"Permission(key={self.key!r}, amount_minor={self.amount_minor})"
+        return f"Permission(key={self._key!r}, amount_minor={self.amount_minor})"
 
     def _end(self) -> None:
         self._send_until = -math.inf

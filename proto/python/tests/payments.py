@@ -211,6 +211,21 @@ class LookUps(Payments):
         with self.assertRaisesRegex(ValueError, "search for the reference"):
             self.look_up(lambda attempt: Charged(attempt.key), sends_reference=True)
 
+    def test_no_payment_needs_a_person_if_the_function_has_sent_the_other_name(self) -> None:
+        for sends_reference, name in (True, "key"), (False, "reference"):
+            self.name = f"{self.name}-{name}"
+
+            def send(permission: Permission, name: str = name) -> Unknown:
+                return Unknown(getattr(permission, name))
+
+            charge = partial(self.charge, send, sends_reference=sends_reference, **SHORT)
+            with self.assertLogs("billingd", "WARNING"):
+                wait_until(lambda charge=charge: isinstance(charge().outcome, Unknown))
+            wait_until(lambda: state_of(self.other, self.name).wait == 0)
+            self.look_up(returning(NoPayment()), sends_reference=sends_reference)
+            self.assertTrue(is_listed(self.name))
+        self.assertFalse(self.provider.payments)
+
     def test_a_look_up_follows_a_debit_to_its_failure(self) -> None:
         self.begin(Unknown())
         state = self.look_up(returning(Pending("PM-polled"))).state
@@ -392,6 +407,12 @@ class Guide(unittest.TestCase):
         back = {"status": "returned", "return": {"id": "RT", "amount": 4000}}
         self.program["on_webhook"](event | back)
         self.assertTrue(is_listed("hooked"))
+
+    def test_a_failed_debit_that_the_provider_will_retry_is_pending(self) -> None:
+        payment = {"id": "PM-retried", "status": "failed", "code": "funds", "will_retry": True}
+        self.assertEqual(self.program["status_of"](payment), Pending("PM-retried"))
+        final = self.program["status_of"](payment | {"will_retry": False})
+        self.assertEqual(final, Failed("PM-retried", "funds"))
 
 
 class States(unittest.TestCase):

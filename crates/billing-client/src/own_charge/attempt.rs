@@ -4,7 +4,6 @@
 //! still counts.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use billing_core::FencingToken;
@@ -13,7 +12,7 @@ use billing_proto::{Failure, v1};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
-use super::types::{ChargeError, ChargeOutcome, ChargeResult, OwnCharge, Permission};
+use super::types::{ChargeError, ChargeOutcome, ChargeResult, OwnCharge, Permission, Usage};
 use crate::calls::{Repeat, TimeLimits};
 use crate::client::Client;
 use crate::unary::missing;
@@ -30,7 +29,8 @@ pub(super) struct OwnAttempt {
     report_for: Duration,
     key: String,
     token: FencingToken,
-    is_still_running: Arc<AtomicBool>,
+    sends_reference: bool,
+    usage: Arc<Usage>,
     /// The report that `drop` sends in the background. None: nothing is left to report.
     unreported: Option<v1::FinishRequest>,
 }
@@ -48,15 +48,17 @@ impl OwnAttempt {
         // ended.
         let interrupted = "the application's function has panicked, or was cancelled";
         let unknown = ChargeOutcome::Unknown(interrupted.to_owned()).to_wire();
+        let key = &permission.granted.key;
         Self {
             client: client.clone(),
             renewals: runtime.spawn(renewing).abort_handle(),
             runtime,
             report_for: charge.report_for,
-            key: permission.key().to_owned(),
+            key: key.clone(),
             token: permission.token(),
-            is_still_running: Arc::clone(&permission.is_still_running),
-            unreported: Some(report(permission.key(), permission.token(), unknown)),
+            sends_reference: charge.request.sends_reference,
+            usage: Arc::clone(&permission.usage),
+            unreported: Some(report(key, permission.token(), unknown)),
         }
     }
 
@@ -64,7 +66,16 @@ impl OwnAttempt {
     /// on in the background.
     pub async fn finish(mut self, outcome: ChargeOutcome) -> Result<ChargeResult, ChargeError> {
         let mut request = last_report(&self.key, self.token, &outcome);
-        request.function_ended = !self.is_still_running.load(Ordering::SeqCst);
+        // A look-up would search for a name that was not sent, so its "no payment" needs a person.
+        let has_sent_other_name = self.usage.has_read_only_other_name(self.sends_reference);
+        if has_sent_other_name {
+            tracing::warn!(
+                key = self.key,
+                "send the reference with sends_reference, and the key without it: no look-up can \
+                 find this attempt"
+            );
+        }
+        request.function_ended = !self.usage.is_still_running() && !has_sent_other_name;
         self.unreported = Some(request.clone());
         let reported = self
             .client

@@ -79,7 +79,7 @@ impl Client {
                     clock: self.inner.env.clock.clone(),
                     send_until: end(granted.send_within_ms),
                     lease_until: end(granted.expires_in_ms),
-                    is_still_running: Default::default(),
+                    usage: Default::default(),
                     granted,
                 }))
             }

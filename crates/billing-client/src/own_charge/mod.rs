@@ -14,10 +14,13 @@ mod types;
 
 use std::error::Error;
 use std::future::Future;
+use std::sync::Arc;
+use std::sync::mpsc::RecvTimeoutError;
 
 use billing_core::FencingToken;
 use billing_proto::v1::finish_request::{NotCharged, Outcome};
 use billing_proto::{Failure, v1};
+use tokio::time::error::Elapsed;
 
 use crate::balances::needs_upgrade;
 use crate::client::Client;
@@ -42,7 +45,8 @@ impl Client {
     /// an error, panics, or is cancelled with this future, the outcome is unknown. No process then
     /// charges the invoice until news, a look-up or a person has said what happened: see
     /// [`Client::charge_once_with_look_up`]. When `send` returns, no task or thread that it has
-    /// started may still send, unless it has called [`Permission::note_still_running`].
+    /// started may still send, unless it has called [`Permission::note_still_running`] or returns
+    /// the error of `tokio::time::timeout`.
     ///
     /// The client renews the lease while `send` runs, and repeats its report until a node takes it.
     /// After a panic or a cancellation it reports in the background: await [`Client::given_back`]
@@ -83,8 +87,13 @@ impl Client {
             return Err(ChargeError::NotBegun(needs_upgrade("sends_reference")));
         }
         let outcome = if permission.is_fresh() {
-            let returned = send(permission).await;
-            returned.unwrap_or_else(|error| ChargeOutcome::Failed(error.to_string()))
+            let usage = Arc::clone(&permission.usage);
+            send(permission).await.unwrap_or_else(|error| {
+                if has_stopped_waiting(&*error) {
+                    usage.note_still_running();
+                }
+                ChargeOutcome::Failed(error.to_string())
+            })
         } else {
             ChargeOutcome::too_late()
         };
@@ -121,4 +130,10 @@ impl Client {
         let request = attempt::report(key, FencingToken::NONE, Outcome::NotCharged(found));
         self.finish_own_charge(request, self.inner.deadline).await
     }
+}
+
+/// Whether the error has only ended the wait for a task or a thread, which may still send.
+fn has_stopped_waiting(error: &(dyn Error + 'static)) -> bool {
+    let mut chain = std::iter::successors(Some(error), |&error| error.source());
+    chain.any(|error| error.is::<Elapsed>() || error.is::<RecvTimeoutError>())
 }

@@ -101,13 +101,43 @@ pub struct Permission {
     pub(super) send_until: BootTime,
     /// The end of the lease without a renewal.
     pub(super) lease_until: BootTime,
-    pub(super) is_still_running: Arc<AtomicBool>,
+    pub(super) usage: Arc<Usage>,
+}
+
+/// What the caller's function has done with its permission.
+#[derive(Default)]
+pub(super) struct Usage {
+    has_read_key: AtomicBool,
+    has_read_reference: AtomicBool,
+    is_still_running: AtomicBool,
+}
+
+impl Usage {
+    pub fn note_still_running(&self) {
+        self.is_still_running.store(true, Ordering::SeqCst);
+    }
+
+    pub fn is_still_running(&self) -> bool {
+        self.is_still_running.load(Ordering::SeqCst)
+    }
+
+    /// Whether the function has read only the name that its setting says it does not send.
+    pub fn has_read_only_other_name(&self, sends_reference: bool) -> bool {
+        let key = self.has_read_key.load(Ordering::SeqCst);
+        let reference = self.has_read_reference.load(Ordering::SeqCst);
+        if sends_reference {
+            key && !reference
+        } else {
+            reference && !key
+        }
+    }
 }
 
 impl Permission {
     /// Names the attempt. Give it to the provider, so that you can find the payment by it.
     #[must_use]
     pub fn key(&self) -> &str {
+        self.usage.has_read_key.store(true, Ordering::SeqCst);
         &self.granted.key
     }
 
@@ -115,6 +145,7 @@ impl Permission {
     /// Send it only with [`OwnCharge::sends_reference`].
     #[must_use]
     pub fn reference(&self) -> &str {
+        self.usage.has_read_reference.store(true, Ordering::SeqCst);
         &self.granted.reference
     }
 
@@ -153,7 +184,7 @@ impl Permission {
     /// returned, as after a time-out around `spawn_blocking`. A look-up that finds no payment then
     /// asks a person.
     pub fn note_still_running(&self) {
-        self.is_still_running.store(true, Ordering::SeqCst);
+        self.usage.note_still_running();
     }
 
     /// Whether the caller's function may start: the window is open, and the new lease still stands.

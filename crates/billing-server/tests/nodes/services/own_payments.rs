@@ -173,6 +173,20 @@ async fn no_payment_asks_a_person_after_a_cancelled_function() -> Result<()> {
 }
 
 #[tokio::test]
+async fn no_payment_asks_a_person_after_a_time_out_around_other_work() -> Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let client = cluster.client()?;
+    let send = |_| async { timeout(Duration::ZERO, pending()).await? };
+    let charge = looked_up("inv-7");
+    (client.charge_once_with_look_up(&charge, "ana", send, |_| pending())).await?;
+
+    sleep(LOOK_UP_WAIT).await;
+    answer(&client, "inv-7", LookUpOutcome::NoPayment).await?;
+    assert_eq!(needing_person(&client).await?, ["inv-7"]);
+    cluster.stop_all().await
+}
+
+#[tokio::test]
 async fn a_look_up_needs_the_time_in_flight() -> Result<()> {
     let cluster = Cluster::start(1).await?;
     assert_matches!(
