@@ -299,7 +299,7 @@ async fn an_export_that_may_hide_a_payment_ends_no_attempt() -> Result<()> {
         ),
         (&[debit], "pay-known-1 of invoice known"),
         (
-            &[known, debit, "pay-x,authorised,TODAY,1.00,EUR,,,"],
+            &[known, debit, "pay-x,reversed,TODAY,1.00,EUR,,,"],
             "cannot be read",
         ),
         (
@@ -577,6 +577,74 @@ async fn a_part_without_an_id_is_refused_if_it_could_count_wrongly() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_failed_debit_that_runs_again_is_known_by_its_id() -> Result<()> {
+    let (_folder, mut shop) = open_shop().await?;
+    shop.charge_all(&[("a", Fate::Debit), ("b", Fate::Debit)])
+        .await?;
+    let failed = [
+        "pay-a-1,failed,TODAY,80.00,EUR,,,",
+        "pay-b-1,failed,TODAY,80.00,EUR,,,",
+    ];
+    shop.load(&failed, 0, &["counts as a decline"]).await?;
+    let again = [
+        "pay-a-1,pending,TODAY,80.00,EUR,,,",
+        "pay-b-1,paid,TODAY,80.00,EUR,,,",
+    ];
+    shop.load(&again, 0, &[]).await?;
+    assert_eq!(shop.charge("a", Fate::Debit).await?, ChargeReason::Pending);
+    assert_eq!(shop.status("b").await?, InvoiceStatus::Review);
+    shop.cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failure_from_before_the_newest_news_ends_no_debit() -> Result<()> {
+    let (_folder, mut shop) = open_shop().await?;
+    shop.charge("a", Fate::Debit).await?;
+    let again = PaymentNews::pending("a", "pay-a-1", None).at(SystemTime::now());
+    shop.cluster.client.report_payment(again).await?;
+    let old = "pay-a-1,failed,2020-01-01,80.00,EUR,,,";
+    shop.load(&[old], 1, &["later news says"]).await?;
+    assert_eq!(shop.charge("a", Fate::Debit).await?, ChargeReason::Pending);
+    shop.ctl(
+        "charge resolve a --failed pay-a-1 --evidence dashboard",
+        0,
+        &[],
+    )
+    .await?;
+    assert_eq!(
+        shop.charge("a", Fate::Debit).await?,
+        ChargeReason::NotBefore
+    );
+    shop.cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_column_that_is_not_read_hides_no_money_of_an_own_payment() -> Result<()> {
+    let (_folder, mut shop) = open_shop().await?;
+    shop.charge("a", Fate::Charged).await?;
+    let load = async |lines: &str, code, words: &str| {
+        let header = "payment_id,status,amount,invoice_id,Related,Amount Refunded,Disputed Amount";
+        let path = shop.cluster.folder().join("export.csv");
+        std::fs::write(path, format!("{header}\n{lines}\n"))?;
+        shop.ctl(&format!("{LOAD} --columns date="), code, &[words])
+            .await
+    };
+    let second_id = "also has pay-a-1";
+    load("cb-1,completed,-80.00,,pay-a-1,,", 1, second_id).await?;
+    load("ch-1,paid,80.00,a,pay-a-1,,", 1, second_id).await?;
+    load("pay-a-1,paid,80.00,,,0.00,80.00", 1, "the status returned").await?;
+    load("pay-a-1,refunded,80.00,,,9.00,", 1, "the status refunded").await?;
+    let partly_refunded = "pay-a-1,paid,80.00,,,9.00,";
+    load(partly_refunded, 1, "the status refunded").await?;
+    let with_refund = format!("{partly_refunded}\npay-a-1,refunded,9.00,,,,");
+    load(&with_refund, 0, "recorded").await?;
+    load(partly_refunded, 0, "no news").await?;
+    let sums = shop.sums("a").await?;
+    assert_eq!((sums.paid_minor, sums.refunded_minor), (8_000, 900));
+    shop.cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_complete_export_has_the_payments_that_no_attempt_lists() -> Result<()> {
     let (_folder, mut shop) = open_shop().await?;
@@ -589,10 +657,18 @@ async fn a_complete_export_has_the_payments_that_no_attempt_lists() -> Result<()
         .client
         .report_payment(without_reference)
         .await?;
+    shop.charge("failed", Fate::Debit).await?;
+    let failed = "pay-failed-1,failed,TODAY,80.00,EUR,,,";
+    shop.load(&[failed], 0, &[]).await?;
     shop.charge("lost", Fate::RequestLost).await?;
     let command = format!("{LOAD} {}", shop.period(&["lost"]).await?);
     shop.write(&["pay-mug,paid,TODAY,9.00,EUR,order 17,,"])?;
-    let words = ["lacks 2 payments", "pay-back-1", "pay-hook-1"];
+    let words = [
+        "lacks 3 payments",
+        "pay-back-1",
+        "pay-failed-1",
+        "pay-hook-1",
+    ];
     shop.ctl(&command, 1, &words).await?;
     shop.cluster.stop().await
 }

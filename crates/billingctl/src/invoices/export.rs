@@ -5,7 +5,7 @@ use std::{collections::HashSet, io::Read};
 
 use billing_core::Reference;
 use billing_sheets::{
-    Broken, Column, Entry, Header, Options, Row, Table, Unreadable, is_one_of, quoted,
+    Broken, Column, Entry, Header, Options, Row, Table, Unreadable, folded, is_one_of, quoted,
     split_offset, split_time, wrong,
 };
 use jiff::{
@@ -55,22 +55,34 @@ const KEY: usize = 6;
 const INVOICE: usize = 7;
 
 /// The words for each status, folded. Words whose meaning differs between providers are left out,
-/// such as `authorised`, `reversed` and `disputed`.
+/// such as `reversed` and `disputed`, unless all of their meanings are safe as "pending".
 const STATUS_WORDS: [(Status, &str); 5] = [
     (
         Status::Succeeded,
-        "succeeded success successful paid paidout settled captured completed confirmed",
+        "succeeded success successful paid paidout settled captured complete completed confirmed",
     ),
     (
         Status::Pending,
-        "pending processing submitted pendingsubmission",
+        "pending processing submitted pendingsubmission pendingcustomerapproval received \
+         authorised authorized sentforsettle",
     ),
-    (Status::Failed, "failed declined refused cancelled canceled"),
+    (
+        Status::Failed,
+        "failed declined refused cancelled canceled expired customerapprovaldenied",
+    ),
     (Status::Returned, "returned chargeback chargedback"),
     (Status::Refunded, "refunded"),
 ];
 /// In a column of types, these words mark a line that is no payment.
 const MONEY_BACK_TYPES: &str = "refund paymentrefund return chargeback dispute reversal";
+/// A column whose folded heading contains such a word has the money of a payment that has gone back.
+const MONEY_BACK_HEADINGS: [(Status, &str); 2] = [
+    (Status::Refunded, "refunded refunds refundamount"),
+    (
+        Status::Returned,
+        "disputedamount amountdisputed disputeamount chargedback chargebackamount",
+    ),
+];
 
 type ExportRow = Row<{ COLUMNS.len() }>;
 
@@ -111,6 +123,17 @@ pub struct Dated {
     pub latest: Timestamp,
 }
 
+/// A sum that has gone back, in a column of a payment's own line.
+#[derive(Debug)]
+pub struct MoneyBackCell {
+    /// Returned or refunded.
+    pub status: Status,
+    /// None: it cannot be read.
+    pub amount: Option<AmountCell>,
+    /// The cell and its heading, for a message.
+    pub text: String,
+}
+
 #[derive(Debug)]
 pub struct ExportLine {
     pub line: u64,
@@ -129,6 +152,7 @@ pub struct ExportLine {
     pub return_id: String,
     /// Why the line may be money that went back, although its status is that of a payment.
     pub doubt: Option<String>,
+    pub money_back: Vec<MoneyBackCell>,
     /// All cells, also those of the columns that are not read.
     pub cells: Vec<String>,
 }
@@ -296,9 +320,7 @@ fn export_line(
     }
     let mut doubt = None;
     let mut amount = amount.as_str();
-    let unsigned = amount
-        .replace(",-", ",00")
-        .replace(['-', '−', '(', ')'], "");
+    let unsigned = without_sign(amount);
     if status.is_money_back() {
         amount = &unsigned;
     } else if !return_id.is_empty() {
@@ -310,6 +332,18 @@ fn export_line(
                 .then(|| format!("it has {} under {}", quoted(cell), quoted(heading)))
         });
     }
+    let money_back = header
+        .unused()
+        .filter_map(|(place, heading)| {
+            let cell = row.all.get(place)?;
+            let amount = || amounts?.cell(&without_sign(cell), &currency).ok();
+            Some(MoneyBackCell {
+                status: money_back_under(heading, cell)?,
+                amount: amount(),
+                text: format!("{} under {}", quoted(cell), quoted(heading)),
+            })
+        })
+        .collect();
     Ok(ExportLine {
         line: row.line,
         payment_id,
@@ -324,6 +358,28 @@ fn export_line(
         invoice_id,
         return_id,
         doubt,
+        money_back,
         cells: row.all,
     })
+}
+
+fn without_sign(amount: &str) -> String {
+    amount
+        .replace(",-", ",00")
+        .replace(['-', '−', '(', ')'], "")
+}
+
+/// Returns how money has gone back, if the cell has a sum above zero under such a heading.
+fn money_back_under(heading: &str, cell: &str) -> Option<Status> {
+    if !cell.contains(|c| matches!(c, '1'..='9')) {
+        return None;
+    }
+    let heading = folded(heading);
+    let is_named = |words: &str| words.split(' ').any(|word| heading.contains(word));
+    let found = MONEY_BACK_HEADINGS
+        .iter()
+        .find(|(_, words)| is_named(words));
+    found
+        .map(|(status, _)| *status)
+        .filter(|_| !heading.contains("date"))
 }

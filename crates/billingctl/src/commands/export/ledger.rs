@@ -20,6 +20,9 @@ use crate::{
     output::InvoiceFacts,
 };
 
+/// A number with fewer digits is taken for a payment's id only in the column for that.
+const NUMBER_DIGITS_MIN: usize = 8;
+
 /// The time for which the export has all payments.
 #[derive(Clone, Copy)]
 pub struct Period {
@@ -38,8 +41,10 @@ pub struct Known {
     references: HashMap<String, IdempotencyKey>,
     /// For each payment of the file, the invoices that have it.
     pub holders: HashMap<String, Vec<String>>,
-    /// For each payment of the file, the invoices from which an operator has struck it.
+    /// For each payment of the file, the invoices on which it has failed or was struck.
     pub former_holders: HashMap<String, Vec<String>>,
+    /// The invoice of each own payment whose id stands in any cell of the file.
+    pub mentioned: HashMap<String, String>,
     /// The own payments from the period, each with its invoice.
     pub payments_of_period: Vec<(String, String)>,
 }
@@ -48,6 +53,8 @@ pub struct Known {
 #[derive(Default)]
 struct Wanted<'a> {
     payments: HashSet<&'a str>,
+    /// The cells that could be a payment's id.
+    cells: HashSet<&'a str>,
     invoices: HashSet<String>,
     references: HashSet<String>,
 }
@@ -57,6 +64,8 @@ impl<'a> Wanted<'a> {
         let mut wanted = Wanted::default();
         for line in lines {
             wanted.payments.insert(&line.payment_id);
+            let cells = line.cells.iter().map(String::as_str);
+            wanted.cells.extend(cells.filter(|cell| is_distinct(cell)));
             wanted.invoices.insert(line.invoice_id.clone());
             for name in &line.attempt_names {
                 if let Ok(key) = IdempotencyKey::parse(name) {
@@ -87,6 +96,7 @@ impl Known {
             references: HashMap::new(),
             holders: HashMap::new(),
             former_holders: HashMap::new(),
+            mentioned: HashMap::new(),
             payments_of_period: Vec::new(),
         };
         let wanted = Wanted::of(lines);
@@ -183,8 +193,17 @@ impl Known {
             });
         let pending = pending(state).iter().map(|pending| &pending.payment_id);
         let named = attempts(state).iter().flat_map(|own| &own.payment_ids);
+        let live = pending.chain(named).map(|id| (id.as_str(), false));
+        let lost = lost(state)
+            .iter()
+            .map(|lost| (lost.payment_id.as_str(), true));
         let mut is_wanted = false;
-        for (id, is_void) in receipts.chain(pending.chain(named).map(|id| (id.as_str(), false))) {
+        for (id, is_void) in receipts.chain(live).chain(lost) {
+            let is_own = || state.has_own_charges() && state.entry(id).is_none_or(is_at_provider);
+            if wanted.cells.contains(id) && is_own() {
+                let invoice = state.invoice_id().to_owned();
+                self.mentioned.insert(id.to_owned(), invoice);
+            }
             if !wanted.payments.contains(id) {
                 continue;
             }
@@ -210,10 +229,12 @@ impl Known {
         let of_attempts = attempts(state)
             .iter()
             .filter(|attempt| began_at(attempt).is_some_and(is_within))
-            .flat_map(|attempt| attempt.payment_ids.iter().map(String::as_str));
-        // No attempt lists a payment that was returned, or whose news had no reference.
+            .flat_map(|attempt| payments_of(state, attempt));
+        // No attempt has a payment whose news had no reference.
         let is_listed = |id: &str| {
-            let mut listed = attempts(state).iter().flat_map(|own| &own.payment_ids);
+            let mut listed = attempts(state)
+                .iter()
+                .flat_map(|own| payments_of(state, own));
             listed.any(|known| known == id)
         };
         let others = (state.entries.iter())
@@ -226,6 +247,27 @@ impl Known {
         self.payments_of_period
             .extend(payments.map(|id| (id.to_owned(), invoice.to_owned())));
     }
+}
+
+/// Returns the provider's ids of the attempt's payments, also of those that have failed or were
+/// returned.
+fn payments_of<'a>(
+    state: &'a InvoiceFacts,
+    attempt: &'a v1::OwnAttempt,
+) -> impl Iterator<Item = &'a str> {
+    let lost = lost(state).iter().filter(|lost| lost.key == attempt.key);
+    let lost = lost.map(|lost| &lost.payment_id);
+    attempt.payment_ids.iter().chain(lost).map(String::as_str)
+}
+
+fn lost(state: &InvoiceFacts) -> &[v1::LostPayment] {
+    state.own_charge().map_or(&[], |own| &own.lost)
+}
+
+/// Whether a cell with this text can only mean the payment with that id. A short number may also be
+/// an amount or an order.
+fn is_distinct(text: &str) -> bool {
+    text.len() >= NUMBER_DIGITS_MIN || !text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Whether the entry is a payment under the provider's id, which no operator has struck. A second

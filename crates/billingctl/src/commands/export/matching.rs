@@ -137,6 +137,9 @@ impl<'a> Matcher<'a> {
             .iter()
             .filter_map(|invoice| known.invoices.get(invoice))
             .find(|state| state.has_own_charges());
+        if holders.is_empty() && !known.former_holders.contains_key(id) {
+            self.refuse_second_id(lines, own)?;
+        }
         let Some(state) = own else {
             return self.not_own(lines, &names);
         };
@@ -214,6 +217,28 @@ impl<'a> Matcher<'a> {
             }
         }
         names
+    }
+
+    /// Refuses a new id beside that of a recorded payment. Some providers have two ids for one
+    /// payment, and some give a chargeback a line with an id of its own. `own` is the invoice that
+    /// the lines name. Its new payment may refer to another invoice's, whose card it uses.
+    fn refuse_second_id(
+        &self,
+        lines: &[&ExportLine],
+        own: Option<&InvoiceFacts>,
+    ) -> Result<(), Message> {
+        for cell in lines.iter().flat_map(|line| &line.cells) {
+            if let Some(invoice) = self.known.mentioned.get(cell)
+                && own.is_none_or(|state| state.invoice_id() == invoice)
+            {
+                return Err(Message::new(
+                    format!("it also has {cell}, which is a payment of invoice {invoice}"),
+                    "if it is about that payment, make that id its payment_id, in the file or with \
+                     --columns; otherwise clear that cell",
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Refuses a key that may be the start of an unknown attempt's. For example, a provider cuts

@@ -10,11 +10,11 @@ use billing_explain::facts::EntryFacts;
 use billing_proto::v1::{self, EntryKind, VoidReason};
 use jiff::Timestamp;
 
-use super::ledger::{attempts, pending, recorded_at};
+use super::ledger::{attempts, pending, recorded_at, timestamp};
 use super::lines::{minor, newest};
 use super::matching::Target;
 use crate::{
-    invoices::{ExportLine, Status},
+    invoices::{ExportLine, MoneyBackCell, Status},
     refusal::Message,
     text::quoted,
 };
@@ -42,7 +42,7 @@ pub fn steps<'a>(
     let (backs, statuses): (Vec<&ExportLine>, Vec<&ExportLine>) =
         lines.iter().partition(|line| line.status.is_money_back());
     let latest = newest(&statuses);
-    if let Some(message) = contradiction(lines, &latest) {
+    if let Some(message) = contradiction(lines, &latest).or_else(|| planner.missing_money_back()) {
         let refuse = |line| (line, Step::Refuse(message.clone()));
         return lines.iter().copied().map(refuse).collect();
     }
@@ -63,7 +63,7 @@ pub fn steps<'a>(
         Status::Succeeded => planner.success(status, return_count, is_after_return),
         _ if !is_newest(lines) => Step::Skip("its return or refund is newer".to_owned()),
         Status::Pending => planner.pending(is_after_return),
-        _ => planner.failure(),
+        _ => planner.failure(status),
     };
     // A success comes first, so that the payment gets its amount and its date.
     let is_first = status.status == Status::Succeeded && !is_after_return;
@@ -197,6 +197,42 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// Names a refunded or disputed sum in a column of the payment's line, unless the file's other
+    /// lines or the ledger have it. For example, a line says "Paid", and 9.00 under "Amount Refunded".
+    fn missing_money_back(&self) -> Option<Message> {
+        let state = self.target.state;
+        let is_known = |cell: &MoneyBackCell| {
+            let money = cell.amount.as_ref().map(|sum| sum.money(state.currency));
+            let Some(Ok(money)) = money else {
+                return false;
+            };
+            let lines = self.lines.iter().filter(|line| line.status == cell.status);
+            let in_file = lines.filter_map(|line| minor(line, state).ok().flatten());
+            let backs = self
+                .backs
+                .iter()
+                .filter(|back| back.kind == kind(cell.status));
+            match in_file.map(u128::from).sum() {
+                0 => money.minor <= backs.map(|back| u128::from(back.amount)).sum(),
+                in_file => money.minor == in_file,
+            }
+        };
+        self.lines.iter().find_map(|line| {
+            let cell = line.money_back.iter().find(|cell| !is_known(cell))?;
+            Some(Message::new(
+                format!(
+                    "line {} has {}, which no line records",
+                    line.line, cell.text
+                ),
+                format!(
+                    "give the payment a line with that amount and the status {}, or clear the cell \
+                     if you still have the money",
+                    cell.status.word()
+                ),
+            ))
+        })
+    }
+
     /// Refuses a new payment without a key, if it may be one that was reported without an id.
     fn refuse_unnamed(&self) -> Option<Step> {
         let is_new = self.target.key.is_none() && self.entry.is_none() && self.pending.is_none();
@@ -300,7 +336,21 @@ impl<'a> Planner<'a> {
         self.send(PaymentNews::pending(self.invoice(), self.id, None), note)
     }
 
-    fn failure(&self) -> Step {
+    fn failure(&self, line: &ExportLine) -> Step {
+        let pending_at = self
+            .pending
+            .and_then(|known| timestamp(known.dated.as_ref()?));
+        if (line.date.zip(pending_at)).is_some_and(|(date, pending_at)| date.latest < pending_at) {
+            return Step::Refuse(Message::new(
+                "later news says that it is pending, so it may have been presented again",
+                format!(
+                    "if the provider shows it as failed now: billingctl charge resolve {} --failed {} \
+                     --evidence TEXT",
+                    quoted(self.invoice()),
+                    quoted(self.id)
+                ),
+            ));
+        }
         let news = PaymentNews::failed(self.invoice(), self.id, PaymentFailure::new("failed"));
         match (self.pending, self.entry) {
             (Some(known), _) if known.presented_again => self.send(
@@ -363,7 +413,11 @@ impl<'a> Planner<'a> {
     /// Skips or refuses a return or refund that the ledger may have: under its id, or under one
     /// that a person has typed or an earlier export has derived.
     fn repeat_with_id(&self, line: &ExportLine, amount: u64, derived: &str) -> Option<Step> {
-        let same_kind = || self.backs.iter().filter(|back| back.kind == kind(line));
+        let same_kind = || {
+            self.backs
+                .iter()
+                .filter(|back| back.kind == kind(line.status))
+        };
         if let Some(known) = same_kind().find(|back| back.id.as_str() == line.return_id) {
             // The ledger refuses another amount, and says why.
             return (known.amount == amount).then(|| Step::Skip(RECORDED.to_owned()));
@@ -410,7 +464,8 @@ impl<'a> Planner<'a> {
         };
         // After a second success, only the returns of that entry can be this one.
         let same_kind = self.backs.iter().filter(|back| {
-            back.kind == kind(line) && self.entry.is_some_and(|of| back.takes_from(of.id.as_str()))
+            back.kind == kind(line.status)
+                && self.entry.is_some_and(|of| back.takes_from(of.id.as_str()))
         });
         let last = same_kind.clone().filter_map(|back| recorded_at(back)).max();
         let is_later = (line.date.zip(last)).is_some_and(|(date, at)| date.earliest > at);
@@ -445,8 +500,8 @@ impl<'a> Planner<'a> {
 }
 
 /// The kind of entry that a return or a refund gets.
-fn kind(line: &ExportLine) -> EntryKind {
-    if line.status == Status::Returned {
+fn kind(status: Status) -> EntryKind {
+    if status == Status::Returned {
         EntryKind::Dispute
     } else {
         EntryKind::Refund
