@@ -101,13 +101,17 @@ struct Visit<'a> {
 
 impl Visit<'_> {
     /// Takes one step. During the faults, it answers only for attempts, because any other answer
-    /// could be outdated when it arrives.
+    /// could be outdated when it arrives. In place of a retry, it then has the provider present the
+    /// debit of a FAILED invoice again.
     async fn answer(&self, known: &v1::InvoiceBalance) -> Result<(), Failure> {
         let invoice = known.invoice.clone().unwrap_or_default();
         let collection = known.collection.clone().unwrap_or_default();
         let pending = collection.own_charge.unwrap_or_default().pending;
         let is_settled = self.company.phase() == Phase::Answers && self.company.is_quiet(self.debt);
         let books = self.company.provider.books(self.debt);
+        let presents_again = self.company.phase() == Phase::Faults
+            && invoice.status() == InvoiceStatus::Failed
+            && self.debt.may_be_presented_again();
         match (pending.first(), &invoice.open_attempt) {
             (Some(pending), _) if is_settled => self.check(&books, &pending.payment_id).await,
             (_, Some(attempt)) => self.resolve_attempt(attempt).await,
@@ -117,6 +121,10 @@ impl Visit<'_> {
                 }
                 _ => self.correct_money(&books, &invoice).await,
             },
+            (_, None) if presents_again => {
+                self.company.provider.present_again(self.debt);
+                Ok(())
+            }
             (_, None) => Ok(()),
         }
     }

@@ -10,7 +10,11 @@ use crate::record::RunRecord;
 pub enum Status {
     Pending,
     Succeeded,
+    /// It has failed, and the provider says that it will present the debit again.
+    WillRetry,
     Failed,
+    /// It has failed, and the provider advises against another attempt.
+    FailedForGood,
     /// The bank has taken all of the money back.
     Returned,
     /// The company has given this amount back.
@@ -24,8 +28,8 @@ impl Status {
     }
 
     /// Whether the customer has paid, or still may.
-    fn is_live(self) -> bool {
-        self.is_paid() || self == Status::Pending
+    pub fn is_live(self) -> bool {
+        self.is_paid() || matches!(self, Status::Pending | Status::WillRetry)
     }
 }
 

@@ -200,8 +200,8 @@ impl Company {
                 Status::Succeeded | Status::Refunded(_) => {
                     return Some(Finding::Charged(payment.id.clone()));
                 }
-                Status::Pending => return None,
-                Status::Failed | Status::Returned => {}
+                Status::Pending | Status::WillRetry => return None,
+                Status::Failed | Status::FailedForGood | Status::Returned => {}
             }
         }
         let have_stopped = self.have_functions_ended(debt, ARRIVAL_MAX);

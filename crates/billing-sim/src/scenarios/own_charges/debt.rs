@@ -1,5 +1,5 @@
 //! An invoice in the company's own records. Each draws its own customer, provider and settings, so
-//! that one run has many combinations. None draws one that is a stated limit.
+//! that one run has many combinations. Each keeps the conditions of own-payments.md.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ pub enum Answerer {
 /// What the provider's webhooks are like.
 #[derive(Clone, Copy, Debug)]
 pub struct Webhooks {
-    /// Only returns and refunds are announced, and no debit is presented again.
+    /// Only returns and refunds are announced.
     pub only_money_back: bool,
     pub have_dates: bool,
     /// The share of webhooks with a reference, in halves: 0, 1 or 2.
@@ -98,6 +98,12 @@ impl Debt {
             answerer: random.one_of(&[Answerer::Application, Answerer::Operator]),
             is_answered_during_faults: random.below(2) == 0,
         }
+    }
+
+    /// Whether the operator may present a debit again at the provider. The ledger hears of that
+    /// only by a webhook.
+    pub fn may_be_presented_again(&self) -> bool {
+        self.method == Method::Debit && !self.webhooks.only_money_back
     }
 
     /// Whether the customer's payments succeed once the faults are over.

@@ -40,6 +40,7 @@ events! {
     Declined,
     Pending,
     FailureEndedAttempt,
+    RetriedByProvider,
     PresentedAgain,
     Returned,
     Refunded,

@@ -16,7 +16,7 @@ use billing_env::{Clock, Env, within};
 use futures::FutureExt;
 
 use super::answers;
-use super::books::Status;
+use super::books::{Request, Status};
 use super::company::{Company, Mishap, Phase};
 use super::debt::{Debt, Method};
 use super::events::Event;
@@ -26,7 +26,7 @@ use super::setup::{Fallible, Setup, TTL, not_sent, outcome_of};
 use crate::machines::{DRIFT_DECLARED, Machine, endpoints};
 
 /// With keys, the longest stall after which the function still sends. A stall until the provider
-/// has forgotten the key is a stated limit. Without keys, a stall may have any length.
+/// has forgotten the key can charge twice: see own-payments.md. Without keys, it may have any length.
 const STALL_WITH_KEYS_MAX: Duration = Duration::from_secs(4);
 /// Long enough for a person to say "not charged" meanwhile.
 const CUT_OFF_FOR: Duration = Duration::from_secs(16);
@@ -247,6 +247,7 @@ impl Process {
     async fn charge(&self, call: &Call<'_>, permission: &Permission) -> Fallible<ChargeOutcome> {
         let debt = call.debt;
         let key = permission.key();
+        let request = call.setup.request(permission);
         let _running = (self.company).enter_function(debt, &call.setup, permission, call.asked_at);
         let holder = &self.holder;
         self.company.note(format_args!("{holder} may send {key}"));
@@ -256,7 +257,7 @@ impl Process {
             self.count(Event::PermissionFromRepeatedBegin, debt);
         }
         self.maybe_fail(debt)?;
-        let outcome = self.send(call, permission).await?;
+        let outcome = self.send(call, permission, request).await?;
         (self.company).note(format_args!("{holder} has for {key}: {outcome:?}"));
         self.maybe_fail(debt)?;
         if self.happens(FAULT_ONE_IN) {
@@ -286,7 +287,12 @@ impl Process {
     }
 
     /// Checks the time, and sends. The process may stall between the two.
-    async fn send(&self, call: &Call<'_>, permission: &Permission) -> Fallible<ChargeOutcome> {
+    async fn send(
+        &self,
+        call: &Call<'_>,
+        permission: &Permission,
+        request: Request,
+    ) -> Fallible<ChargeOutcome> {
         let debt = call.debt;
         let provider = &self.company.provider;
         if self.happens(FAULT_ONE_IN) || !permission.may_send() {
@@ -303,10 +309,7 @@ impl Process {
                 self.count(Event::SentAfterWindow, debt);
             }
         }
-        if provider.presents_unannounced(debt, permission.key(), call.asked_at) {
-            return Ok(not_sent("a stated limit"));
-        }
-        let response = provider.send(debt, call.setup.request(permission)).await;
+        let response = provider.send(debt, request).await;
         // A process that is stopped reads no response.
         let on_its_way = self.machine.random.between_ms(1, 40);
         self.machine.clock.sleep(on_its_way).await;

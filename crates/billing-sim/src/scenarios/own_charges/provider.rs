@@ -43,8 +43,6 @@ struct Account {
     arriving: Vec<Arriving>,
     plans: Vec<Plan>,
     webhooks: Vec<Webhook>,
-    /// The payments that are presented again, or will be.
-    presented_again: Vec<Payment>,
 }
 
 /// A request on its way.
@@ -102,7 +100,6 @@ impl Provider {
             arriving: Vec::new(),
             plans: Vec::new(),
             webhooks: Vec::new(),
-            presented_again: Vec::new(),
         };
         self.state.lock().accounts.insert(debt.id.clone(), account);
     }
@@ -177,9 +174,6 @@ impl Provider {
     fn execute(&self, account: &mut Account, request: Request, has_faults: bool) -> Payment {
         let mut statuses = self.draw_statuses(&account.debt, has_faults);
         let payment = account.books.create(request, statuses.remove(0));
-        if statuses.contains(&Status::Pending) {
-            account.presented_again.push(payment.clone());
-        }
         self.announce(account, &payment);
         self.schedule(account, payment.id.clone(), statuses);
         payment
@@ -187,22 +181,19 @@ impl Provider {
 
     /// Draws the whole life of a new payment.
     fn draw_statuses(&self, debt: &Debt, has_faults: bool) -> Vec<Status> {
-        use Status::{Failed, Pending, Refunded, Returned, Succeeded};
+        use Status::{Failed, FailedForGood, Pending, Refunded, Returned, Succeeded, WillRetry};
         let refunded = Refunded(self.random.one_of(&[10, debt.amount]));
         let last = self.random.one_of(&[Succeeded, Succeeded, Failed]);
-        let presents_again = !debt.webhooks.only_money_back;
         match (debt.method, has_faults.then(|| self.random.below(12))) {
             (Method::EmptyCard | Method::LostCard, _) | (Method::Card, Some(0..3)) => vec![Failed],
             (Method::Card, Some(3)) => vec![Succeeded, Returned],
             (Method::Card, Some(4)) => vec![Succeeded, refunded],
             (Method::Card, _) => vec![Succeeded],
-            (Method::Debit, Some(0 | 1)) if presents_again => vec![Pending, Failed, Pending, last],
-            (Method::Debit, Some(0..5)) => vec![Pending, Failed],
-            (Method::Debit, Some(5)) if presents_again => {
-                vec![Pending, Succeeded, Returned, Pending, last]
-            }
-            (Method::Debit, Some(5 | 6)) => vec![Pending, Succeeded, Returned],
-            (Method::Debit, Some(7)) => vec![Pending, Succeeded, refunded],
+            (Method::Debit, Some(0)) => vec![Pending, WillRetry, Pending, last],
+            (Method::Debit, Some(1..4)) => vec![Pending, Failed],
+            (Method::Debit, Some(4 | 5)) => vec![Pending, FailedForGood],
+            (Method::Debit, Some(6..9)) => vec![Pending, Succeeded, Returned],
+            (Method::Debit, Some(9)) => vec![Pending, Succeeded, refunded],
             (Method::Debit, _) => vec![Pending, Succeeded],
         }
     }
@@ -219,26 +210,40 @@ impl Provider {
 
     /// Gives the payment its next status.
     fn change(&self, account: &mut Account, mut plan: Plan) {
-        // Without dates, no ledger can put a second presentation in order with news that it has
-        // overtaken. That is a stated limit.
-        let is_too_early = plan.statuses[0] == Status::Pending
-            && !account.debt.webhooks.have_dates
-            && account
-                .first_heard(|told| told.id == plan.payment && has_ended(told))
-                .is_none();
-        if is_too_early {
-            return self.schedule(account, plan.payment, plan.statuses);
-        }
         let status = plan.statuses.remove(0);
         let payment = account.books.change(&plan.payment, status);
         match status {
-            Status::Pending => self.events.count(Event::PresentedAgain, &payment.invoice),
+            Status::WillRetry => self
+                .events
+                .count(Event::RetriedByProvider, &payment.invoice),
             Status::Returned => self.events.count(Event::Returned, &payment.invoice),
             Status::Refunded(_) => self.events.count(Event::Refunded, &payment.invoice),
-            Status::Succeeded | Status::Failed => {}
+            Status::Pending | Status::Succeeded | Status::Failed | Status::FailedForGood => {}
         }
         self.announce(account, &payment);
         self.schedule(account, plan.payment, plan.statuses);
+    }
+
+    /// Presents the newest debit again under its id, as a person does in the provider's dashboard.
+    /// Does nothing if it was presented again before, or if any payment runs or has succeeded.
+    pub fn present_again(&self, debt: &Debt) {
+        self.with_account(&debt.id, |account| {
+            let payments = account.books.payments();
+            let is_unpaid = !payments.iter().any(|payment| payment.status().is_live());
+            if let Some(newest) = payments.last()
+                && is_unpaid
+                && !newest.was_presented_again()
+            {
+                let last = [Status::Succeeded, Status::Succeeded, Status::Failed];
+                let plan = Plan {
+                    payment: newest.id.clone(),
+                    next_at: self.record.now(),
+                    statuses: vec![Status::Pending, self.random.one_of(&last)],
+                };
+                self.events.count(Event::PresentedAgain, &debt.id);
+                self.change(account, plan);
+            }
+        });
     }
 
     /// Queues one or two webhooks about the payment's status, each with a delay of its own.
@@ -326,40 +331,10 @@ impl Provider {
     /// When the ledger had first heard of a return.
     pub fn return_heard_at(&self, debt: &Debt) -> Option<Duration> {
         self.with_account(&debt.id, |account| {
-            account.first_heard(|told| told.status() == Status::Returned)
+            (account.webhooks.iter())
+                .filter(|webhook| webhook.payment.status() == Status::Returned)
+                .filter_map(|webhook| webhook.heard_at)
+                .min()
         })
     }
-
-    /// Whether the debit of another attempt than `key` is presented again, and the ledger may not
-    /// have known that at `asked_at`. An attempt that begins then is a stated limit.
-    pub fn presents_unannounced(&self, debt: &Debt, key: &str, asked_at: Duration) -> bool {
-        self.with_account(&debt.id, |account| {
-            account.presented_again.iter().any(|payment| {
-                let heard_at =
-                    account.first_heard(|told| told.id == payment.id && told.was_presented_again());
-                let mut in_books = account.books.payments().iter();
-                let has_stopped = in_books.any(|now| {
-                    now.id == payment.id
-                        && (now.has_been(Status::Failed) || now.has_been(Status::Returned))
-                });
-                has_stopped
-                    && payment.request.key != key
-                    && heard_at.is_none_or(|at| at >= asked_at)
-            })
-        })
-    }
-}
-
-impl Account {
-    /// When the ledger had first taken a webhook about such a payment.
-    fn first_heard(&self, is_wanted: impl Fn(&Payment) -> bool) -> Option<Duration> {
-        (self.webhooks.iter())
-            .filter(|webhook| is_wanted(&webhook.payment))
-            .filter_map(|webhook| webhook.heard_at)
-            .min()
-    }
-}
-
-fn has_ended(payment: &Payment) -> bool {
-    matches!(payment.status(), Status::Failed | Status::Returned)
 }

@@ -57,7 +57,11 @@ impl Setup {
     }
 
     pub fn request(&self, permission: &Permission) -> Request {
-        let text = self.text(permission.key(), permission.reference());
+        let text = if self.sends_reference {
+            permission.reference()
+        } else {
+            permission.key()
+        };
         Request {
             key: permission.key().to_owned(),
             text: text.to_owned(),
@@ -74,18 +78,18 @@ impl Setup {
             return LookUpOutcome::NoPayment;
         };
         match payment.status() {
-            Status::Pending => LookUpOutcome::pending(&payment.id),
+            Status::Pending | Status::WillRetry => LookUpOutcome::pending(&payment.id),
             Status::Succeeded | Status::Refunded(_) => LookUpOutcome::charged(&payment.id),
             Status::Returned if is_by_attempt => LookUpOutcome::charged(&payment.id),
             Status::Failed | Status::Returned => LookUpOutcome::Failed {
                 payment_id: payment.id,
                 failure: failure(),
             },
+            Status::FailedForGood => LookUpOutcome::Failed {
+                payment_id: payment.id,
+                failure: failure().never(),
+            },
         }
-    }
-
-    fn text<'a>(&self, key: &'a str, reference: &'a str) -> &'a str {
-        if self.sends_reference { reference } else { key }
     }
 }
 
@@ -103,11 +107,16 @@ pub fn not_sent(detail: &str) -> ChargeOutcome {
 /// Translates the response to a request.
 pub fn outcome_of(payment: &Payment) -> ChargeOutcome {
     match payment.status() {
-        Status::Pending => ChargeOutcome::pending(&payment.id, Duration::from_secs(5)),
+        Status::Pending | Status::WillRetry => {
+            ChargeOutcome::pending(&payment.id, Duration::from_secs(5))
+        }
         Status::Succeeded | Status::Refunded(_) => ChargeOutcome::charged(&payment.id),
         Status::Failed | Status::Returned => ChargeOutcome::Declined {
             code: DECLINE_CODE.to_owned(),
             retry_in: Some(RETRY_IN),
+        },
+        Status::FailedForGood => ChargeOutcome::DeclinedForGood {
+            code: DECLINE_CODE.to_owned(),
         },
     }
 }
@@ -117,9 +126,10 @@ pub fn news_of(payment: &Payment) -> PaymentNews {
     let Payment { id, invoice, .. } = payment;
     let amount = payment.request.amount.cast_signed();
     match payment.status() {
-        Status::Pending => PaymentNews::pending(invoice, id, None),
+        Status::Pending | Status::WillRetry => PaymentNews::pending(invoice, id, None),
         Status::Succeeded => PaymentNews::succeeded(invoice, id, Some(amount)),
         Status::Failed => PaymentNews::failed(invoice, id, failure()),
+        Status::FailedForGood => PaymentNews::failed(invoice, id, failure().never()),
         Status::Returned => PaymentNews::returned(invoice, id, &format!("return_{id}"), amount),
         Status::Refunded(part) => {
             PaymentNews::refunded(invoice, id, &format!("refund_{id}"), part.cast_signed())

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use billing_client::v1::own_charge_service_client::OwnChargeServiceClient;
 use billing_client::v1::{self, InvoiceStatus};
-use billing_client::{LookUp, LookUpOutcome};
+use billing_client::{LookUp, LookUpOutcome, OwnCharge};
 use billing_env::within;
 use futures::future::{LocalBoxFuture, join};
 use parking_lot::Mutex;
@@ -16,12 +16,13 @@ use super::books::Status::{Failed, Pending, Returned, Succeeded};
 use super::books::{Books, Keys};
 use super::judge::{check_books, read_verdicts};
 use super::setup::{
-    CURRENCY, CUSTOMER, Fallible, IN_FLIGHT_MIN, Search, Setup, dated_news_of, news_of,
+    CURRENCY, CUSTOMER, Fallible, IN_FLIGHT_MIN, SEND_WINDOW, Search, Setup, dated_news_of, news_of,
 };
 use super::stage::Fate::{Answered, Hidden, RequestLost, ResponseLost};
 use super::stage::{AMOUNT, Stage};
 use crate::properties::broken;
 use crate::scenarios::raw;
+use crate::scenarios::steps::bill;
 use crate::world::World;
 
 /// A little more than the wait after a decline.
@@ -77,13 +78,23 @@ const STORIES: &[Story] = &[
     story!(late_news_does_not_end_the_next_attempt, Paid),
     story!(an_old_failure_does_not_end_a_second_presentation, Paid),
     story!(a_lagging_search_does_not_end_a_second_presentation, Paid),
+    story!(
+        a_confirmed_second_presentation_outlives_the_first_failure,
+        Paid
+    ),
     story!(a_failure_waits_for_a_stalled_holder, Paid),
     story!(the_failure_of_a_paid_payment_is_a_question, Review),
     story!(a_success_after_a_return_prevents_a_retry, Review),
     story!(a_return_on_an_open_invoice_waits_for_a_retry, Failed),
     story!(a_return_of_an_unnamed_payment_is_listed, Review),
+    story!(one_payment_under_two_names_is_not_refunded, Review),
+    story!(a_new_customer_does_not_get_the_old_key, Review),
     story!(a_reference_does_not_continue_a_key, Paid),
     story!(a_hidden_request_keeps_its_key, Paid),
+    story!(
+        a_look_up_for_a_name_that_was_not_sent_proves_nothing,
+        Review
+    ),
     story!(an_early_look_up_proves_nothing, Paid),
     story!(a_cancelled_function_may_still_send, Paid),
     story!(an_outdated_answer_brings_no_money_back, Failed),
@@ -207,6 +218,24 @@ async fn a_lagging_search_does_not_end_a_second_presentation(stage: &Stage) -> R
     call_and_succeed(stage).await
 }
 
+/// A look-up finds the first failure, which so has no date. Both webhooks of the first presentation
+/// arrive during the second.
+async fn a_confirmed_second_presentation_outlives_the_first_failure(stage: &Stage) -> Result<()> {
+    stage.call(LOOKING_UP, Answered(Pending)).await?;
+    let pending = stage.first_payment()?;
+    let failed = stage.change(Failed).await?;
+    stage.call(LOOKING_UP, Answered(Succeeded)).await?;
+    stage.change(Pending).await?;
+    stage.tell(dated_news_of(&pending)).await?;
+    stage.wait_ms(FLIGHT_MS).await;
+    stage.call(LOOKING_UP, Answered(Succeeded)).await?;
+    stage.tell(dated_news_of(&failed)).await?;
+    stage.wait_ms(FLIGHT_MS).await;
+    stage.call(PLAIN, Answered(Succeeded)).await?;
+    stage.change(Succeeded).await?;
+    stage.call(LOOKING_UP, Answered(Succeeded)).await
+}
+
 /// The second holder's debit fails, and the first holder sends after the end of the key's life.
 async fn a_failure_waits_for_a_stalled_holder(stage: &Stage) -> Result<()> {
     let stall = async |permission| {
@@ -266,15 +295,56 @@ async fn a_return_on_an_open_invoice_waits_for_a_retry(stage: &Stage) -> Result<
     Ok(())
 }
 
-/// The holder has learnt no payment id, and the webhook has no reference.
-async fn a_return_of_an_unnamed_payment_is_listed(stage: &Stage) -> Result<()> {
+/// Makes a payment whose id the holder does not learn. It has a customer of its own, because the
+/// ledger may ask whether a payment too many was meant for that customer's other invoices.
+async fn unnamed_payment(stage: &Stage) -> Result<()> {
+    let charge = OwnCharge::new(
+        &stage.invoice,
+        AMOUNT.cast_signed(),
+        CURRENCY,
+        &stage.invoice,
+    );
     let send = async |permission| {
         stage.execute(PLAIN.request(&permission), Succeeded);
         Ok(billing_client::ChargeOutcome::charged(""))
     };
-    stage.call_with(PLAIN, send, blind).await?;
+    stage.client.charge_once(&charge, "app", send).await?;
+    Ok(())
+}
+
+/// The webhook has no reference.
+async fn a_return_of_an_unnamed_payment_is_listed(stage: &Stage) -> Result<()> {
+    unnamed_payment(stage).await?;
     let returned = stage.change(Returned).await?;
     stage.tell(dated_news_of(&returned)).await
+}
+
+async fn one_payment_under_two_names_is_not_refunded(stage: &Stage) -> Result<()> {
+    unnamed_payment(stage).await?;
+    stage.tell(dated_news_of(&stage.first_payment()?)).await
+}
+
+/// The wrong customer has paid, although the holder has said "not sent". For the old key, the
+/// provider would answer with that payment.
+async fn a_new_customer_does_not_get_the_old_key(stage: &Stage) -> Result<()> {
+    let setup = Setup {
+        look_up: Some(Search::ByAttempt),
+        ..WITH_KEYS
+    };
+    let total = AMOUNT.cast_signed();
+    let wrong = OwnCharge::new(&stage.invoice, total, CURRENCY, "ben")
+        .keys_honoured(KEYS.kept_for)
+        .send_window(SEND_WINDOW)
+        .in_flight(IN_FLIGHT_MIN);
+    let send = async |permission| stage.send(setup.request(&permission), Hidden(Succeeded));
+    stage.client.charge_once(&wrong, "app", send).await?;
+    let right = bill(&stage.invoice, CUSTOMER, AMOUNT);
+    let mut statement = v1::DebtStatement::new(right, v1::Owner::Operator);
+    statement.correct_attempted = true;
+    statement.former_customer_id = "ben".to_owned();
+    stage.client.state_debt(statement).await?;
+    stage.wait_ms(RETRY_MS).await;
+    stage.call(setup, Answered(Succeeded)).await
 }
 
 async fn a_reference_does_not_continue_a_key(stage: &Stage) -> Result<()> {
@@ -292,6 +362,19 @@ async fn a_hidden_request_keeps_its_key(stage: &Stage) -> Result<()> {
     stage.call(WITH_KEYS, Hidden(Succeeded)).await?;
     stage.wait_ms(RETRY_MS).await;
     stage.call(WITH_KEYS, Answered(Succeeded)).await
+}
+
+/// The application says that it sends the reference, and sends the key.
+async fn a_look_up_for_a_name_that_was_not_sent_proves_nothing(stage: &Stage) -> Result<()> {
+    let stated = Setup {
+        sends_reference: true,
+        ..LOOKING_UP
+    };
+    let send =
+        async |permission| stage.send(LOOKING_UP.request(&permission), ResponseLost(Succeeded));
+    stage.call_with(stated, send, blind).await?;
+    stage.wait_ms(FLIGHT_MS).await;
+    stage.call(stated, Answered(Succeeded)).await
 }
 
 async fn an_early_look_up_proves_nothing(stage: &Stage) -> Result<()> {
