@@ -219,8 +219,12 @@ class LookUps(Payments):
                 return Unknown(getattr(permission, name))
 
             charge = partial(self.charge, send, sends_reference=sends_reference, **SHORT)
+
+            def has_sent(charge: Any = charge) -> bool:
+                return isinstance(charge().outcome, Unknown)
+
             with self.assertLogs("billingd", "WARNING"):
-                wait_until(lambda charge=charge: isinstance(charge().outcome, Unknown))
+                wait_until(has_sent)
             wait_until(lambda: state_of(self.other, self.name).wait == 0)
             self.look_up(returning(NoPayment()), sends_reference=sends_reference)
             self.assertTrue(is_listed(self.name))
