@@ -107,6 +107,12 @@ async fn a_function_has_ended_only_if_nothing_of_it_can_go_on() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs Python"]
+async fn charges_and_leases_outlast_a_shortage_of_threads() -> Result<()> {
+    passes_with_one_node("thread_shortage.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
 async fn green_threads_exclude_each_other() -> Result<()> {
     if python_with("gevent, eventlet").is_none() {
         return Ok(());
@@ -188,6 +194,28 @@ async fn a_client_goes_on_with_a_new_cluster_at_its_endpoints() -> Result<()> {
     let _new = Cluster::start(options).await?;
     fs::write(replaced, "")?;
     program.expect_exit(0, &["second cluster"]).await
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_lease_outlasts_new_addresses_of_its_node() -> Result<()> {
+    let Some(python) = python_with("grpc, google.protobuf") else {
+        return Ok(());
+    };
+    if !require_command("unshare", &["--net", "--mount", "ip", "link"]) {
+        return Ok(());
+    }
+    let package = concat!(env!("CARGO_MANIFEST_DIR"), "/proto/python");
+    let mut unshare = Command::new("unshare");
+    unshare
+        .args(["--net", "--mount", python.as_str(), "-B"])
+        .arg(python_test("new_addresses.py"))
+        .env("PYTHONPATH", package)
+        .env("BILLINGD_PROGRAM", binary("billingd")?);
+    let folder = tempfile::tempdir()?;
+    let output = Output::File(folder.path().join("python.log"));
+    let mut tests = Process::start("python", unshare, &output)?;
+    tests.expect_exit(0, &["\nOK"]).await
 }
 
 /// Runs the program in `file` with the leader as its first endpoint, and calls `fault` with the

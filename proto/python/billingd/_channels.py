@@ -10,12 +10,12 @@ import threading
 import time
 import weakref
 from collections.abc import Sequence
-from concurrent import futures
 from pathlib import Path
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
 import grpc
 
+from ._connection import Connection, cancelled_call
 from ._runtime import now
 
 _READ_FILES_EVERY_S = 1
@@ -32,6 +32,8 @@ _OPTIONS = [
     # By default, gRPC leaves a node that was down alone for up to two minutes.
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 500),
+    # By default, gRPC resolves a name only every 30 s, and so misses a node's new address.
+    ("grpc.dns_min_time_between_resolutions_ms", 500),
     ("grpc.enable_http_proxy", 0),
     # With the shared pool, a forked child would write to its parent's connections.
     ("grpc.use_local_subchannel_pool", 1),
@@ -40,7 +42,7 @@ _OPTIONS = [
 
 class _Opened(NamedTuple):
     pems: list[bytes | None]
-    channels: list[grpc.Channel]
+    channels: list[Connection]
 
 
 class _Call:
@@ -181,7 +183,7 @@ class Channels:
     def send(self, node: int, path: str, request: bytes, timeout: float) -> "grpc.Future[bytes]":
         """Begins a call to the endpoint with this index. `ValueError`: the client is closed.
 
-        A fork may cancel the call, before or after it has reached the node.
+        A fork or a shortage of threads may cancel the call, even after it has reached the node.
         """
         if self.closed:
             raise ValueError("the client is closed")
@@ -189,13 +191,10 @@ class Channels:
             self._reload()
         call = _process.begin_call()
         if call is None:
-            unsent: futures.Future[bytes] = futures.Future()
-            unsent.cancel()
-            return cast("grpc.Future[bytes]", unsent)
+            return cancelled_call()
         try:
-            stub: grpc.UnaryUnaryMultiCallable[bytes, bytes] = self._channel(node).unary_unary(path)
             metadata = (("authorization", f"Bearer {self._token}"),) if self._token else ()
-            future = stub.future(request, timeout, metadata)
+            future = self._channel(node).call(path, request, timeout, metadata)
         except BaseException:
             _process.calls.discard(call)
             raise
@@ -204,7 +203,7 @@ class Channels:
         call.future = future
         return future
 
-    def _channel(self, node: int) -> grpc.Channel:
+    def _channel(self, node: int) -> Connection:
         opened = self._opened
         if opened is None or opened.pems != self._pems:
             # Calls on the previous channels go on, and gRPC closes those channels afterwards.
@@ -225,7 +224,7 @@ class Channels:
             else grpc.insecure_channel(f"dns:///{endpoint}", _OPTIONS)
             for endpoint in self.endpoints
         ]
-        return _Opened(pems, channels)
+        return _Opened(pems, [Connection(channel) for channel in channels])
 
     def _read_token(self) -> str | None:
         return _checked(self._token_file.read_text("latin-1")) if self._token_file else None

@@ -208,7 +208,10 @@ class Charge:
     def _start(self) -> None:
         prepare_green_threads()
         _running.add(self)
-        self._thread.start()
+        try:
+            self._thread.start()
+        except RuntimeError as error:
+            raise Unavailable(f"nothing was sent: {error}") from error
 
     def _may_start(self, permission: Permission) -> bool:
         self._refuse_child()

@@ -13,6 +13,7 @@ import os
 import socket
 import sys
 import threading
+import time
 from collections.abc import Callable
 from concurrent import futures
 from contextlib import suppress
@@ -221,7 +222,10 @@ class Lease:
     def _start(self) -> None:
         prepare_green_threads(self._request.wait)
         _running.add(self)
-        self._thread.start()
+        try:
+            self._thread.start()
+        except RuntimeError as error:
+            raise Unavailable(f"nothing was sent: {error}") from error
 
     def _end_work(self) -> bool:
         """Tells the thread to release the lease. Returns whether the caller can wait for that."""
@@ -400,4 +404,16 @@ class Lease:
             with suppress(RuntimeError):  # The loop is closed, and the work has ended with it.
                 self._loop.call_soon_threadsafe(on_lost)
         elif on_lost:
-            threading.Thread(target=on_lost, name=self._thread.name, daemon=True).start()
+            self._call_in_new_thread(on_lost)
+
+    def _call_in_new_thread(self, function: Callable[[], object]) -> None:
+        """Outlasts a shortage of threads for the client's `timeout`."""
+        until = now() + self._request.timeout
+        while True:
+            try:
+                threading.Thread(target=function, name=self._thread.name, daemon=True).start()
+                return
+            except RuntimeError:
+                if now() >= until:
+                    raise
+            time.sleep(_CHECK_EVERY_S)

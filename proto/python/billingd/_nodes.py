@@ -250,7 +250,7 @@ def needs_upgrade(feature: str) -> Refused:
 def _reply(copy: Any, has_folder: bool) -> _Reply:
     """Sorts the result of a finished call."""
     if copy.cancelled():
-        return _Reply(_Kind.BUSY, message="a fork of this process interrupted the call")
+        return _Reply(_Kind.BUSY, message="a fork or a shortage of threads interrupted the call")
     code = copy.code().name
     if code == "OK":
         folder = dict(copy.initial_metadata()).get("billing-folder-id", "")
