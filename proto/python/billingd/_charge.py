@@ -41,6 +41,7 @@ from ._outcomes import (
     state_from_wire,
 )
 from ._runtime import CANCELLED_WAIT_S, now, prepare_green_threads, wait_despite_cancellation
+from ._task_groups import TaskGroupWatch
 
 _Answer = TypeVar("_Answer")
 
@@ -193,16 +194,19 @@ class Charge:
         self._may_go_on = True
         self._returned = _INTERRUPTED
         try:
-            returned = send(given)
-            self._returned = await returned if inspect.isawaitable(returned) else returned
+            with TaskGroupWatch() as groups:
+                returned = send(given)
+                self._returned = await returned if inspect.isawaitable(returned) else returned
         except Exception as error:
             self._may_go_on = _cancellations() > cancellations or not has_ended(given, error)
             raise
         drop_later_work(self._returned)
-        if _cancellations() <= cancellations:
-            self._may_go_on = not has_ended(given, self._returned)
-        elif not isinstance(self._returned, Charged | Pending):
-            # The function has caught a cancellation. A thread that it has awaited may still send.
+        is_cancelled = _cancellations() > cancellations
+        self._may_go_on = is_cancelled or not has_ended(given, self._returned)
+        was_cut_short = is_cancelled or (groups.has_failed and self._may_go_on)
+        if was_cut_short and not isinstance(self._returned, Charged | Pending):
+            # The function has caught a cancellation, or a group has cancelled one of its tasks. A
+            # thread that either has awaited may still send.
             self._returned = Unknown("the function was cancelled")
 
     def _start(self) -> None:
