@@ -119,6 +119,12 @@ async fn a_task_group_changes_no_outcome_and_hides_no_cancellation() -> Result<(
 
 #[tokio::test]
 #[ignore = "needs Python"]
+async fn a_value_of_another_type_works_or_raises_and_loses_no_payment() -> Result<()> {
+    passes_with_one_node("wrong_types.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
 async fn green_threads_exclude_each_other() -> Result<()> {
     if python_with("gevent, eventlet").is_none() {
         return Ok(());

@@ -256,7 +256,9 @@ class Channels:
                 logging.getLogger("billingd").warning(message, error)
 
 
-def _checked(token: str) -> str:
+def _checked(token: object) -> str:
+    if not isinstance(token, str):
+        raise TypeError(f"token must be a str, and not {type(token).__name__}")
     token = token.strip()
     if not re.fullmatch(r"[!-~]+", token):
         raise ValueError("the token is empty, or has a character that no token has")

@@ -274,7 +274,8 @@ class Charge:
                     finally:
                         self._left.wait()
                         if os.getpid() == self._pid:
-                            result = self._report(answer, outcome_of(self._returned))
+                            outcome = outcome_of(self._returned, answer.amount_minor)
+                            result = self._report(answer, outcome)
             if self._may_hide_permission:
                 self._take_back()
         finally:

@@ -25,8 +25,10 @@ from ._outcomes import (
     checked_amount,
     outcome_to_wire,
     state_from_wire,
+    wire_text,
 )
 from ._runtime import now, prepare_green_threads
+from ._values import checked_holder, checked_id, checked_seconds, checked_text
 
 
 @dataclass(frozen=True)
@@ -64,10 +66,10 @@ class Client:
         timeout: for how many seconds a call is retried, such as an acquire or a release.
         """
         listed = endpoints.split(",") if isinstance(endpoints, str) else endpoints
-        addresses = list(dict.fromkeys(endpoint.strip() for endpoint in listed))
+        addresses = list(dict.fromkeys(checked_text("endpoint", one).strip() for one in listed))
         self._nodes = Nodes(Channels(addresses, cacert, cert, key, token, token_file))
-        self._holder = holder
-        self._timeout = timeout
+        self._holder = checked_holder(holder)
+        self._timeout = checked_seconds("timeout", timeout)
 
     def close(self) -> None:
         """Finishes the reports and releases that have begun, and closes the connections.
@@ -253,6 +255,7 @@ class Client:
         """
         if amount_minor is not None:
             checked_amount("amount_minor", amount_minor)
+        payment_id = wire_text("payment_id", payment_id)
         return self._report(key, outcome_to_wire(Charged(payment_id, amount_minor=amount_minor)))
 
     async def report_charged_async(
@@ -271,7 +274,10 @@ class Client:
         state's `holder` as `stopped_holder` only if you know that it has stopped, at least the time
         in flight before you looked. If it can still send, the customer pays twice.
         """
-        found = {"stopped_holder": stopped_holder, "evidence": evidence}
+        found = {
+            "stopped_holder": checked_id("stopped_holder", stopped_holder),
+            "evidence": checked_text("evidence", evidence),
+        }
         return self._report(key, {"not_charged": found})
 
     async def report_not_charged_async(
@@ -329,6 +335,7 @@ class Client:
 
     def holder(self, invoice_id: str) -> Holder | None:
         """Who holds the lease. `None`: it is free. Either may have changed when this returns."""
+        invoice_id = checked_id("invoice_id", invoice_id)
         prepare_green_threads()
         lease = self._nodes.call("GetLease", now() + self._timeout, invoice_id=invoice_id).lease
         return (
@@ -342,6 +349,11 @@ class Client:
     def _request(
         self, invoice_id: str, ttl: float, wait: float, on_lost: Callable[[], object] | None
     ) -> Request:
+        invoice_id = checked_id("invoice_id", invoice_id)
+        ttl = checked_seconds("ttl", ttl)
+        wait = 0 if wait is False else checked_seconds("wait", wait)
+        if on_lost and not callable(on_lost):
+            raise TypeError(f"on_lost must be a function, and not {type(on_lost).__name__}")
         if on_lost and is_async(on_lost):
             raise TypeError("on_lost is not awaited: pass a plain function, such as `task.cancel`")
         return Request(self._nodes, self._holder, self._timeout, invoice_id, ttl, wait, on_lost)
@@ -378,13 +390,16 @@ class Client:
             raise TypeError(f"sends_reference must be True or False: {sends_reference!r}")
         if amount_minor is not None:
             checked_amount("amount_minor", amount_minor)
+        if lease and not isinstance(lease, Lease):
+            raise TypeError(f"lease must be a Lease, and not {type(lease).__name__}")
+        invoice_id = checked_id("invoice_id", invoice_id)
         begin = CLASSES["BeginRequest"](
             invoice_id=invoice_id,
             total_minor=checked_amount("total_minor", total_minor),
-            currency=currency,
-            customer_id=customer_id,
+            currency=checked_text("currency", currency),
+            customer_id=checked_id("customer_id", customer_id),
             amount_minor=amount_minor,
-            holder=holder or self._holder or default_holder(),
+            holder=checked_holder(holder) or self._holder or default_holder(),
             ttl_ms=_milliseconds("ttl", ttl),
             token=lease.token if lease else 0,
             send_window_ms=_milliseconds("send_window", send_window),
@@ -393,7 +408,8 @@ class Client:
             sends_reference=sends_reference,
             has_look_up=look_up is not None,
         )
-        if not _milliseconds("report_for", report_for):
+        report_for = _milliseconds("report_for", report_for) / 1000
+        if not report_for:
             raise TypeError("report_for must be a number of seconds")
         if self._nodes.closed:
             raise ValueError("the client is closed")
@@ -404,6 +420,7 @@ class Client:
         return ChargeRequest(self._nodes, self._timeout, report_for, lease, begin)
 
     def _report(self, key: str, outcome: dict[str, object]) -> ChargeState:
+        key = checked_text("key", key)
         prepare_green_threads()
         return finish(self._nodes, now() + self._timeout, {"key": key, **outcome})
 
@@ -412,8 +429,7 @@ def _milliseconds(name: str, seconds: float | None) -> int:
     """Zero stands for `None`, which leaves the choice to the cluster."""
     if seconds is None:
         return 0
-    if isinstance(seconds, bool) or not isinstance(seconds, int | float):
-        raise TypeError(f"{name} must be a number of seconds: {seconds!r}")
+    seconds = checked_seconds(name, seconds)
     if not 0 < seconds < math.inf:
         raise ValueError(f"{name} must be above zero, and finite: {seconds}")
     return max(1, round(seconds * 1000))

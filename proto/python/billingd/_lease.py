@@ -29,6 +29,7 @@ from ._runtime import (
     thread_runs_other_tasks,
     wait_despite_cancellation,
 )
+from ._values import checked_seconds
 
 # With four, the holder learns of a forced release within a third of the TTL.
 _RENEWALS_PER_TTL = 4
@@ -151,7 +152,7 @@ class Lease:
 
     def wait_lost(self, timeout: float = math.inf) -> bool:
         """Waits until the lease is lost or released. False: `timeout` seconds passed first."""
-        until = now() + timeout
+        until = now() + checked_seconds("timeout", timeout)
         while not self.lost and now() < until:
             self._ended.wait(min(until - now(), self.remaining, _CHECK_EVERY_S))
         return self.lost

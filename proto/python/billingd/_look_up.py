@@ -18,6 +18,7 @@ from ._outcomes import (
     ChargeState,
     Pending,
     Permission,
+    Unknown,
     outcome_of,
     outcome_to_wire,
     state_from_wire,
@@ -74,7 +75,7 @@ def charge(
     result = first.run(send)
     if look_up is None or not first.look_up_ticket:
         return result
-    answer = _answer_of(look_up(_question(request, result.state)), result.state)
+    answer = _answer_of(request, look_up(_question(request, result.state)), result.state)
     if answer is None:
         return result
     state = _report(request, result.state.key, first.look_up_ticket, answer)
@@ -92,7 +93,8 @@ async def charge_async(
     if look_up is None or not first.look_up_ticket:
         return result
     found = look_up(_question(request, result.state))
-    answer = _answer_of(await found if inspect.isawaitable(found) else found, result.state)
+    found = await found if inspect.isawaitable(found) else found
+    answer = _answer_of(request, found, result.state)
     if answer is None:
         return result
     key = result.state.key
@@ -108,15 +110,20 @@ def _question(request: ChargeRequest, state: ChargeState) -> LookUp:
     return LookUp(name, is_reference, state.payment_id or None)
 
 
-def _answer_of(found: object, asked: ChargeState) -> dict[str, object] | None:
+def _answer_of(
+    request: ChargeRequest, found: object, asked: ChargeState
+) -> dict[str, object] | None:
     """The answer in an `AnswerLookUpRequest`. `None`: the look-up has returned no answer."""
+    asked_minor = request.begin.amount_minor or request.begin.total_minor
     match found:
         case NoPayment():
             return {"no_payment": {}}
         case Failed():
-            return {"failed": {"payment_id": wire_text(found.payment_id), **failure_to_wire(found)}}
-        case Charged() | Pending() if outcome_of(found) is found:
-            return outcome_to_wire(found)
+            payment_id = wire_text("payment_id", found.payment_id)
+            return {"failed": {"payment_id": payment_id, **failure_to_wire(found)}}
+        case Charged() | Pending():
+            outcome = outcome_of(found, asked_minor)
+            return None if isinstance(outcome, Unknown) else outcome_to_wire(outcome)
         case _:
             drop_later_work(found)
             # Only the class's name, because a provider's response can contain a secret.

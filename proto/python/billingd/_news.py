@@ -4,7 +4,8 @@ from dataclasses import KW_ONLY, dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from ._outcomes import Charged, Pending, check_wait, checked_amount, wait_ms, wire_text
+from ._outcomes import Charged, Pending, checked_amount, wait_ms, wire_text
+from ._values import checked_flag, checked_id
 
 _EPOCH = datetime.fromtimestamp(0, UTC)
 
@@ -23,7 +24,7 @@ class Failed:
     """No further attempt follows, and the invoice needs a person."""
 
     def __post_init__(self) -> None:
-        check_wait("retry_in", self.retry_in)
+        failure_to_wire(self)  # Raises for a wrong field, where the application has made it.
 
 
 @dataclass(frozen=True)
@@ -61,17 +62,20 @@ def news_to_wire(
     if not isinstance(reference, str | None):
         raise TypeError(f"reference must be a str: {reference!r}")
     return {
-        "invoice_id": invoice_id,
-        "payment_id": wire_text(news.payment_id),
-        "reference": wire_text(reference),
+        "invoice_id": checked_id("invoice_id", invoice_id),
+        "payment_id": _required_id("payment_id", news.payment_id),
+        "reference": wire_text("reference", reference),
         "at_unix_ms": _unix_ms(at),
         **status,
     }
 
 
 def failure_to_wire(failed: Failed) -> dict[str, object]:
-    retry = {"retry_in_ms": wait_ms(failed.retry_in), "never": bool(failed.never)}
-    return {"code": wire_text(failed.code), **retry}
+    return {
+        "code": wire_text("code", failed.code),
+        "retry_in_ms": wait_ms("retry_in", failed.retry_in),
+        "never": checked_flag("never", failed.never),
+    }
 
 
 def _status_to_wire(news: object) -> dict[str, object]:
@@ -82,20 +86,27 @@ def _status_to_wire(news: object) -> dict[str, object]:
             amount = checked_amount("amount_minor", news.amount_minor)
             return {"succeeded": {"amount_minor": amount}}
         case Pending():
-            return {"pending": {"expected_in_ms": wait_ms(news.expected_in)}}
+            return {"pending": {"expected_in_ms": wait_ms("expected_in", news.expected_in)}}
         case Failed():
             return {"failed": failure_to_wire(news)}
         case Returned():
-            return {"returned": _money_back(news.return_id, news.amount_minor)}
+            return {"returned": _money_back("return_id", news.return_id, news.amount_minor)}
         case Refunded():
-            return {"refunded": _money_back(news.refund_id, news.amount_minor)}
+            return {"refunded": _money_back("refund_id", news.refund_id, news.amount_minor)}
         case _:
             kinds = "Charged, Pending, Failed, Returned or Refunded"
             raise TypeError(f"news must be {kinds}, and not {type(news).__name__}")
 
 
-def _money_back(own_id: str, amount_minor: int) -> dict[str, object]:
-    return {"id": wire_text(own_id), "amount_minor": checked_amount("amount_minor", amount_minor)}
+def _money_back(name: str, own_id: str, amount_minor: int) -> dict[str, object]:
+    amount = checked_amount("amount_minor", amount_minor)
+    return {"id": _required_id(name, own_id), "amount_minor": amount}
+
+
+def _required_id(name: str, value: object) -> str:
+    if value is None:
+        raise TypeError(f"news needs its {name}")
+    return wire_text(name, value)
 
 
 def _unix_ms(at: object) -> int:

@@ -1,18 +1,29 @@
 """What the caller of `Client.charge_once` passes and gets, and its form on the wire."""
 
 import enum
+import logging
 import math
-import uuid
+import numbers
+import time
+from collections.abc import Callable
 from dataclasses import KW_ONLY, InitVar, dataclass
-from datetime import timedelta
-from typing import TYPE_CHECKING, Any
+from datetime import datetime, timedelta
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from ._runtime import now
+from ._values import checked_flag, checked_id, checked_seconds
+
+_Wire = TypeVar("_Wire")
 
 _INT64_MAX = 2**63 - 1
+# From here on, a float may have lost the last digits of an integer.
+_FLOAT_EXACT_MAX = 2**53
 # The ledger keeps no more of any text, and a node refuses a huge request.
 _TEXT_LENGTH_MAX = 1024
 _WAIT_S_MAX = 31 * 24 * 3600
+
+_log = logging.getLogger("billingd")
 
 
 @dataclass(frozen=True)
@@ -70,10 +81,8 @@ class Pending:
     """Seconds until its expected end. A person is asked three days after that, and after 21 days at
     the latest."""
 
-    def __post_init__(self) -> None:
-        check_wait("expected_in", self.expected_in)
 
-
+# No outcome checks its fields when it is built, because an exception there would lose a payment.
 Outcome = Charged | Declined | NotSent | Unknown | Pending
 
 
@@ -217,58 +226,90 @@ def checked_amount(name: str, amount: object) -> int:
     return amount
 
 
-def check_wait(name: str, wait: object) -> None:
-    """Refuses all but seconds, a `timedelta` and `None`."""
-    if isinstance(wait, bool) or not isinstance(wait, int | float | timedelta | None):
-        raise TypeError(f"{name} must be a number of seconds or a timedelta: {wait!r}")
-    if isinstance(wait, float) and math.isnan(wait):
-        raise ValueError(f"{name} must be a number of seconds or a timedelta: {wait}")
+def outcome_of(returned: object, asked_minor: int) -> Outcome:
+    """The outcome that a function has stated by returning this value.
 
-
-def outcome_of(returned: object) -> Outcome:
-    """The outcome that a function has stated by returning this value."""
+    An amount that is no `int` counts only if it equals the amount that was asked for, because its
+    unit is in doubt. For example, `Decimal("49.00")` may be 49 euros or 49 cents.
+    """
     if not isinstance(returned, Outcome):
         return Unknown(f"the function has returned no outcome, but {type(returned).__name__}")
     if isinstance(returned, Charged) and returned.amount_minor is not None:
+        if _spells(returned.amount_minor, asked_minor):
+            return Charged(returned.payment_id, amount_minor=asked_minor)
         try:
             checked_amount("amount_minor", returned.amount_minor)
         except (TypeError, ValueError):
-            payment = wire_text(returned.payment_id) or "without an id"
-            return Unknown(f"the amount of the payment {payment} is no positive int")
+            payment = _or_default(wire_text, "payment_id", returned.payment_id, "")
+            detail = f"the amount of the payment {payment or 'without an id'} is no positive int"
+            _log.warning("%s, so its outcome is unknown", detail)
+            return Unknown(detail)
     return returned
 
 
+def _spells(value: object, amount: int) -> bool:
+    """Whether the value is this amount in another type than `int`."""
+    if isinstance(value, int) or not isinstance(value, numbers.Real | Decimal | str):
+        return False
+    try:
+        return bool((Decimal(value) if isinstance(value, str) else value) == amount)
+    except ArithmeticError:
+        return False
+
+
 def outcome_to_wire(outcome: Outcome) -> dict[str, object]:
-    """The fields of a `FinishRequest`. Money may have moved, so no text or wait is refused."""
+    """The fields of a `FinishRequest`. Money may have moved, so no field is refused: an unusable
+    one is logged, and the report goes without it."""
+
+    def text(name: str) -> str:
+        return _or_default(wire_text, name, getattr(outcome, name), "")
+
+    def wait(name: str) -> int:
+        return _or_default(wait_ms, name, getattr(outcome, name), 0)
+
     match outcome:
         case Charged():
-            payment_id = wire_text(outcome.payment_id)
-            return {"charged": {"payment_id": payment_id, "amount_minor": outcome.amount_minor}}
+            amount = outcome.amount_minor
+            return {"charged": {"payment_id": text("payment_id"), "amount_minor": amount}}
         case Declined():
-            retry = {"retry_in_ms": wait_ms(outcome.retry_in), "never": bool(outcome.never)}
-            return {"declined": {"code": wire_text(outcome.code), **retry}}
+            never = _or_default(checked_flag, "never", outcome.never, bool(outcome.never))
+            retry = {"retry_in_ms": wait("retry_in"), "never": never}
+            return {"declined": {"code": text("code"), **retry}}
         case NotSent():
-            retry = {"retry_in_ms": wait_ms(outcome.retry_in)}
-            return {"not_sent": {"detail": wire_text(outcome.detail), **retry}}
+            return {"not_sent": {"detail": text("detail"), "retry_in_ms": wait("retry_in")}}
         case Unknown():
-            return {"unknown": {"detail": wire_text(outcome.detail)}}
+            return {"unknown": {"detail": text("detail")}}
         case Pending():
-            expected = {"expected_in_ms": wait_ms(outcome.expected_in)}
-            return {"pending": {"payment_id": wire_text(outcome.payment_id), **expected}}
+            expected = {"expected_in_ms": wait("expected_in")}
+            return {"pending": {"payment_id": text("payment_id"), **expected}}
 
 
-def wire_text(value: object) -> str:
-    """Leaves other objects out, because an exception or a response can contain a secret."""
-    if isinstance(value, bool) or not isinstance(value, str | int | uuid.UUID):
-        return ""
-    text = value if isinstance(value, str) else str(value)
+def _or_default(
+    convert: Callable[[str, object], _Wire], name: str, value: object, default: _Wire
+) -> _Wire:
+    try:
+        return convert(name, value)
+    except (TypeError, ValueError, ArithmeticError) as error:
+        _log.warning("an outcome is reported with %r in place of a field: %s", default, error)
+        return default
+
+
+def wire_text(name: str, value: object) -> str:
+    """A provider's id or code, or a detail. `None` is empty. Refuses other objects than ids and
+    numbers, because an exception or a response can contain a secret."""
+    # A JSON parser can make a float or a Decimal of a numeric id.
+    if isinstance(value, float) and value.is_integer() and abs(value) < _FLOAT_EXACT_MAX:
+        value = int(value)
+    if isinstance(value, Decimal) and value.is_finite():
+        value = str(value)
+    text = "" if value is None else checked_id(name, value)
     return text[:_TEXT_LENGTH_MAX].encode(errors="backslashreplace").decode()
 
 
-def wait_ms(seconds: object) -> int:
-    """Zero stands for the cluster's default."""
-    if isinstance(seconds, timedelta):
-        seconds = seconds.total_seconds()
-    if not isinstance(seconds, int | float) or math.isnan(seconds):
+def wait_ms(name: str, wait: object) -> int:
+    """Zero stands for `None`, the cluster's default. A `datetime` is the end of the wait."""
+    if wait is None:
         return 0
-    return round(min(max(seconds, 0.001), _WAIT_S_MAX) * 1000)
+    if isinstance(wait, datetime):
+        wait = wait.timestamp() - time.time()
+    return round(min(max(checked_seconds(name, wait), 0.001), _WAIT_S_MAX) * 1000)

@@ -8,7 +8,6 @@ import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta, timezone
-from decimal import Decimal
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -167,7 +166,7 @@ class News(Payments):
         self.assertFalse(reports)
 
     def test_the_cluster_refuses_news_without_an_id_or_an_invoice(self) -> None:
-        self.assertRaisesRegex(billingd.Refused, "payment_id", self.report, Charged())
+        self.assertRaisesRegex(billingd.Refused, "payment_id", self.report, Charged(""))
         self.assertRaisesRegex(billingd.Refused, "NOT_FOUND", self.report, Pending("PM"))
 
     def test_a_wait_is_seconds_or_a_timedelta(self) -> None:
@@ -177,10 +176,11 @@ class News(Payments):
             self.assertEqual(reports[-1].pending.expected_in_ms, 2 * DAY * 1000)
         state = self.report(Failed("PM-wait", "no", retry_in=timedelta(hours=1)))
         self.assertTrue(3600 - PATIENCE < state.wait <= 3600)
-        waits: list[Any] = ["5", True, Decimal(5), float("nan"), datetime.now(UTC)]
+        waits: list[Any] = ["soon", True, float("nan"), datetime.now(UTC).date()]
         for wait in waits:
             with self.subTest(wait):
-                self.assertRaises((TypeError, ValueError), Pending, "PM", expected_in=wait)
+                news = Pending("PM", expected_in=wait)
+                self.assertRaises((TypeError, ValueError), self.report, news)
                 self.assertRaises((TypeError, ValueError), Failed, "PM", "no", retry_in=wait)
 
 
