@@ -125,6 +125,12 @@ async fn a_value_of_another_type_works_or_raises_and_loses_no_payment() -> Resul
 
 #[tokio::test]
 #[ignore = "needs Python"]
+async fn a_stopped_client_begins_no_charge_and_waits_for_the_running_ones() -> Result<()> {
+    passes_with_one_node("stopping.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
 async fn green_threads_exclude_each_other() -> Result<()> {
     if python_with("gevent, eventlet").is_none() {
         return Ok(());

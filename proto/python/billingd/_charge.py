@@ -41,6 +41,7 @@ from ._outcomes import (
     state_from_wire,
 )
 from ._runtime import CANCELLED_WAIT_S, now, prepare_green_threads, wait_despite_cancellation
+from ._stopping import RunningCharges
 from ._task_groups import TaskGroupWatch
 
 _Answer = TypeVar("_Answer")
@@ -54,6 +55,7 @@ _REISSUES_MAX = 3
 _TAKE_BACK_FOR_S = 30
 # The function has not started, so the next attempt has the shortest wait.
 _NOT_STARTED = NotSent("the permission came too late", retry_in=1)
+_STOPPED = NotSent("the client was stopped", retry_in=1)
 _INTERRUPTED = Unknown("the function was interrupted")
 # After these refusals, the invoice has no open attempt.
 _CLOSED = (ChargeReason.PAID, ChargeReason.CANCELLED)
@@ -71,6 +73,7 @@ class ChargeRequest:
     lease: Lease | None
     begin: Any
     """The `BeginRequest`, without its id."""
+    running: RunningCharges
 
 
 class _Refusal(NamedTuple):
@@ -210,6 +213,7 @@ class Charge:
             self._returned = Unknown("the function was cancelled")
 
     def _start(self) -> None:
+        self._request.running.refuse_if_stopped()
         prepare_green_threads()
         _running.add(self)
         try:
@@ -223,6 +227,9 @@ class Charge:
         if self._request.begin.sends_reference and not permission._reference:
             self._returned = NotSent("the node knows no references")
             raise needs_upgrade("sends_reference")
+        if self._request.running.is_stopped:
+            self._returned = _STOPPED
+            return False
         lease = self._request.lease
         return permission.may_send and now() < self._lease_until and not (lease and lease.lost)
 
@@ -237,6 +244,8 @@ class Charge:
             self._permission._end()
         if self._thread.ident is None:
             _running.discard(self)
+        else:
+            self._request.running.add_thread(self._finished)
 
     def _can_wait(self) -> bool:
         return os.getpid() == self._pid and not sys.is_finalizing()

@@ -28,6 +28,7 @@ from ._outcomes import (
     wire_text,
 )
 from ._runtime import now, prepare_green_threads
+from ._stopping import RunningCharges
 from ._values import checked_holder, checked_id, checked_seconds, checked_text
 
 
@@ -70,6 +71,28 @@ class Client:
         self._nodes = Nodes(Channels(addresses, cacert, cert, key, token, token_file))
         self._holder = checked_holder(holder)
         self._timeout = checked_seconds("timeout", timeout)
+        self._running = RunningCharges()
+
+    def stop(self) -> None:
+        """Lets no further `send` start: `charge_once` raises `ClientStopped` from now on. Running
+        charges, news and leases go on. Returns at once, so a signal handler may call it."""
+        self._running.is_stopped = True
+
+    @property
+    def is_stopped(self) -> bool:
+        return self._running.is_stopped
+
+    def drain(self, timeout: float = math.inf) -> bool:
+        """Stops the client, and waits for its running charges and their reports.
+
+        False: some still run after `timeout` seconds, or one runs in this thread, so that a wait
+        would block it.
+        """
+        return self._running.drain(checked_seconds("timeout", timeout))
+
+    async def drain_async(self, timeout: float = math.inf) -> bool:
+        """As `drain`, without blocking the event loop. Its cancellation cancels no charge."""
+        return await self._running.drain_async(checked_seconds("timeout", timeout))
 
     def close(self) -> None:
         """Finishes the reports and releases that have begun, and closes the connections.
@@ -164,7 +187,8 @@ class Client:
             look_up=look_up,
             sends_reference=sends_reference,
         )
-        return charge(request, send, look_up)
+        with self._running.call(is_async=False):
+            return charge(request, send, look_up)
 
     async def charge_once_async(
         self,
@@ -207,7 +231,8 @@ class Client:
             look_up=look_up,
             sends_reference=sends_reference,
         )
-        return await charge_async(request, send, look_up)
+        with self._running.call(is_async=True):
+            return await charge_async(request, send, look_up)
 
     def report_payment(
         self,
@@ -417,7 +442,7 @@ class Client:
             if lease.invoice_id != invoice_id:
                 raise ValueError(f"the lease is on {lease.invoice_id}, and not on {invoice_id}")
             lease.check()
-        return ChargeRequest(self._nodes, self._timeout, report_for, lease, begin)
+        return ChargeRequest(self._nodes, self._timeout, report_for, lease, begin, self._running)
 
     def _report(self, key: str, outcome: dict[str, object]) -> ChargeState:
         key = checked_text("key", key)

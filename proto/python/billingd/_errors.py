@@ -29,6 +29,10 @@ class Unavailable(Error):
     """No node answered in time. A lease that was granted unseen ends with its TTL."""
 
 
+class ClientStopped(Unavailable):
+    """`Client.stop` was called, so this charge has not begun. Another instance can make it."""
+
+
 class LeaseLost(Error):
     """The lease has ended, or was not renewed in time. Another client may hold it by now."""
 
