@@ -215,6 +215,22 @@ async fn a_client_goes_on_with_a_new_cluster_at_its_endpoints() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
+async fn an_applications_test_starts_a_real_node_and_leaves_nothing() -> Result<()> {
+    if python_with("pytest").is_none() {
+        return Ok(());
+    }
+    let Some(mut python) = python_running("testing_node.py") else {
+        return Ok(());
+    };
+    python.env("BILLINGD_PROGRAM", binary("billingd")?);
+    let folder = tempfile::tempdir()?;
+    let output = Output::File(folder.path().join("python.log"));
+    let mut tests = Process::start("python", python, &output)?;
+    tests.expect_exit(0, &["\nOK"]).await
+}
+
+#[tokio::test]
 #[ignore = "needs root"]
 async fn a_lease_outlasts_new_addresses_of_its_node() -> Result<()> {
     let Some(python) = python_with("grpc, google.protobuf") else {
