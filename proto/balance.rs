@@ -455,6 +455,7 @@ impl From<&Ledger> for v1::GetLedgerResponse {
     fn from(ledger: &Ledger) -> v1::GetLedgerResponse {
         v1::GetLedgerResponse {
             ledger_id: text_or_empty(ledger.ledger_id()),
+            ledger_name: ledger.ledger_name().unwrap_or_default(),
             release: ledger.release_in_use(),
             charges_allowed: ledger.charges_allowed(),
             live: ledger.is_live(),

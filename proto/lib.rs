@@ -18,6 +18,7 @@ pub mod journal;
 pub mod note;
 mod order;
 pub mod own_charge;
+mod own_invoice;
 mod own_payment;
 mod rejection;
 pub mod request;

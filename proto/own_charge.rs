@@ -28,6 +28,7 @@ pub fn begin_command(request: &v1::BeginRequest) -> Result<Command, OutOfBounds>
         sends_reference: request.sends_reference,
         has_look_up: request.has_look_up,
         states_in_flight: request.in_flight_ms != 0,
+        version: request.version,
     };
     if caller.has_look_up && !caller.states_in_flight {
         let bound =
@@ -272,6 +273,12 @@ impl From<OwnChargeState> for v1::ChargeState {
                 look_up_ticket: ticket.to_string(),
                 ..Self::from(*state)
             },
+            OwnChargeState::Outdated { .. } => with(ChargeReason::Outdated),
+            OwnChargeState::WithTotal { state, total } => Self {
+                total_minor: amount_to_wire(total),
+                ..Self::from(*state)
+            },
+            OwnChargeState::OtherDebt { state, .. } => Self::from(*state),
         }
     }
 }
@@ -315,6 +322,11 @@ impl From<&OwnChargeView> for v1::OwnCharge {
             pending: pending.collect(),
             doubted: doubted.collect(),
             lost: lost.collect(),
+            next_debt: view.next_debt.as_ref().map(|debt| v1::NextDebt {
+                customer_id: debt.customer.to_string(),
+                total_minor: amount_to_wire(debt.total),
+                currency: debt.currency.to_string(),
+            }),
         }
     }
 }

@@ -51,11 +51,11 @@ impl TryFrom<&v1::ReportPaymentRequest> for ReportPayment {
     }
 }
 
-fn id(text: &str, field: &'static str) -> Result<Reference, OutOfBounds> {
+pub(crate) fn id(text: &str, field: &'static str) -> Result<Reference, OutOfBounds> {
     Reference::new(text.trim()).map_err(in_field(field))
 }
 
-fn wall_time(unix_ms: i64, field: &'static str) -> Result<WallTime, OutOfBounds> {
+pub(crate) fn wall_time(unix_ms: i64, field: &'static str) -> Result<WallTime, OutOfBounds> {
     if unix_ms < UNIX_MS_MIN {
         let bound = "a Unix time in milliseconds, from the year 2000 on";
         return Err(OutOfBounds::new(field, bound));

@@ -35,13 +35,34 @@ pub const FOLDER_ID: &str = "billing-folder-id";
 /// cannot tell answers UNIMPLEMENTED, as do nodes before version 0.4, which would ignore a condition
 /// in the metadata.
 pub const CLUSTER_OF: &str = "/cluster-of/";
+/// Metadata of a call: the name of the ledger that it is meant for. A node of another ledger answers
+/// FAILED_PRECONDITION. Also metadata of each response and error: the name of the node's ledger.
+pub const LEDGER: &str = "billing-ledger";
+/// A call to `/named/SERVICE/METHOD` is served only by a node that checks [`LEDGER`]. Nodes before
+/// version 0.7 answer UNIMPLEMENTED, and would otherwise apply the call to any ledger.
+pub const NAMED: &str = "/named";
 
+const STATE_TYPE: &str = "type.googleapis.com/billing.v1.ChargeState";
 const REJECTION_TYPE: &str = "type.googleapis.com/billing.v1.Rejection";
 const ERROR_INFO_TYPE: &str = "type.googleapis.com/google.rpc.ErrorInfo";
 
 /// Builds the gRPC error for a request that the cluster refused, with the refusal in its details.
 #[must_use]
 pub fn refused(rejection: &Rejection) -> Status {
+    refused_with(rejection, None)
+}
+
+/// Like [`refused`], with the state of the invoice in the details too.
+#[must_use]
+pub fn refused_in_state(rejection: &Rejection, state: &v1::ChargeState) -> Status {
+    let state = Any {
+        type_url: STATE_TYPE.to_owned(),
+        value: state.encode_to_vec(),
+    };
+    refused_with(rejection, Some(state))
+}
+
+fn refused_with(rejection: &Rejection, state: Option<Any>) -> Status {
     let facts = Any {
         type_url: REJECTION_TYPE.to_owned(),
         value: v1::Rejection::from(rejection).encode_to_vec(),
@@ -50,8 +71,24 @@ pub fn refused(rejection: &Rejection) -> Status {
         code(rejection),
         rejection.to_string(),
         rejection.reason(),
-        Some(facts),
+        [facts].into_iter().chain(state),
     )
+}
+
+/// Returns the state of the invoice in the details of an error, if they have one.
+#[must_use]
+pub fn charge_state(status: &Status) -> Option<v1::ChargeState> {
+    let details = pb::Status::decode(status.details()).ok()?.details;
+    let state = details
+        .iter()
+        .find(|detail| detail.type_url == STATE_TYPE)?;
+    v1::ChargeState::decode(state.value.as_slice()).ok()
+}
+
+/// Says that a node has another ledger than the one that a call is meant for.
+#[must_use]
+pub fn other_ledger(has: &str, wanted: &str) -> String {
+    format!("this node has the ledger {has}, and the call is meant for {wanted}")
 }
 
 /// How an error's message begins while its node hears no majority. A client that gives up reports
@@ -101,7 +138,7 @@ fn with_details(
     code: Code,
     message: impl Into<String>,
     reason: &str,
-    facts: Option<Any>,
+    facts: impl IntoIterator<Item = Any>,
 ) -> Status {
     let message = message.into();
     let info = pb::ErrorInfo {

@@ -43,6 +43,7 @@ mod other_customers;
 mod own_advice;
 mod own_charge;
 mod own_exports;
+mod own_invoices;
 mod own_payment_advice;
 mod package;
 mod page;

@@ -350,7 +350,8 @@ fn restore_step(begins: &str, id: &str) -> Result<String> {
         .split_once("## If applications charge by themselves")
         .context("no such section")?;
     let command = section
-        .split('`')
+        .split(['`', '\n'])
+        .map(|code| code.trim().trim_start_matches("desk$ "))
         .find(|code| code.starts_with(&format!("billingctl {begins}")));
     let command = command.with_context(|| format!("no step runs {begins}"))?;
     Ok(command.replace(" ID ", &format!(" {id} ")))
@@ -398,23 +399,38 @@ async fn the_steps_after_a_restore_charge_each_invoice_once() -> Result<()> {
 
     let mut cluster = restore(&lost, "restored").await?;
     billingctl(&cluster, "doctor", 0, &["allow-charges --help"]).await?;
-    correct_total(&cluster, "raised", 8_500)?;
-    let payments = app.books.borrow().clone();
-    for (position, (id, minor)) in payments.iter().enumerate() {
-        let line = match id.as_str() {
-            "open-paid" => restore_step("charge resolve", id)?,
-            _ => restore_step("invoice paid", id)?.replace("80.00", &format!("{}.00", minor / 100)),
-        };
-        let line = line.replace("PAYMENT_ID", &format!("pay_{position}"));
-        shell(&cluster, &line)?.expect(0, &[])?;
+    let mut export = "payment_id,status,date,amount,currency,invoice_id,key\n".to_owned();
+    let keyed = cluster.client.get_own_invoice("old-keyed").await?;
+    let key = keyed.state.context("no state")?.payment_id;
+    let today = jiff::Timestamp::now().strftime("%F");
+    for (position, (id, minor)) in app.books.borrow().iter().enumerate() {
+        let key = if id == "old-keyed" { &key } else { "" };
+        let amount = minor / 100;
+        export += &format!("pay_{position},succeeded,{today},{amount}.00,EUR,{id},{key}\n");
     }
-    // The seeming overpayment has stopped the customer's other invoices, and must pay none of them.
-    let share = advised(&cluster, "never", "may only repeat")?;
-    assert_eq!(share, "billingctl invoice explain old-keyed");
-    follow(&cluster, "old-keyed", "or was never paid", "PAID")?;
+    // Nothing may be lost for the lack of the last line break.
+    std::fs::write(cluster.folder().join("export.csv"), export.trim_end())?;
+    let load = restore_step("charge resolve --file", "")?;
+    let load = format!("cd '{}' && {load} --yes", cluster.folder().display());
+    let too_early = shell(&cluster, &format!("{load} --dry-run"))?;
+    too_early.expect(1, &["lacks invoice new"])?;
+    let mut stated = ["later", "never", "void", "new", "new-never", "new-unpaid"]
+        .map(|id| bill(id, TOTAL))
+        .to_vec();
+    stated.push(raised.clone().version(2));
+    for charge in &stated {
+        let send = |_| async { Ok(ChargeOutcome::not_sent("a restore")) };
+        let result = cluster.client.charge_once(charge, "app/1", send).await?;
+        assert!(result.outcome.is_none(), "{result:?}");
+    }
+    cluster.client.cancel_own_invoice("void", "void").await?;
+    shell(&cluster, &load)?.expect(0, &[])?;
+    let unpaid = restore_step("invoice list --unpaid", "")?;
+    let unpaid = shell(&cluster, &format!("{unpaid} -o name | sort | xargs"))?.expect(0, &[])?;
+    assert_eq!(unpaid.trim(), "never new-never new-unpaid open-unpaid");
     let confirmed = answer_not_charged(&cluster, "open-unpaid", "y").await?;
     confirmed.expect(0, &["PENDING"])?;
-    for id in ["never", "new-never", "void"] {
+    for id in ["never", "new-never"] {
         shell(&cluster, &restore_step("invoice cancel", id)?)?.expect(0, &["CANCELLED"])?;
     }
     shell(&cluster, &restore_step("cluster allow-charges", "")?)?.expect(0, &[])?;

@@ -17,7 +17,7 @@ use billing_testkit::{
 };
 
 use crate::common::{
-    back_up, one_node, python_with, python_with_client, restore, run_in, start_cluster,
+    back_up, one_node, python_with, python_with_client, restore, run_in, start_cluster, start_in,
 };
 
 /// The path of a file in `proto/python/tests`.
@@ -212,6 +212,46 @@ async fn a_client_goes_on_with_a_new_cluster_at_its_endpoints() -> Result<()> {
     let _new = Cluster::start(options).await?;
     fs::write(replaced, "")?;
     program.expect_exit(0, &["second cluster"]).await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn an_application_changes_its_invoice() -> Result<()> {
+    passes_with_one_node("own_invoices.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn a_month_of_changes_is_right_to_the_cent_without_a_shell() -> Result<()> {
+    passes_with_one_node("month_of_changes.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn charges_stay_with_their_ledger_and_its_restore() -> Result<()> {
+    let Some(mut python) = python_running("same_ledger.py") else {
+        return Ok(());
+    };
+    let (folder, mut first) = start_cluster(1, &[]).await?;
+    let (_staging_folder, staging) = start_cluster(1, &[]).await?;
+    python
+        .arg(first.client.ledger(false).await?.ledger_name)
+        .arg(staging.endpoint(1))
+        .env("BILLINGCTL_ENDPOINTS", first.endpoint(1));
+    let mut tests = start_in(folder.path(), "python", python)?;
+    tests.wait_for_words("ready for restored").await?;
+    back_up(&first).await?;
+    first.kill(1)?;
+    let mut restored = restore(&first, "second").await?;
+    fs::write(folder.path().join("restored"), "")?;
+
+    tests.wait_for_words("ready for wiped").await?;
+    restored.kill(1)?;
+    let mut options = one_node(folder.path().join("third"));
+    options.ports = first.ports();
+    let _wiped = Cluster::start(options).await?;
+    fs::write(folder.path().join("wiped"), "")?;
+    tests.expect_exit(0, &["\nOK"]).await
 }
 
 #[tokio::test]

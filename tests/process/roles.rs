@@ -6,7 +6,9 @@ use std::os::unix::{fs::PermissionsExt, process::CommandExt};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use billing_client::{Client, Token, is_denied, v1};
+use billing_client::{
+    ChargeOutcome, Client, OwnCharge, OwnEntry, PaymentNews, Token, is_denied, v1,
+};
 use billing_core::SessionId;
 use billing_proto::Failure;
 use billing_testkit::harness::{
@@ -24,7 +26,9 @@ use v1::lease_service_client::LeaseServiceClient;
 use crate::common::{self, billingctl, code_block, command, run_in, start_cluster};
 use crate::stated_totals::read_row;
 
-const ROLES: [&str; 6] = ["reader", "worker", "gate", "operator", "node", "clerk"];
+const ROLES: [&str; 7] = [
+    "reader", "worker", "gate", "operator", "node", "clerk", "charger",
+];
 
 /// A cluster with a token for each role, named like the role. `ben` is worker and gate.
 struct TestBed {
@@ -194,6 +198,58 @@ async fn every_method_and_every_pipelined_request_needs_its_documented_role() ->
         Code::PermissionDenied
     );
     Ok(())
+}
+
+#[tokio::test]
+async fn a_charger_runs_its_own_invoice_and_touches_none_of_the_workers() -> Result<()> {
+    let bed = TestBed::start(1).await?;
+    let charge = async |client: &Client, charge: &OwnCharge| {
+        let send = |_| async { Ok(ChargeOutcome::charged("pay-1")) };
+        client.charge_once(charge, "app/1", send).await
+    };
+    let entry = || OwnEntry::new("bank-1", 100, "EUR");
+    let before = bed.cluster.client.get_invoice("inv-1", false).await?;
+    let debt = before.invoice.as_ref().context("no invoice")?;
+    let of_workers = OwnCharge::new(
+        "inv-1",
+        debt.amount_minor,
+        &debt.currency,
+        &debt.customer_id,
+    );
+    for unary_only in [false, true] {
+        let charger = bed.client("charger", unary_only)?;
+        let session = charger.session("app/1").await?;
+        session.acquire("job").await?.release().await?;
+        assert!(session.acquire("inv-1").await.is_err());
+        assert!(session.claim(1).await.is_err());
+        assert!(charge(&charger, &of_workers).await.is_err());
+        assert!(charger.cancel_own_invoice("inv-1", "").await.is_err());
+        assert!(charger.retry_own_invoice("inv-1", "card").await.is_err());
+        assert!(charger.record_own_transfer("inv-1", entry()).await.is_err());
+        assert!(
+            charger
+                .record_own_credit_note("inv-1", entry())
+                .await
+                .is_err()
+        );
+        let news = PaymentNews::succeeded("inv-1", "pay-1", None);
+        assert!(charger.report_payment(news).await.is_err());
+        session.close().await?;
+    }
+    let mut after = bed.cluster.client.get_invoice("inv-1", false).await?;
+    after.applied_index = before.applied_index;
+    assert_eq!(after, before);
+
+    let charger = bed.client("charger", false)?;
+    charger.record_own_transfer("own", entry()).await?;
+    let rest = OwnCharge::new("own", 4_900, "EUR", "cus-own").amount_minor(4_800);
+    let state = charge(&charger, &rest).await?.state;
+    assert_eq!(state.reason(), v1::ChargeReason::Paid);
+    let strike = "charge strike own --reference pay-1 --evidence none";
+    let strike = format!("{strike} {}", bed.token_flag("charger"));
+    bed.billingctl(&strike)?
+        .expect(2, &["needs the role"])
+        .map(drop)
 }
 
 #[tokio::test]

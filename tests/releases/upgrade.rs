@@ -256,6 +256,24 @@ impl Upgrade {
         Ok(())
     }
 
+    /// Node 1 is new, and node 3 is old. The ledger's name is its id, and a client that sets it uses
+    /// only the node that can check it.
+    async fn check_ledger_name(&self) -> Result<()> {
+        let ledger = self.client_of(1, TIMEOUT)?.ledger(true).await?;
+        ensure!(ledger.ledger_name == ledger.ledger_id, "{ledger:?}");
+        let named = |id, deadline| {
+            let client = Client::builder().endpoints([self.cluster.endpoint(id)]);
+            client.ledger(&ledger.ledger_id).deadline(deadline).build()
+        };
+        named(1, TIMEOUT)?.status().await?;
+        let unchecked = named(3, PATIENCE)?.get_invoice(NOT_DUE, true).await;
+        ensure!(
+            matches!(&unchecked, Err(why) if why.to_string().contains("does not name its ledger")),
+            "{unchecked:?}"
+        );
+        Ok(())
+    }
+
     /// The upgraded cluster permits no second charge of the invoices from
     /// [`Self::make_own_charges`], and takes the payments that were unknown.
     async fn finish_own_charges(&mut self) -> Result<()> {
@@ -677,6 +695,7 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
     if release.number >= OWN_CHARGES {
         test.make_own_charges().await?;
     }
+    test.check_ledger_name().await?;
 
     // Node 3 leads, so a new node forwards to an old leader.
     let client = test.client_of(1, TIMEOUT)?;

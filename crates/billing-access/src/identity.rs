@@ -32,10 +32,12 @@ pub enum Role {
     Backup,
     /// Records money on invoices, and decides about them. States no debt, and changes nothing else.
     Clerk,
+    /// Takes leases, and charges and changes invoices that no worker charges.
+    Charger,
 }
 
 impl Role {
-    const ALL: [Role; 9] = [
+    const ALL: [Role; 10] = [
         Role::Reader,
         Role::Worker,
         Role::Gate,
@@ -45,6 +47,7 @@ impl Role {
         Role::Accounting,
         Role::Backup,
         Role::Clerk,
+        Role::Charger,
     ];
 
     /// The name in certificates, token files and messages.
@@ -60,6 +63,7 @@ impl Role {
             Role::Accounting => "accounting",
             Role::Backup => "backup",
             Role::Clerk => "clerk",
+            Role::Charger => "charger",
         }
     }
 
@@ -70,8 +74,8 @@ impl Role {
         names.join(",")
     }
 
-    /// The roles that a caller with this role has. An operator may also make all calls of `backup`
-    /// and `clerk`, because each of those methods accepts both roles.
+    /// The roles that a caller with this role has. An operator may also make all calls of `backup`,
+    /// `clerk` and `charger`, because each of those methods accepts both roles.
     #[must_use]
     pub fn includes(self) -> &'static [Role] {
         match self {
@@ -84,6 +88,7 @@ impl Role {
             Role::Accounting => &[Role::Accounting],
             Role::Backup => &[Role::Reader, Role::Backup],
             Role::Clerk => &[Role::Reader, Role::Clerk],
+            Role::Charger => &[Role::Reader, Role::Charger],
         }
     }
 }
@@ -109,8 +114,8 @@ impl FromStr for Role {
 pub enum IdentityError {
     /// The text names no role.
     #[error(
-        "a role is one of reader, clerk, backup, worker, gate, operator, node, application and \
-         accounting"
+        "a role is one of reader, clerk, backup, charger, worker, gate, operator, node, \
+         application and accounting"
     )]
     Role,
     /// The name is empty, too long, or not plain text.

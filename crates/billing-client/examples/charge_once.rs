@@ -20,7 +20,11 @@ const IN_FLIGHT: Duration = Duration::from_secs(300);
 
 #[tokio::main]
 async fn main() -> Result<(), AnyError> {
-    let client = Client::connect(env::var("BILLINGD_ENDPOINTS")?.split(',')).await?;
+    // Another ledger than ours would permit each charge again. `billingctl cluster status` has the name.
+    let client = Client::builder()
+        .endpoints(env::var("BILLINGD_ENDPOINTS")?.split(','))
+        .ledger(&env::var("BILLINGD_LEDGER")?)
+        .build()?;
     let ttl = Duration::from_millis(env::var("TTL_MS")?.parse()?);
     let holder = format!("shop-{}", process::id());
     for id in env::args().skip(1) {

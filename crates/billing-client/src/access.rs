@@ -10,6 +10,7 @@ use tonic::{Code, Status, body::Body, transport};
 use tower::Service;
 
 use crate::same_cluster::{ClusterFolder, Target};
+use crate::same_ledger::LedgerName;
 
 /// Whether the call failed because of a certificate, a token or a missing role. Nothing was
 /// applied, and a retry fails too until an operator acts.
@@ -24,12 +25,14 @@ pub(crate) fn denies(code: Code) -> bool {
 }
 
 /// A connection to one node that adds the token and the `traceparent` header to each call. It also
-/// checks that the node is of the endpoints' cluster: see `same_cluster.rs`.
+/// checks that the node is of the endpoints' cluster and of the client's ledger: see
+/// `same_cluster.rs` and `same_ledger.rs`.
 #[derive(Clone)]
 pub(crate) struct Channel {
     pub connection: transport::Channel,
     pub target: Target,
     pub folder: ClusterFolder,
+    pub ledger: LedgerName,
     pub token: Option<Token>,
     pub trace_parent: fn() -> Option<String>,
 }
@@ -49,6 +52,7 @@ impl Service<http::Request<Body>> for Channel {
         if let Err(status) = folder.address_call(target, request.uri_mut()) {
             return Box::pin(async { Err(status) });
         }
+        let expected = self.ledger.address_call(&mut request);
         if let Some(token) = &self.token {
             token.authorize(request.headers_mut());
         }
@@ -58,6 +62,9 @@ impl Service<http::Request<Body>> for Channel {
         let sent = self.connection.call(request);
         Box::pin(async move {
             let response = sent.await.map_err(transport_failed)?;
+            if let Some(expected) = expected {
+                expected.check_response(response.headers())?;
+            }
             folder.check_response(target, response.headers())?;
             Ok(response)
         })

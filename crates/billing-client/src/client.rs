@@ -11,6 +11,7 @@ use crate::{
     background::Background,
     deadline::SafetyMargin,
     nodes::{ConnectionOptions, Nodes},
+    same_ledger::LedgerName,
 };
 
 /// How wrong this machine's or a node's clock may run: 1 %, far more than any healthy quartz.
@@ -87,6 +88,7 @@ impl Client {
 #[derive(Debug)]
 pub struct ClientBuilder {
     endpoints: Vec<String>,
+    ledger: LedgerName,
     credentials: Credentials,
     env: Env,
     drift: f64,
@@ -101,6 +103,7 @@ impl Default for ClientBuilder {
     fn default() -> ClientBuilder {
         ClientBuilder {
             endpoints: Vec::new(),
+            ledger: LedgerName::default(),
             credentials: Credentials::default(),
             env: Env::real(),
             drift: DRIFT_DEFAULT,
@@ -123,6 +126,17 @@ impl ClientBuilder {
     #[must_use]
     pub fn endpoints<E: Into<String>>(mut self, endpoints: impl IntoIterator<Item = E>) -> Self {
         self.endpoints.extend(endpoints.into_iter().map(Into::into));
+        self
+    }
+
+    /// Calls only nodes of the ledger with this name, which `billingctl cluster status` shows. Set it
+    /// in production: another ledger, such as that of a test system or of a cluster that was made
+    /// anew, would permit each charge again. All nodes must run version 0.7 or later.
+    ///
+    /// Default: own charges stay with the ledger that answers first, and with its restores.
+    #[must_use]
+    pub fn ledger(mut self, name: &str) -> Self {
+        self.ledger = LedgerName::of_setting(name);
         self
     }
 
@@ -244,7 +258,8 @@ impl ClientBuilder {
             endpoints,
             self.connect_timeout,
             self.connections,
-        );
+        )
+        .with_ledger(self.ledger);
         let margin = SafetyMargin {
             drift: self.drift,
             fixed: self.margin,

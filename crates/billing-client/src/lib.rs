@@ -94,6 +94,7 @@ mod reports;
 mod rest;
 mod rows;
 mod same_cluster;
+mod same_ledger;
 mod seqs;
 mod session;
 mod unary;
@@ -114,8 +115,8 @@ pub use deadline::Loss;
 pub use guard::{AcquireOptions, LeaseGuard};
 pub use invoices::Submitted;
 pub use own_charge::{
-    ChargeError, ChargeOutcome, ChargeResult, LookUp, LookUpOutcome, OwnCharge, PaymentFailure,
-    PaymentNews, Permission,
+    ChargeError, ChargeOutcome, ChargeResult, LookUp, LookUpOutcome, OwnCharge, OwnEntry,
+    PaymentFailure, PaymentNews, Permission,
 };
 pub use session::{Claimed, ClaimedInvoice, Session, SessionOptions, WorkerSession};
 pub use watch::{WatchOptions, Watched};

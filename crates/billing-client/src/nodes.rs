@@ -20,6 +20,7 @@ use crate::{
     access::Channel,
     pipe::Pipe,
     same_cluster::{ClusterFolder, Target},
+    same_ledger::LedgerName,
 };
 
 /// Nodes whose connections are kept. Beyond that, addresses learned from responses are forgotten;
@@ -45,6 +46,7 @@ pub(crate) struct Nodes {
     connect_timeout: Duration,
     options: ConnectionOptions,
     pub folder: ClusterFolder,
+    ledger: LedgerName,
     state: Mutex<RoutingState>,
 }
 
@@ -190,8 +192,14 @@ impl Nodes {
             connect_timeout,
             options,
             folder: ClusterFolder::default(),
+            ledger: LedgerName::default(),
             state: Mutex::new(state),
         }
+    }
+
+    /// Sets the ledger that all calls are meant for.
+    pub fn with_ledger(self, ledger: LedgerName) -> Nodes {
+        Nodes { ledger, ..self }
     }
 
     /// Returns the configured endpoints, as `host:port`.
@@ -346,6 +354,7 @@ impl Nodes {
             connection,
             target,
             folder: self.folder.clone(),
+            ledger: self.ledger.clone(),
             token: self.credentials.token.clone(),
             trace_parent: self.options.trace_parent,
         }

@@ -77,10 +77,13 @@ pub enum PersonReason {
     RefundFailed,
     /// A pending payment of an own charge is overdue, unclear, or one too many.
     PendingPayment,
+    /// Its application has changed the invoice, and the recorded money keeps the ledger from
+    /// following.
+    InvoiceChanged,
 }
 
 impl PersonReason {
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Question,
         Self::OpenDispute,
         Self::RepeatDiffers,
@@ -99,6 +102,7 @@ impl PersonReason {
         Self::ReconcileFinding,
         Self::RefundFailed,
         Self::PendingPayment,
+        Self::InvoiceChanged,
     ];
 
     /// Returns the reason's name in the audit log, JSON, flags and metrics. It never changes.
@@ -123,6 +127,7 @@ impl PersonReason {
             Self::ReconcileFinding => "reconcile_finding",
             Self::RefundFailed => "refund_failed",
             Self::PendingPayment => "pending_payment",
+            Self::InvoiceChanged => "invoice_changed",
         }
     }
 

@@ -9,6 +9,7 @@ mod journal;
 mod older_form;
 mod orders;
 mod own_charge;
+mod own_invoice;
 mod own_payment;
 mod replacement;
 mod rows;
@@ -40,6 +41,7 @@ pub use own_charge::{
     BeginOwnAttempt, BeginOwnCharge, FinishOwnCharge, OwnCaller, OwnLease, OwnOutcome, OwnPayment,
     OwnPending, OwnRetry, OwnTimes,
 };
+pub use own_invoice::{ChangeOwnInvoice, OwnChange, OwnEntry};
 pub use own_payment::{
     AnswerLookUp, GiveBack, LookUpAnswer, MoneyBack, PaymentFailure, PaymentStatus,
     QuestionPayment, ReportPayment, ResolveByExport,
@@ -162,6 +164,8 @@ pub enum Command {
     /// The leader has looked for the ids of the own payments up to this audit record on other
     /// invoices. Safe to repeat.
     PaymentsChecked(u64),
+    ChangeOwnInvoice(Box<ChangeOwnInvoice>),
+    BootstrapNamed(Box<BootstrapNamed>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.
@@ -193,6 +197,14 @@ pub struct Bootstrap {
 pub struct BootstrapWithin {
     pub bootstrap: Bootstrap,
     pub ttl_max: TtlMs,
+}
+
+/// A [`BootstrapWithin`] that tells the ledger from every other one with its id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BootstrapNamed {
+    pub within: BootstrapWithin,
+    /// Drawn at random. It becomes a part of the ledger's name.
+    pub drawn: u64,
 }
 
 /// The first command after a restore from a backup. Ends every session, and continues with tokens

@@ -38,6 +38,7 @@ pub(crate) enum Tag {
     Outcome = 5,
     ExtendedInvoice = 6,
     Ticket = 7,
+    RetryId = 8,
 }
 
 struct Canonical<'a> {

@@ -29,6 +29,7 @@ use crate::order::{
     BeforeCustomer, EarlyAttempts, Order, RecentDeclines, Repeats, SuspendedSchedule,
 };
 use crate::own_charge::{OwnAttempt, RunningHolder};
+use crate::own_invoice::OwnVersion;
 use crate::own_payment::TrackedPayment;
 use crate::payment_check::UncheckedPayments;
 use crate::row_question::{AwaitedVoidRow, Rise};
@@ -184,6 +185,10 @@ extension! {
         lost_attempts: u32 = 45, since 7;
         /// A bank has returned an own payment since the last retry.
         awaits_retry: () = 46, since 7;
+        /// Set once a Begin has stated a version.
+        version: Box<OwnVersion> = 47, since 7;
+        /// A digest of the id of each retry that its application has asked for.
+        retry_ids: Vec<u64> = 48, since 7;
         #[cfg(test)]
         test_text: String = 1_000_001, since 2;
         #[cfg(test)]
@@ -253,6 +258,8 @@ extension! {
         given_up_cluster: Detail = 9, since 6;
         /// The audit records with own payments whose ids the leader may not have checked.
         unchecked_payments: UncheckedPayments = 10, since 7;
+        /// The random part of the ledger's name.
+        drawn_name: u64 = 11, since 7;
     }
 }
 

@@ -30,6 +30,7 @@ pub mod lost_change;
 pub mod money;
 pub mod order;
 pub mod own_charge;
+pub mod own_invoice;
 pub mod own_payment;
 pub mod payment_check;
 pub mod rejection;
@@ -71,8 +72,9 @@ pub use money::Money;
 pub use order::OrderView;
 pub use own_charge::{
     DoubtedPaymentView, LookUpTicket, LostPaymentView, OwnAttemptView, OwnChargeState,
-    OwnChargeView, OwnPermission, PendingPaymentView,
+    OwnChargeView, OwnDebt, OwnPermission, PendingPaymentView,
 };
+pub use own_invoice::OwnInvoiceView;
 pub use refusal::{RefusalKind, refusal_kind};
 pub use rejection::{Bound, MembershipReason, Rejection};
 pub use reply::*;

@@ -70,6 +70,8 @@ pub const OWN_FAILURE_WAIT_MS: u64 = DAY_MS;
 pub const PENDING_OVERDUE_MS: u64 = 3 * DAY_MS;
 /// Attempts in a row that a look-up may end without a payment. The invoice then becomes FAILED.
 pub const LOST_ATTEMPTS_MAX: u32 = 3;
+/// The retries that an application may ask for on one invoice. The ledger must remember each.
+pub const OWN_RETRIES_MAX: usize = 64;
 /// Payments that an invoice tracks beside its journal. The oldest failure is forgotten.
 pub const TRACKED_PAYMENTS_MAX: usize = 32;
 /// How far below and above an invoice's newest attempt the ledger looks for the reference of news.

@@ -5,12 +5,21 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::currency::Currency;
 use crate::ids::{
-    AmountMinor, ClusterTime, FencingToken, HolderId, IdempotencyKey, InvoiceId, OutOfBounds,
-    Reference, RequestId, WallTime,
+    AmountMinor, ClusterTime, CustomerId, FencingToken, HolderId, IdempotencyKey, InvoiceId,
+    OutOfBounds, Reference, RequestId, WallTime,
 };
 use crate::rejection::Rejection;
 use crate::status::InvoiceStatus;
+
+/// Who owes how much.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnDebt {
+    pub customer: CustomerId,
+    pub total: AmountMinor,
+    pub currency: Currency,
+}
 
 /// What an own attempt stores beside the fields of every attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,6 +134,20 @@ pub enum OwnChargeState {
         state: Box<OwnChargeState>,
         ticket: LookUpTicket,
     },
+    /// A Begin has stated this higher version than the caller's.
+    Outdated {
+        version: u64,
+    },
+    /// A state with the recorded total, which may differ from the caller's.
+    WithTotal {
+        state: Box<OwnChargeState>,
+        total: AmountMinor,
+    },
+    /// The caller has named another debt than the recorded one. Clients get `why` as an error.
+    OtherDebt {
+        why: Rejection,
+        state: Box<OwnChargeState>,
+    },
 }
 
 /// Ties the answer of a look-up to the state in which the ledger has asked for it.
@@ -189,7 +212,12 @@ impl fmt::Display for OwnChargeState {
                 key.iter()
                     .try_for_each(|key| write!(f, " under the key {key}"))
             }
-            Self::LookUp { state, .. } => state.fmt(f),
+            Self::LookUp { state, .. } | Self::WithTotal { state, .. } => state.fmt(f),
+            Self::Outdated { version } => write!(
+                f,
+                "the invoice has changed to version {version}: read it again, and then repeat"
+            ),
+            Self::OtherDebt { why, .. } => why.fmt(f),
         }
     }
 }
@@ -218,6 +246,8 @@ pub struct OwnChargeView {
     pub pending: Vec<PendingPaymentView>,
     pub lost: Vec<LostPaymentView>,
     pub doubted: Vec<DoubtedPaymentView>,
+    /// The debt of the highest version, as long as it differs from the recorded one.
+    pub next_debt: Option<OwnDebt>,
 }
 
 /// What clients see of an own attempt.

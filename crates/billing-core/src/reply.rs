@@ -15,6 +15,7 @@ use crate::ids::*;
 use crate::journal_view::JournalView;
 use crate::order::OrderView;
 use crate::own_charge::{OwnChargeState, OwnPermission};
+use crate::own_invoice::OwnInvoiceView;
 use crate::rejection::Rejection;
 pub use crate::status::InvoiceStatus;
 
@@ -75,6 +76,8 @@ pub enum Reply {
     Permitted(Box<OwnPermission>),
     /// Answers FinishOwnCharge, and a BeginOwnCharge that gets no permission.
     OwnChargeState(Box<OwnChargeState>),
+    /// Answers ChangeOwnInvoice.
+    OwnInvoice(Box<OwnInvoiceView>),
 }
 
 /// A granted lease.

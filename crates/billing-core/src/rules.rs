@@ -161,6 +161,16 @@ mod switch {
         /// Two entries that may be one payment show no sum to refund before an operator's answer.
         NoRefundOfPaymentInQuestion,
 
+        // The ledger: an application's changes of its invoice.
+        /// A Begin with a lower version than the highest gets no permission, and corrects nothing.
+        LowerVersionIsOutdated,
+        /// A paid invoice is listed if its highest version has another debt.
+        PaidInvoiceChangeIsListed,
+        /// An application's cancellation holds for an invoice that no Begin has stated yet.
+        EarlyCancellationHolds,
+        /// Each id of an application's retry counts once.
+        RetryCountsOnce,
+
         // The ledger: leases, sessions, waiters and repeated requests.
         /// ReleaseLease ends the lease only if it presents the current token.
         TokenCheckedAtRelease,

@@ -123,8 +123,8 @@ fn words(reason: PersonReason) -> Words {
             label: "Stalled",
             sentence: "A problem or an unfinished payment has held the invoice up for too long.",
             for_clerk: "Ask your operator to find the cause. Do not ask the customer to pay again.",
-            for_operator: "find the cause in the invoice's reason and the logs of the workers or \
-                           the application, and remove it; do not charge the customer by hand",
+            for_operator: "find the cause in the invoice's reason and the log of the program that \
+                           charges it, and remove it; do not charge the customer by hand",
         },
         PersonReason::NoWorker => Words {
             label: "Charging is not running",
@@ -177,6 +177,14 @@ fn words(reason: PersonReason) -> Words {
                         once it has ended. Do not ask the customer to pay again.",
             for_operator: "look the payment up at your provider, and follow billingctl invoice \
                            explain; do not charge the customer by hand",
+        },
+        PersonReason::InvoiceChanged => Words {
+            label: "Invoice changed",
+            sentence: "Your application has changed the invoice after money had come, so billingd \
+                       keeps the recorded amount and charges no difference.",
+            for_clerk: "Find out what the customer owes. Refund what was too much, or have the \
+                        difference billed as a new invoice. Then tell your operator.",
+            for_operator: "find out what the customer owes, and follow billingctl invoice explain",
         },
         _ => Words {
             label: "Other reason",

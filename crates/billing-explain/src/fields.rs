@@ -195,6 +195,7 @@ impl From<&v1::OwnCharge> for Json {
             sends_reference: own.sends_reference,
             in_flight_until: own.in_flight_until.as_ref().map(time), attempts: own.attempts.clone(),
             pending: own.pending.clone(), doubted: own.doubted.clone(), lost: own.lost.clone(),
+            next_debt: own.next_debt.clone(),
         }
     }
 }
@@ -216,6 +217,14 @@ impl From<v1::PendingPayment> for Json {
             expected_at: pending.expected_at.as_ref().map(time),
             presented_again: pending.presented_again, unclear: pending.unclear,
             dated: pending.dated.as_ref().map(time),
+        }
+    }
+}
+
+impl From<v1::NextDebt> for Json {
+    fn from(debt: v1::NextDebt) -> Json {
+        object! {
+            customer_id: debt.customer_id, total_minor: debt.total_minor, currency: debt.currency,
         }
     }
 }

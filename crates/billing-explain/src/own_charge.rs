@@ -10,7 +10,7 @@ use crate::audience::Audience;
 use crate::facts::{EntryFacts, InvoiceFacts};
 use crate::own_payment::permission;
 use crate::prose::is_about_lost_attempts;
-use crate::text::{in_quotes, quoted, span};
+use crate::text::{in_quotes, money, quoted, span};
 
 impl InvoiceFacts {
     /// Returns the newest attempt of an application that charges the invoice itself. None: workers
@@ -144,8 +144,9 @@ pub(crate) fn need(
         ),
         (PersonReason::ApplicationSilent, Audience::Operator) => format!(
             "let the application call Begin for it, and read its log if it does so already: Begin \
-             refuses another total; {otherwise}"
+             refuses another total without a higher version; {otherwise}"
         ),
+        (PersonReason::InvoiceChanged, Audience::Operator) => changed(state)?,
         (PersonReason::Stalled, Audience::Operator) if !state.is_leased => stalled(state),
         (PersonReason::OpenDispute, Audience::Operator) if state.step().is_none() => {
             format!(
@@ -154,6 +155,31 @@ pub(crate) fn need(
             )
         }
         _ => return None,
+    })
+}
+
+/// Says what an operator does about a version that the ledger cannot follow.
+fn changed(state: &InvoiceFacts) -> Option<String> {
+    let next = state.own_charge()?.next_debt.as_ref()?;
+    let id = quoted(state.invoice_id());
+    let stated = format!(
+        "its application now says that {} owes {}",
+        quoted(&next.customer_id),
+        money(next.total_minor.unsigned_abs().into(), &next.currency)
+    );
+    let payment = state.payment_ids().first().map(|payment| quoted(payment));
+    Some(match payment {
+        Some(payment) if state.api_status() == InvoiceStatus::Paid => format!(
+            "{stated}; refund what was paid too much or by the wrong customer, and bill only what is \
+             missing, under an id of its own; then: billingctl charge resolve {id} --charged \
+             {payment} --evidence TEXT"
+        ),
+        _ => format!(
+            "{stated}, but money has moved under the recorded customer and currency; if those are \
+             right, let the application state them under a higher version; otherwise: billingctl \
+             invoice cancel {id} --reason TEXT; then refund that money, and bill the right customer \
+             under a new id"
+        ),
     })
 }
 

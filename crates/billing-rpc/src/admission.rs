@@ -1,17 +1,20 @@
-//! Checks that a call is meant for this cluster, checks the caller's role, bounds the calls in
-//! flight, and names the leader and this node's data folder in the response.
+//! Checks that a call is meant for this cluster and ledger, checks the caller's role, bounds the
+//! calls in flight, and names the leader, the ledger and this node's data folder in the response.
 //!
 //! A call counts until its whole response is sent, also when that is a stream. Health checks do not
 //! count, so that an overloaded node can still answer them. They need no role either.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use billing_access::Access;
-use billing_proto::status::{CLUSTER_OF, FOLDER_ID, LEADER_ADDRESS, LEADER_ID, queue_full};
+use billing_proto::status::{
+    CLUSTER_OF, FOLDER_ID, LEADER_ADDRESS, LEADER_ID, LEDGER, NAMED, not_applied, other_ledger,
+    queue_full, unmet_condition,
+};
 use futures::future::BoxFuture;
-use http::{HeaderName, HeaderValue, Request, Response};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use http_body_util::BodyExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -32,6 +35,53 @@ const GET_IDENTITY: &str = "/billing.v1.ClusterService/GetIdentity";
 const FOLDER_ID_HEADER: HeaderName = HeaderName::from_static(FOLDER_ID);
 const LEADER_ID_HEADER: HeaderName = HeaderName::from_static(LEADER_ID);
 const LEADER_ADDRESS_HEADER: HeaderName = HeaderName::from_static(LEADER_ADDRESS);
+const LEDGER_HEADER: HeaderName = HeaderName::from_static(LEDGER);
+
+/// The name of a node's ledger. It never changes once the node knows it. Clones share it.
+#[derive(Clone)]
+pub struct LedgerName {
+    read: Arc<dyn Fn() -> Option<String> + Send + Sync>,
+    known: Arc<OnceLock<HeaderValue>>,
+}
+
+impl LedgerName {
+    /// `read` returns None until the node has applied the bootstrap.
+    pub fn new(read: impl Fn() -> Option<String> + Send + Sync + 'static) -> LedgerName {
+        LedgerName {
+            read: Arc::new(read),
+            known: Arc::default(),
+        }
+    }
+
+    fn get(&self) -> Option<&HeaderValue> {
+        self.known.get().or_else(|| {
+            let name = HeaderValue::try_from((self.read)()?).ok()?;
+            Some(self.known.get_or_init(|| name))
+        })
+    }
+
+    /// Refuses a request that names another ledger with FAILED_PRECONDITION, or with UNAVAILABLE
+    /// while this node does not know its own.
+    pub fn check(&self, request: &HeaderMap) -> Result<(), Status> {
+        let text = |name: &HeaderValue| String::from_utf8_lossy(name.as_bytes()).into_owned();
+        for wanted in request.get_all(LEDGER_HEADER) {
+            let name = self
+                .get()
+                .ok_or_else(|| not_applied("this node has no ledger yet"))?;
+            if name != wanted {
+                return Err(unmet_condition(other_ledger(&text(name), &text(wanted))));
+            }
+        }
+        Ok(())
+    }
+
+    /// Names the ledger in a response.
+    pub fn add_to(&self, response: &mut HeaderMap) {
+        if let Some(name) = self.get() {
+            response.insert(LEDGER_HEADER, name.clone());
+        }
+    }
+}
 
 /// Returns the leader's id and its `host:port` for clients, if this node knows the leader.
 pub type LeaderHint = Arc<dyn Fn() -> Option<(u64, String)> + Send + Sync>;
@@ -56,19 +106,21 @@ pub struct Admission {
     leader: LeaderHint,
     folder_id: HeaderValue,
     is_cluster_folder: IsClusterFolder,
+    ledger: LedgerName,
     access: Option<Arc<Access>>,
     spans: Option<CallSpan>,
 }
 
 impl Admission {
     /// Creates a layer that allows at most `calls_max` calls at the same time; one more gets
-    /// RESOURCE_EXHAUSTED at once. Responses name `folder_id` and the leader. The layer checks no
-    /// roles until [`Admission::with_access`].
+    /// RESOURCE_EXHAUSTED at once. Responses name `folder_id`, the ledger and the leader. The layer
+    /// checks no roles until [`Admission::with_access`].
     pub fn new(
         calls_max: usize,
         leader: LeaderHint,
         folder_id: HeaderValue,
         is_cluster_folder: IsClusterFolder,
+        ledger: LedgerName,
     ) -> Admission {
         Admission {
             free: Arc::new(Semaphore::new(calls_max)),
@@ -76,6 +128,7 @@ impl Admission {
             leader,
             folder_id,
             is_cluster_folder,
+            ledger,
             access: None,
             spans: None,
         }
@@ -94,6 +147,15 @@ impl Admission {
     /// Returns a service that runs the checks of this layer before it passes a call to `routes`.
     pub fn api(&self, routes: Routes) -> ClientApi {
         BoxCloneSyncService::new(self.layer(routes))
+    }
+
+    /// Removes [`NAMED`] from the path, and refuses a call that is meant for another ledger.
+    fn check_ledger(&self, request: &mut Request<Body>) -> Result<(), Status> {
+        let rest = request.uri().path().strip_prefix(NAMED);
+        if let Some(Ok(path)) = rest.map(str::parse) {
+            *request.uri_mut() = path;
+        }
+        self.ledger.check(request.headers())
     }
 
     /// Removes [`CLUSTER_OF`] and its folder id from the path, if the folder is of this cluster.
@@ -118,6 +180,7 @@ impl Admission {
     fn hint(&self, response: &mut Response<Body>) {
         let headers = response.headers_mut();
         headers.insert(FOLDER_ID_HEADER, self.folder_id.clone());
+        self.ledger.add_to(headers);
         let Some((id, address)) = (self.leader)() else {
             return;
         };
@@ -165,8 +228,19 @@ where
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let admission = self.admission.clone();
+        // It names no leader, because the caller must not follow one of another ledger.
+        if let Err(refusal) = admission.check_ledger(&mut request) {
+            let mut response = refusal.into_http();
+            admission.ledger.add_to(response.headers_mut());
+            return Box::pin(async move { Ok(response) });
+        }
         if let Err(refusal) = admission.check_cluster(request.uri_mut()) {
-            return Box::pin(async move { Ok(refusal.into_http()) });
+            let mut response = refusal.into_http();
+            // A caller that has named no ledger would stay with this one.
+            if request.headers().contains_key(LEDGER_HEADER) {
+                admission.ledger.add_to(response.headers_mut());
+            }
+            return Box::pin(async move { Ok(response) });
         }
         let uncounted = request.uri().path().starts_with(UNCOUNTED);
         let revoked = match &admission.access {

@@ -18,10 +18,12 @@ mod revocation;
 mod serve;
 
 pub use acceptor::Acceptor;
-pub use admission::{Admission, CallSpan, ClientApi, IsClusterFolder, LeaderHint};
+pub use admission::{Admission, CallSpan, ClientApi, IsClusterFolder, LeaderHint, LedgerName};
 pub use connect::{Connector, channel};
 pub use connection::Connection;
 pub use health::Health;
 pub use operators::serve_operators;
-pub use permissions::{RAISED_TOTAL, may_read_token_hashes, permit, stricter_name};
+pub use permissions::{
+    RAISED_TOTAL, is_only_charger, may_read_token_hashes, permit, stricter_name,
+};
 pub use serve::{ClientServices, MESSAGE_BYTES_MAX, client_routes, serve_clients, serve_nodes};

@@ -2,7 +2,7 @@
 //! that send a command, and this file for the others. A method that neither names is refused.
 
 use billing_access::Principal;
-use billing_access::Role::{self, Backup, Clerk, Gate, Node, Operator, Reader, Worker};
+use billing_access::Role::{self, Backup, Charger, Clerk, Gate, Node, Operator, Reader, Worker};
 use billing_core::{Action, Command, EntryKind, Resolution, Sender};
 use tonic::Status;
 
@@ -30,6 +30,8 @@ const CLERK_METHODS: [&str; 19] = [
     "RetryInvoice without only_waiting",
     "RetryWithDefaultMethod",
 ];
+/// The methods of the role `worker` that take the invoices of workers. A charger may call its others.
+const CLAIM_METHODS: [&str; 2] = ["ClaimInvoices", "ClaimWork"];
 /// A clerk records no payment at a provider as an entry. Such an entry can carry the key and the
 /// fencing token of a worker's attempt.
 const NEW_PAYMENT: &str = "RecordEntry of a payment";
@@ -52,6 +54,7 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
         | "ListWorkers"
         | "WatchLeases"
         | "GetInvoice"
+        | "GetOwnInvoice"
         | "ListInvoices"
         | "FindInvoices"
         | "GetInvoiceHistory"
@@ -136,6 +139,13 @@ fn stricter_entry_name(kind: &EntryKind) -> Option<&'static str> {
     }
 }
 
+/// Whether the caller must keep off the invoices that workers charge. Only the role `gate` may change
+/// those.
+#[must_use]
+pub fn is_only_charger(caller: &Principal) -> bool {
+    caller.roles().contains(&Charger) && !caller.roles().contains(&Gate)
+}
+
 /// Whether the caller may read the hashes of the bearer tokens. Both roles control the cluster.
 #[must_use]
 pub fn may_read_token_hashes(caller: &Principal) -> bool {
@@ -152,7 +162,11 @@ pub fn permit(caller: &Principal, method: &str) -> Result<(), Status> {
     let sender = Command::sender_of(method);
     let needs_all = sender == Some(Sender::WorkerAndGate);
     let has = |role: &Role| caller.roles().contains(role);
-    let is_permitted = if needs_all {
+    let is_for_charger =
+        needs_all || (sender == Some(Sender::Worker) && !CLAIM_METHODS.contains(&method));
+    let is_permitted = if is_for_charger && has(&Charger) {
+        true
+    } else if needs_all {
         needed.iter().all(has) || (has(&Clerk) && CLERK_METHODS.contains(&method))
     } else {
         needed.is_empty() || needed.iter().any(has)
@@ -171,7 +185,10 @@ pub fn permit(caller: &Principal, method: &str) -> Result<(), Status> {
     let needs = match method {
         // The requests that would follow may need more than the stream does.
         "Pipeline" => "every request needs a role".to_owned(),
-        _ if needs_all => format!("{method} needs the roles {}", needed.join(" and ")),
+        _ if needs_all => format!(
+            "{method} needs the role charger, or the roles {}",
+            needed.join(" and ")
+        ),
         _ => format!("{method} needs the role {}", needed.join(" or ")),
     };
     let roles = Role::list(caller.roles());

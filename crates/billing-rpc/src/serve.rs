@@ -13,8 +13,9 @@ use billing_proto::v1::{
     debt_service_server as debt, holder_service_server as holder,
     invoice_service_server as invoice, journal_service_server as journal,
     lease_service_server as lease, node_service_server as node,
-    own_charge_service_server as own_charge, own_payment_service_server as own_payment,
-    replacement_service_server as replacement, report_service_server as report,
+    own_charge_service_server as own_charge, own_invoice_service_server as own_invoice,
+    own_payment_service_server as own_payment, replacement_service_server as replacement,
+    report_service_server as report,
 };
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
@@ -73,6 +74,7 @@ pub struct ClientServices {
     pub charges: Arc<dyn charge::ChargeService>,
     pub own_charges: Arc<dyn own_charge::OwnChargeService>,
     pub own_payments: Arc<dyn own_payment::OwnPaymentService>,
+    pub own_invoices: Arc<dyn own_invoice::OwnInvoiceService>,
     pub balances: Arc<dyn balance::BalanceService>,
     pub debts: Arc<dyn debt::DebtService>,
     pub journals: Arc<dyn journal::JournalService>,
@@ -105,6 +107,9 @@ pub fn client_routes(services: ClientServices) -> RoutesBuilder {
     ));
     add!(own_payment::OwnPaymentServiceServer::new(
         services.own_payments
+    ));
+    add!(own_invoice::OwnInvoiceServiceServer::new(
+        services.own_invoices
     ));
     add!(balance::BalanceServiceServer::new(services.balances));
     add!(debt::DebtServiceServer::new(services.debts));

@@ -1,7 +1,8 @@
 // Charges invoices once, however many copies of this program run. Needs Java 17, and no package.
 // Copy it, and replace `charge`, `lookUp`, `onWebhook` and `main`. docs/reference/http-leases.md explains it.
 //
-//   BILLINGD_URLS=http://127.0.0.1:8101 PROVIDER_URL=http://127.0.0.1:9000 java ChargeOnce.java inv-7
+//   export BILLINGD_URLS=http://127.0.0.1:8101 BILLINGD_LEDGER=NAME PROVIDER_URL=http://127.0.0.1:9000
+//   java ChargeOnce.java inv-7
 import java.io.IOException;
 import java.lang.management.ManagementFactory;
 import java.net.URI;
@@ -18,12 +19,16 @@ import java.util.concurrent.CancellationException;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 public class ChargeOnce {
     static final String[] NODES = System.getenv("BILLINGD_URLS").split(",");
     static final String TOKEN = System.getenv("BILLINGD_TOKEN");
+    // The name that `billingctl cluster status` shows. Another ledger would permit each charge again.
+    static final String LEDGER = System.getenv("BILLINGD_LEDGER");
+    static final AtomicReference<String> KNOWN_LEDGER = new AtomicReference<>(LEDGER);
     static final String HOLDER = ManagementFactory.getRuntimeMXBean().getName(); // PID@HOST
     // This client follows no redirect, and sends a POST once. Never start Java with
     // jdk.httpclient.enableAllMethodRetry: it would send a charge again after a lost connection.
@@ -134,8 +139,11 @@ public class ChargeOnce {
         for (int node = lastGoodNode; ; node = (node + 1) % NODES.length) {
             String failure;
             try {
-                Answer answer = post(NODES[node] + "/v1/charges/" + route, TOKEN, fields, 3);
-                if (answer.status < 429 && answer.json.startsWith("{")) {
+                var request = post(NODES[node] + "/v1/charges/" + route, fields);
+                if (TOKEN != null) request.header("Authorization", "Bearer " + TOKEN);
+                if (KNOWN_LEDGER.get() != null) request.header("Billing-Ledger", KNOWN_LEDGER.get());
+                Answer answer = send(request, 3);
+                if (answer.status < 429 && answer.json.startsWith("{") && isOwnLedger(answer.ledger)) {
                     lastGoodNode = node;
                     return answer;
                 }
@@ -149,11 +157,15 @@ public class ChargeOnce {
         }
     }
 
-    static Answer post(String url, String token, Map<String, Object> fields, int seconds)
-            throws ExecutionException, TimeoutException, InterruptedException {
+    /** Without the setting, stays with the ledger that has answered first. An old node names none. */
+    static boolean isOwnLedger(String name) {
+        if (name == null) return LEDGER == null;
+        return KNOWN_LEDGER.compareAndSet(null, name) || name.equals(KNOWN_LEDGER.get());
+    }
+
+    static HttpRequest.Builder post(String url, Map<String, Object> fields) {
         var request = HttpRequest.newBuilder(URI.create(url)).header("Content-Type", "application/json");
-        if (token != null) request.header("Authorization", "Bearer " + token);
-        return send(request.POST(HttpRequest.BodyPublishers.ofString(toJson(fields))), seconds);
+        return request.POST(HttpRequest.BodyPublishers.ofString(toJson(fields)));
     }
 
     static Answer send(HttpRequest.Builder request, int seconds)
@@ -165,14 +177,15 @@ public class ChargeOnce {
         var pending = HTTP.sendAsync(request.build(), HttpResponse.BodyHandlers.ofString());
         try {
             var response = pending.get(seconds + 1, TimeUnit.SECONDS);
-            return new Answer(response.statusCode(), response.body(), sentNanos, sentWallMs);
+            String ledger = response.headers().firstValue("Billing-Ledger").orElse(null);
+            return new Answer(response.statusCode(), response.body(), ledger, sentNanos, sentWallMs);
         } finally {
             pending.cancel(true);
         }
     }
 
     // Java has no JSON of its own. Replace `get` and `toJson` with your library.
-    record Answer(int status, String json, long sentNanos, long sentWallMs) {
+    record Answer(int status, String json, String ledger, long sentNanos, long sentWallMs) {
         /** Only the wall clock runs while the machine is suspended. */
         long ageMs() {
             return Math.max((System.nanoTime() - sentNanos) / 1_000_000, System.currentTimeMillis() - sentWallMs);
@@ -208,7 +221,7 @@ public class ChargeOnce {
     static Map<String, Object> charge(String invoiceId, String reference, long amountMinor) throws Exception {
         Map<String, Object> fields =
                 Map.of("invoice_id", invoiceId, "amount_minor", amountMinor, "reference", reference);
-        Answer answer = post(System.getenv("PROVIDER_URL") + "/charges", null, fields, 20);
+        Answer answer = send(post(System.getenv("PROVIDER_URL") + "/charges", fields), 20);
         // `get` suits only flat answers. Read a real provider's answer with a JSON library.
         String id = answer.get("id");
         String code = answer.get("code");
@@ -226,7 +239,7 @@ public class ChargeOnce {
         if (answer.status != 200 || !list.find()) throw new IOException("the search has failed");
         if (list.group(1).isBlank()) return Map.of("answer", "no_payment");
         List<Answer> payments = Pattern.compile("}\\s*,").splitAsStream(list.group(1))
-                .map(json -> new Answer(200, json, 0, 0)).toList();
+                .map(json -> new Answer(200, json, null, 0, 0)).toList();
         for (Answer paid : payments) {
             if ("succeeded".equals(paid.get("status"))) {
                 return Map.of("answer", "charged", "payment_id", paid.get("id"));
@@ -251,7 +264,7 @@ public class ChargeOnce {
      * with an error, so that the provider repeats the event. No look-up sees a return or a refund.
      */
     static String onWebhook(String json) throws IOException, InterruptedException {
-        Answer event = new Answer(200, json, 0, 0);
+        Answer event = new Answer(200, json, null, 0, 0);
         var news = new HashMap<String, Object>();
         // `status` is succeeded, pending, failed, returned or refunded. `id` is that of a return or a refund.
         // A failed debit that the provider will retry is pending.

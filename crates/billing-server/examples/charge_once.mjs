@@ -1,7 +1,8 @@
 // Charges invoices once, however many copies of this program run. Needs Node 20, and no package.
-// Copy `chargeOnce`, `begin`, `report` and `call`. docs/reference/http-leases.md explains them.
+// Copy `chargeOnce`, `begin`, `report`, `call` and `isOwnLedger`. docs/reference/http-leases.md explains them.
 //
-//   BILLINGD_URLS=http://127.0.0.1:8101 PROVIDER_URL=http://127.0.0.1:9000 node charge_once.mjs inv-7
+//   export BILLINGD_URLS=http://127.0.0.1:8101 BILLINGD_LEDGER=NAME PROVIDER_URL=http://127.0.0.1:9000
+//   node charge_once.mjs inv-7
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -9,6 +10,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 const nodes = process.env.BILLINGD_URLS.split(",");
 const headers = { "content-type": "application/json" };
 if (process.env.BILLINGD_TOKEN) headers.authorization = `Bearer ${process.env.BILLINGD_TOKEN}`;
+// The name that `billingctl cluster status` shows. Another ledger would permit each charge again.
+const LEDGER = process.env.BILLINGD_LEDGER;
+if (LEDGER !== undefined) headers["billing-ledger"] = LEDGER;
 
 // Calls `send(permission)` if this process may charge the invoice now, and reports what it returns.
 // `send` must send one request, with retries off, and should end within the lease's `ttl_ms`. Once it
@@ -91,8 +95,8 @@ async function call(route, limit, fields) {
     try {
       const response = await fetch(`${node}/v1/charges/${route}`, { ...post, signal: AbortSignal.timeout(3000) });
       const body = await response.json();
-      if (response.status < 429) return { status: response.status, body, age };
-      failure = body.detail;
+      if (response.status < 429 && isOwnLedger(response)) return { status: response.status, body, age };
+      failure = body.detail ?? "the answer does not name our ledger";
     } catch (error) {
       failure = error.message;
     }
@@ -100,6 +104,14 @@ async function call(route, limit, fields) {
     if (nodes[0] === node) nodes.push(nodes.shift());
     await sleep(200);
   }
+}
+
+// Without the setting, stays with the ledger that has answered first. An old node names none.
+function isOwnLedger(response) {
+  const name = response.headers.get("billing-ledger");
+  if (name === null) return LEDGER === undefined;
+  headers["billing-ledger"] ??= name;
+  return name === headers["billing-ledger"];
 }
 
 // Your call to the provider. Report a decline only if its answer says that it has not charged.

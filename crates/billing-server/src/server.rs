@@ -9,7 +9,7 @@ use billing_access::{Access, OperatorListener, OperatorToken};
 use billing_env::{Env, Listener};
 use billing_proto::status::NO_MAJORITY;
 use billing_rpc::{
-    Acceptor, Admission, CallSpan, ClientApi, Health, serve_clients, serve_operators,
+    Acceptor, Admission, CallSpan, ClientApi, Health, LedgerName, serve_clients, serve_operators,
 };
 use billing_tls::Port;
 use futures::{FutureExt, TryFutureExt, future::try_join};
@@ -67,6 +67,7 @@ pub struct Serving {
     node: Node,
     env: Env,
     api: ClientApi,
+    ledger: LedgerName,
     access: Option<Arc<Access>>,
     health: Health,
     readiness: watch::Sender<Readiness>,
@@ -114,11 +115,14 @@ impl Serving {
             .map_err(io::Error::other)?;
         let hinted = node.clone();
         let asked = node.clone();
+        let named = node.clone();
+        let ledger = LedgerName::new(move || named.ledger_name());
         let admission = Admission::new(
             limits.calls_max,
             Arc::new(move || hinted.leader_hint().map(|hint| (hint.node, hint.client))),
             node.folder_id().parse().map_err(io::Error::other)?,
             Arc::new(move |id| asked.is_cluster_folder(id)),
+            ledger.clone(),
         )
         .with_access(access.clone());
         let routes = routes.routes();
@@ -148,6 +152,7 @@ impl Serving {
             node,
             env,
             api,
+            ledger,
             access,
             health,
             readiness,
@@ -165,6 +170,11 @@ impl Serving {
     /// The gRPC services, for callers in this process.
     pub fn api(&self) -> ClientApi {
         self.api.clone()
+    }
+
+    /// The name of this node's ledger.
+    pub fn ledger(&self) -> LedgerName {
+        self.ledger.clone()
     }
 
     /// The callers that this node knows. `None`: it checks no roles.

@@ -66,6 +66,10 @@ impl Cluster {
             .deadline(global.timeout)
             // A node that hangs must leave time to ask another one.
             .attempt(global.timeout / 3);
+        let builder = match &global.ledger {
+            Some(name) => builder.ledger(name),
+            None => builder,
+        };
         let client = match global.credentials.load() {
             Ok(credentials) => Ok(builder.credentials(credentials).build()?),
             Err(error) => Err(error),

@@ -52,11 +52,12 @@ pub fn of_statement(
         }
         Rejection::SubmittedOtherwise { field, .. } => match &**field {
             "customer_id" => {
-                "another debt needs an id of its own; if the recorded customer is wrong, cancel the \
-                 invoice with --wait 2m, and only when it is CANCELLED bill what is unpaid anew"
+                "another debt needs an id of its own; if your application charges this invoice itself, \
+                 keep the id: --correct-attempted corrects its customer until it has money; if a worker \
+                 charges it, cancel it with --wait 2m, and bill what is unpaid only when it is CANCELLED"
             }
             _ if correct_attempted => {
-                "a file changes no customer, and no invoice of a table or of the HTTP API; one with \
+                "a file changes no invoice of a table or of the HTTP API; one with \
                  entries keeps its currency, and needs a file with whole amounts and no open ones"
             }
             // The ledger names the due date only if nothing else differs.

@@ -10,6 +10,7 @@ with billingd.Client(["127.0.0.1:7101"]) as client:
 from ._client import Client, Holder
 from ._context import LeaseContext
 from ._errors import ClientStopped, Error, HeldByOther, LeaseLost, NotReported, Refused, Unavailable
+from ._invoices import OwnInvoice
 from ._lease import Lease, OpenAttempt
 from ._look_up import LookUp, LookUpOutcome, NoPayment
 from ._news import Failed, PaymentNews, Refunded, Returned
@@ -48,6 +49,7 @@ __all__ = [
     "NotSent",
     "OpenAttempt",
     "Outcome",
+    "OwnInvoice",
     "PaymentNews",
     "Pending",
     "Permission",

@@ -16,6 +16,7 @@ from typing import NamedTuple
 import grpc
 
 from ._connection import Connection, cancelled_call
+from ._ledger import LedgerName
 from ._runtime import now
 
 _READ_FILES_EVERY_S = 1
@@ -145,6 +146,7 @@ class Channels:
         key: str | Path | None,
         token: str | None,
         token_file: str | Path | None,
+        ledger: str | None = None,
     ) -> None:
         if not endpoints or not all(re.fullmatch(r"[^/,\s]+:\d+", one) for one in endpoints):
             raise ValueError(f"each endpoint must be host:port: {endpoints!r}")
@@ -153,6 +155,7 @@ class Channels:
         if token is not None and token_file:
             raise ValueError("token and token_file exclude each other")
         self.endpoints = endpoints
+        self.ledger = LedgerName(ledger)
         self.closed = False
         # The program may change its working directory. Links stay, since a renewal may move them.
         self._cacert, self._cert, self._key, self._token_file = (
@@ -193,7 +196,10 @@ class Channels:
         if call is None:
             return cancelled_call()
         try:
-            metadata = (("authorization", f"Bearer {self._token}"),) if self._token else ()
+            metadata = self.ledger.metadata(path)
+            if self._token:
+                metadata += (("authorization", f"Bearer {self._token}"),)
+            path = self.ledger.path_prefix + path
             future = self._channel(node).call(path, request, timeout, metadata)
         except BaseException:
             _process.calls.discard(call)

@@ -6,15 +6,16 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from ._channels import Channels
 from ._charge import ChargeRequest, finish, finish_reports
 from ._context import LeaseContext, is_async, is_generator
+from ._invoices import OwnInvoice, checked_version, entry_to_wire, invoice_from_wire
 from ._lease import Lease, Request, default_holder, finish_releases
 from ._look_up import LookUp, LookUpOutcome, charge, charge_async
 from ._messages import CLASSES
-from ._news import PaymentNews, news_to_wire
+from ._news import PaymentNews, news_to_wire, required_id
 from ._nodes import Nodes
 from ._outcomes import (
     Charged,
@@ -56,6 +57,7 @@ class Client:
         token: str | None = None,
         token_file: str | Path | None = None,
         timeout: float = 10,
+        ledger: str | None = None,
     ) -> None:
         """Connects at the first call, and only to `endpoints`. Reloads files that change.
 
@@ -65,10 +67,13 @@ class Client:
         token: a bearer token. Without TLS, all endpoints must be loopback addresses.
         token_file: a file with that token.
         timeout: for how many seconds a call is retried, such as an acquire or a release.
+        ledger: the name that `billingctl cluster status` shows. Set it in production: the client
+            then uses no node of another ledger. Default: own charges stay with the ledger that
+            answers first.
         """
         listed = endpoints.split(",") if isinstance(endpoints, str) else endpoints
         addresses = list(dict.fromkeys(checked_text("endpoint", one).strip() for one in listed))
-        self._nodes = Nodes(Channels(addresses, cacert, cert, key, token, token_file))
+        self._nodes = Nodes(Channels(addresses, cacert, cert, key, token, token_file, ledger))
         self._holder = checked_holder(holder)
         self._timeout = checked_seconds("timeout", timeout)
         self._running = RunningCharges()
@@ -134,6 +139,7 @@ class Client:
         report_for: float = 300,
         look_up: Callable[[LookUp], LookUpOutcome] | None = None,
         sends_reference: bool = False,
+        version: int | None = None,
     ) -> ChargeResult:
         """Calls `send` if this process may charge the invoice now, and records what it returns. Any
         number of processes may call this for the same invoice.
@@ -162,6 +168,9 @@ class Client:
             invoice, this call goes on to `send`.
         sends_reference: `send` gives the provider `Permission.reference`, and not the key. Only a
             caller with the same setting continues the attempt or looks it up.
+        version: a number that you raise with each change of the invoice. A higher one corrects the
+            total, and also the customer and the currency while no money is recorded. A lower one
+            gets the reason `OUTDATED`. Without it, other values than the recorded ones are refused.
 
         Raises `Refused`, `Unavailable` or `LeaseLost` instead of calling `send`, and `NotReported`
         after it. It is safe to call again after each of them.
@@ -186,6 +195,7 @@ class Client:
             report_for=report_for,
             look_up=look_up,
             sends_reference=sends_reference,
+            version=version,
         )
         with self._running.call(is_async=False):
             return charge(request, send, look_up)
@@ -208,6 +218,7 @@ class Client:
         report_for: float = 300,
         look_up: Callable[[LookUp], Awaitable[LookUpOutcome]] | None = None,
         sends_reference: bool = False,
+        version: int | None = None,
     ) -> ChargeResult:
         """As `charge_once`, and awaits `send` and `look_up`.
 
@@ -230,6 +241,7 @@ class Client:
             report_for=report_for,
             look_up=look_up,
             sends_reference=sends_reference,
+            version=version,
         )
         with self._running.call(is_async=True):
             return await charge_async(request, send, look_up)
@@ -311,6 +323,102 @@ class Client:
         """As `report_not_charged`, without blocking the event loop."""
         return await asyncio.to_thread(
             self.report_not_charged, key, stopped_holder=stopped_holder, evidence=evidence
+        )
+
+    def get_own_invoice(self, invoice_id: str) -> OwnInvoice:
+        """Reads an invoice that you charge yourself. Raises `Refused` with the reason `NOT_FOUND` if
+        no call has named it yet."""
+        return self._invoice_after("GetOwnInvoice", invoice_id, {})
+
+    async def get_own_invoice_async(self, invoice_id: str) -> OwnInvoice:
+        """As `get_own_invoice`, without blocking the event loop."""
+        return await asyncio.to_thread(self.get_own_invoice, invoice_id)
+
+    def cancel_own_invoice(self, invoice_id: str, *, reason: str = "") -> OwnInvoice:
+        """Cancels what is unpaid, also before the first `charge_once`. During a charge, the
+        cancellation counts when that ends, and a person is asked to refund a payment. Raises
+        `Refused` for a paid invoice. Safe to repeat."""
+        fields = {"reason": wire_text("reason", reason)}
+        return self._invoice_after("CancelOwnInvoice", invoice_id, fields)
+
+    async def cancel_own_invoice_async(self, invoice_id: str, *, reason: str = "") -> OwnInvoice:
+        """As `cancel_own_invoice`, without blocking the event loop."""
+        return await asyncio.to_thread(self.cancel_own_invoice, invoice_id, reason=reason)
+
+    def retry_own_invoice(self, invoice_id: str, *, retry_id: str) -> OwnInvoice:
+        """Allows new attempts after a final decline or a return, and ends the wait after another
+        decline. Changes nothing in any other state, or after three attempts without an answer.
+
+        retry_id: names the cause, such as the id of the customer's new card. Each id counts once, so
+            a late repeat starts no second round.
+        """
+        fields = {"retry_id": required_id("retry_id", retry_id)}
+        return self._invoice_after("RetryOwnInvoice", invoice_id, fields)
+
+    async def retry_own_invoice_async(self, invoice_id: str, *, retry_id: str) -> OwnInvoice:
+        """As `retry_own_invoice`, without blocking the event loop."""
+        return await asyncio.to_thread(self.retry_own_invoice, invoice_id, retry_id=retry_id)
+
+    def record_own_transfer(
+        self,
+        invoice_id: str,
+        *,
+        id: str,
+        amount_minor: int,
+        currency: str,
+        at: datetime | None = None,
+    ) -> OwnInvoice:
+        """Records money that the customer has paid another way, also before the first `charge_once`.
+
+        id: the bank's unique reference. A repeat with it changes nothing.
+        at: when the money arrived, with a time zone. Default: now.
+        """
+        fields = entry_to_wire(id, amount_minor, currency, at)
+        return self._invoice_after("RecordOwnTransfer", invoice_id, fields)
+
+    async def record_own_transfer_async(
+        self,
+        invoice_id: str,
+        *,
+        id: str,
+        amount_minor: int,
+        currency: str,
+        at: datetime | None = None,
+    ) -> OwnInvoice:
+        """As `record_own_transfer`, without blocking the event loop."""
+        fields = entry_to_wire(id, amount_minor, currency, at)
+        return await asyncio.to_thread(self._invoice_after, "RecordOwnTransfer", invoice_id, fields)
+
+    def record_own_credit_note(
+        self,
+        invoice_id: str,
+        *,
+        id: str,
+        amount_minor: int,
+        currency: str,
+        at: datetime | None = None,
+    ) -> OwnInvoice:
+        """Lowers what the customer owes, by at most the amount due. The total stays.
+
+        id: the credit note's number. A repeat with it changes nothing.
+        at: its date, with a time zone. Default: now.
+        """
+        fields = entry_to_wire(id, amount_minor, currency, at)
+        return self._invoice_after("RecordOwnCreditNote", invoice_id, fields)
+
+    async def record_own_credit_note_async(
+        self,
+        invoice_id: str,
+        *,
+        id: str,
+        amount_minor: int,
+        currency: str,
+        at: datetime | None = None,
+    ) -> OwnInvoice:
+        """As `record_own_credit_note`, without blocking the event loop."""
+        fields = entry_to_wire(id, amount_minor, currency, at)
+        return await asyncio.to_thread(
+            self._invoice_after, "RecordOwnCreditNote", invoice_id, fields
         )
 
     def lease(
@@ -401,6 +509,7 @@ class Client:
         report_for: float,
         look_up: Callable[[LookUp], object] | None,
         sends_reference: bool,
+        version: int | None,
     ) -> ChargeRequest:
         """Refuses wrong arguments before anything is sent."""
         if not callable(send) or is_generator(send):
@@ -432,6 +541,7 @@ class Client:
             keys_honoured_ms=_milliseconds("keys_honoured", keys_honoured),
             sends_reference=sends_reference,
             has_look_up=look_up is not None,
+            version=checked_version(version),
         )
         report_for = _milliseconds("report_for", report_for) / 1000
         if not report_for:
@@ -443,6 +553,12 @@ class Client:
                 raise ValueError(f"the lease is on {lease.invoice_id}, and not on {invoice_id}")
             lease.check()
         return ChargeRequest(self._nodes, self._timeout, report_for, lease, begin, self._running)
+
+    def _invoice_after(self, method: str, invoice_id: str, fields: dict[str, Any]) -> OwnInvoice:
+        invoice_id = checked_id("invoice_id", invoice_id)
+        prepare_green_threads()
+        until = now() + self._timeout
+        return invoice_from_wire(self._nodes.call(method, until, invoice_id=invoice_id, **fields))
 
     def _report(self, key: str, outcome: dict[str, object]) -> ChargeState:
         key = checked_text("key", key)

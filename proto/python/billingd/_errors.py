@@ -1,6 +1,6 @@
 """The exceptions of this package."""
 
-from ._outcomes import Outcome
+from ._outcomes import ChargeState, Outcome
 
 
 class Error(Exception):
@@ -12,6 +12,9 @@ class Refused(Error):
 
     reason: str
     """As in docs/reference/errors.md, such as `ALREADY_PAID`, or else the gRPC status."""
+    state: ChargeState | None = None
+    """The invoice's state, if `charge_once` has named another total, currency or customer than the
+    recorded one. It has the payment or the key of an open attempt, and the recorded total."""
 
     def __init__(self, reason: str, message: str) -> None:
         super().__init__(reason, message)

@@ -21,8 +21,20 @@ SERVICES = {
     "ReportPayment": "OwnPaymentService",
     "AnswerLookUp": "OwnPaymentService",
     "GiveBack": "OwnPaymentService",
+    "GetOwnInvoice": "OwnInvoiceService",
+    "CancelOwnInvoice": "OwnInvoiceService",
+    "RetryOwnInvoice": "OwnInvoiceService",
+    "RecordOwnTransfer": "OwnInvoiceService",
+    "RecordOwnCreditNote": "OwnInvoiceService",
 }
 
+_ENTRY = {
+    "invoice_id": (1, _STRING),
+    "id": (2, _STRING),
+    "amount_minor": (3, _INT64),
+    "currency": (4, _STRING),
+    "at_unix_ms": (5, _INT64),
+}
 # Number and type of each field that we use. A type in quotes is a message.
 _MESSAGES: dict[str, dict[str, tuple[int, Any]]] = {
     # billing/v1/lease.proto and types.proto
@@ -70,6 +82,7 @@ _MESSAGES: dict[str, dict[str, tuple[int, Any]]] = {
         "keys_honoured_ms": (13, _UINT64),
         "sends_reference": (14, _BOOL),
         "has_look_up": (15, _BOOL),
+        "version": (16, _UINT64),
     },
     "BeginResponse": {"permission": (1, "Permission"), "refusal": (2, "ChargeState")},
     "Permission": {
@@ -91,6 +104,7 @@ _MESSAGES: dict[str, dict[str, tuple[int, Any]]] = {
         "due_minor": (7, _INT64),
         "reference": (8, _STRING),
         "look_up_ticket": (9, _STRING),
+        "total_minor": (10, _INT64),
     },
     "FinishRequest": {
         "key": (1, _STRING),
@@ -143,6 +157,25 @@ _MESSAGES: dict[str, dict[str, tuple[int, Any]]] = {
     "AnswerLookUpResponse": {"state": (1, "ChargeState")},
     "GiveBackRequest": {"invoice_id": (1, _STRING), "request_id": (2, _BYTES)},
     "GiveBackResponse": {"state": (1, "ChargeState")},
+    "GetOwnInvoiceRequest": {"invoice_id": (1, _STRING)},
+    "CancelOwnInvoiceRequest": {"invoice_id": (1, _STRING), "reason": (2, _STRING)},
+    "RetryOwnInvoiceRequest": {"invoice_id": (1, _STRING), "retry_id": (2, _STRING)},
+    "RecordOwnTransferRequest": _ENTRY,
+    "RecordOwnCreditNoteRequest": _ENTRY,
+    "OwnInvoice": {
+        "invoice_id": (1, _STRING),
+        "state": (2, "ChargeState"),
+        "total_minor": (3, _INT64),
+        "currency": (4, _STRING),
+        "customer_id": (5, _STRING),
+        "version": (6, _UINT64),
+        "credited_minor": (7, _INT64),
+        "paid_minor": (8, _INT64),
+        "refunded_minor": (9, _INT64),
+        "returned_minor": (10, _INT64),
+        "due_minor": (11, _INT64),
+        "needs_person": (12, _BOOL),
+    },
     # google/rpc/status.proto and error_details.proto
     "Status": {"details": (3, "repeated Any")},
     "Any": {"type_url": (1, _STRING), "value": (2, _BYTES)},
@@ -162,15 +195,30 @@ def _build() -> dict[str, Any]:
                     field.label = _Field.LABEL_REPEATED
             else:
                 field.type = kind
+            if field_name == "version":  # It is `optional`, because zero is a version too.
+                message.oneof_decl.add(name="_version")
+                field.oneof_index = 0
+                field.proto3_optional = True
     return message_factory.GetMessages([file], descriptor_pool.DescriptorPool())
 
 
 CLASSES = _build()
 
 
+def response_class(method: str) -> Any:
+    returns_invoice = SERVICES.get(method) == "OwnInvoiceService"
+    return CLASSES["OwnInvoice" if returns_invoice else f"{method}Response"]
+
+
 def error_reason(status: bytes) -> str:
     """The reason in an error's `grpc-status-details-bin`, or "" if it has none."""
+    info = error_detail(status, "ErrorInfo")
+    return "" if info is None else str(info.reason)
+
+
+def error_detail(status: bytes, name: str) -> Any:
+    """The message with this name in an error's `grpc-status-details-bin`, or `None`."""
     for detail in CLASSES["Status"].FromString(status).details:
-        if detail.type_url.endswith("/google.rpc.ErrorInfo"):
-            return str(CLASSES["ErrorInfo"].FromString(detail.value).reason)
-    return ""
+        if detail.type_url.endswith(f".{name}"):
+            return CLASSES[name].FromString(detail.value)
+    return None

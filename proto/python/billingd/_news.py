@@ -29,7 +29,7 @@ class Failed:
 
 @dataclass(frozen=True)
 class Returned:
-    """The bank has taken money back. It is owed again, and charged only after an operator's retry."""
+    """The bank has taken money back. It is owed again, and charged only after a retry."""
 
     payment_id: str
     _: KW_ONLY
@@ -63,9 +63,9 @@ def news_to_wire(
         raise TypeError(f"reference must be a str: {reference!r}")
     return {
         "invoice_id": checked_id("invoice_id", invoice_id),
-        "payment_id": _required_id("payment_id", news.payment_id),
+        "payment_id": required_id("payment_id", news.payment_id),
         "reference": wire_text("reference", reference),
-        "at_unix_ms": _unix_ms(at),
+        "at_unix_ms": unix_ms(at),
         **status,
     }
 
@@ -100,16 +100,16 @@ def _status_to_wire(news: object) -> dict[str, object]:
 
 def _money_back(name: str, own_id: str, amount_minor: int) -> dict[str, object]:
     amount = checked_amount("amount_minor", amount_minor)
-    return {"id": _required_id(name, own_id), "amount_minor": amount}
+    return {"id": required_id(name, own_id), "amount_minor": amount}
 
 
-def _required_id(name: str, value: object) -> str:
+def required_id(name: str, value: object) -> str:
     if value is None:
-        raise TypeError(f"news needs its {name}")
+        raise TypeError(f"{name} is required")
     return wire_text(name, value)
 
 
-def _unix_ms(at: object) -> int:
+def unix_ms(at: object) -> int:
     """Zero stands for `None`. A naive time is refused, because the time zones of two instances
     would put one payment's news into the wrong order."""
     if at is None:

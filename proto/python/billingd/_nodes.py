@@ -19,7 +19,9 @@ import grpc
 
 from ._channels import Channels
 from ._errors import HeldByOther, Refused, Unavailable
-from ._messages import CLASSES, SERVICES, error_reason
+from ._ledger import METADATA
+from ._messages import CLASSES, SERVICES, error_detail, error_reason, response_class
+from ._outcomes import state_from_wire
 from ._runtime import now
 
 _NEXT_NODE_AFTER_SILENCE_S = 0.2
@@ -34,7 +36,7 @@ _REASONS_TO_REPEAT = ("NOT_APPLIED", "OUTCOME_UNKNOWN")
 DENIALS = ("UNAUTHENTICATED", "PERMISSION_DENIED", "UNIMPLEMENTED")
 # The words of a node that knows the folder in the path, and is too old for the method.
 _UNKNOWN_METHOD = "does not know the method"
-_OWN_SERVICES = ("OwnChargeService", "OwnPaymentService")
+_OWN_SERVICES = ("OwnChargeService", "OwnPaymentService", "OwnInvoiceService")
 
 
 class Stopped(Exception):
@@ -59,6 +61,7 @@ class _Kind(enum.Enum):
     DENIED = enum.auto()  # By this node. Another may have a newer list of tokens.
     FOREIGN = enum.auto()  # The node does not know the folder in the path.
     OLD = enum.auto()  # The node is older than 0.4, and knows no path with a folder.
+    OTHER_LEDGER = enum.auto()  # Or the node is too old to name its ledger, and the client asks.
     DOWN = enum.auto()
 
 
@@ -68,6 +71,8 @@ class _Reply(NamedTuple):
     message: str = ""
     response: bytes = b""
     folder: str = ""
+    ledger: str = ""
+    details: bytes = b""
     sent_at: float = 0
     at: float = 0
 
@@ -113,7 +118,7 @@ class Nodes:
             reply = self._first_answer(method, request, folder, until, stop)
             if reply.kind is _Kind.ANSWERED:
                 self._folder = reply.folder or folder
-                return CLASSES[f"{method}Response"].FromString(reply.response), reply.sent_at
+                return response_class(method).FromString(reply.response), reply.sent_at
             self._folder = None  # Most endpoints have new folders, as after a restore.
 
     def _choose_cluster(self, until: float, stop: Stop) -> str:
@@ -155,8 +160,7 @@ class Nodes:
                     return reply
                 if reply.kind is _Kind.REFUSED:
                     self._answered_last = node
-                    error = HeldByOther if reply.reason == "HELD_BY_OTHER" else Refused
-                    raise error(reply.reason, reply.message)
+                    raise _refusal(reply)
                 if len(_nodes_with(_Kind.FOREIGN, replies)) >= self._majority:
                     return reply
                 if all(_is_of_no_use(replies.get(one)) for one in range(len(self.endpoints))):
@@ -212,17 +216,37 @@ class Nodes:
                 if node is None:
                     continue
                 reply = _reply(copies.pop(node), has_folder=bool(prefixes[node]))
+                if objection := self._objection(path, reply):
+                    reply = _Reply(_Kind.OTHER_LEDGER, message=objection)
                 if reply.kind is _Kind.OLD:
                     prefixes[node] = ""
                     send(node)
                     continue
-                if reply.kind in (_Kind.DENIED, _Kind.FOREIGN):
+                if reply.kind in (_Kind.DENIED, _Kind.FOREIGN, _Kind.OTHER_LEDGER):
                     paused_until[node] = now() + SAME_NODE_AFTER_DENIAL_S
                 send_at = min(send_at, now() + _NEXT_NODE_AFTER_FAILURE_S)
                 yield node, reply._replace(sent_at=sent_at[node], at=now())
         finally:
             for copy in copies.values():
                 copy.cancel()
+
+    def _objection(self, path: str, reply: _Reply) -> str:
+        """Says why the reply is not one of the client's ledger, or is empty."""
+        ledger = self._channels.ledger
+        if reply.ledger:
+            return ledger.objection(path, reply.ledger)
+        is_old = reply.reason == "UNIMPLEMENTED" and reply.kind is not _Kind.FOREIGN
+        if ledger.is_setting and (is_old or reply.kind is _Kind.ANSWERED):
+            return "this node does not name its ledger: upgrade it to version 0.7"
+        return ""
+
+
+def _refusal(reply: _Reply) -> Refused:
+    kind = HeldByOther if reply.reason == "HELD_BY_OTHER" else Refused
+    refusal = kind(reply.reason, reply.message)
+    if (state := error_detail(reply.details, "ChargeState")) is not None:
+        refusal.state = state_from_wire(state)
+    return refusal
 
 
 def _nodes_with(kind: _Kind, replies: dict[int, _Reply]) -> list[int]:
@@ -253,19 +277,27 @@ def _reply(copy: Any, has_folder: bool) -> _Reply:
         return _Reply(_Kind.BUSY, message="a fork or a shortage of threads interrupted the call")
     code = copy.code().name
     if code == "OK":
-        folder = dict(copy.initial_metadata()).get("billing-folder-id", "")
-        return _Reply(_Kind.ANSWERED, response=copy.result(), folder=folder)
-    message = copy.details()
-    status = dict(copy.trailing_metadata() or ()).get("grpc-status-details-bin", b"")
-    if reason := error_reason(status):
+        metadata = dict(copy.initial_metadata())
         return _Reply(
-            _Kind.BUSY if reason in _REASONS_TO_REPEAT else _Kind.REFUSED, reason, message
+            _Kind.ANSWERED,
+            response=copy.result(),
+            folder=metadata.get("billing-folder-id", ""),
+            ledger=metadata.get(METADATA, ""),
         )
-    if (
+    message = copy.details()
+    metadata = dict(copy.trailing_metadata() or ())
+    details = metadata.get("grpc-status-details-bin", b"")
+    reason = error_reason(details)
+    if reason:
+        kind = _Kind.BUSY if reason in _REASONS_TO_REPEAT else _Kind.REFUSED
+    elif (
         has_folder
         and code in ("FAILED_PRECONDITION", "UNIMPLEMENTED")
         and _UNKNOWN_METHOD not in message
     ):
         # A node that checks folders says why it refuses one.
-        return _Reply(_Kind.FOREIGN if message else _Kind.OLD, code, message)
-    return _Reply(_Kind.DENIED if code in DENIALS else _Kind.DOWN, code, message or code)
+        kind = _Kind.FOREIGN if message else _Kind.OLD
+    else:
+        kind = _Kind.DENIED if code in DENIALS else _Kind.DOWN
+    ledger = metadata.get(METADATA, "")
+    return _Reply(kind, reason or code, message or code, ledger=ledger, details=details)

@@ -157,6 +157,8 @@ class ChargeReason(enum.Enum):
     """Another amount is due, for example after a part payment."""
     PENDING = 9
     """The provider has accepted a payment, and has not decided yet."""
+    OUTDATED = 10
+    """Another call has stated a higher `version`. Read your invoice again."""
 
 
 @dataclass(frozen=True)
@@ -181,12 +183,17 @@ class ChargeState:
     if TYPE_CHECKING:
         reference: str = ""
         """The reference of `key`."""
+        total_minor: int = 0
+        """The recorded total, if the invoice has a version, and in `Refused.state`. With PAID, it
+        may differ from yours. A person is then asked, and billingd never charges the difference."""
     else:
-        # Not a field, because programs unpack `astuple(state)` into seven variables.
+        # Not fields, because programs unpack `astuple(state)` into seven variables.
         reference: InitVar[str] = ""
+        total_minor: InitVar[int] = 0
 
-        def __post_init__(self, reference: str) -> None:
+        def __post_init__(self, reference: str, total_minor: int) -> None:
             object.__setattr__(self, "reference", reference)
+            object.__setattr__(self, "total_minor", total_minor)
 
 
 @dataclass(frozen=True)
@@ -214,6 +221,7 @@ def state_from_wire(state: Any) -> ChargeState:
         payment_id=state.payment_id,
         due_minor=state.due_minor,
         reference=state.reference,
+        total_minor=state.total_minor,
     )
 
 

@@ -202,6 +202,19 @@ async fn sends_each_charge_once(program: &str, file: &str) -> Result<()> {
         );
     }
 
+    // Neither another ledger nor an answer without a name may say that this invoice is free.
+    let (_staging_folder, staging) = start(1, &[]).await?;
+    let unnamed = serve(Arc::new(|_, _| Box::pin(async { Some((200, json!({}))) }))).await?;
+    let urls = format!("http://{},{unnamed},http://{node}", staging.http_address(1));
+    let ledger = cluster.client.ledger(false).await?.ledger_name;
+    let variables = [
+        ("BILLINGD_URLS", urls.as_str()),
+        ("BILLINGD_LEDGER", &ledger),
+        ("PROVIDER_URL", &provider),
+    ];
+    let printed = run_example(example, &variables, &["lost"]).await?;
+    assert_eq!(printed, ["lost paid"]);
+
     let late = serve(late_proxy(node.clone())).await?;
     let variables = [
         ("BILLINGD_URLS", late.as_str()),

@@ -6,6 +6,7 @@ mod charges;
 mod description;
 mod examples;
 mod guards;
+mod invoices;
 mod payments;
 mod waits;
 

@@ -35,6 +35,10 @@ const OWN_CHARGE: Page = Page {
     text: include_str!("../../../docs/clients/own-charge.md"),
     charges: &[],
 };
+const INVOICE_CHANGES: Page = Page {
+    text: include_str!("../../../docs/clients/invoice-changes.md"),
+    charges: &[],
+};
 const LEASES: Page = Page {
     text: include_str!("../../../docs/clients/leases.md"),
     charges: &[],
@@ -225,7 +229,19 @@ async fn check(dev_flags: &str, pages: &[Page]) -> Result<()> {
 #[ignore = "needs Python"]
 async fn the_examples_run_in_the_order_of_the_pages() -> Result<()> {
     let flags = make_dev_flags(README.text).context("the README does not run `make dev`")?;
-    check(flags, &[README, LEASES, OWN_CHARGE, HTTP, PYTHON, GRPC]).await
+    check(
+        flags,
+        &[
+            README,
+            LEASES,
+            OWN_CHARGE,
+            INVOICE_CHANGES,
+            HTTP,
+            PYTHON,
+            GRPC,
+        ],
+    )
+    .await
 }
 
 #[tokio::test]

@@ -13,7 +13,9 @@ def send(invoice_id: str, permission: billingd.Permission) -> billingd.Outcome:
     return billingd.Charged(payment_id) if payment_id else billingd.Declined("no_funds")
 
 
-with billingd.Client(os.environ["BILLINGD_ENDPOINTS"]) as client:
+with billingd.Client(
+    os.environ["BILLINGD_ENDPOINTS"], ledger=os.environ["BILLINGD_LEDGER"]
+) as client:
     for invoice_id in sys.argv[1:]:
         try:
             result = client.charge_once(

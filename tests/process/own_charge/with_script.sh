@@ -16,7 +16,8 @@ case $1 in
   ;;
 *)
   for invoice in "$@"; do
-    "$BILLINGCTL" --endpoints "$BILLINGD_ENDPOINTS" charge run "$invoice" --total 49.00 --currency EUR \
+    "$BILLINGCTL" --endpoints "$BILLINGD_ENDPOINTS" --ledger "$BILLINGD_LEDGER" \
+        charge run "$invoice" --total 49.00 --currency EUR \
       --customer cus_42 --ttl "${TTL_MS}ms" --sends-reference --in-flight 5m --look-up "'$0' --look-up" \
       -- "$0" --charge || true
   done

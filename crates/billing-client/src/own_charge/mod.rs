@@ -5,9 +5,11 @@
 //! - `attempt.rs` keeps its lease, and reports its outcome.
 //! - `look_up.rs` asks the caller what the provider shows of an earlier attempt.
 //! - `news.rs` reports what has become of a payment later.
+//! - `invoice.rs` reads and changes the invoice.
 
 mod attempt;
 mod begin;
+mod invoice;
 mod look_up;
 mod news;
 mod types;
@@ -26,6 +28,7 @@ use crate::balances::needs_upgrade;
 use crate::client::Client;
 use attempt::OwnAttempt;
 use begin::Answer;
+pub use invoice::OwnEntry;
 pub use look_up::{LookUp, LookUpOutcome};
 pub use news::{PaymentFailure, PaymentNews};
 pub use types::{ChargeError, ChargeOutcome, ChargeResult, OwnCharge, Permission};

@@ -123,9 +123,7 @@ impl PaymentNews {
     /// Says when the payment got this status, by the provider's clock. It tells late news from a
     /// debit that is presented again. Without it, the cluster may have to ask a person.
     pub fn at(mut self, at: SystemTime) -> Self {
-        let at = prost_types::Timestamp::from(at);
-        let ms = i64::from(at.nanos / 1_000_000);
-        self.0.at_unix_ms = at.seconds.saturating_mul(1_000).saturating_add(ms);
+        self.0.at_unix_ms = unix_ms(at);
         self
     }
 
@@ -148,6 +146,12 @@ impl From<v1::ReportPaymentRequest> for PaymentNews {
     fn from(request: v1::ReportPaymentRequest) -> Self {
         Self(request)
     }
+}
+
+pub(super) fn unix_ms(at: SystemTime) -> i64 {
+    let at = prost_types::Timestamp::from(at);
+    let ms = i64::from(at.nanos / 1_000_000);
+    at.seconds.saturating_mul(1_000).saturating_add(ms)
 }
 
 fn money_back(id: &str, amount_minor: i64) -> MoneyBack {

@@ -47,6 +47,14 @@ impl OwnCharge {
         self
     }
 
+    /// Sets a number that you raise with each change of the invoice. A higher one corrects the total,
+    /// and also the customer and the currency while no money is recorded. A lower one gets no
+    /// permission. Default: other values than the recorded ones are an error.
+    pub fn version(mut self, version: u64) -> Self {
+        self.request.version = Some(version);
+        self
+    }
+
     /// States that you give the provider [`Permission::reference`], and not [`Permission::key`]. Only
     /// a caller with the same setting continues the attempt or looks it up.
     pub fn sends_reference(mut self) -> Self {

@@ -19,7 +19,7 @@ pub enum Sender {
     /// invoice or a payment outside a charge, as `billing-worker` does for `--source`, webhooks and
     /// `reconcile --fix`.
     NamedGate,
-    /// A client with both roles, because its command takes a lease and charges.
+    /// A charger, or a client with both of these roles. Its command is about an own charge.
     WorkerAndGate,
     Operator,
 }
@@ -81,7 +81,7 @@ macro_rules! command_table {
 
             /// Returns the invoices whose records must be in memory for this command. Returns none
             /// for `WithRecords`, which brings its records, and for the release of a lease.
-            pub(crate) fn invoices_read(&self) -> impl Iterator<Item = &InvoiceId> {
+            pub fn invoices_read(&self) -> impl Iterator<Item = &InvoiceId> {
                 let reads: facts::Reads =
                     match self { $(Self::$variant $(($payload))? => (&$reads).into(),)* };
                 reads.ids()

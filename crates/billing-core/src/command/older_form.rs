@@ -6,7 +6,7 @@ use super::{
     RecordEntry, Retry, SettleCharge, StrikePayment,
 };
 use crate::entry::EntryKind;
-use crate::ids::Detail;
+use crate::ids::{Detail, TtlMs};
 
 impl Command {
     /// Returns this command if `release` can read it, or else its nearest older form. Returns None
@@ -54,8 +54,11 @@ impl Command {
                 })
             }
             Self::ReportUnpaid(report) => report.step.command().in_release(release)?,
-            // Release 6 would let a caller with the other setting continue the attempt.
-            Self::BeginOwnAttempt(own) if !own.caller.sends_reference => {
+            // Release 6 would let a caller with the other setting continue the attempt. It would
+            // also forget a version, so that a lower one could later restore an old total.
+            Self::BeginOwnAttempt(own)
+                if !own.caller.sends_reference && own.caller.version.is_none() =>
+            {
                 Self::BeginOwnCharge(Box::new(own.begin))
             }
             Self::FinishOwnCharge(mut finish) | Self::EndOwnFunction(mut finish) => {
@@ -66,6 +69,10 @@ impl Command {
                 }
                 Self::FinishOwnCharge(finish)
             }
+            Self::BootstrapNamed(named) if named.within.ttl_max == TtlMs::MAX => {
+                Self::Bootstrap(named.within.bootstrap)
+            }
+            Self::BootstrapNamed(named) => Self::BootstrapWithin(named.within),
             // The reply says that nothing was given back. The client then repeats its Begin.
             Self::GiveBack(_) => Self::Tick,
             // Waiting is safe for every command.

@@ -35,7 +35,7 @@ pub struct BeginOwnAttempt {
     pub caller: OwnCaller,
 }
 
-/// What the caller of Begin sends and can look up. The default is a caller of release 6.
+/// What the caller of Begin sends, can look up and knows of its invoice. The default is a caller of release 6.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnCaller {
     /// It gives the provider the attempt's reference, and not its key.
@@ -43,6 +43,8 @@ pub struct OwnCaller {
     pub has_look_up: bool,
     /// [`OwnTimes::in_flight`] is the caller's word, and no default.
     pub states_in_flight: bool,
+    /// The application raises it with each change of the invoice.
+    pub version: Option<u64>,
 }
 
 /// The lease under which an own charge runs. The log stores a variant by its position.

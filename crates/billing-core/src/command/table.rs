@@ -374,4 +374,18 @@ command_table! {
         release: 7, work: Ongoing, calls: [],
         token: NONE, reads: (), sessions: (),
     }
+    ChangeOwnInvoice(change) {
+        release: 7, work: Ongoing,
+        calls: [
+            "CancelOwnInvoice" => WorkerAndGate,
+            "RetryOwnInvoice" => WorkerAndGate,
+            "RecordOwnTransfer" => WorkerAndGate,
+            "RecordOwnCreditNote" => WorkerAndGate
+        ],
+        token: NONE, reads: change.invoice, sessions: (),
+    }
+    BootstrapNamed(_) {
+        release: 7, work: Ongoing, calls: [],
+        token: NONE, reads: (), sessions: (),
+    }
 }

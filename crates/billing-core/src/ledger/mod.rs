@@ -368,6 +368,7 @@ impl Ledger {
         self.context.origin = Origin::Program;
         self.context.act = ActContext::default();
         self.context.evidence = None;
+        self.follow_versions();
         self.follow_shared_payments();
         result
     }
@@ -377,6 +378,7 @@ impl Ledger {
         match command {
             Command::Bootstrap(bootstrap) => self.bootstrap(bootstrap),
             Command::BootstrapWithin(within) => self.bootstrap_within(within),
+            Command::BootstrapNamed(named) => self.bootstrap_named(named),
             Command::Restore(restore) => self.restore(restore),
             Command::OpenSession(open) => self.open_session(open),
             Command::KeepAlive(keep) => self.keep_alive(keep),
@@ -468,6 +470,7 @@ impl Ledger {
                 self.on_invoice(&question.invoice, &**question, Self::question_shared_id)
             }
             Command::PaymentsChecked(index) => Ok(self.note_payments_checked(*index)),
+            Command::ChangeOwnInvoice(change) => self.change_own_invoice(change),
             Command::RequestCharge(request) => self.request_charge(request, None),
             Command::RequestAmount(exact) => {
                 self.request_charge(&exact.request, Some(exact.amount))

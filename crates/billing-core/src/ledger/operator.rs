@@ -8,8 +8,8 @@ use super::lease::leases::LeaseEnd;
 use super::record::audit::AuditEvent;
 use super::record::invoice_handle::InvoiceHandle;
 use crate::command::{
-    AllowCharges, Bootstrap, BootstrapWithin, Command, FinishUpgrade, ForceRelease, PauseProvider,
-    Restore,
+    AllowCharges, Bootstrap, BootstrapNamed, BootstrapWithin, Command, FinishUpgrade, ForceRelease,
+    PauseProvider, Restore,
 };
 use crate::ids::{ClusterTime, FencingToken, SessionId, TtlMs};
 use crate::limits::{OLD_KEYS_MS, PROVIDERS_PAUSED_MAX, TOKEN_JUMP, TOKEN_MS_SHIFT};
@@ -52,7 +52,9 @@ impl Ledger {
                 ));
             }
             // `bootstrap` refuses a second one.
-            Command::Bootstrap(_) | Command::BootstrapWithin(_) => true,
+            Command::Bootstrap(_) | Command::BootstrapWithin(_) | Command::BootstrapNamed(_) => {
+                true
+            }
             Command::Restore(_) => !new,
             _ => !new && !self.awaits_restore(),
         };
@@ -72,6 +74,13 @@ impl Ledger {
             self.config.ttl_max = within.ttl_max;
         }
         self.bootstrap(&within.bootstrap)
+    }
+
+    /// Bootstraps the ledger with a name that no other ledger has.
+    pub(super) fn bootstrap_named(&mut self, named: &BootstrapNamed) -> Result<Reply, Rejection> {
+        let reply = self.bootstrap_within(&named.within)?;
+        self.extension.drawn_name = Some(named.drawn);
+        Ok(reply)
     }
 
     /// Refuses a TTL above the cluster's limit. After a restore the ledger grants no lease for that

@@ -24,6 +24,8 @@ mod collection;
 mod commands;
 #[path = "check/own_charge.rs"]
 mod own_charge;
+#[path = "check/own_invoice.rs"]
+mod own_invoice;
 #[path = "check/own_payment.rs"]
 mod own_payment;
 #[path = "check/words.rs"]

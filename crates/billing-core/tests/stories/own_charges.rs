@@ -576,7 +576,7 @@ fn reports_that_contradict_a_payment_are_a_question() {
 fn another_total_is_refused_until_its_owner_or_an_operator_corrects_it() {
     check(
         "
-        from release 6
+        from release 6 until 6
           0s  ana asks inv of 44                  => L.1.inv of 44 within 60000 ms, token 1
           0s  ana finishes inv/1 declined token 1 => not before 60000 ms
          60s  ana asks inv of 49                  => refused: total_minor must be 44, as recorded for invoice inv. If the invoice has changed, correct it under the same id with `billingctl invoice submit --correct-attempted` or StateDebts

@@ -19,8 +19,8 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
             "Allow charges",
             "A customer can be charged twice if the ledger lacks a payment. If workers charge, \
              run billing-worker recover first. If applications charge by themselves, stop them, \
-             and record each payment that their provider shows since the backup. Also record again \
-             what was recorded by hand since then.",
+             let them state their invoices since the backup, and load their provider's export. Also \
+             record again what was recorded by hand since then.",
         ),
         Action::Retry => (
             "Retry now",

@@ -131,7 +131,7 @@ pub fn invalid_field(field: &str) -> Problem {
             "a whole number above 0, in the currency's minor unit, such as cents".to_owned()
         }
         "send_window_ms" | "in_flight_ms" => "a whole number above 0".to_owned(),
-        "keys_honoured_ms" | "retry_in_ms" | "expected_in_ms" => {
+        "keys_honoured_ms" | "version" | "retry_in_ms" | "expected_in_ms" => {
             "a whole number that is not negative".to_owned()
         }
         "at_unix_ms" => "a whole number: a Unix time in milliseconds".to_owned(),

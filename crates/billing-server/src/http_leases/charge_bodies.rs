@@ -12,6 +12,7 @@ use utoipa::ToSchema;
 
 use super::bodies::{check_ttl, invalid_field, parse_token};
 use super::charge_state::ChargeState;
+use super::numbers;
 use super::problem::Problem;
 
 /// Asks for the permission to charge an invoice.
@@ -70,6 +71,11 @@ pub struct BeginRequest {
     sends_reference: Option<bool>,
     /// You look a payment up when a refusal has a `look_up_ticket`.
     has_look_up: Option<bool>,
+    /// A number that you raise with each change of the invoice. A higher one corrects the total, and
+    /// also the customer and the currency while no money is recorded. A lower one gets no
+    /// permission. Default: nothing is corrected.
+    #[schema(minimum = 0)]
+    version: Option<i64>,
 }
 
 /// The right to send one request to the provider.
@@ -102,8 +108,8 @@ pub struct FinishRequest {
     /// The key of the attempt.
     key: String,
     /// The token of your permission. Only the report of a look-up has none.
-    #[schema(pattern = "^[1-9][0-9]{0,19}$")]
-    token: Option<String>,
+    #[schema(value_type = Option<String>, pattern = "^[1-9][0-9]{0,19}$")]
+    token: Option<Value>,
     #[schema(inline)]
     outcome: Option<Outcome>,
     /// The code that has got the permission has ended, and no thread or process of it can still
@@ -115,17 +121,20 @@ pub struct FinishRequest {
     payment_id: Option<Value>,
     /// With `charged`: the amount that the provider took. Default: the amount of the permission.
     #[schema(minimum = 1)]
+    #[serde(default, deserialize_with = "numbers::whole")]
     amount_minor: Option<i64>,
     /// With `charged`: an ISO 4217 code. Default: the currency of the invoice.
     currency: Option<String>,
     /// With `pending`: the time until the payment's expected end. A person is asked three days
     /// after that, and after 21 days at the latest.
+    #[serde(default, deserialize_with = "numbers::any")]
     expected_in_ms: Option<f64>,
     /// With `declined`: the provider's code, such as `insufficient_funds`.
     #[schema(value_type = Option<String>)]
     code: Option<Value>,
     /// With `declined` and `not_sent`: the wait before the next attempt. Default: a minute that
     /// doubles with each decline, or ten seconds after `not_sent`.
+    #[serde(default, deserialize_with = "numbers::any")]
     retry_in_ms: Option<f64>,
     /// With `declined`: no further attempt follows, and the invoice needs a person.
     never: Option<bool>,
@@ -227,6 +236,11 @@ pub fn payment_id(value: Option<Value>) -> String {
     match value {
         Some(Value::String(id)) if !id.contains(char::REPLACEMENT_CHARACTER) => id,
         Some(Value::Number(id)) if id.as_u64() > Some(0) => id.to_string(),
+        // A library that knows only floating-point numbers writes 7000 as `7000.0`.
+        Some(Value::Number(id)) => match numbers::whole(Value::Number(id)) {
+            Ok(Some(id)) if id > 0 => id.to_string(),
+            _ => String::new(),
+        },
         _ => String::new(),
     }
 }
@@ -256,6 +270,8 @@ impl TryFrom<BeginRequest> for v1::BeginRequest {
             .map_err(|_| invalid_field("keys_honoured_ms"))?;
         begin.sends_reference = request.sends_reference.unwrap_or(false);
         begin.has_look_up = request.has_look_up.unwrap_or(false);
+        let version = request.version.map(u64::try_from).transpose();
+        begin.version = version.map_err(|_| invalid_field("version"))?;
         Ok(begin)
     }
 }
@@ -306,7 +322,14 @@ impl TryFrom<FinishRequest> for v1::FinishRequest {
         };
         let mut finish = v1::FinishRequest::default();
         finish.key = request.key;
-        finish.token = request.token.as_deref().map_or(Ok(0), parse_token)?;
+        let is_payment = matches!(request.outcome, Some(Outcome::Charged | Outcome::Pending));
+        finish.token = match request.token {
+            Some(Value::String(token)) => parse_token(&token)?,
+            // A library may have rounded the number to another holder's token. A payment needs none.
+            Some(Value::Number(_)) if is_payment => 0,
+            Some(_) => return Err(invalid_field("token")),
+            None => 0,
+        };
         finish.outcome = Some(outcome);
         finish.function_ended = request.function_ended.unwrap_or(false);
         Ok(finish)

@@ -5,8 +5,10 @@
 //! checks only the status, would then charge a paid invoice.
 
 use axum::response::Response;
+use billing_proto::status;
 use billing_proto::v1::finish_request::{NotSent, Outcome};
 use billing_proto::v1::{self, begin_response::Answer};
+use futures::TryFutureExt;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -31,7 +33,7 @@ pub fn all() -> OpenApiRouter<Services> {
 
 /// Asks for the permission to charge an invoice.
 ///
-/// Needs the roles `worker` and `gate`. States the invoice if it is new, takes its lease, and opens
+/// Needs the role `charger`. States the invoice if it is new, takes its lease, and opens
 /// an attempt. After status 200, send one request to your provider, with your library's retries
 /// off, and then call `finish`. After a lost answer or status 503, repeat the request with `repeat`
 /// set.
@@ -47,8 +49,12 @@ async fn begin(
     let request: v1::BeginRequest = caller.convert("Begin", request)?;
     let sends_reference = request.sends_reference;
     let mut charges = caller.own_charges();
+    let mut state = None;
     let call = charges.begin(caller.request(request));
-    let begun = caller.response(call).await.map_err(Problem::of_charge)?;
+    let call = call.inspect_err(|error| state = status::charge_state(error));
+    let begun = caller.response(call).await;
+    let begun =
+        begun.map_err(|failure| Problem::of_charge(failure).in_state(state.map(Into::into)))?;
     match begun.answer {
         Some(Answer::Permission(permission))
             if sends_reference && permission.reference.is_empty() =>
@@ -81,7 +87,7 @@ async fn refuse_without_reference(caller: &HttpCaller, permission: v1::Permissio
 
 /// Records the outcome of an attempt, and ends its holder's lease.
 ///
-/// Needs the roles `worker` and `gate`. A report also counts after the lease has ended. Safe to
+/// Needs the role `charger`. A report also counts after the lease has ended. Safe to
 /// repeat: repeat it until it succeeds or is refused.
 #[utoipa::path(post, path = "/v1/charges/finish", request_body = FinishRequest, responses(
     (status = 200, description = "The report is recorded.", body = FinishResponse),
@@ -101,7 +107,7 @@ async fn finish(
 
 /// Records news about a payment, as a webhook brings it.
 ///
-/// Needs the roles `worker` and `gate`. Any instance may send news, twice, late and in any order.
+/// Needs the role `charger`. Any instance may send news, twice, late and in any order.
 #[utoipa::path(post, path = "/v1/charges/report-payment", request_body = ReportPaymentRequest, responses(
     (status = 200, description = "The news is recorded.", body = ChargeStateResponse),
     (status = 409, description = "The cluster has refused the news, for example a failure for an unknown invoice.", body = Problem, content_type = "application/problem+json"),
@@ -120,7 +126,7 @@ async fn report_payment(
 
 /// Records what a look-up has found.
 ///
-/// Needs the roles `worker` and `gate`. Start the look-up only after `begin` has given you its
+/// Needs the role `charger`. Start the look-up only after `begin` has given you its
 /// ticket. If the look-up fails, do not call this route. Safe to repeat.
 #[utoipa::path(post, path = "/v1/charges/answer-look-up", request_body = AnswerLookUpRequest, responses(
     (status = 200, description = "The answer is taken. After `not_before` with a `wait_ms` of 0, call `begin` again.", body = ChargeStateResponse),
@@ -140,7 +146,7 @@ async fn answer_look_up(
 
 /// Gives back any permission of a `begin` whose answer has not reached you.
 ///
-/// Needs the roles `worker` and `gate`. No later copy of that request gets a permission. Safe to
+/// Needs the role `charger`. No later copy of that request gets a permission. Safe to
 /// repeat.
 #[utoipa::path(post, path = "/v1/charges/give-back", request_body = GiveBackRequest, responses(
     (status = 200, description = "The request has no permission any more.", body = GiveBackResponse),
@@ -158,6 +164,6 @@ async fn give_back(
     Ok(json::response(&GiveBackResponse { state }))
 }
 
-fn empty_answer() -> Problem {
+pub fn empty_answer() -> Problem {
     Problem::new(Code::OutcomeUnknown, "the node's answer is empty")
 }

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ChargeState {
     /// `paid`, `held`, `not_before`, `outcome_unknown`, `needs_person`, `cancelled`, `paused`,
-    /// `other_amount` or `pending`. A later release may add reasons.
+    /// `other_amount`, `pending` or `outdated`. A later release may add reasons.
     reason: String,
     /// The reason and the next step, for people.
     pub message: String,
@@ -44,6 +44,11 @@ pub struct ChargeState {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     look_up_ticket: Option<String>,
+    /// The recorded total, if the invoice has a `version`, and in an error. With `paid`, it may
+    /// differ from yours. A person is then asked, and billingd never charges the difference.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    total_minor: Option<i64>,
 }
 
 impl From<v1::ChargeState> for ChargeState {
@@ -65,6 +70,7 @@ impl From<v1::ChargeState> for ChargeState {
             due_minor: (reason == ChargeReason::OtherAmount).then_some(state.due_minor),
             reference: if_set(state.reference),
             look_up_ticket: if_set(state.look_up_ticket),
+            total_minor: (state.total_minor > 0).then_some(state.total_minor),
         }
     }
 }

@@ -7,8 +7,9 @@ use utoipa::openapi::{Content, InfoBuilder, OpenApi, Ref, ResponseBuilder};
 use super::problem;
 
 const ABOUT: &str = "Leases, which are locks that expire, and the permission to charge an invoice \
-    once. Every node of a cluster answers every request.";
-const COMMON_ERRORS: [(&str, &str); 6] = [
+    once. Every node of a cluster answers every request. Name your ledger in the header \
+    `Billing-Ledger`, and use only an answer whose header of that name has the same value.";
+const COMMON_ERRORS: [(&str, &str); 7] = [
     ("400", "The request is invalid."),
     (
         "401",
@@ -20,6 +21,10 @@ const COMMON_ERRORS: [(&str, &str); 6] = [
         "The body has more than 4 KiB, or 256 KiB for `finish`.",
     ),
     ("415", "The body is not JSON."),
+    (
+        "421",
+        "The node has another ledger. Repeat the request at another node.",
+    ),
     ("503", "Repeat the request at another node."),
 ];
 

@@ -8,7 +8,9 @@ mod charge_routes;
 mod charge_state;
 mod description;
 mod guard;
+mod invoice_routes;
 mod json;
+mod numbers;
 mod payment_bodies;
 mod problem;
 mod routes;
@@ -26,7 +28,10 @@ use services::Services;
 /// Serves `/v1/leases/`, `/v1/charges/` and `/openapi.json`. At most `waits_max` requests wait for
 /// a lease at the same time. `options` has the host names under which the web UI answers.
 pub(crate) fn router(serving: &Serving, options: Options, waits_max: usize) -> Router {
-    let (routes, description) = routes::all().merge(charge_routes::all()).split_for_parts();
+    let (routes, description) = routes::all()
+        .merge(charge_routes::all())
+        .merge(invoice_routes::all())
+        .split_for_parts();
     let description = description::with_common_parts(description);
     let describe = move || async move { json::response(&description) };
     let unknown_path = async || Problem::new(Code::NotFound, "/openapi.json lists the routes");
@@ -41,6 +46,10 @@ pub(crate) fn router(serving: &Serving, options: Options, waits_max: usize) -> R
         .route("/v1/leases/{*rest}", any(unknown_path))
         .route("/v1/charges", any(unknown_path))
         .route("/v1/charges/{*rest}", any(unknown_path))
+        .layer(from_fn_with_state(
+            serving.ledger(),
+            guard::only_this_ledger,
+        ))
         .layer(from_fn_with_state(options, guard::only_programs))
         .with_state(Services::new(serving, waits_max))
 }

@@ -12,6 +12,7 @@ use utoipa::ToSchema;
 use super::bodies::invalid_field;
 use super::charge_bodies::{payment_id, request_id, text, wait_ms, zero_if_unset};
 use super::charge_state::ChargeState;
+use super::numbers;
 use super::problem::Problem;
 
 /// News about a payment. Fields of another status are ignored.
@@ -29,21 +30,25 @@ pub struct ReportPaymentRequest {
     /// When the payment got this status by the provider's clock, in Unix milliseconds. It tells late
     /// news from a debit that is presented again. Without it, billingd may have to ask a person.
     #[schema(minimum = 1)]
+    #[serde(default, deserialize_with = "numbers::milliseconds")]
     at_unix_ms: Option<i64>,
     #[schema(inline)]
     status: Status,
     /// With `succeeded`: the amount that the provider took, by default that of the permission.
     /// Required with `returned` and `refunded`: the amount that has gone back.
     #[schema(minimum = 1)]
+    #[serde(default, deserialize_with = "numbers::whole")]
     amount_minor: Option<i64>,
     /// With `succeeded`: an ISO 4217 code. Default: the currency of the invoice.
     currency: Option<String>,
     /// With `pending`: the time until the payment's expected end.
+    #[serde(default, deserialize_with = "numbers::any")]
     expected_in_ms: Option<f64>,
     /// With `failed`: the provider's code, such as `insufficient_funds`.
     #[schema(value_type = Option<String>)]
     code: Option<Value>,
     /// With `failed`: the wait before the next attempt. Default: a day.
+    #[serde(default, deserialize_with = "numbers::any")]
     retry_in_ms: Option<f64>,
     /// With `failed`: no further attempt follows, and the invoice needs a person.
     never: Option<bool>,
@@ -83,15 +88,18 @@ pub struct AnswerLookUpRequest {
     payment_id: Option<Value>,
     /// With `charged`: the amount that the provider took. Default: the amount of the permission.
     #[schema(minimum = 1)]
+    #[serde(default, deserialize_with = "numbers::whole")]
     amount_minor: Option<i64>,
     /// With `charged`: an ISO 4217 code. Default: the currency of the invoice.
     currency: Option<String>,
     /// With `pending`: the time until the payment's expected end.
+    #[serde(default, deserialize_with = "numbers::any")]
     expected_in_ms: Option<f64>,
     /// With `failed`: the provider's code, such as `insufficient_funds`.
     #[schema(value_type = Option<String>)]
     code: Option<Value>,
     /// With `failed`: the wait before the next attempt. Default: a day.
+    #[serde(default, deserialize_with = "numbers::any")]
     retry_in_ms: Option<f64>,
     /// With `failed`: no further attempt follows, and the invoice needs a person.
     never: Option<bool>,

@@ -39,7 +39,8 @@ pub struct Problem {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     retry_in_ms: Option<u64>,
-    /// With `no_permission`: why the invoice may not be charged now.
+    /// With `no_permission`: why the invoice may not be charged now. Also with the `invalid_request`
+    /// for another total, currency or customer than the recorded one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     state: Option<Box<ChargeState>>,
@@ -67,6 +68,7 @@ pub enum Code {
     TooManyWaits,
     Unavailable,
     OutcomeUnknown,
+    OtherLedger,
 }
 
 impl Code {
@@ -87,6 +89,7 @@ impl Code {
             Self::LeaseEnded => StatusCode::GONE,
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Self::UnsupportedMediaType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            Self::OtherLedger => StatusCode::MISDIRECTED_REQUEST,
             Self::TooManyWaits => StatusCode::TOO_MANY_REQUESTS,
             Self::Unavailable | Self::OutcomeUnknown => StatusCode::SERVICE_UNAVAILABLE,
         }
@@ -119,6 +122,12 @@ impl Problem {
         let mut problem = Problem::new(Code::NoPermission, &state.message);
         problem.state = Some(Box::new(state));
         problem
+    }
+
+    /// Adds the state of the invoice, if the error has named one.
+    pub fn in_state(self, state: Option<ChargeState>) -> Problem {
+        let state = state.map(Box::new);
+        Problem { state, ..self }
     }
 
     /// Like `From<Failure>`, for the routes of a charge, whose fields have the names of gRPC.

@@ -8,6 +8,7 @@ use billing_access::{Access, Origin};
 use billing_proto::v1::invoice_service_client::InvoiceServiceClient;
 use billing_proto::v1::lease_service_client::LeaseServiceClient;
 use billing_proto::v1::own_charge_service_client::OwnChargeServiceClient;
+use billing_proto::v1::own_invoice_service_client::OwnInvoiceServiceClient;
 use billing_proto::v1::own_payment_service_client::OwnPaymentServiceClient;
 use billing_proto::{Failure, status};
 use billing_rpc::ClientApi;
@@ -106,6 +107,11 @@ impl HttpCaller {
     /// A client for requests from [`HttpCaller::request`].
     pub fn own_payments(&self) -> OwnPaymentServiceClient<ClientApi> {
         OwnPaymentServiceClient::new(self.services.api.clone())
+    }
+
+    /// A client for requests from [`HttpCaller::request`].
+    pub fn own_invoices(&self) -> OwnInvoiceServiceClient<ClientApi> {
+        OwnInvoiceServiceClient::new(self.services.api.clone())
     }
 
     /// Adds the caller's identity to a message.

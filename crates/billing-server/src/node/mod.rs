@@ -114,6 +114,17 @@ impl Node {
         self.running.commands.propose_in_background(actor, command);
     }
 
+    /// The name of the ledger, once this node has applied its bootstrap.
+    pub(crate) fn ledger_name(&self) -> Option<String> {
+        self.running.node.replica.state().ledger.ledger_name()
+    }
+
+    /// Whether this node has the invoice in memory, and workers may charge it.
+    pub(crate) fn is_of_workers(&self, invoice: &billing_core::InvoiceId) -> bool {
+        let state = self.running.node.replica.state();
+        state.ledger.check_not_of_workers(invoice).is_err()
+    }
+
     /// The newest fencing token among the entries that this node has applied.
     pub(crate) fn token_last(&self) -> FencingToken {
         self.running.node.replica.state().ledger.token_last()

@@ -128,8 +128,8 @@ impl LostCluster {
                 "no other member is known here, so none was asked for newer data".to_owned()
             }
             None if all_answered => "this is the newest data of all members".to_owned(),
-            None => "no member that answers has newer data. The others may, and their workers \
-                     may still charge unless they are stopped or their key is revoked"
+            None => "no member that answers has newer data. The others may, and a program can \
+                     still charge through them unless it is stopped or its key is revoked"
                 .to_owned(),
         });
         Ok(lines)
@@ -146,7 +146,7 @@ impl LostCluster {
                 if *is_ready || names.is_some_and(|(theirs, own)| theirs != own) {
                     return Err(format!(
                         "{} is in a running cluster of ledger {}, and two clusters would both \
-                         charge: join that cluster, or stop all its nodes and workers",
+                         charge: join that cluster, or stop its nodes and all that charges through them",
                         self.name_of(node),
                         self.ledger_id
                     ));

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use billing_core::{
     InvoiceFilter, InvoiceId, InvoiceStatus, InvoiceView, Ledger, ScanPage, SearchKey,
 };
-use billing_store::StoreError;
 use tonic::Status;
 
 use super::backend::{Backend, Read};
+use super::failures::disk_failed;
 use super::list_filter::ListFilter;
 use super::page::PageRequest;
 use super::searches::{SearchPermit, Searches};
@@ -18,11 +18,6 @@ use super::searches::{SearchPermit, Searches};
 const NAMES_PER_CALL: usize = 1_000;
 /// Archived invoices that a list decodes while no log entry is applied.
 const SHOWN_AT_ONCE: usize = 256;
-
-/// Converts a failure to read the archive to UNAVAILABLE, so that the client asks another node.
-pub fn disk_failed(error: StoreError) -> Status {
-    Status::unavailable(format!("this node cannot read its archive: {error}"))
-}
 
 /// Reads the invoices from memory or from the archive, in the order of `ids`. Leaves out unknown
 /// ones. `stale_ok` skips the confirmation of the leader.

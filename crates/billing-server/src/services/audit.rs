@@ -6,8 +6,8 @@ use billing_proto::convert::timestamp;
 use billing_proto::v1;
 use tonic::Status;
 
-use super::archived::disk_failed;
 use super::backend::Backend;
+use super::failures::disk_failed;
 
 /// Up to `limit` records from the index `from` on, and the hash before them, from this node's
 /// memory or archive. Begins with the oldest record that this node has if `from` is lower. May

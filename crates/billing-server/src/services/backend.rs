@@ -9,7 +9,8 @@ use std::future::Future;
 use std::sync::Arc;
 
 use billing_core::{
-    AcquireLease, Actor, Command, FencingToken, Ledger, OutOfBounds, Reply, SessionId,
+    AcquireLease, Actor, Command, FencingToken, InvoiceId, Ledger, OutOfBounds, OwnInvoiceView,
+    Rejection, Reply, SessionId,
 };
 use billing_env::RandomSource;
 use billing_proto::{Failure, status};
@@ -18,7 +19,7 @@ use tonic::{Request, Response, Status};
 
 use super::abandoned::DrawnIds;
 use super::commands::LedgerRequest;
-use super::failures::{call_failed, out_of_bounds, reply_to};
+use super::failures::{call_failed, disk_failed, out_of_bounds, reply_to};
 use super::watchers::Watchers;
 use super::{caller::Caller, expired, time_left, tokens};
 use crate::node::write::acquire_waiting;
@@ -82,8 +83,42 @@ impl Backend {
         if let Some(name) = billing_rpc::stricter_name(&command) {
             caller.permit(name)?;
         }
+        if caller.is_only_charger() {
+            Box::pin(self.check_archived_for_charger(&command)).await?;
+        }
         let reply = self.propose_for(&caller, actor, command, drawn).await;
         Ok(Response::new(R::response(reply?)?))
+    }
+
+    /// Like [`Caller::check_invoice`], for the invoices that have left the memory.
+    async fn check_archived_for_charger(&self, command: &Command) -> Result<(), Status> {
+        for id in command.invoices_read() {
+            let number = self.read(true, |ledger| ledger.archived_number(id)).await?;
+            if number.value.is_some() {
+                let invoice = self.own_invoice(true, id).await?;
+                invoice.map_err(|why| status::refused(&why))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads an application's invoice from the memory or the archive.
+    pub async fn own_invoice(
+        &self,
+        stale_ok: bool,
+        id: &InvoiceId,
+    ) -> Result<Result<OwnInvoiceView, Rejection>, Status> {
+        let look = |ledger: &Ledger| (ledger.archived_number(id), ledger.own_invoice(id, None));
+        let (number, in_memory) = self.read(stale_ok, look).await?.value;
+        let Some(number) = number else {
+            return Ok(in_memory);
+        };
+        let archives = self.node.peer_archives();
+        let records = archives.records([number].into()).await;
+        let records = records.map_err(disk_failed)?;
+        let record = records.first().map(|archived| &archived.record[..]);
+        let show = |ledger: &Ledger| ledger.own_invoice(id, record);
+        Ok(self.read(true, show).await?.value)
     }
 
     /// Translates a request to its command, with the ledger's ids for the sessions of `caller`.
@@ -100,6 +135,9 @@ impl Backend {
             id
         };
         let mut command = request.command(&draw_id)?;
+        for invoice in command.invoices_read() {
+            caller.check_invoice(&self.node, invoice)?;
+        }
         caller.scope(&mut command);
         Ok((command, drawn.get()))
     }

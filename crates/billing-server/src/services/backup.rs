@@ -8,9 +8,8 @@ use futures::{StreamExt, stream};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
-use super::archived::disk_failed;
 use super::backend::Backend;
-use super::failures::call_failed;
+use super::failures::{call_failed, disk_failed};
 use crate::raft::pieces::Pieces;
 
 pub type Parts = BoxStream<v1::BackupResponse>;

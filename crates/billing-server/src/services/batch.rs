@@ -34,6 +34,7 @@ pub async fn acquire(
     let drawn = DrawnIds::new(backend.node.clone(), actor.clone(), drawn);
     let read = |item: &_| {
         let mut acquire = request::acquire_lease(item, || backend.draw_id())?;
+        caller.check_invoice(&backend.node, &acquire.invoice)?;
         caller.scope(&mut acquire);
         Ok(acquire)
     };

@@ -9,11 +9,12 @@ use billing_core::{
     Act, AllowCharges, AnswerLookUp, AttachProviderObject, BeginCharge, BeginPayment, CancelDebt,
     CancelInvoice, ClaimInvoices, CloseSession, Command, Evidence, ForceRelease, ForgetObject,
     GiveBack, HoldInvoice, InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt,
-    OutOfBounds, PauseProvider, PostponeInvoice, RegisterSource, ReleaseLease, RenewLease, Reply,
-    ReportLostChange, ReportPayment, ReportRepeat, ReportUnpaid, RequeueInvoice, ResolveByExport,
-    ResolveCharge, RetryInvoice, RetryWithNewMethod, SettleCharge, SplitPayment, StrikePayment,
+    OutOfBounds, OwnChargeState, PauseProvider, PostponeInvoice, RegisterSource, ReleaseLease,
+    RenewLease, Reply, ReportLostChange, ReportPayment, ReportRepeat, ReportUnpaid, RequeueInvoice,
+    ResolveByExport, ResolveCharge, RetryInvoice, RetryWithNewMethod, SettleCharge, SplitPayment,
+    StrikePayment,
 };
-use billing_proto::{debt, own_charge, request, v1};
+use billing_proto::{debt, own_charge, request, status, v1};
 use futures::future::BoxFuture;
 use tonic::{Response, Status};
 
@@ -216,6 +217,22 @@ ledger_requests! {
         |request, _| ResolveByExport::try_from(&request).map(|export| Command::ResolveByExport(Box::new(export))),
         Reply::OwnChargeState(state) => (*state).into();
 
+    CancelOwnInvoiceRequest => OwnInvoice, |_| CLIENT,
+        |request, _| Command::try_from(request),
+        Reply::OwnInvoice(invoice) => (*invoice).into();
+
+    RetryOwnInvoiceRequest => OwnInvoice, |_| CLIENT,
+        |request, _| Command::try_from(request),
+        Reply::OwnInvoice(invoice) => (*invoice).into();
+
+    RecordOwnTransferRequest => OwnInvoice, |_| CLIENT,
+        |request, _| Command::try_from(request),
+        Reply::OwnInvoice(invoice) => (*invoice).into();
+
+    RecordOwnCreditNoteRequest => OwnInvoice, |_| CLIENT,
+        |request, _| Command::try_from(request),
+        Reply::OwnInvoice(invoice) => (*invoice).into();
+
     RequestChargeRequest => RequestChargeResponse, |_| CLIENT,
         |request, _| Command::try_from(request),
         Reply::Submitted { unchanged } => v1::RequestChargeResponse::new(!unchanged);
@@ -291,7 +308,12 @@ impl LedgerRequest for v1::BeginRequest {
     fn response(reply: Reply) -> Result<Self::Response, Status> {
         match reply {
             Reply::Permitted(permission) => Ok((*permission).into()),
-            Reply::OwnChargeState(refusal) => Ok((*refusal).into()),
+            Reply::OwnChargeState(refusal) => match *refusal {
+                OwnChargeState::OtherDebt { why, state } => {
+                    Err(status::refused_in_state(&why, &(*state).into()))
+                }
+                refusal => Ok(refusal.into()),
+            },
             other => Err(wrong_reply(&other)),
         }
     }

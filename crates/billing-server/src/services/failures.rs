@@ -3,6 +3,7 @@
 
 use billing_core::{OutOfBounds, Reply};
 use billing_proto::{Failure, status};
+use billing_store::StoreError;
 use tonic::Status;
 
 use crate::node::{Answer, CallError};
@@ -28,6 +29,11 @@ pub fn call_failed(error: CallError) -> Failure {
             usize::try_from(max).unwrap_or(usize::MAX),
         )),
     }
+}
+
+/// Converts a failure to read the archive to UNAVAILABLE, so that the client asks another node.
+pub fn disk_failed(error: StoreError) -> Status {
+    Status::unavailable(format!("this node cannot read its archive: {error}"))
 }
 
 /// Returns the refusal for a value of the request that is outside its bounds.

@@ -7,10 +7,9 @@ use billing_proto::{request, status, v1};
 use prost::Message;
 use tonic::Status;
 
-use super::archived::disk_failed;
 use super::audit;
 use super::backend::Backend;
-use super::failures::out_of_bounds;
+use super::failures::{disk_failed, out_of_bounds};
 
 /// Bytes of records in one response. By default, gRPC clients refuse a message above 4 MiB.
 const PAGE_BYTES_MAX: usize = 3 << 20;

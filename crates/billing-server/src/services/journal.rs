@@ -10,11 +10,11 @@ use billing_proto::v1::journal_service_server::JournalService;
 use prost::Message;
 use tonic::{Request, Response, Status};
 
-use super::archived::{self, disk_failed};
+use super::archived;
 use super::backend::Read;
 use super::caller::Caller;
 use super::commands::command_calls;
-use super::failures::out_of_bounds;
+use super::failures::{disk_failed, out_of_bounds};
 use super::page::{self, PAGE_BYTES_MAX, PageRequest};
 use super::state::Services;
 

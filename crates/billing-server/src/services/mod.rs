@@ -78,6 +78,7 @@ pub fn routes(
         charges: services.clone(),
         own_charges: services.clone(),
         own_payments: services.clone(),
+        own_invoices: services.clone(),
         balances: services.clone(),
         debts: services.clone(),
         journals: services.clone(),

@@ -13,10 +13,10 @@ use billing_raft::archivist::{IndexedInvoice, NewestPage};
 use billing_sheets::NameSearch;
 use tonic::Status;
 
-use super::archived::{self, disk_failed};
+use super::archived;
 use super::backend::Read;
 use super::balance::page_of_balances;
-use super::failures::out_of_bounds;
+use super::failures::{disk_failed, out_of_bounds};
 use super::page;
 use super::state::Services;
 

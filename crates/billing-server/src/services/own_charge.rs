@@ -1,10 +1,15 @@
-//! OwnChargeService and OwnPaymentService. Each call is one command of the ledger, which
-//! `commands.rs` translates.
+//! OwnChargeService, OwnPaymentService and OwnInvoiceService. Each call but the read is one command
+//! of the ledger, which `commands.rs` translates.
 
+use billing_core::InvoiceId;
 use billing_proto::v1::own_charge_service_server::OwnChargeService;
+use billing_proto::v1::own_invoice_service_server::OwnInvoiceService;
 use billing_proto::v1::own_payment_service_server::OwnPaymentService;
+use billing_proto::{status, v1};
+use tonic::{Request, Response, Status};
 
 use super::commands::command_calls;
+use super::failures::out_of_bounds;
 use super::state::Services;
 
 impl OwnChargeService for Services {
@@ -20,5 +25,25 @@ impl OwnPaymentService for Services {
         answer_look_up(AnswerLookUpRequest);
         give_back(GiveBackRequest);
         resolve_by_export(ResolveByExportRequest);
+    }
+}
+
+#[tonic::async_trait]
+impl OwnInvoiceService for Services {
+    command_calls! {
+        cancel_own_invoice(CancelOwnInvoiceRequest);
+        retry_own_invoice(RetryOwnInvoiceRequest);
+        record_own_transfer(RecordOwnTransferRequest);
+        record_own_credit_note(RecordOwnCreditNoteRequest);
+    }
+
+    async fn get_own_invoice(
+        &self,
+        request: Request<v1::GetOwnInvoiceRequest>,
+    ) -> Result<Response<v1::OwnInvoice>, Status> {
+        let id = InvoiceId::new(&request.get_ref().invoice_id).map_err(out_of_bounds)?;
+        let invoice = self.backend.own_invoice(false, &id).await?;
+        let invoice = invoice.map_err(|why| status::refused(&why))?;
+        Ok(Response::new(invoice.into()))
     }
 }

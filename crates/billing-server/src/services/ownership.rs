@@ -1,4 +1,5 @@
-//! Keeps a caller to its own sessions and leases, on a node that checks roles.
+//! Keeps a caller to its own sessions and leases, and a charger off the workers' invoices, on a node
+//! that checks roles.
 //!
 //! The node that receives a request does this before it proposes the command, or lets the leader do
 //! it (`node/write/token_check.rs`). The ledger knows no identities: a session's id names its
@@ -23,6 +24,22 @@ impl Caller {
     /// Replaces each session id in `command` by the ledger's id for this caller.
     pub fn scope(&self, command: &mut impl NamesSessions) {
         command.rename_sessions(&|id| self.session(id));
+    }
+
+    /// Whether this caller may touch only invoices that no worker charges.
+    pub fn is_only_charger(&self) -> bool {
+        self.principal().is_some_and(billing_rpc::is_only_charger)
+    }
+
+    /// Refuses a charger's request for an invoice that workers may charge, as far as this node has
+    /// applied the log.
+    pub fn check_invoice(&self, node: &Node, invoice: &InvoiceId) -> Result<(), OutOfBounds> {
+        if self.is_only_charger() && node.is_of_workers(invoice) {
+            let bound =
+                "that of an invoice which no worker charges: the role charger allows no other";
+            return Err(OutOfBounds::new("invoice_id", bound));
+        }
+        Ok(())
     }
 
     /// Refuses a command that renews or releases the lease of another caller, as

@@ -8,10 +8,9 @@ use billing_proto::v1::preview_change_request::Change;
 use billing_proto::{balance, debt, status, v1};
 use tonic::Status;
 
-use super::archived::disk_failed;
 use super::backend::Backend;
 use super::commands::LedgerRequest;
-use super::failures::out_of_bounds;
+use super::failures::{disk_failed, out_of_bounds};
 
 /// Answers PreviewChange with the effect that a command would have. Changes nothing.
 pub async fn preview_change(

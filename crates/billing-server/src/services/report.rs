@@ -5,9 +5,9 @@ use billing_proto::v1::report_service_server::ReportService;
 use billing_proto::{balance, request, status, v1};
 use tonic::{Request, Response, Status};
 
-use super::archived::{self, disk_failed};
+use super::archived;
 use super::balance::page_of_balances;
-use super::failures::out_of_bounds;
+use super::failures::{disk_failed, out_of_bounds};
 use super::page::PageRequest;
 use super::state::Services;
 use super::time_left::{count_from_now, leases_of};

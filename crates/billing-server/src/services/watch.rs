@@ -19,9 +19,8 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
-use super::archived::disk_failed;
 use super::backend::Backend;
-use super::failures::out_of_bounds;
+use super::failures::{disk_failed, out_of_bounds};
 
 pub type Events = BoxStream<v1::WatchLeasesResponse>;
 

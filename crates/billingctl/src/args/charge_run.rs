@@ -49,7 +49,7 @@ pub struct Run {
     /// The invoice's id. One debt must always have the same id.
     pub invoice_id: String,
     /// The whole invoice, with its decimal places: 49.00 or 49,00. Another total than the recorded
-    /// one is refused.
+    /// one is refused, unless --invoice-version is higher.
     #[arg(long, value_name = "AMOUNT")]
     pub total: String,
     /// The currency (ISO 4217).
@@ -61,6 +61,10 @@ pub struct Run {
     /// The amount to charge, if less than the total is due. It must be exactly what is due.
     #[arg(long, value_name = "AMOUNT")]
     pub amount: Option<String>,
+    /// A number that you raise with each change of the invoice. A higher one corrects the total, and
+    /// also the customer and the currency while no money is recorded. A lower one gets no permission.
+    #[arg(long, value_name = "N")]
+    pub invoice_version: Option<u64>,
     /// The holder's name, which others see. Default: user@host/pid.
     #[arg(long, value_name = "NAME")]
     pub holder: Option<String>,

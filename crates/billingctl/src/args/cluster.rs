@@ -169,12 +169,11 @@ pub enum Cluster {
     /// cancellations since the backup, or these invoices are charged. If workers charge, run
     /// `billing-worker recover`, once for each provider account, until it ends with 0.
     ///
-    /// If applications charge by themselves, stop them, wait for their time in flight, and list
-    /// their provider's payments from an hour before the backup. Resolve each open attempt of
-    /// `charge list` by that list. Record each missing payment with `invoice paid ID --reference
-    /// PAYMENT_ID --amount "80.00 EUR" --even-if-unknown`. For each debit that is still running,
-    /// let the application call Begin, and then run `charge resolve ID --pending PAYMENT_ID`.
-    /// Cancel each invoice that was declined for good since the backup, or its card is tried again.
+    /// If applications charge by themselves, stop them, and wait for their time in flight. Let one
+    /// instance state each invoice since the backup, with its cancellation, transfers and credit
+    /// notes. Load the provider's export from an hour before the backup, with all running debits:
+    /// `charge resolve --file export.csv`. Then check `invoice list --unpaid` against your books,
+    /// because each of those invoices without a running debit will be charged.
     AllowCharges {
         /// What you have compared.
         #[arg(long, value_name = "TEXT")]

@@ -297,7 +297,8 @@ pub struct Submit {
     #[arg(long)]
     pub dry_run: bool,
     /// Also correct unpaid invoices that have a charge attempt or an entry. The amount is the
-    /// whole debt: billingd deducts the recorded payments and credit notes from it.
+    /// whole debt: billingd deducts the recorded payments and credit notes from it. An invoice that
+    /// your application charges itself can also get another customer, until it has money.
     #[arg(long)]
     pub correct_attempted: bool,
     /// What your books say that the file's invoices owe, now or later, such as '412.50 EUR'.

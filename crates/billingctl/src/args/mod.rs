@@ -161,6 +161,16 @@ pub struct Global {
     )]
     pub endpoints: Vec<String>,
 
+    /// Use only nodes of the ledger with this name, which `cluster status` shows.
+    #[arg(
+        long,
+        global = true,
+        value_name = "NAME",
+        env = "BILLINGCTL_LEDGER",
+        hide_env_values = true
+    )]
+    pub ledger: Option<String>,
+
     /// The format of the answer.
     #[arg(short, long, global = true, value_enum, value_name = "FORMAT", default_value_t = Format::Table)]
     pub output: Format,

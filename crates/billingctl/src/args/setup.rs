@@ -8,6 +8,8 @@ use super::certificates::{CertificateOptions, NodeHosts, client_name, host, node
 pub const SETUP_EXAMPLES: &str = "\
 Examples:
   billingctl cluster setup --dir setup --ledger-id acme --operator ana \\
+      --node 1=10.0.0.1 --node 2=10.0.0.2 --node 3=10.0.0.3
+  billingctl cluster setup --dir setup --ledger-id acme --operator ana \\
       --node 1=10.0.0.1 --worker 10.0.0.1
   billingctl cluster setup --dir setup --ledger-id acme --operator ana \\
       --node 1=10.0.0.1 --node 2=10.0.0.2 --node 3=10.0.0.3 \\
@@ -33,10 +35,11 @@ pub struct Setup {
     pub standbys: Vec<NodeHosts>,
     /// A machine that runs a worker, beside a node or alone. The worker serves the HTTP API at port
     /// 7300 of this host. Once for each worker. All rehearse at a sandbox beside the first one.
+    /// Without a worker, you get the credentials of an application that charges by itself.
     #[arg(long = "worker", value_name = "HOST", value_parser = host)]
     pub workers: Vec<String>,
-    /// The name of the ledger, which is part of every idempotency key. `billingd-go-live` later
-    /// starts the ledger NAME-live.
+    /// The id of the ledger, which is part of every idempotency key. With workers,
+    /// `billingd-go-live` later starts the ledger NAME-live.
     #[arg(
         long, value_name = "NAME", value_parser = |name: &str| LedgerId::new(name),
         required_unless_present = "join", conflicts_with = "join"

@@ -182,8 +182,16 @@ async fn status(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
         }
     });
     let nodes = join_all(nodes).await;
-    let lines = ledger_lines(&nodes);
+    let mut lines = ledger_lines(&nodes);
     let healthy = agree_on_leader(&nodes);
+    let ledger_name = if healthy {
+        ledger_name(&context).await.unwrap_or_default()
+    } else {
+        String::new()
+    };
+    if !lines.is_empty() {
+        lines.insert(1, ("ledger name", ledger_name.clone()));
+    }
     let needing_person = if healthy {
         count_needs(&context).await
     } else {
@@ -191,7 +199,7 @@ async fn status(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
     };
     let problems = problems(&nodes, needing_person);
     let unreachable = nodes.iter().all(|node| node.answer.is_err());
-    let summary = object! { problems: problems.clone() };
+    let summary = object! { ledger_name, problems: problems.clone() };
     context
         .printer()
         .report("nodes", nodes, "", &lines, summary)?;
@@ -202,6 +210,12 @@ async fn status(mut context: Context<'_, '_>) -> Result<Exit, Problem> {
         context.say(&format!("next: {next}"));
     }
     Ok(if healthy { Exit::Done } else { Exit::Failed })
+}
+
+/// Returns the name that clients set to stay with this ledger, or None if no node says.
+async fn ledger_name(context: &Context<'_, '_>) -> Option<String> {
+    let client = context.cluster.client().await.ok()?;
+    Some(client.ledger(true).await.ok()?.ledger_name)
 }
 
 /// Returns how many invoices need a person, or None if the cluster does not say.

@@ -624,7 +624,7 @@ impl<'a> Submission<'a> {
             .iter()
             .map(|invoice| invoice.invoice_id.as_str())
             .collect();
-        let known = if self.has_open_amounts {
+        let known = if self.has_open_amounts || self.correct_attempted {
             client.get_balances(&ids, false).await?
         } else {
             vec![None; ids.len()]
@@ -635,7 +635,9 @@ impl<'a> Submission<'a> {
         let mut withheld = Vec::new();
         for ((position, invoice), known) in (0..).zip(invoices).zip(known) {
             let known = InvoiceFacts::from(known.unwrap_or_default());
-            if known.awaits_debt() && known.standing_entries().any(|entry| !entry.own) {
+            let has_early_entries =
+                known.awaits_debt() && known.standing_entries().any(|entry| !entry.own);
+            if self.has_open_amounts && has_early_entries {
                 let invoice_id = invoice.invoice_id.clone();
                 let reason = format!(
                     "entries wait for invoice {invoice_id}, and this file may have deducted them \
@@ -650,7 +652,12 @@ impl<'a> Submission<'a> {
                 continue;
             }
             let mut statement = v1::DebtStatement::new(invoice.clone(), v1::Owner::Operator);
-            statement.correct_attempted = self.correct_attempted && known.entries.is_empty();
+            let may_deduct_entries = self.has_open_amounts && !known.entries.is_empty();
+            statement.correct_attempted = self.correct_attempted && !may_deduct_entries;
+            // Only for own charges does the ledger know each payment that may still be running.
+            if statement.correct_attempted && known.has_own_charges() {
+                statement.former_customer_id = known.customer_id().to_owned();
+            }
             statement.is_open_amount = marks_open && are_open[position as usize];
             request.statements.push(statement);
             positions.push(position);

@@ -10,7 +10,7 @@ use super::check::{Check, Findings, listed, nodes_listed};
 
 const COPY_TOKENS: &str =
     "copy the right token file to every node: a token is revoked only where its line is gone";
-const COPY_AUTHORITIES: &str = "copy the right ca.crt to every node and worker";
+const COPY_AUTHORITIES: &str = "copy the right ca.crt to every node and client";
 const COMPARE_BY_HAND: &str = "compare that node's token file and ca.crt with those of the others";
 
 /// The answer of each member by node id, or why it is unknown.

@@ -215,7 +215,7 @@ fn load(status: &v1::GetStatusResponse) -> Check {
     if near(waiters, queue_max) {
         found.warn(
             format!("{waiters} requests wait, and one invoice's queue takes {queue_max}"),
-            "a queue that grows wants fewer workers on one invoice, or shorter leases",
+            "a queue that grows wants fewer callers on one invoice, or shorter leases",
         );
     }
     let sessions = counted(sessions, "session");
@@ -235,7 +235,7 @@ fn doubt(status: &v1::GetStatusResponse, looked_up: u64) -> Check {
         count => Check::warn(
             "doubt",
             format!("{count} IN_DOUBT: an attempt is open and no client holds its lease"),
-            "a worker continues each, or the application that charges it: is that running? billingctl charge list --in-doubt",
+            "the program that charges each invoice continues its attempt or looks it up: is that running? billingctl charge list --in-doubt",
         ),
     }
 }
@@ -245,7 +245,7 @@ fn charges(status: &v1::GetStatusResponse) -> Check {
     if !status.charges_allowed {
         found.warn(
             "charges are not allowed since a bootstrap or restore",
-            "record the payments since the backup (billing-worker recover does so for workers) and what was recorded by hand; the steps: billingctl cluster allow-charges --help",
+            "record the payments since the backup, and what was recorded by hand; the steps: billingctl cluster allow-charges --help",
         );
     }
     for provider in &status.paused_providers {

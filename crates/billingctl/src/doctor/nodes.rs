@@ -36,7 +36,7 @@ type HungDisks = BTreeMap<u64, u64>;
 
 /// The voters may be cut off from the operator, and still charge. So a restore comes last.
 pub const NO_MAJORITY: &str = "start the missing nodes, and check the network: from here a partition looks the same as their loss. \
-    Only if those machines are gone for good, revoke their workers' key and restore on the standby, on another survivor or from a backup: billingd restore --help";
+    Only if those machines are gone for good, stop each program that charges through them or revoke its key, and restore on the standby, on another survivor or from a backup: billingd restore --help";
 
 /// Checks which nodes answer, the quorum, the leader, the versions, the clocks, the speed of the
 /// disks, and their free space.

@@ -32,7 +32,7 @@ pub fn add_replaced(checks: &mut Vec<Check>, other: &Replacement) {
         "this cluster has stopped, because the restore {} at {} has replaced it",
         other.cluster, other.raft_address
     );
-    let next = "disable this cluster's nodes and workers, and give them no new key\n\
+    let next = "disable this cluster's nodes and each program that charges through them, and give it no new key\n\
         point applications, webhooks and --endpoints at the restored cluster\n\
         only if that restore was a mistake: billingctl cluster lift-stop --help";
     checks.insert(0, Check::fail("replaced", said, next));
@@ -73,7 +73,7 @@ fn clusters(ledger: &str, answers: &Answers) -> Option<Check> {
         Check::fail(
             "clusters",
             format!("ledger {ledger} has {} clusters: {}", each.len(), each.join("; ")),
-            "each could charge the same invoice: stop the nodes and workers of all but one, and keep their data folders",
+            "each could charge the same invoice: stop all but one, with the programs that charge through them, and keep their data folders",
         )
     })
 }

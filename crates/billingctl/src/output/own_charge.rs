@@ -37,6 +37,7 @@ pub fn card(invoice_id: &str, result: &ChargeResult) -> Card {
                 payment_id: state.payment_id.as_str(),
                 due_minor: state.due_minor,
                 reference: state.reference.as_str(),
+                total_minor: state.total_minor,
             },
         },
     }

@@ -69,8 +69,7 @@ impl Ledger {
         if invoice.lease.is_some() || looked_up.is_some() {
             return Collection::Running;
         }
-        let due_at = invoice.submission.as_ref().map(|debt| debt.due_at);
-        if let Some(due_at) = due_at.filter(|due_at| *due_at > wall) {
+        if let Some(due_at) = self.own_due_at(invoice).filter(|due_at| *due_at > wall) {
             return Collection::NotDue { due_at };
         }
         let is_waiting = invoice.chargeable_from() > self.scalars.now;
@@ -221,6 +220,9 @@ impl Invoice {
         let is_one_too_many = self.is_settled() && self.has_pending_payment();
         self.money_matter()
             .or(is_one_too_many.then_some(PersonReason::PendingPayment))
+            .or(self
+                .asks_about_version()
+                .then_some(PersonReason::InvoiceChanged))
             .or(repeats.map(|_| PersonReason::RepeatDiffers))
             .or(finding.map(|()| PersonReason::ReconcileFinding))
             .or(failed_refunds.map(|_| PersonReason::RefundFailed))

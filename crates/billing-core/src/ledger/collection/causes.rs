@@ -201,7 +201,7 @@ impl Ledger {
 
     /// An operator's retry frees a blocked method only if the invoice has shown the reason. A retry
     /// of all invoices after a refused key must not send a stolen card.
-    fn note_retry(&mut self, id: &InvoiceId) {
+    pub(in crate::ledger) fn note_retry(&mut self, id: &InvoiceId) {
         let wall = self.wall_earliest();
         self.on_open_debt(id, |_, invoice| {
             let changed = invoice.change();

@@ -43,7 +43,7 @@ impl Ledger {
     ///
     /// The entry is marked for review if it expects another owner or customer than the earlier
     /// ones. Refunds, disputes and the entries of a stated debt go to `record_entry`.
-    pub(super) fn record_early(
+    pub(crate) fn record_early(
         &mut self,
         record: &RecordEntry,
         awaited: &Awaited,

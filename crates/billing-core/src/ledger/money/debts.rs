@@ -219,13 +219,14 @@ impl Ledger {
                 wanted: "open for a correction".into(),
             });
         }
-        if invoice.lease.is_some() && !is_running {
-            // The holder is about to charge the recorded amount.
+        // The holder is about to charge the recorded amount. Begin refuses that for an old version.
+        if invoice.lease.is_some() && !is_running && invoice.next_debt().is_none() {
             return Err(self.held_by_other(invoice));
         }
         // An invoice with money keeps its customer and currency. If Ana has paid 30 of 80, Ben's
         // debt must not fall to 50 by her money. The exception is a new customer after a restore:
-        // the 30 may be Ben's own, from the time after the lost correction.
+        // the 30 may be Ben's own, from the time after the lost correction. An application's version
+        // gets no such exception, because no person has checked it.
         let book = &account.book;
         let has_money = !book
             .lines
@@ -233,7 +234,9 @@ impl Ledger {
             .all(|line| book.is_of_other_customer(line))
             || invoice.share_question().is_some()
             || self.check_no_running_payment(invoice).is_err();
-        let is_repeat = !self.scalars.charges_allowed && known.currency == submit.currency;
+        let is_repeat = !self.scalars.charges_allowed
+            && known.currency == submit.currency
+            && invoice.next_debt().is_none();
         if has_money && !is_same_payer && !is_repeat {
             Err(differs)
         } else {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::versions::Standing;
 use crate::command::{
     AcquireLease, BeginCharge, BeginOwnCharge, OwnCaller, OwnLease, OwnTimes, Requester, StateDebt,
     SubmitInvoice, Terms,
@@ -13,7 +14,7 @@ use crate::ids::{
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Invoice, Phase, Submission};
+use crate::ledger::record::state::{Attempt, Invoice};
 use crate::own_charge::{OwnAttempt, OwnChargeState, OwnPermission, RunningHolder};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::{AttemptState, InvoiceStatus, Reply, ReviewReason};
@@ -28,7 +29,7 @@ impl Ledger {
     /// caller gets none. A permission comes with the lease and an open attempt.
     ///
     /// Refuses an invoice that workers charge, another total, currency or customer than the
-    /// recorded one, a stale token, and a request id that is used up.
+    /// recorded one unless its version is higher, a stale token, and a request id that is used up.
     pub(crate) fn begin_own_charge(
         &mut self,
         begin: &BeginOwnCharge,
@@ -40,12 +41,29 @@ impl Ledger {
             invoice.check_not_for_workers()?;
         }
         if let Some(invoice) = known
-            && let Some(debt) = &invoice.submission
+            && let Some(recorded) = invoice.debt()
         {
-            check_same_debt(invoice, debt, begin)?;
+            match invoice.standing_of(recorded, begin, caller.version) {
+                Standing::Current => {}
+                Standing::Higher(version) => {
+                    self.check_own_lease(begin)?;
+                    self.raise_version(begin, version);
+                }
+                Standing::Outdated(version) => {
+                    let reply = invoice.reply_with(self.outdated_state(invoice, version));
+                    self.use_up_request(begin.request);
+                    return Ok(reply);
+                }
+                Standing::Other(expected) => {
+                    return self.refuse_other_debt(invoice, &expected, begin);
+                }
+            }
         } else {
             self.check_own_lease(begin)?;
             self.state_own_debt(begin)?;
+            if let Some(version) = caller.version {
+                self.raise_version(begin, version);
+            }
         }
         let answer = self.with_existing_invoice(id, |ledger, invoice| {
             ledger.answer_without_new_permission(invoice, begin, caller)
@@ -160,7 +178,7 @@ impl Ledger {
             refusal = self.own_refusal(invoice, FencingToken::NONE, false);
         }
         let refusal = self.with_ticket(invoice, caller, refusal?);
-        Some(Reply::OwnChargeState(Box::new(refusal)))
+        Some(invoice.reply_with(refusal))
     }
 
     /// Refuses a send window that is over at once by one of the nodes' clocks, and another amount
@@ -284,37 +302,6 @@ fn keys_honoured(times: &OwnTimes) -> Option<ValidForMs> {
     } else {
         Some(ValidForMs::MANUAL)
     }
-}
-
-/// Refuses another total, currency or customer than the recorded one, and names the way to correct
-/// it. Begin corrects nothing, because an instance with old data would restore an old total.
-fn check_same_debt(
-    invoice: &Invoice,
-    debt: &Submission,
-    begin: &BeginOwnCharge,
-) -> Result<(), Rejection> {
-    let (field, recorded) = if debt.amount != begin.total {
-        ("total_minor", debt.amount.to_string())
-    } else if debt.currency != begin.currency {
-        ("currency", debt.currency.to_string())
-    } else if debt.customer != begin.customer {
-        ("customer_id", debt.customer.to_string())
-    } else {
-        return Ok(());
-    };
-    let way = match invoice.phase {
-        Phase::Paid => "It is paid, so charge only a further debt, under an id of its own",
-        Phase::Cancelled => "It is cancelled",
-        _ if field == "customer_id" => {
-            "If another customer owes it, correct it under the same id with StateDebts"
-        }
-        Phase::Ready | Phase::Failed | Phase::Review(_) => {
-            "If the invoice has changed, correct it under the same id with `billingctl invoice \
-             submit --correct-attempted` or StateDebts"
-        }
-    };
-    let bound = format!("{recorded}, as recorded for invoice {}. {way}", invoice.id);
-    Err(invalid(field, bound))
 }
 
 impl Invoice {

@@ -20,8 +20,14 @@
 //! - `pending.rs` records pending and failed payments, and `success.rs` the money that has moved.
 //! - `tracked.rs` keeps the payments that the journal does not have.
 //! - `shared_ids.rs` lets the leader find one payment id on two invoices.
+//!
+//! These files let the application change its invoice. See docs/internals/own-invoices.md.
+//!
+//! - `versions.rs` corrects the debt to the highest version that a Begin has stated.
+//! - `changes.rs` reads, cancels and retries the invoice, and records transfers and credit notes.
 
 mod begin;
+mod changes;
 mod finish;
 mod holders;
 mod look_up;
@@ -34,4 +40,5 @@ mod state;
 mod success;
 mod tracked;
 mod unsent;
+mod versions;
 mod view;

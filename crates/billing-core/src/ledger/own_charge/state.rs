@@ -6,6 +6,7 @@ use crate::debt::Owner;
 use crate::ids::{AttemptNumber, ClusterTime, FencingToken, IdempotencyKey, ProviderId, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::attempts::MANUAL;
+use crate::ledger::legacy::Addition;
 use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase};
@@ -20,9 +21,15 @@ impl Ledger {
     /// answer a caller that can continue it.
     pub(super) fn own_reply(&mut self, invoice: &mut InvoiceHandle) -> Reply {
         self.update_own_review(invoice);
-        let state = self.own_refusal(invoice, FencingToken::NONE, true);
-        let state = state.unwrap_or(OwnChargeState::NotBefore { wait_ms: 0 });
-        Reply::OwnChargeState(Box::new(state))
+        self.follow_version(invoice);
+        invoice.reply_with(self.own_state(invoice, true))
+    }
+
+    /// Returns what Begin would answer a caller without a lease. A permission is NOT_BEFORE without a
+    /// wait.
+    pub(super) fn own_state(&self, invoice: &Invoice, can_continue: bool) -> OwnChargeState {
+        let refusal = self.own_refusal(invoice, FencingToken::NONE, can_continue);
+        refusal.unwrap_or(OwnChargeState::NotBefore { wait_ms: 0 })
     }
 
     /// Asks a person for the outcome of the unresolved attempt if nothing else can bring it. Takes
@@ -66,7 +73,10 @@ impl Ledger {
                 payment: payment.id.clone(),
             });
         }
-        let is_open = invoice.phase == Phase::Ready && !invoice.has_pending_payment();
+        // A further request would charge a debt that the application has changed since.
+        let has_changed = invoice.next_debt().is_some();
+        let is_open =
+            invoice.phase == Phase::Ready && !invoice.has_pending_payment() && !has_changed;
         if let Some(attempt) = attempt
             && let Some(own) = attempt.own()
             && !(can_continue && is_open && self.may_continue(attempt))
@@ -80,17 +90,17 @@ impl Ledger {
         match invoice.phase {
             Phase::Paid => Some(invoice.paid_state()),
             Phase::Cancelled => Some(OwnChargeState::Cancelled),
-            Phase::Failed | Phase::Review(_) => Some(OwnChargeState::NeedsPerson {
+            Phase::Ready if !has_changed => self.own_wait(invoice),
+            Phase::Ready | Phase::Failed | Phase::Review(_) => Some(OwnChargeState::NeedsPerson {
                 status: invoice.status(),
             }),
-            Phase::Ready => self.own_wait(invoice),
         }
     }
 
     /// Returns the wait or the pause that holds an open invoice up. If the two clocks differ, the
     /// later time counts.
     fn own_wait(&self, invoice: &Invoice) -> Option<OwnChargeState> {
-        let due_at = invoice.submission.as_ref().map(|debt| debt.due_at);
+        let due_at = self.own_due_at(invoice);
         // A deferral lets an open attempt go on.
         let deferred_until = invoice
             .unresolved_attempt()
@@ -105,6 +115,17 @@ impl Ledger {
         }
         let allowed = self.check_own_charges_allowed();
         allowed.err().map(OwnChargeState::Paused)
+    }
+
+    /// Returns the due date, if one was stated. Any other invoice is dated by the leader's clock. If
+    /// that was a year ahead, the application would wait a year, and nobody would be told.
+    pub(crate) fn own_due_at(&self, invoice: &Invoice) -> Option<WallTime> {
+        let is_undated =
+            (invoice.stated()).is_some_and(|stated| stated.has_due_date == Some(false));
+        if is_undated && self.has(Addition::OwnPayments) {
+            return None;
+        }
+        invoice.submission.as_ref().map(|debt| debt.due_at)
     }
 
     /// Refuses own charges during a pause, and after a restore until they are allowed.

@@ -255,6 +255,9 @@ impl Ledger {
             return Ok(false);
         }
         let entry = &charged.reference;
+        if invoice.holds(entry) {
+            invoice.accept_version();
+        }
         let id = invoice.provider_id_of(entry).clone();
         let is_own = invoice.attempt(number).and_then(Attempt::own).is_some();
         let is_open = is_own && invoice.is_unresolved(Some(number));
@@ -289,17 +292,23 @@ impl Ledger {
 impl Invoice {
     /// Returns the amount of a payment whose news names none, and whether that is a guess. It is the
     /// amount of the payment's attempt, or else that of all attempts. None: the amount due, which is
-    /// a guess if other money or a credit note has lowered it.
+    /// a guess if other money or a credit note has lowered it. With versions, an attempt that a
+    /// restore has lost may have asked for another total.
     fn amount_asked(&self, attempt: Option<AttemptNumber>) -> (Option<AmountMinor>, bool) {
         let mut amounts = (self.attempts.iter().rev())
             .filter(|own| own.own().is_some() && attempt.is_none_or(|number| own.number == number))
             .filter_map(|own| self.amount_of_attempt(own));
         let newest = amounts.next();
         let total = self.submission.as_ref().map(|debt| debt.amount.get());
-        let is_lowered = total.is_some_and(|total| total != self.balance().due);
+        let due = self.balance().due;
+        let is_lowered = total.is_some_and(|total| total != due);
+        let has_versions = self.extension.version.is_some();
         let is_guess = match newest {
+            // A person is asked about the overpayment anyway.
+            Some(_) if due == 0 => false,
+            Some(newest) if has_versions && attempt.is_none() && newest.get() != due => true,
             Some(newest) => amounts.any(|amount| amount != newest),
-            None => is_lowered,
+            None => is_lowered || has_versions,
         };
         (newest, is_guess)
     }

@@ -41,6 +41,7 @@ impl Ledger {
             pending: self.pending_views(invoice),
             lost: self.lost_views(invoice),
             doubted: invoice.doubted_views(),
+            next_debt: invoice.next_debt().cloned(),
         })
     }
 

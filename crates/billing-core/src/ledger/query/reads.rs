@@ -126,6 +126,18 @@ impl Ledger {
         self.scalars.ledger_id.as_ref()
     }
 
+    /// Returns the name by which clients tell this ledger and its restores from all others, such as
+    /// `acme.0f3a9c1e5b7d2468`. A ledger from before release 7 has only its id. None: it is not
+    /// bootstrapped.
+    #[must_use]
+    pub fn ledger_name(&self) -> Option<String> {
+        let id = self.ledger_id()?;
+        Some(match self.extension.drawn_name {
+            Some(drawn) => format!("{id}.{drawn:016x}"),
+            None => id.to_string(),
+        })
+    }
+
     /// Returns the cluster version: the newest release that every node understands. The leader may
     /// propose that release's commands.
     #[must_use]

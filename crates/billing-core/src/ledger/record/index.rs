@@ -265,7 +265,10 @@ impl Invoice {
                     .is_some_and(|all| all.len() > 1)
             })
             .count();
-        let own = continued + running + self.tracked_payments().len() / PAYMENTS_PER_ATTEMPT;
+        // A version and all retry ids together are smaller than an attempt.
+        let changes = self.extension.version.is_some() || self.extension.retry_ids.is_some();
+        let payments = self.tracked_payments().len() / PAYMENTS_PER_ATTEMPT;
+        let own = continued + running + payments + usize::from(changes);
         self.attempts.len() + own + declines + facts / FACTS_PER_ATTEMPT <= ARCHIVED_ATTEMPTS_MAX
             && facts <= ARCHIVED_FACTS_MAX
             && entries + counted + raised + listed + payers + kept <= ARCHIVED_ATTEMPTS_MAX

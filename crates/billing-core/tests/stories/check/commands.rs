@@ -51,6 +51,7 @@ impl Play {
             "tick" => Command::Tick,
             "asks" => self.begin_own(who, rest, token),
             "finishes" => own_charge::finish(rest, token),
+            "changes" => own_invoice::change(rest),
             "tells" => own_payment::news(rest),
             "answers" => self.answer(who, rest),
             "gives" => self.give_back(who, rest),

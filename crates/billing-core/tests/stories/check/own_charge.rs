@@ -25,6 +25,7 @@ impl Play {
             sends_reference: words.contains(&"reference"),
             has_look_up: words.contains(&"looks"),
             states_in_flight: words.contains(&"looks"),
+            version: after(words, "version").map(|number| number.parse().unwrap()),
         };
         let begin = BeginOwnCharge {
             invoice: debt.invoice,
@@ -128,5 +129,15 @@ pub(super) fn state_in_words(state: &OwnChargeState) -> String {
             None => format!("pending: {payment}"),
         },
         OwnChargeState::LookUp { state, .. } => format!("look up; {}", state_in_words(state)),
+        OwnChargeState::Outdated { version } => format!("outdated by version {version}"),
+        OwnChargeState::WithTotal { state, total } => {
+            format!("{}; total {total}", state_in_words(state))
+        }
+        OwnChargeState::OtherDebt { why, state } => {
+            let Rejection::InvalidArgument { field, .. } = why else {
+                panic!("another refusal: {why}");
+            };
+            format!("other {field}; {}", state_in_words(state))
+        }
     }
 }

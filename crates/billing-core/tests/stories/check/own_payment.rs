@@ -48,11 +48,19 @@ impl Play {
     pub(super) fn keep_tickets(&mut self, batch: &[(Actor, Command)], applied: &Applied) {
         for ((who, _), result) in batch.iter().zip(&applied.results) {
             if let Ok(Reply::OwnChargeState(state)) = result
-                && let OwnChargeState::LookUp { ticket, .. } = **state
+                && let Some(ticket) = ticket_of(state)
             {
                 self.tickets.insert(who.to_string(), ticket);
             }
         }
+    }
+}
+
+fn ticket_of(state: &OwnChargeState) -> Option<LookUpTicket> {
+    match state {
+        OwnChargeState::LookUp { ticket, .. } => Some(*ticket),
+        OwnChargeState::WithTotal { state, .. } => ticket_of(state),
+        _ => None,
     }
 }
 

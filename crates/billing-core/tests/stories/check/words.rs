@@ -277,6 +277,7 @@ impl Play {
                     own_charge::permission_in_words(permission, token(permission.token))
                 }
                 Reply::OwnChargeState(state) => own_charge::state_in_words(state),
+                Reply::OwnInvoice(invoice) => own_invoice::in_words(invoice),
                 Reply::Done => "done".into(),
                 Reply::Each(results) => {
                     let each: Vec<String> =

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_core::{Actor, BootstrapWithin, Command, TtlMs};
+use billing_core::{Actor, BootstrapNamed, BootstrapWithin, Command};
 use openraft::errors::{InitializeError, RaftError};
 use tonic::Code;
 
@@ -85,7 +85,7 @@ pub(crate) async fn run(peers: Arc<Peers>, commands: Arc<Commands>, config: Boot
     if upgraded {
         finish_upgrade(&commands).await;
     }
-    propose_bootstrap(&commands, &config).await;
+    propose_bootstrap(&commands, &config, drawn_name(&peers)).await;
 }
 
 /// Puts the new ledger on this release before its first command, so that no client of a new cluster
@@ -103,17 +103,28 @@ async fn finish_upgrade(commands: &Commands) {
     }
 }
 
+/// Returns the random part of a new ledger's name. It comes from the id of this node's data folder,
+/// which was drawn when the folder was made.
+fn drawn_name(peers: &Peers) -> u64 {
+    let mut drawn = [0; 8];
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(peers.folders.own().to_string().as_bytes());
+    hasher.finalize_xof().fill(&mut drawn);
+    u64::from_le_bytes(drawn)
+}
+
 /// Proposes the first command of a new ledger. Every initial member does, and the ledger accepts
 /// the first one.
-async fn propose_bootstrap(commands: &Commands, config: &BootstrapConfig) {
+async fn propose_bootstrap(commands: &Commands, config: &BootstrapConfig, drawn: u64) {
     let bootstrap = billing_core::Bootstrap {
         ledger_id: config.ledger_id.clone(),
         no_prior_charges: config.no_prior_charges,
     };
-    let command = match config.ttl_max {
-        TtlMs::MAX => Command::Bootstrap(bootstrap),
-        ttl_max => Command::BootstrapWithin(BootstrapWithin { bootstrap, ttl_max }),
+    let within = BootstrapWithin {
+        bootstrap,
+        ttl_max: config.ttl_max,
     };
+    let command = Command::BootstrapNamed(Box::new(BootstrapNamed { within, drawn }));
     loop {
         match commands.propose(Actor::ledger(), command.clone()).await {
             Ok(Ok(_)) => {

@@ -182,6 +182,7 @@ fn refuse_until_ready(node: &RaftNode, batch: Vec<QueuedCommand>) -> Vec<QueuedC
             queued.command,
             Command::Bootstrap(_)
                 | Command::BootstrapWithin(_)
+                | Command::BootstrapNamed(_)
                 | Command::Restore(_)
                 | Command::FinishUpgrade(_)
                 | Command::StartRelease(_)

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `BILLINGD_ENDPOINTS` | the nodes' gRPC addresses, separated by commas |
 //! | `BILLINGD_URLS` | the same for their HTTP ports, as URLs |
+//! | `BILLINGD_LEDGER` | the name of their ledger |
 //! | `PROVIDER_URL` | the provider |
 //! | `TTL_MS` | a short TTL for the lease, so that a run need not wait for the default |
 //!
@@ -157,6 +158,7 @@ impl OwnChargeRun {
         what: &str,
         is_done: impl AsyncFn(&Self, &Cluster) -> Result<bool>,
     ) -> Result<()> {
+        let ledger = cluster.client.ledger(false).await?.ledger_name;
         let began = Instant::now();
         let mut checks = tokio::time::interval(CHECK_EVERY);
         checks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -168,7 +170,7 @@ impl OwnChargeRun {
                         return Ok(());
                     }
                     ensure!(began.elapsed() < TIMEOUT, "time-out until {what}:\n{}", self.logs(cluster));
-                    self.restart_instances(cluster)?;
+                    self.restart_instances(cluster, &ledger)?;
                 }
             }
         }
@@ -228,7 +230,7 @@ impl OwnChargeRun {
     }
 
     /// Starts each instance that does not run.
-    fn restart_instances(&mut self, cluster: &Cluster) -> Result<()> {
+    fn restart_instances(&mut self, cluster: &Cluster, ledger: &str) -> Result<()> {
         let endpoints = cluster.endpoints();
         let urls: Vec<String> = (1..=endpoints.len())
             .map(|node| format!("http://{}", cluster.http_address(node)))
@@ -251,6 +253,7 @@ impl OwnChargeRun {
                 .current_dir(cluster.folder())
                 .env("BILLINGD_ENDPOINTS", endpoints.join(","))
                 .env("BILLINGD_URLS", urls.join(","))
+                .env("BILLINGD_LEDGER", ledger)
                 .env("PROVIDER_URL", &instance.provider_url)
                 .env("TTL_MS", TTL_MS)
                 .env("no_proxy", "127.0.0.1");

@@ -81,6 +81,9 @@ fn own_charge(run: &Run) -> Result<OwnCharge, Problem> {
     if let Some(amount) = &run.amount {
         charge = charge.amount_minor(minor("--amount", amount)?);
     }
+    if let Some(version) = run.invoice_version {
+        charge = charge.version(version);
+    }
     if let Some(ttl) = run.ttl {
         charge = charge.ttl(ttl);
     }

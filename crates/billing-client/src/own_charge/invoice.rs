@@ -1,0 +1,130 @@
+//! Reads and changes an invoice that the application charges itself. The ledger has the rules.
+
+use std::time::SystemTime;
+
+use billing_proto::{Failure, v1};
+
+use super::news::unix_ms;
+use crate::balances::{if_known, needs_upgrade};
+use crate::calls::Repeat;
+use crate::client::Client;
+use crate::unary::Unary;
+
+crate::unary::unary! {
+    OwnInvoiceService {
+        GetOwnInvoice(GetOwnInvoiceRequest) -> OwnInvoice,
+        CancelOwnInvoice(CancelOwnInvoiceRequest) -> OwnInvoice,
+        RetryOwnInvoice(RetryOwnInvoiceRequest) -> OwnInvoice,
+        RecordOwnTransfer(RecordOwnTransferRequest) -> OwnInvoice,
+        RecordOwnCreditNote(RecordOwnCreditNoteRequest) -> OwnInvoice,
+    }
+}
+
+/// A transfer or a credit note.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct OwnEntry {
+    id: String,
+    amount_minor: i64,
+    currency: String,
+    at_unix_ms: i64,
+}
+
+impl OwnEntry {
+    /// `id` is the bank's unique reference, or the credit note's number. The currency must be that of
+    /// the invoice.
+    pub fn new(id: &str, amount_minor: i64, currency: &str) -> Self {
+        Self {
+            id: id.to_owned(),
+            amount_minor,
+            currency: currency.to_owned(),
+            at_unix_ms: 0,
+        }
+    }
+
+    /// Sets its date. Default: now.
+    pub fn at(mut self, at: SystemTime) -> Self {
+        self.at_unix_ms = unix_ms(at);
+        self
+    }
+}
+
+impl Client {
+    /// Reads an invoice that you charge yourself. Refused with `NotFound` if no call has named it yet.
+    pub async fn get_own_invoice(&self, invoice_id: &str) -> Result<v1::OwnInvoice, Failure> {
+        let mut request = v1::GetOwnInvoiceRequest::default();
+        request.invoice_id = invoice_id.to_owned();
+        self.invoice_after(request).await.map_err(Failure::of_read)
+    }
+
+    /// Cancels what is unpaid, also before the first [`Client::charge_once`]. During a charge, the
+    /// cancellation counts when that ends, and a person is asked to refund a payment. Refused for a
+    /// paid invoice. Safe to repeat.
+    pub async fn cancel_own_invoice(
+        &self,
+        invoice_id: &str,
+        reason: &str,
+    ) -> Result<v1::OwnInvoice, Failure> {
+        let mut request = v1::CancelOwnInvoiceRequest::default();
+        request.invoice_id = invoice_id.to_owned();
+        request.reason = reason.to_owned();
+        self.invoice_after(request).await
+    }
+
+    /// Allows new attempts after a final decline or a return, and ends the wait after another
+    /// decline. Changes nothing in any other state, or after three attempts without an answer.
+    ///
+    /// `retry_id` names the cause, such as the id of the customer's new card. Each id counts once, so
+    /// a late repeat starts no second round.
+    pub async fn retry_own_invoice(
+        &self,
+        invoice_id: &str,
+        retry_id: &str,
+    ) -> Result<v1::OwnInvoice, Failure> {
+        let mut request = v1::RetryOwnInvoiceRequest::default();
+        request.invoice_id = invoice_id.to_owned();
+        request.retry_id = retry_id.to_owned();
+        self.invoice_after(request).await
+    }
+
+    /// Records money that the customer has paid another way, also before the first
+    /// [`Client::charge_once`]. Safe to repeat.
+    pub async fn record_own_transfer(
+        &self,
+        invoice_id: &str,
+        transfer: OwnEntry,
+    ) -> Result<v1::OwnInvoice, Failure> {
+        let mut request = v1::RecordOwnTransferRequest::default();
+        request.invoice_id = invoice_id.to_owned();
+        request.id = transfer.id;
+        request.amount_minor = transfer.amount_minor;
+        request.currency = transfer.currency;
+        request.at_unix_ms = transfer.at_unix_ms;
+        self.invoice_after(request).await
+    }
+
+    /// Lowers what the customer owes, by at most the amount due. The total stays. Safe to repeat.
+    pub async fn record_own_credit_note(
+        &self,
+        invoice_id: &str,
+        note: OwnEntry,
+    ) -> Result<v1::OwnInvoice, Failure> {
+        let mut request = v1::RecordOwnCreditNoteRequest::default();
+        request.invoice_id = invoice_id.to_owned();
+        request.id = note.id;
+        request.amount_minor = note.amount_minor;
+        request.currency = note.currency;
+        request.at_unix_ms = note.at_unix_ms;
+        self.invoice_after(request).await
+    }
+
+    /// Sends a request that is safe to repeat, and returns the invoice in its response.
+    async fn invoice_after<R>(&self, request: R) -> Result<v1::OwnInvoice, Failure>
+    where
+        R: Unary<Response = v1::OwnInvoice>,
+    {
+        let reply = self.call(Repeat::Freely, self.time_limits(), request).await;
+        let reply = if_known(reply)?.ok_or_else(|| needs_upgrade(R::METHOD))?;
+        Ok(reply.value)
+    }
+}

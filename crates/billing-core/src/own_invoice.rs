@@ -1,0 +1,37 @@
+//! What the ledger stores and answers about an invoice that its application changes by itself. The
+//! rules are in `ledger/own_charge/`. See docs/internals/own-invoices.md.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::InvoiceId;
+use crate::own_charge::{OwnChargeState, OwnDebt};
+
+/// The highest version that a Begin has stated for an invoice.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnVersion {
+    pub(crate) number: u64,
+    /// The debt of that version, as long as it differs from the recorded one.
+    pub(crate) next_debt: Option<OwnDebt>,
+    /// An operator has confirmed that the recorded payments pay `next_debt` too.
+    pub(crate) is_accepted: bool,
+}
+
+/// What an application sees of its invoice.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct OwnInvoiceView {
+    pub invoice: InvoiceId,
+    /// What Begin would answer now.
+    pub state: OwnChargeState,
+    /// None: no Begin has stated it yet.
+    pub debt: Option<OwnDebt>,
+    /// The highest version so far, even if its debt is not recorded yet.
+    pub version: Option<u64>,
+    pub credited: u64,
+    /// Payments and transfers, less what a bank has returned.
+    pub paid: u64,
+    pub refunded: u64,
+    pub returned: u64,
+    pub due: u64,
+    pub needs_person: bool,
+}

@@ -1,0 +1,236 @@
+//! The routes with which an application reads and changes its invoice, and their JSON. The doc
+//! comments of the handlers, the types and their fields are text of the OpenAPI file.
+
+use axum::response::Response;
+use billing_proto::{Failure, v1};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::bodies::invalid_field;
+use super::charge_bodies::{payment_id, zero_if_unset};
+use super::charge_routes::empty_answer;
+use super::charge_state::ChargeState;
+use super::json::{self, JsonBody};
+use super::numbers;
+use super::problem::Problem;
+use super::services::{HttpCaller, Services};
+
+/// Returns the routes with their descriptions.
+pub fn all() -> OpenApiRouter<Services> {
+    OpenApiRouter::new()
+        .routes(routes!(get_own_invoice))
+        .routes(routes!(cancel_own_invoice))
+        .routes(routes!(retry_own_invoice))
+        .routes(routes!(record_own_transfer))
+        .routes(routes!(record_own_credit_note))
+}
+
+/// Names the invoice that you want to read.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct GetOwnInvoiceRequest {
+    /// As in `begin`.
+    #[schema(min_length = 1, max_length = 128, example = "inv-7")]
+    invoice_id: String,
+}
+
+/// Names the invoice that you cancel.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct CancelOwnInvoiceRequest {
+    /// As in `begin`.
+    #[schema(min_length = 1, max_length = 128, example = "inv-7")]
+    invoice_id: String,
+    /// Why, for people. The audit log keeps it, so send no personal data.
+    reason: Option<String>,
+}
+
+/// Names the invoice that you retry.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct RetryOwnInvoiceRequest {
+    /// As in `begin`.
+    #[schema(min_length = 1, max_length = 128, example = "inv-7")]
+    invoice_id: String,
+    /// Names the cause, such as the id of the customer's new card. Each id counts once, so a late
+    /// repeat starts no second round. An invoice takes 64.
+    #[schema(value_type = String, example = "card_2")]
+    retry_id: Value,
+}
+
+/// A transfer or a credit note.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct RecordOwnEntryRequest {
+    /// As in `begin`.
+    #[schema(min_length = 1, max_length = 128, example = "inv-7")]
+    invoice_id: String,
+    /// The bank's unique reference, or the credit note's number. A repeat with it changes nothing.
+    #[schema(value_type = String, example = "bank-4711")]
+    id: Value,
+    /// In the currency's minor unit, such as cents.
+    #[schema(value_type = i64, minimum = 1, example = 2_000)]
+    #[serde(deserialize_with = "numbers::whole")]
+    amount_minor: Option<i64>,
+    /// The ISO 4217 code. It must be that of the invoice.
+    #[schema(min_length = 3, max_length = 3, example = "EUR")]
+    currency: String,
+    /// Its date, in Unix milliseconds. Default: now.
+    #[schema(minimum = 1)]
+    #[serde(default, deserialize_with = "numbers::milliseconds")]
+    at_unix_ms: Option<i64>,
+}
+
+/// An invoice that your application charges itself. All amounts are in the currency's minor unit.
+#[derive(Serialize, ToSchema)]
+struct OwnInvoice {
+    invoice_id: String,
+    /// What `begin` would answer now. It is never a permission.
+    state: ChargeState,
+    /// The recorded total. 0, with an empty currency and customer: no `begin` has stated it yet.
+    total_minor: i64,
+    currency: String,
+    customer_id: String,
+    /// The highest version so far, or null. Its total may still wait for the end of a charge.
+    #[schema(required)]
+    version: Option<u64>,
+    /// The sum of the credit notes.
+    credited_minor: i64,
+    /// Payments and transfers, less what a bank has returned.
+    paid_minor: i64,
+    /// What you have given back.
+    refunded_minor: i64,
+    /// What a bank has taken back.
+    returned_minor: i64,
+    /// What remains to be charged. Pass it to `begin` as `amount_minor`.
+    due_minor: i64,
+    /// The invoice is on the list of those that need a person.
+    needs_person: bool,
+}
+
+/// Reads an invoice that you charge yourself.
+///
+/// Needs the role `reader`. The answer includes every change that was confirmed before the request.
+#[utoipa::path(post, path = "/v1/charges/get-own-invoice", request_body = GetOwnInvoiceRequest, responses(
+    (status = 200, description = "The invoice, as it is now.", body = OwnInvoice),
+    (status = 409, description = "The cluster has refused, for example for an unknown or a paid invoice.", body = Problem, content_type = "application/problem+json"),
+))]
+async fn get_own_invoice(
+    caller: HttpCaller,
+    JsonBody(body): JsonBody<GetOwnInvoiceRequest>,
+) -> Result<Response, Problem> {
+    let mut request = v1::GetOwnInvoiceRequest::default();
+    request.invoice_id = body.invoice_id;
+    let mut invoices = caller.own_invoices();
+    let call = invoices.get_own_invoice(caller.request(request));
+    answer(caller.response(call).await.map_err(Failure::of_read))
+}
+
+/// Cancels what is unpaid, also before the first `begin`.
+///
+/// Needs the role `charger`. During a charge, the cancellation counts when that ends, and a person
+/// is asked to refund a payment. Safe to repeat.
+#[utoipa::path(post, path = "/v1/charges/cancel-own-invoice", request_body = CancelOwnInvoiceRequest, responses(
+    (status = 200, description = "The invoice, as it is now.", body = OwnInvoice),
+    (status = 409, description = "The cluster has refused, for example for an unknown or a paid invoice.", body = Problem, content_type = "application/problem+json"),
+))]
+async fn cancel_own_invoice(
+    caller: HttpCaller,
+    JsonBody(body): JsonBody<CancelOwnInvoiceRequest>,
+) -> Result<Response, Problem> {
+    let mut request = v1::CancelOwnInvoiceRequest::default();
+    request.invoice_id = body.invoice_id;
+    request.reason = body.reason.unwrap_or_default();
+    let mut invoices = caller.own_invoices();
+    let call = invoices.cancel_own_invoice(caller.request(request));
+    answer(caller.response(call).await)
+}
+
+/// Allows new attempts after a final decline or a return.
+///
+/// Needs the role `charger`. Also ends the wait after another decline. Changes nothing in any other
+/// state, or after three attempts without an answer. Safe to repeat.
+#[utoipa::path(post, path = "/v1/charges/retry-own-invoice", request_body = RetryOwnInvoiceRequest, responses(
+    (status = 200, description = "The invoice, as it is now.", body = OwnInvoice),
+    (status = 409, description = "The cluster has refused, for example for an unknown or a paid invoice.", body = Problem, content_type = "application/problem+json"),
+))]
+async fn retry_own_invoice(
+    caller: HttpCaller,
+    JsonBody(body): JsonBody<RetryOwnInvoiceRequest>,
+) -> Result<Response, Problem> {
+    let mut request = v1::RetryOwnInvoiceRequest::default();
+    request.invoice_id = body.invoice_id;
+    request.retry_id = payment_id(Some(body.retry_id));
+    let mut invoices = caller.own_invoices();
+    let call = invoices.retry_own_invoice(caller.request(request));
+    answer(caller.response(call).await)
+}
+
+/// Records money that the customer has paid another way.
+///
+/// Needs the role `charger`. It may come before the first `begin`. Safe to repeat.
+#[utoipa::path(post, path = "/v1/charges/record-own-transfer", request_body = RecordOwnEntryRequest, responses(
+    (status = 200, description = "The invoice, as it is now.", body = OwnInvoice),
+    (status = 409, description = "The cluster has refused, for example for an unknown or a paid invoice.", body = Problem, content_type = "application/problem+json"),
+))]
+async fn record_own_transfer(
+    caller: HttpCaller,
+    JsonBody(body): JsonBody<RecordOwnEntryRequest>,
+) -> Result<Response, Problem> {
+    let mut request = v1::RecordOwnTransferRequest::default();
+    request.invoice_id = body.invoice_id;
+    request.id = payment_id(Some(body.id));
+    request.amount_minor = body
+        .amount_minor
+        .ok_or_else(|| invalid_field("amount_minor"))?;
+    request.currency = body.currency;
+    request.at_unix_ms = zero_if_unset("at_unix_ms", body.at_unix_ms)?;
+    let mut invoices = caller.own_invoices();
+    let call = invoices.record_own_transfer(caller.request(request));
+    answer(caller.response(call).await)
+}
+
+/// Lowers what the customer owes, by at most the amount due.
+///
+/// Needs the role `charger`. The total stays. Safe to repeat.
+#[utoipa::path(post, path = "/v1/charges/record-own-credit-note", request_body = RecordOwnEntryRequest, responses(
+    (status = 200, description = "The invoice, as it is now.", body = OwnInvoice),
+    (status = 409, description = "The cluster has refused, for example for an unknown or a paid invoice.", body = Problem, content_type = "application/problem+json"),
+))]
+async fn record_own_credit_note(
+    caller: HttpCaller,
+    JsonBody(body): JsonBody<RecordOwnEntryRequest>,
+) -> Result<Response, Problem> {
+    let mut request = v1::RecordOwnCreditNoteRequest::default();
+    request.invoice_id = body.invoice_id;
+    request.id = payment_id(Some(body.id));
+    request.amount_minor = body
+        .amount_minor
+        .ok_or_else(|| invalid_field("amount_minor"))?;
+    request.currency = body.currency;
+    request.at_unix_ms = zero_if_unset("at_unix_ms", body.at_unix_ms)?;
+    let mut invoices = caller.own_invoices();
+    let call = invoices.record_own_credit_note(caller.request(request));
+    answer(caller.response(call).await)
+}
+
+fn answer(result: Result<v1::OwnInvoice, Failure>) -> Result<Response, Problem> {
+    let invoice = result.map_err(Problem::of_charge)?;
+    Ok(json::response(&OwnInvoice {
+        invoice_id: invoice.invoice_id,
+        state: invoice.state.ok_or_else(empty_answer)?.into(),
+        total_minor: invoice.total_minor,
+        currency: invoice.currency,
+        customer_id: invoice.customer_id,
+        version: invoice.version,
+        credited_minor: invoice.credited_minor,
+        paid_minor: invoice.paid_minor,
+        refunded_minor: invoice.refunded_minor,
+        returned_minor: invoice.returned_minor,
+        due_minor: invoice.due_minor,
+        needs_person: invoice.needs_person,
+    }))
+}

@@ -1,0 +1,95 @@
+//! Translates the messages of `OwnInvoiceService` to and from the types of the ledger.
+
+use billing_core::limits::EVIDENCE_BYTES_MAX;
+use billing_core::{
+    ChangeOwnInvoice, Command, Currency, Evidence, InvoiceId, OutOfBounds, OwnChange, OwnEntry,
+    OwnInvoiceView, fit_line,
+};
+
+use crate::convert::{amount_from_wire, amount_to_wire, text_or_empty};
+use crate::own_payment::{id, wall_time};
+use crate::v1;
+
+fn command(invoice_id: &str, change: OwnChange) -> Result<Command, OutOfBounds> {
+    let invoice = InvoiceId::new(invoice_id)?;
+    let command = ChangeOwnInvoice { invoice, change };
+    Ok(Command::ChangeOwnInvoice(Box::new(command)))
+}
+
+fn entry(
+    entry_id: &str,
+    amount_minor: i64,
+    currency: &str,
+    at_unix_ms: i64,
+) -> Result<OwnEntry, OutOfBounds> {
+    let at = (at_unix_ms != 0).then(|| wall_time(at_unix_ms, "at_unix_ms"));
+    Ok(OwnEntry {
+        id: id(entry_id, "id")?,
+        amount: amount_from_wire(amount_minor)?,
+        currency: Currency::new(currency)?,
+        at: at.transpose()?,
+    })
+}
+
+impl TryFrom<v1::CancelOwnInvoiceRequest> for Command {
+    type Error = OutOfBounds;
+    fn try_from(request: v1::CancelOwnInvoiceRequest) -> Result<Self, OutOfBounds> {
+        let reason = Evidence::new(&fit_line(&request.reason, EVIDENCE_BYTES_MAX)).ok();
+        command(&request.invoice_id, OwnChange::Cancel { reason })
+    }
+}
+
+impl TryFrom<v1::RetryOwnInvoiceRequest> for Command {
+    type Error = OutOfBounds;
+    fn try_from(request: v1::RetryOwnInvoiceRequest) -> Result<Self, OutOfBounds> {
+        let id = id(&request.retry_id, "retry_id")?;
+        command(&request.invoice_id, OwnChange::Retry { id })
+    }
+}
+
+impl TryFrom<v1::RecordOwnTransferRequest> for Command {
+    type Error = OutOfBounds;
+    fn try_from(request: v1::RecordOwnTransferRequest) -> Result<Self, OutOfBounds> {
+        let transfer = entry(
+            &request.id,
+            request.amount_minor,
+            &request.currency,
+            request.at_unix_ms,
+        )?;
+        command(&request.invoice_id, OwnChange::Transfer(transfer))
+    }
+}
+
+impl TryFrom<v1::RecordOwnCreditNoteRequest> for Command {
+    type Error = OutOfBounds;
+    fn try_from(request: v1::RecordOwnCreditNoteRequest) -> Result<Self, OutOfBounds> {
+        let note = entry(
+            &request.id,
+            request.amount_minor,
+            &request.currency,
+            request.at_unix_ms,
+        )?;
+        command(&request.invoice_id, OwnChange::CreditNote(note))
+    }
+}
+
+impl From<OwnInvoiceView> for v1::OwnInvoice {
+    fn from(view: OwnInvoiceView) -> Self {
+        let minor = |sum: u64| i64::try_from(sum).unwrap_or(i64::MAX);
+        let debt = view.debt.as_ref();
+        Self {
+            invoice_id: view.invoice.to_string(),
+            total_minor: debt.map_or(0, |debt| amount_to_wire(debt.total)),
+            currency: text_or_empty(debt.map(|debt| &debt.currency)),
+            customer_id: text_or_empty(debt.map(|debt| &debt.customer)),
+            state: Some(view.state.into()),
+            version: view.version,
+            credited_minor: minor(view.credited),
+            paid_minor: minor(view.paid),
+            refunded_minor: minor(view.refunded),
+            returned_minor: minor(view.returned),
+            due_minor: minor(view.due),
+            needs_person: view.needs_person,
+        }
+    }
+}

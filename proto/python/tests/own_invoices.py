@@ -1,0 +1,130 @@
+"""An application changes its invoice: versions, cancellations, retries, transfers, credit notes."""
+
+import asyncio
+import dataclasses
+import pickle
+import unittest
+import uuid
+from datetime import UTC, datetime
+from typing import Any
+
+import billingd
+from billingd import ChargeReason
+from charging import Charging, at_first, is_listed, lose_reply, network, returning, wait_until_free
+
+DECLINED_FOR_GOOD = returning(billingd.Declined("customer_not_found", never=True))
+
+
+class Versions(Charging):
+    def amounts(self) -> list[int]:
+        return [permission.amount_minor for permission in self.provider.payments]
+
+    def test_a_late_fee_is_one_argument(self) -> None:
+        self.charge(returning(billingd.Declined("no_funds", retry_in=1)), version=0)
+        self.charge(total_minor=5400, amount_minor=1, version=1)
+        outdated = self.charge(version=0)
+        self.assertEqual((outdated.outcome, outdated.state.reason), (None, ChargeReason.OUTDATED))
+        with self.assertRaisesRegex(billingd.Refused, "total_minor must be 5400"):
+            self.charge(total_minor=5500, version=1)
+        self.client.retry_own_invoice(self.name, retry_id="fee")
+        self.assertTrue(self.charge(total_minor=5400, version=1).is_paid)
+        self.assertEqual(self.amounts(), [5400])
+
+    def test_a_fee_after_the_payment_is_listed_and_not_charged(self) -> None:
+        paid = self.charge(version=1).state
+        state = self.charge(total_minor=5400, version=2).state
+        self.assertEqual(
+            (state.reason, state.payment_id, state.total_minor),
+            (ChargeReason.PAID, paid.payment_id, 4900),
+        )
+        self.assertTrue(is_listed(self.name))
+        self.assertTrue(self.client.get_own_invoice(self.name).needs_person)
+        self.assertEqual(self.amounts(), [4900])
+        self.assertEqual(len(dataclasses.astuple(state)), 7)
+
+    def test_a_higher_version_corrects_the_customer(self) -> None:
+        self.charge(DECLINED_FOR_GOOD, customer_id=12, version=1)
+        self.charge(customer_id=912, currency="USD", version=2)
+        invoice = self.client.retry_own_invoice(self.name, retry_id=uuid.uuid4())  # type: ignore[arg-type]
+        self.assertEqual((invoice.customer_id, invoice.currency), ("912", "USD"))
+        self.assertTrue(self.charge(customer_id=912, currency="USD", version=2).is_paid)
+
+    def test_the_error_for_another_total_has_the_key_and_then_the_payment(self) -> None:
+        key = self.charge(self.charges_and_times_out).state.key
+        state = self.state_in_error()
+        self.assertEqual((state.reason, state.key), (ChargeReason.OUTCOME_UNKNOWN, key))
+        self.client.report_charged(key, f"pay-{key}")
+        state = self.state_in_error()
+        self.assertEqual((state.payment_id, state.total_minor), (f"pay-{key}", 4900))
+
+    def state_in_error(self) -> billingd.ChargeState:
+        with self.assertRaises(billingd.Refused) as raised:
+            self.charge(total_minor=5400)
+        self.assertEqual(raised.exception.reason, "INVALID_ARGUMENT")
+        # A job queue sends exceptions to other processes.
+        state: billingd.ChargeState = pickle.loads(pickle.dumps(raised.exception)).state
+        return state
+
+    def test_a_wrong_version_raises_before_anything_is_sent(self) -> None:
+        for version in (-1, 2**64, 1.0, "1", True, datetime.now(UTC)):
+            with self.subTest(version), self.assertRaises((TypeError, ValueError)):
+                self.charge(version=version)
+        self.assertRaisesRegex(
+            billingd.Refused, "NOT_FOUND", self.client.get_own_invoice, self.name
+        )
+
+
+class Changes(Charging):
+    def entry(self, kind: str, amount_minor: int) -> dict[str, Any]:
+        return {"id": f"{kind}-{self.name}", "amount_minor": amount_minor, "currency": "EUR"}
+
+    def test_a_cancellation_before_the_first_charge_holds(self) -> None:
+        for _ in range(2):
+            invoice = self.client.cancel_own_invoice(self.name, reason="void")
+            self.assertEqual(
+                (invoice.state.reason, invoice.version), (ChargeReason.CANCELLED, None)
+            )
+        self.assert_is_refused(ChargeReason.CANCELLED)
+
+    def test_a_paid_invoice_is_not_cancelled(self) -> None:
+        self.charge()
+        self.assertRaises(billingd.Refused, self.client.cancel_own_invoice, self.name)
+
+    def test_entries_count_once_although_their_answers_are_lost(self) -> None:
+        wait_until_free(self.client, self.name)
+        with network(self.client, "RecordOwnTransfer", at_first(lose_reply)) as sent:
+            self.client.record_own_transfer(self.name, **self.entry("bank", 2000))
+        self.assertEqual(len(sent), 2)
+        for _ in range(2):
+            note = self.entry("note", 900)
+            invoice = self.client.record_own_credit_note(self.name, **note, at=datetime.now(UTC))
+        sums = invoice.total_minor, invoice.paid_minor, invoice.credited_minor, invoice.due_minor
+        self.assertEqual(sums, (4900, 2000, 900, 2000))
+        self.assertEqual(self.assert_is_refused(ChargeReason.OTHER_AMOUNT).due_minor, 2000)
+        self.assertTrue(self.charge(amount_minor=2000).is_paid)
+
+    def test_a_late_repeat_of_a_retry_charges_no_returned_money(self) -> None:
+        self.charge(DECLINED_FOR_GOOD)
+        self.client.retry_own_invoice(self.name, retry_id="card-2")
+        payment_id = self.charge().state.payment_id
+        returned = billingd.Returned(payment_id, return_id=f"back-{self.name}", amount_minor=4900)
+        self.client.report_payment(self.name, returned)
+        invoice = self.client.retry_own_invoice(self.name, retry_id="card-2")
+        self.assertEqual((invoice.returned_minor, invoice.needs_person), (4900, True))
+        self.assert_is_refused(ChargeReason.NEEDS_PERSON)
+
+    def test_each_call_can_be_awaited(self) -> None:
+        async def change() -> billingd.OwnInvoice:
+            client = self.client
+            await client.record_own_credit_note_async(self.name, **self.entry("note", 900))
+            await client.retry_own_invoice_async(self.name, retry_id="card-2")
+            await client.record_own_transfer_async(self.name, **self.entry("bank", 2000))
+            self.assertEqual((await client.get_own_invoice_async(self.name)).due_minor, 2000)
+            return await client.cancel_own_invoice_async(self.name)
+
+        self.charge(DECLINED_FOR_GOOD, version=0)
+        invoice = asyncio.run(change())
+        self.assertEqual((invoice.due_minor, invoice.version), (0, 0))
+
+
+unittest.main()

@@ -1,0 +1,118 @@
+//! An application changes its invoice over HTTP, names its ledger, and writes numbers in any form.
+
+use anyhow::{Context, Result};
+use serde_json::{Value, json};
+
+use super::charges::{finish, permission, post, refusal, report};
+use super::{acquire, begin, charge_request, lease_on, problem, request, start, with};
+
+async fn invoice_after(node: &str, route: &str, body: Value) -> Result<Value> {
+    let body = with(body, "invoice_id", "inv");
+    post(node, route, &body).await?.ok()?.json()
+}
+
+fn begin_version(total_minor: i64, version: u64) -> Value {
+    let body = with(begin("inv", "ana"), "total_minor", total_minor);
+    with(body, "version", version)
+}
+
+#[tokio::test]
+async fn an_invoice_changes_and_its_rest_is_charged() -> Result<()> {
+    let (_folder, cluster) = start(1, &[]).await?;
+    let node = &cluster.http_address(1);
+    let granted = permission(node, &begin_version(4_900, 0)).await?;
+    finish(node, &with(report(&granted, "declined"), "never", true)).await?;
+    let state = refusal(node, &begin_version(5_400, 1)).await?;
+    assert!(state["reason"] == "needs_person" && state["total_minor"] == 5_400);
+    let entry = |id: &str| json!({"id": id, "amount_minor": 1_000, "currency": "EUR"});
+    for _ in 0..2 {
+        invoice_after(node, "record-own-transfer", entry("bank-1")).await?;
+        invoice_after(node, "record-own-credit-note", entry("note-1")).await?;
+        invoice_after(node, "retry-own-invoice", json!({"retry_id": "card-2"})).await?;
+    }
+    let read = invoice_after(node, "get-own-invoice", json!({})).await?;
+    assert!(read["due_minor"] == 3_400 && read["version"] == 1, "{read}");
+    let outdated = refusal(node, &begin_version(4_900, 0)).await?;
+    assert_eq!(outdated["reason"], "outdated");
+
+    let rest = with(begin_version(5_400, 1), "amount_minor", 3_400);
+    let granted = permission(node, &rest).await?;
+    finish(node, &report(&granted, "unknown")).await?;
+    let other_total = post(node, "begin", &begin("inv", "ben")).await?;
+    problem(&other_total, 400, "invalid_request")?;
+    assert_eq!(other_total.json()?["state"]["key"], granted["key"]);
+
+    let void = json!({"invoice_id": "void"});
+    problem(&post(node, "get-own-invoice", &void).await?, 409, "refused")?;
+    post(node, "cancel-own-invoice", &void).await?.ok()?;
+    let cancelled = refusal(node, &begin("void", "ana")).await?;
+    assert_eq!(cancelled["reason"], "cancelled");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_node_refuses_a_request_for_another_ledger_and_names_its_own() -> Result<()> {
+    let (_folder, cluster) = start(1, &[]).await?;
+    let node = &cluster.http_address(1);
+    let ledger = cluster.client.ledger(false).await?;
+    let requests = || {
+        [
+            request("acquire", &acquire("job", "ana")),
+            charge_request("begin", &begin("inv", "ana")),
+        ]
+    };
+    // A new cluster may have the id of a lost one, so the id alone is another name.
+    for request in requests() {
+        let request = request.header("Billing-Ledger", &ledger.ledger_id);
+        let refused = request.send(node).await?;
+        problem(&refused, 421, "other_ledger")?;
+        assert_eq!(refused.header("billing-ledger"), Some(&*ledger.ledger_name));
+    }
+    assert!(lease_on(node, "job").await?.is_null() && lease_on(node, "inv").await?.is_null());
+    for request in requests() {
+        let request = request.header("Billing-Ledger", &ledger.ledger_name);
+        let answer = request.send(node).await?.ok()?;
+        assert_eq!(answer.header("billing-ledger"), Some(&*ledger.ledger_name));
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn no_report_of_a_payment_is_refused_for_the_form_of_a_number() -> Result<()> {
+    let (_folder, cluster) = start(1, &[]).await?;
+    let node = &cluster.http_address(1);
+    let forms = [
+        json!(4_900.0),
+        json!("4900"),
+        json!("4900.00"),
+        json!(4.9e3),
+    ];
+    for (number, amount) in forms.into_iter().enumerate() {
+        let id = format!("inv-{number}");
+        let granted = permission(node, &begin(&id, "ana")).await?;
+        let token: u64 = granted["token"].as_str().context("no token")?.parse()?;
+        let payment_id = 7_000 + number;
+        let charged = json!({"key": granted["key"], "token": token, "outcome": "charged",
+            "payment_id": payment_id, "amount_minor": amount});
+        let state = finish(node, &charged).await?;
+        assert_eq!(state["payment_id"], payment_id.to_string(), "{state}");
+
+        let returned = json!({"invoice_id": id, "payment_id": payment_id as f64, "id": 9_000 + number,
+            "status": "returned", "amount_minor": amount, "at_unix_ms": 1_790_000_000_000.5});
+        post(node, "report-payment", &returned).await?.ok()?;
+        let read = post(node, "get-own-invoice", &json!({"invoice_id": id})).await?;
+        let read = read.ok()?.json()?;
+        assert!(
+            read["paid_minor"] == 0 && read["returned_minor"] == 4_900,
+            "{read}"
+        );
+    }
+    let granted = permission(node, &begin("euros", "ana")).await?;
+    let in_euros = with(report(&granted, "charged"), "amount_minor", 49.5);
+    problem(
+        &post(node, "finish", &in_euros).await?,
+        400,
+        "invalid_request",
+    )
+    .map(drop)
+}
