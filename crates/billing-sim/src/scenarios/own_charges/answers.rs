@@ -190,6 +190,7 @@ impl Visit<'_> {
         match (paid, right) {
             (Some(paid), Some(entry)) => self.resolve(&paid.request.key, charged(entry)).await,
             (Some(paid), None) => self.check(books, &paid.id).await,
+            (None, _) if self.company.is_cancelled(self.debt) => Ok(()),
             (None, _) if self.debt.is_payable() || invoice.status() != InvoiceStatus::Failed => {
                 self.client.retry_invoice(id, EVIDENCE).await?;
                 self.company.count(Event::OperatorRetried, self.debt);

@@ -183,12 +183,17 @@ impl Books {
     }
 
     /// Searches the books as they were `lag` ago, by a request's text or else by the invoice.
-    /// Prefers a payment that is pending or paid, and then the newest.
-    pub fn search(&self, text: Option<&str>, lag: Duration) -> Option<Payment> {
+    /// Prefers a payment that is pending or paid, then the one with `asked_id`, and then the newest.
+    pub fn search(
+        &self,
+        text: Option<&str>,
+        asked_id: Option<&str>,
+        lag: Duration,
+    ) -> Option<Payment> {
         let time = self.record.now().checked_sub(lag)?;
         (self.payments.iter())
             .filter(|payment| text.is_none_or(|text| payment.request.text == text))
             .filter_map(|payment| payment.as_of(time))
-            .max_by_key(|payment| payment.status().is_live())
+            .max_by_key(|payment| (payment.status().is_live(), asked_id == Some(&payment.id)))
     }
 }

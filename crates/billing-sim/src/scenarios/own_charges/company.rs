@@ -8,7 +8,7 @@ use billing_client::Permission;
 use parking_lot::Mutex;
 
 use super::books::Status;
-use super::debt::{Answerer, Debt};
+use super::debt::{Answerer, Change, Debt};
 use super::events::{Event, Events};
 use super::provider::{ARRIVAL_MAX, Provider};
 use super::setup::Setup;
@@ -45,6 +45,7 @@ pub enum Mishap {
 pub struct FunctionCall {
     pub invoice: String,
     pub token: u64,
+    pub amount: u64,
     pub is_continued: bool,
     pub sends_reference: bool,
     /// When the instance called the block, which was before its Begin.
@@ -71,6 +72,9 @@ struct State {
     mishaps: Vec<(String, Mishap)>,
     /// By invoice: how often a webhook or the operator may have changed it.
     changes: BTreeMap<String, u64>,
+    issued_at: BTreeMap<String, Duration>,
+    /// By invoice: when the ledger first confirmed its fee or its cancellation.
+    told_at: BTreeMap<String, Duration>,
 }
 
 impl Company {
@@ -86,6 +90,8 @@ impl Company {
                 calls: Vec::new(),
                 mishaps: Vec::new(),
                 changes: BTreeMap::new(),
+                issued_at: BTreeMap::new(),
+                told_at: BTreeMap::new(),
             }),
         }
     }
@@ -103,6 +109,7 @@ impl Company {
         let debt = Debt::draw(state.debts.len() as u64 + 1, random);
         self.record.note(format_args!("issued: {debt:?}"));
         self.provider.open_account(&debt);
+        state.issued_at.insert(debt.id.clone(), self.record.now());
         state.debts.push(debt.clone());
         debt
     }
@@ -128,6 +135,27 @@ impl Company {
         state.changes.get(&debt.id).copied().unwrap_or(0)
     }
 
+    /// Whether the invoice was issued at least this long ago.
+    pub fn is_older(&self, debt: &Debt, age: Duration) -> bool {
+        self.state.lock().issued_at[&debt.id] + age <= self.record.now()
+    }
+
+    /// Notes that the ledger has confirmed the invoice's fee or its cancellation.
+    pub fn note_told(&self, debt: &Debt) {
+        let mut state = self.state.lock();
+        let told_at = state.told_at.entry(debt.id.clone());
+        told_at.or_insert(self.record.now());
+    }
+
+    pub fn told_at(&self, debt: &Debt) -> Option<Duration> {
+        self.state.lock().told_at.get(&debt.id).copied()
+    }
+
+    /// Whether the ledger has confirmed the invoice's cancellation.
+    pub fn is_cancelled(&self, debt: &Debt) -> bool {
+        matches!(debt.change, Some(Change::Cancellation(_))) && self.told_at(debt).is_some()
+    }
+
     /// Notes that the charge function runs until the result is dropped.
     pub fn enter_function(
         &self,
@@ -140,6 +168,7 @@ impl Company {
         state.calls.push(FunctionCall {
             invoice: debt.id.clone(),
             token: permission.token().0,
+            amount: permission.amount_minor().cast_unsigned(),
             is_continued: permission.is_continued(),
             sends_reference: setup.sends_reference,
             asked_at,
@@ -165,9 +194,14 @@ impl Company {
         self.state.lock().calls.clone()
     }
 
-    /// Whether no charge function runs for the invoice, and the provider has nothing left to do.
+    /// Whether the ledger has the invoice's fee, no charge function runs for it, and the provider has
+    /// nothing left to do.
     pub fn is_quiet(&self, debt: &Debt) -> bool {
-        self.have_functions_ended(debt, Duration::ZERO) && self.provider.is_quiet(debt)
+        let has_fee_to_tell =
+            matches!(debt.change, Some(Change::Fee(_))) && self.told_at(debt).is_none();
+        !has_fee_to_tell
+            && self.have_functions_ended(debt, Duration::ZERO)
+            && self.provider.is_quiet(debt)
     }
 
     fn have_functions_ended(&self, debt: &Debt, ago: Duration) -> bool {

@@ -12,6 +12,8 @@ use crate::random::SeededRandom;
 const KEYS_HONOURED: Duration = KEY_RETENTION.saturating_sub(Duration::from_secs(2));
 /// With the time that a request takes, it stays below the time in flight of each look-up.
 const LAG_MS_MAX: u64 = 5_000;
+/// No invoice has this total without its fee.
+pub const FEE: u64 = 500;
 
 /// How the customer pays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,10 +44,23 @@ pub struct Webhooks {
     pub delay_ms_max: u64,
 }
 
+/// What the company does with an invoice besides charging it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// It adds [`FEE`] this long after the issue, which makes version 2.
+    Fee(Duration),
+    /// It cancels the invoice this long after the issue.
+    Cancellation(Duration),
+    /// Each instance retries the invoice whenever it needs a person, always under the same id.
+    Retry,
+}
+
 #[derive(Clone, Debug)]
 pub struct Debt {
     pub id: String,
+    /// The total of version 1.
     pub amount: u64,
+    pub change: Option<Change>,
     pub method: Method,
     /// One for each instance.
     pub setups: [Setup; 3],
@@ -74,14 +89,24 @@ impl Debt {
             setup.look_up.is_some() && setup.sends_reference == setups[0].sends_reference
         });
         let all_have_keys = setups.iter().all(|setup| setup.keys_honoured.is_some());
+        let after = random.between_ms(0, 8_000);
+        let change = match random.below(8) {
+            0 | 1 => Some(Change::Fee(after)),
+            2 => Some(Change::Cancellation(after)),
+            3 => Some(Change::Retry),
+            _ => None,
+        };
+        // A payment that was reported as not sent would leave the fee due, and need a second one.
+        let has_fee = matches!(change, Some(Change::Fee(_)));
         Debt {
             // With a fixed width, no key is a part of another one.
             id: format!("inv-{number:03}"),
             amount: 100 + number,
+            change,
             method,
             setups,
             // A caller that needs a new key must be able to look the old one up.
-            has_retrying_library: all_look_up && all_have_keys && random.below(3) > 0,
+            has_retrying_library: all_look_up && all_have_keys && !has_fee && random.below(3) > 0,
             learns_ids: random.below(5) > 0,
             keys: Keys {
                 kept_for: KEY_RETENTION,
@@ -101,9 +126,9 @@ impl Debt {
     }
 
     /// Whether the operator may present a debit again at the provider. The ledger hears of that
-    /// only by a webhook.
+    /// only by a webhook. No person does so for an invoice that the application changes.
     pub fn may_be_presented_again(&self) -> bool {
-        self.method == Method::Debit && !self.webhooks.only_money_back
+        self.method == Method::Debit && !self.webhooks.only_money_back && self.change.is_none()
     }
 
     /// Whether the customer's payments succeed once the faults are over.

@@ -59,6 +59,12 @@ events! {
     OperatorFoundNothing,
     OperatorCheckedPayment,
     OperatorRetried,
+    OutdatedCallRefused,
+    FeeWaitedForAttempt,
+    FeeCameAfterPayment,
+    CancelledBeforeBegin,
+    CancelledDuringCharge,
+    ApplicationRetried,
 }
 
 /// Clones share their counts.

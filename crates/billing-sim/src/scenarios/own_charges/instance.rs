@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use billing_client::v1::{ChargeReason, ChargeState};
 use billing_client::{
-    AcquireOptions, ChargeOutcome, Client, LeaseGuard, LookUp, LookUpOutcome, Permission,
+    AcquireOptions, ChargeOutcome, Client, Failure, LeaseGuard, LookUp, LookUpOutcome, Permission,
 };
 use billing_env::{Clock, Env, within};
 use futures::FutureExt;
@@ -18,7 +18,7 @@ use futures::FutureExt;
 use super::answers;
 use super::books::{Request, Status};
 use super::company::{Company, Mishap, Phase};
-use super::debt::{Debt, Method};
+use super::debt::{Change, Debt, FEE, Method};
 use super::events::Event;
 use super::lost_replies::LossyNet;
 use super::provider::Delivery;
@@ -35,6 +35,8 @@ const SCAN_EVERY: Duration = Duration::from_millis(100);
 const FAULT_ONE_IN: u64 = 16;
 /// The chance that a call of the block gets a time limit which it seldom keeps.
 const CANCELLED_ONE_IN: u64 = 9;
+/// The chance that a call lacks the fee, as if it had read a lagging replica.
+const OLD_DATA_ONE_IN: u64 = 3;
 
 /// The machine of one instance.
 pub struct Instance {
@@ -81,6 +83,9 @@ impl Instance {
         loop {
             for debt in self.company.debts_after(known) {
                 let setup = debt.setups[self.position];
+                if let Some(Change::Cancellation(after)) = debt.change {
+                    tokio::task::spawn_local(process.clone().cancel(debt.clone(), after));
+                }
                 tokio::task::spawn_local(process.clone().collect(debt, setup));
                 known += 1;
             }
@@ -104,6 +109,8 @@ struct Process {
 struct Call<'a> {
     debt: &'a Debt,
     setup: Setup,
+    /// The instance has read the invoice with its fee.
+    has_fee: bool,
     /// Its true time.
     asked_at: Duration,
 }
@@ -126,6 +133,52 @@ impl Process {
         }
     }
 
+    /// Cancels the invoice once its time has come, and repeats that until the ledger answers. The
+    /// instances go on calling the block, as they would with old data.
+    async fn cancel(self: Rc<Process>, debt: Debt, after: Duration) {
+        while self.company.phase() == Phase::Faults && self.company.told_at(&debt).is_none() {
+            if self.company.is_older(&debt, after) {
+                match self.client.cancel_own_invoice(&debt.id, "void").await {
+                    Ok(invoice) => {
+                        if invoice.total_minor == 0 {
+                            self.count(Event::CancelledBeforeBegin, &debt);
+                        } else if invoice.state.unwrap_or_default().reason()
+                            != ChargeReason::Cancelled
+                        {
+                            self.count(Event::CancelledDuringCharge, &debt);
+                        }
+                        self.company.note_told(&debt);
+                    }
+                    Err(Failure::Rejected(_)) => return,
+                    Err(Failure::NotApplied(_) | Failure::Unknown(_)) => {}
+                }
+            }
+            self.machine.clock.sleep(SCAN_EVERY).await;
+        }
+    }
+
+    /// Whether the invoice has its fee by now.
+    fn has_fee(&self, debt: &Debt) -> bool {
+        matches!(debt.change, Some(Change::Fee(after)) if self.company.is_older(debt, after))
+    }
+
+    /// Notes what the ledger has made of a call's version.
+    fn note_version(&self, call: &Call<'_>, state: &ChargeState) {
+        let debt = call.debt;
+        if state.reason() == ChargeReason::Outdated {
+            self.count(Event::OutdatedCallRefused, debt);
+        }
+        if !call.has_fee || self.company.told_at(debt).is_some() {
+            return;
+        }
+        self.company.note_told(debt);
+        match state.reason() {
+            _ if state.total_minor != debt.amount.cast_signed() => {}
+            ChargeReason::Paid => self.count(Event::FeeCameAfterPayment, debt),
+            _ => self.count(Event::FeeWaitedForAttempt, debt),
+        }
+    }
+
     async fn collect(self: Rc<Process>, debt: Debt, setup: Setup) {
         let mut pause = self.machine.random.between_ms(0, 300);
         loop {
@@ -135,14 +188,18 @@ impl Process {
             let call = Call {
                 debt: &debt,
                 setup,
+                has_fee: self.has_fee(&debt) && !self.happens(OLD_DATA_ONE_IN),
                 asked_at: self.machine.record.now(),
             };
             let Some(state) = self.call_block(&call).await else {
                 continue;
             };
+            self.note_version(&call, &state);
             match state.reason() {
                 ChargeReason::Paid => {
-                    while self.company.changes(&debt) == changes {
+                    while self.company.changes(&debt) == changes
+                        && self.has_fee(&debt) == call.has_fee
+                    {
                         self.machine.clock.sleep(pause).await;
                     }
                 }
@@ -152,7 +209,13 @@ impl Process {
                     pause *= 2;
                 }
                 ChargeReason::Pending => pause *= 2,
-                ChargeReason::NeedsPerson => pause *= 5,
+                ChargeReason::NeedsPerson | ChargeReason::Cancelled => {
+                    if debt.change == Some(Change::Retry) && self.company.phase() == Phase::Faults {
+                        // A failure changes nothing, because the next round repeats the call.
+                        drop(self.client.retry_own_invoice(&debt.id, "new-card").await);
+                    }
+                    pause *= 5;
+                }
                 _ => {}
             }
         }
@@ -161,7 +224,11 @@ impl Process {
     /// Calls the block once. None: the call has failed, has panicked or was cancelled.
     async fn call_block(&self, call: &Call<'_>) -> Option<ChargeState> {
         let debt = call.debt;
-        let mut charge = call.setup.charge(&debt.id, debt.amount);
+        let mut charge = match debt.change {
+            None => call.setup.charge(&debt.id, debt.amount),
+            Some(_) if call.has_fee => call.setup.charge(&debt.id, debt.amount + FEE).version(2),
+            Some(_) => call.setup.charge(&debt.id, debt.amount).version(1),
+        };
         let lease = self.maybe_acquire(debt).await;
         if let Some(lease) = &lease {
             charge = charge.under_lease(lease.token());

@@ -10,8 +10,8 @@ use billing_core::AuditEvent;
 
 use super::answers::{is_of, list, names};
 use super::books::{Books, Status};
-use super::company::Company;
-use super::debt::Debt;
+use super::company::{Company, FunctionCall};
+use super::debt::{Change, Debt, FEE};
 use super::events::Event;
 use super::setup::{SEND_WINDOW, Search};
 use crate::properties::broken;
@@ -40,6 +40,13 @@ impl Verdict {
         self.invoice.status() == InvoiceStatus::Paid && !self.is_listed
     }
 
+    /// Whether the invoice is cancelled, which only its own application may have done.
+    fn is_cancelled(&self, debt: &Debt) -> bool {
+        self.invoice.status() == InvoiceStatus::Cancelled
+            && !self.is_listed
+            && matches!(debt.change, Some(Change::Cancellation(_)))
+    }
+
     /// The list and the invoice are read one after the other, so both must agree.
     fn needs_person(&self) -> bool {
         self.is_listed && self.collection.case() == CollectionCase::NeedsPerson
@@ -58,7 +65,7 @@ pub fn check_one_charge(company: &Company) -> Result<()> {
 /// PAID or is listed for a person. It is not listed for an outcome that a look-up can settle.
 pub fn check_paid_or_listed(world: &mut World, company: &Company) -> Result<()> {
     let unmet = |world: &World, debt: &Debt, verdict: &Verdict| {
-        if verdict.is_paid() {
+        if verdict.is_paid() || verdict.is_cancelled(debt) {
             None
         } else if !verdict.needs_person() {
             Some("paid_or_listed")
@@ -71,12 +78,46 @@ pub fn check_paid_or_listed(world: &mut World, company: &Company) -> Result<()> 
         }
     };
     for (debt, verdict) in wait_for_all(world, company, "paid_or_listed", unmet)? {
-        check_books(&company.provider.books(&debt), &verdict)?;
+        let books = company.provider.books(&debt);
+        check_books(&books, &verdict)?;
+        check_change_is_told(company, &debt, &books, &verdict)?;
         if verdict.invoice.status() == InvoiceStatus::Review {
             company.count(Event::ListedAfterFaults, &debt);
         }
     }
-    check_returns_wait(company)
+    check_returns_wait(world, company)
+}
+
+/// The property `change_is_told`: a customer who has paid without the fee is listed. No attempt lacks
+/// a fee or follows a cancellation that the ledger has confirmed before.
+fn check_change_is_told(
+    company: &Company,
+    debt: &Debt,
+    books: &Books,
+    verdict: &Verdict,
+) -> Result<()> {
+    let Some(told_at) = company.told_at(debt) else {
+        return Ok(());
+    };
+    let wrong = |what| Err(broken("change_is_told", Some(&debt.id), what));
+    let owed = (!company.is_cancelled(debt)).then_some(debt.amount + FEE);
+    let is_wrong = |call: &&FunctionCall| {
+        call.invoice == debt.id && call.asked_at > told_at && Some(call.amount) != owed
+    };
+    if let Some(call) = company.calls().iter().find(is_wrong) {
+        let FunctionCall {
+            amount, entered_at, ..
+        } = call;
+        return wrong(format!(
+            "told at {told_at:?}, and permitted {amount} at {entered_at:?}"
+        ));
+    }
+    match (books.paid(), owed) {
+        (Some(paid), Some(owed)) if paid.request.amount != owed && !verdict.is_listed => wrong(
+            format!("{paid:?} pays {owed}, and the ledger has {verdict:?}"),
+        ),
+        _ => Ok(()),
+    }
 }
 
 /// Whether the attempt with this key needs no person: each holder of the invoice has reported, an
@@ -109,11 +150,28 @@ fn permissions<'a>(world: &'a World, invoice: &str) -> impl Iterator<Item = &'a 
     })
 }
 
-/// The property `return_waits_for_retry`: once the ledger has heard of a return, no attempt begins.
-/// To be called before the operator's first retry.
-fn check_returns_wait(company: &Company) -> Result<()> {
+/// The property `return_waits_for_retry`: once the ledger has heard of a return, no attempt begins
+/// without a retry, and the application's one retry counts once. To be called before the operator's
+/// first retry.
+fn check_returns_wait(world: &World, company: &Company) -> Result<()> {
     let calls = company.calls();
     for debt in company.debts() {
+        let records = world.records().iter().filter(|seen| seen.is_of(&debt.id));
+        let retries = records.filter(|seen| {
+            matches!(
+                seen.record.what,
+                AuditEvent::Requeued { reason: Some(_) } | AuditEvent::RetriedNow { .. }
+            )
+        });
+        let retries = retries.count();
+        if retries > usize::from(debt.change == Some(Change::Retry)) {
+            let what = format!("it was retried {retries} times");
+            return Err(broken("return_waits_for_retry", Some(&debt.id), what));
+        }
+        if retries > 0 {
+            company.count(Event::ApplicationRetried, &debt);
+            continue;
+        }
         let Some(heard_at) = company.provider.return_heard_at(&debt) else {
             continue;
         };
@@ -130,12 +188,13 @@ fn check_returns_wait(company: &Company) -> Result<()> {
 }
 
 /// The property `answers_finish_list`: with true answers, each invoice that the provider accepts
-/// becomes PAID. The others become FAILED, and only they stay listed.
+/// becomes PAID, unless it is cancelled. The others become FAILED, and only they stay listed.
 pub fn check_list_finished(world: &mut World, company: &Company) -> Result<()> {
     const PROPERTY: &str = "answers_finish_list";
     let unmet = |_: &World, debt: &Debt, verdict: &Verdict| {
         let has_failed = verdict.invoice.status() == InvoiceStatus::Failed && verdict.is_listed;
-        let has_ended = verdict.is_paid() || (has_failed && !debt.is_payable());
+        let has_ended =
+            verdict.is_paid() || verdict.is_cancelled(debt) || (has_failed && !debt.is_payable());
         (!has_ended).then_some(PROPERTY)
     };
     for (debt, verdict) in wait_for_all(world, company, PROPERTY, unmet)? {
@@ -200,7 +259,8 @@ pub fn read_verdicts(world: &mut World, ids: Vec<String>) -> Result<Vec<Verdict>
 }
 
 /// The property `ledger_matches_books`: an invoice that is not listed has exactly the money and the
-/// refunds of the books. Each payment has the invoice's amount, and the ledger asks for no refund.
+/// refunds of the books. A payment that counts has the recorded total, and the ledger asks for no
+/// refund unless the invoice was cancelled.
 pub fn check_books(books: &Books, verdict: &Verdict) -> Result<()> {
     let balance = &verdict.balance;
     let has_its_money = books.paid().is_some_and(|paid| {
@@ -217,15 +277,21 @@ pub fn check_books(books: &Books, verdict: &Verdict) -> Result<()> {
     });
     let total = verdict.invoice.invoice.as_ref();
     let total = total.map(|stated| stated.amount_minor);
-    let mut payments = books.payments().iter();
+    let mut live = books
+        .payments()
+        .iter()
+        .filter(|payment| payment.status().is_live());
+    let is_cancelled = verdict.invoice.status() == InvoiceStatus::Cancelled;
+    let has_no_money = is_cancelled && books.paid().is_none() && balance.paid_minor == 0;
+    let may_refund = verdict.is_listed && balance.owed_minor == 0;
     // A listing that invites a retry excuses no missing money. A pending payment forbids the retry.
     let own = verdict.collection.own_charge.as_ref();
     let invites_retry = verdict.invoice.status() == InvoiceStatus::Failed
         && own.is_none_or(|own| own.pending.is_empty());
     let is_asked = verdict.is_listed && !(invites_retry && books.paid().is_some());
-    if (has_its_money || is_asked)
-        && payments.all(|payment| Some(payment.request.amount.cast_signed()) == total)
-        && balance.to_refund_minor == 0
+    if (has_its_money || has_no_money || is_asked)
+        && live.all(|payment| Some(payment.request.amount.cast_signed()) == total)
+        && (balance.to_refund_minor == 0 || may_refund)
     {
         return Ok(());
     }

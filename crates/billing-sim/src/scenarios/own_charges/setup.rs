@@ -74,7 +74,7 @@ impl Setup {
     pub fn search(&self, books: &Books, asked: &LookUp, lag: Duration) -> LookUpOutcome {
         let is_by_attempt = self.look_up == Some(Search::ByAttempt);
         let text = asked.key().or(asked.reference()).filter(|_| is_by_attempt);
-        let Some(payment) = books.search(text, lag) else {
+        let Some(payment) = books.search(text, asked.payment_id(), lag) else {
             return LookUpOutcome::NoPayment;
         };
         match payment.status() {

@@ -102,6 +102,8 @@ const STORIES: &[Story] = &[
     story!(the_longer_time_in_flight_holds, Paid),
     story!(a_blind_look_up_ends_three_attempts, Failed),
     story!(a_late_copy_of_a_refused_begin_opens_nothing, Paid),
+    story!(an_early_cancellation_holds, Cancelled),
+    story!(a_repeated_retry_does_not_charge_returned_money, Failed),
 ];
 
 /// Runs the scenario described at the top of this file. Fails if a check or a property fails.
@@ -136,7 +138,7 @@ pub fn run(world: &mut World) -> Result<()> {
         let wrong = |what| broken("story_holds", Some(story.name), what);
         played.map_err(|error| wrong(format!("{error:#}")))?;
         check_books(&books, &verdict)?;
-        let needs_person = story.ends != InvoiceStatus::Paid;
+        let needs_person = matches!(story.ends, InvoiceStatus::Review | InvoiceStatus::Failed);
         if verdict.invoice.status() != story.ends || verdict.is_listed != needs_person {
             return Err(wrong(format!("it must end {:?}: {verdict:?}", story.ends)));
         }
@@ -471,5 +473,25 @@ async fn a_late_copy_of_a_refused_begin_opens_nothing(stage: &Stage) -> Result<(
         drop(raw::insist(stage.client.env(), stage.nodes, 1, &send).await);
         stage.wait_ms(2 * RETRY_MS).await;
     }
+    stage.call(PLAIN, Answered(Succeeded)).await
+}
+
+/// The application takes no notice of the cancellation's result.
+async fn an_early_cancellation_holds(stage: &Stage) -> Result<()> {
+    drop(
+        stage
+            .client
+            .cancel_own_invoice(&stage.invoice, "void")
+            .await,
+    );
+    stage.call(PLAIN, Answered(Succeeded)).await
+}
+
+async fn a_repeated_retry_does_not_charge_returned_money(stage: &Stage) -> Result<()> {
+    stage.call(PLAIN, Answered(Succeeded)).await?;
+    let retry = || stage.client.retry_own_invoice(&stage.invoice, "new-card");
+    retry().await?;
+    stage.tell(news_of(&stage.change(Returned).await?)).await?;
+    retry().await?;
     stage.call(PLAIN, Answered(Succeeded)).await
 }
