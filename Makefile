@@ -20,8 +20,10 @@ STRIPE_TYPES_TESTS := every_request_fits_stripes_types
 EVENT_TESTS := every_kind_of_event_occurs_in_ a_failed_story_of_the_shop
 SKIP_SEPARATE_TESTS := $(addprefix --skip ,$(UPGRADE_TESTS) $(STRIPE_TYPES_TESTS) $(EVENT_TESTS) your_program_charges_nothing_twice)
 # The Python files that `make check` checks.
-PYTHON_FILES := tests/stalls.py tests/releases/python_api.py proto/python crates/billing-bench/src/failover/callers.py \
+PYTHON_FILES := tests/stalls.py tests/install/application.py tests/releases/python_api.py proto/python crates/billing-bench/src/failover/callers.py \
 	crates/billing-sandbox/examples/send_mail.py tests/process/api/job.py tests/process/own_charge
+# This test builds on run.py, which has no types.
+LINTED_FILES := $(PYTHON_FILES) tests/install/own_charge.py
 # The shell scripts that `make check` checks. Most have no extension, so their first line finds them.
 SHELL_SCRIPTS = $(shell grep -rlIE '^.!/.*[/ ](ba)?sh$$' .ci crates/*/packaging crates/*/*.sh tests --exclude='*.rs')
 RUFF := ruff --config line-length=100 --config 'cache-dir="target/ruff"'
@@ -104,7 +106,7 @@ check: ## format and clippy; with their tools also licences, Python and shell sc
 	$(CARGO) check --locked $(SHIPPED)
 	@if $(CARGO) deny --version >/dev/null 2>&1; then $(CARGO) deny --log-level error check licenses bans sources; \
 	else echo "cargo-deny is not installed: licences and sources not checked (cargo install --locked cargo-deny)"; fi
-	@if command -v ruff >/dev/null && command -v mypy >/dev/null; then $(RUFF) check $(PYTHON_FILES) && $(RUFF) format --check $(PYTHON_FILES) && \
+	@if command -v ruff >/dev/null && command -v mypy >/dev/null; then $(RUFF) check $(LINTED_FILES) && $(RUFF) format --check $(LINTED_FILES) && \
 	mypy --strict --cache-dir target/mypy $(PYTHON_FILES); \
 	else echo "ruff or mypy is not installed: Python not checked (pip install ruff mypy types-grpcio types-protobuf)"; fi
 	@if command -v shellcheck >/dev/null; then shellcheck $(SHELL_SCRIPTS); \
@@ -205,8 +207,9 @@ test-faults: debug ## cut networks, wrong clocks, power cuts; fails if none of t
 	$(CARGO) test --locked --workspace --test faults -- $(FAULT)
 
 # Needs root. It names the tools that are missing.
-test-install: $(BUILD_PROGRAMS) ## follow the install page on empty machines with systemd; lose, replace and upgrade machines during a charge run (ARGS=--help)
+test-install: target/tools/python/installed $(BUILD_PROGRAMS) ## follow the install page on empty machines with systemd, with and without workers; lose, replace and upgrade machines during a charge run (ARGS=--help)
 	@tests/install/run.py '$(PROGRAMS)' $(ARGS)
+	@$(if $(ARGS),:,target/tools/python/bin/python -B tests/install/own_charge.py '$(PROGRAMS)')
 
 ##@ Simulation and model
 

@@ -64,6 +64,8 @@ TOOLS = {
     "pgrep": "procps",
 }
 BROWSER_TOOLS = {"chromium": "chromium", "certutil": "libnss3-tools", "node": "nodejs"}
+# The section of install.md that own_charge.py follows.
+OWN_INSTALL = "For your own charge"
 STOP_SIGNALS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
 
 
@@ -79,6 +81,12 @@ def expect_words(text, words):
 
 def read_page(name):
     return (REPOSITORY / "docs/operate" / name).read_text()
+
+
+def read_python(name, words):
+    """The page's example in Python that has these words."""
+    blocks = re.findall(r"^ *```python\n(.*?)^ *```", read_page(name), re.M | re.S)
+    return textwrap.dedent(next(block for block in blocks if words in block))
 
 
 def read_commands(name):
@@ -233,7 +241,7 @@ class Test:
 
     def application(self, token, then=""):
         """Starts the page's example of a fail-over in the desk's network, followed by `then`."""
-        example = re.search(r"^```python\n(.*?)^```", read_page("install.md"), re.M | re.S)[1]
+        example = read_python("install.md", "WORKERS")
         program = example.replace("api-test.token", token) + then
         with (self.args.out / "application.txt").open("w") as output:
             process = self.stack.enter_context(subprocess.Popen(
@@ -293,7 +301,7 @@ class Test:
             shutil.copy(package, self.machines[name].home / "billingd.deb")
         if "desk" in names:
             shutil.move(run(*build, NEW, self.folder), self.machines["desk"].home / "billingd-new.deb")
-        systemd = self.machines["single"].run("systemctl --version").splitlines()[0]
+        systemd = self.machines[names[0]].run("systemctl --version").splitlines()[0]
         self.say(f"{len(names)} empty machines run {systemd}, each in a network namespace")
 
     def install(self):
@@ -761,40 +769,17 @@ class Test:
         self.without_bundle()
         self.mishaps()
         self.worker_alone()
-        expect("sections that did not run", set(self.sections) - self.followed, set())
+        expect("sections that did not run", set(self.sections) - self.followed, {OWN_INSTALL})
 
 
-def main():
-    def folder(text):
-        return Path(text).resolve()
-
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("programs", type=folder, help="folder of billingd and the other programs")
-    parser.add_argument("--out", type=folder, default="target/install/report",
-                        help="folder for the report, screenshots and logs")
-    parser.add_argument("--base", type=folder, default="target/install/base",
-                        help="folder of the empty machine; created by the first run, then reused")
-    parser.add_argument("--one-machine", action="store_true",
-                        help="follow only the section on one machine; needs no browser")
-    args = parser.parse_args()
-    if os.geteuid() != 0:
-        parser.error("run it as root")
-    if not (args.programs / "billingd").exists():
-        parser.error(f"{args.programs} has no billingd")
-    tools = TOOLS if args.one_machine else TOOLS | BROWSER_TOOLS
-    if missing := [package for tool, package in tools.items() if not shutil.which(tool)]:
-        parser.error(f"first run: apt-get install {' '.join(missing)}")
-    playwright = ["node", "-e", "require('playwright-core')"]
-    if not args.one_machine and subprocess.run(playwright, capture_output=True).returncode:
-        parser.error("first install playwright-core with npm, and set NODE_PATH to node_modules")
+def run_test(test, args):
     os.umask(0o022)
     args.out.mkdir(parents=True, exist_ok=True)
-
     for number in STOP_SIGNALS:
         signal.signal(number, signal.default_int_handler)
     with ExitStack() as stack:
         try:
-            Test(stack, args).run()
+            test(stack, args).run()
         except (Failed, subprocess.TimeoutExpired) as failed:
             sys.exit(f"FAILED: {failed}\nThe transcript and the logs are in {args.out}")
         except KeyboardInterrupt:
@@ -804,6 +789,41 @@ def main():
             # A second Ctrl-C must not interrupt the clean-up.
             for number in STOP_SIGNALS:
                 signal.signal(number, signal.SIG_IGN)
+
+
+def folder(text):
+    return Path(text).resolve()
+
+
+def argument_parser(description, out):
+    parser = argparse.ArgumentParser(description=description)
+    parser.add_argument("programs", type=folder, help="folder of billingd and the other programs")
+    parser.add_argument("--out", type=folder, default=out,
+                        help="folder for the report, screenshots and logs")
+    parser.add_argument("--base", type=folder, default="target/install/base",
+                        help="folder of the empty machine; created by the first run, then reused")
+    return parser
+
+
+def check_machine(parser, args, tools):
+    if os.geteuid() != 0:
+        parser.error("run it as root")
+    if not (args.programs / "billingd").exists():
+        parser.error(f"{args.programs} has no billingd")
+    if missing := [package for tool, package in tools.items() if not shutil.which(tool)]:
+        parser.error(f"first run: apt-get install {' '.join(missing)}")
+
+
+def main():
+    parser = argument_parser(__doc__, "target/install/report")
+    parser.add_argument("--one-machine", action="store_true",
+                        help="follow only the section on one machine; needs no browser")
+    args = parser.parse_args()
+    check_machine(parser, args, TOOLS if args.one_machine else TOOLS | BROWSER_TOOLS)
+    playwright = ["node", "-e", "require('playwright-core')"]
+    if not args.one_machine and subprocess.run(playwright, capture_output=True).returncode:
+        parser.error("first install playwright-core with npm, and set NODE_PATH to node_modules")
+    run_test(Test, args)
 
 
 if __name__ == "__main__":

@@ -566,6 +566,21 @@ tests:
         exp_samples:
           - { labels: '{alertname="BillingdTaskFailed", ledger="ill", task="backup"}', value: 1 }
           - { labels: '{alertname="BillingdTaskOverdue", ledger="ill", task="backup"}', value: 1 }
+
+  - name: a missing reconcile counts only once a worker is seen
+    interval: 1m
+    input_series:
+      - series: billingd_task_success_timestamp_seconds{ledger="ok", instance="1", task="backup"}
+        values: 0+0x20
+      - series: up{job="billing-worker", ledger="ok", instance="w"}
+        values: _x10 1+0x10
+    promql_expr_test:
+      - expr: count by (alertname, task) (ALERTS)
+        eval_time: 5m
+        exp_samples: []
+      - expr: count by (alertname, task) (ALERTS)
+        eval_time: 15m
+        exp_samples:
           - { labels: '{alertname="BillingdTaskNotReported", task="reconcile"}', value: 1 }
 
   - name: a CronJob has failed if its last run is over and later than its last success

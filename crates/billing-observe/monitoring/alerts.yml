@@ -74,8 +74,8 @@ groups:
         annotations:
           summary: The outcome of a charge has been unknown for {{ $value | humanizeDuration }}.
           description: >-
-            Check that a worker, or the application that charges these invoices, runs and reaches
-            the provider. `billingctl charge list --in-doubt` lists them. Do not charge them by hand.
+            Check that the program that charges these invoices runs and reaches the provider.
+            `billingctl charge list --in-doubt` lists them. Do not charge them by hand.
 
       # The next three rules are silent while BillingdInvoicesNeedPerson reports the same cause.
       - alert: BillingdRunStalled
@@ -91,8 +91,8 @@ groups:
         annotations:
           summary: Invoices are due, and none was paid for half an hour.
           description: >-
-            Check that a worker, or the application that charges these invoices, runs, and read its
-            log. `billingctl doctor` says whether the cluster refuses charges.
+            Check that the program that charges these invoices runs, and read its log.
+            `billingctl doctor` says whether the cluster refuses charges.
 
       - alert: BillingdChargesNotAllowed
         expr: |
@@ -312,8 +312,9 @@ groups:
         annotations:
           summary: An old cluster has stopped, because a later restore has replaced it.
           description: >-
-            Disable its nodes and workers, and give them no new key. Point applications and webhooks
-            at the restored cluster. `billingctl doctor` at an old node names its address.
+            Disable its nodes and each program that charges through them, and give it no new key.
+            Point applications and webhooks at the restored cluster. `billingctl doctor` at an old
+            node names its address.
 
       - alert: BillingdClustersMixed
         expr: >-
@@ -469,8 +470,9 @@ groups:
         annotations:
           summary: The last {{ $labels.task }} failed.
           description: >-
-            Read the log of the unit or the CronJob billingd-{{ $labels.task }}. A reconcile also
-            fails when it finds a difference between the ledger and the provider.
+            Read the log of the unit or the CronJob billingd-{{ $labels.task }}.
+            {{ if eq $labels.task "reconcile" }}It also fails when it finds a difference between the
+            ledger and the provider.{{ end }}
 
       - alert: BillingdTaskOverdue
         expr: |
@@ -484,15 +486,16 @@ groups:
             Check that the timer or the CronJob billingd-{{ $labels.task }} is active, and read the
             log of its last run.
 
+      # Only a cluster with workers has a reconcile.
       - alert: BillingdTaskNotReported
         expr: |
           absent(billingd_task_success_timestamp_seconds{task="backup"})
-          or absent(billingd_task_success_timestamp_seconds{task="reconcile"})
+          or (absent(billingd_task_success_timestamp_seconds{task="reconcile"})
+            and on () (billingd_worker_ready or up{job="billing-worker"}))
         for: 2d
         labels: { severity: warning }
         annotations:
           summary: Prometheus has seen no {{ $labels.task }} for two days.
           description: >-
             Enable billingd-{{ $labels.task }}.timer, and scrape the node exporter of its machine.
-            On Kubernetes, scrape kube-state-metrics. A cluster without workers has no reconcile:
-            delete that line of this rule.
+            On Kubernetes, scrape kube-state-metrics.

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 
 use super::machines::Site;
 use super::{BOOTSTRAP, FIRST_START, GO_LIVE, are, charge, submit};
@@ -134,4 +134,50 @@ async fn setup_says_what_a_standby_lacks() -> Result<()> {
          desk$ {join} => 2 => --standby
          desk$ {join} --standby 9=10.0.0.9 => 0 => From 127.0.0.1 => only if it has a worker"
     ))
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn an_application_needs_no_worker_from_its_setup_to_a_restore() -> Result<()> {
+    let site = Site::with_standbys(2, &[1], &[2], &[]).await?;
+    let says_no_worker = |machine: usize, line: &str, words: &[&str]| -> Result<String> {
+        let printed = site.run(machine, &format!("exec 2>&1; {line}"))?;
+        let printed = printed.expect(0, words)?;
+        for word in ["worker", "stripe", "sandbox"] {
+            let is_said = printed.to_lowercase().contains(word);
+            ensure!(!is_said, "{word} in: {printed}");
+        }
+        Ok(printed)
+    };
+    let setup = "billingctl cluster setup --dir other --ledger-id acme --operator ana \
+                 --node 1=10.0.0.1 --standby 9=10.0.0.9";
+    says_no_worker(0, setup, &["10.0.0.1:7101", "other/application/token"])?;
+    let join = "billingctl cluster setup --dir other --join --standby 8=10.0.0.8";
+    says_no_worker(0, join, &[])?;
+    let started = says_no_worker(1, &format!("{FIRST_START} {BOOTSTRAP}"), &[".1:7101"])?;
+    let mut words = started.split_whitespace();
+    let ledger = words.find(|word| word.starts_with("acme."));
+    let ledger = ledger.context("no ledger name")?;
+    let join = format!("{FIRST_START} join --cluster $NETWORK.1:7101");
+    says_no_worker(2, &join, &[ledger])?;
+
+    let charge = format!(
+        "env -u BILLINGCTL_CERT -u BILLINGCTL_KEY billingctl --ledger {ledger} \
+         --cacert setup/application/ca.crt --token-file setup/application/token \
+         charge run inv-1 --total 49.00 --currency EUR --customer cus-1 -- \
+         sh -c 'echo 4900 >>books; echo charged pay-1 >$BILLING_OUTCOME'"
+    );
+    says_no_worker(0, &charge, &["paid"])?;
+    says_no_worker(0, "billingctl doctor", &[])?;
+    let is_copied = format!("{AT_STANDBY}; {} ", are("PAID", "inv-1"));
+    site.eventually(0, &is_copied).await?;
+
+    site.check("1$ systemctl stop billingd => 0")?;
+    says_no_worker(0, &format!("{AT_STANDBY}; ! billingctl doctor"), &[])?;
+    let restore = format!("{RESTORE} </dev/null");
+    says_no_worker(2, &restore, &[ledger, ".2:7101", "restore.md"])?;
+    says_no_worker(0, &format!("{AT_STANDBY}; billingctl doctor"), &["WARN"])?;
+    says_no_worker(0, &format!("{AT_STANDBY}; {charge}"), &["paid"])?;
+    assert_eq!(fs::read_to_string(site.path().join("books"))?, "4900\n");
+    Ok(())
 }

@@ -44,6 +44,8 @@ BILLINGD_STANDBY=true
 ";
 /// The name of the token for scrapes.
 const PROMETHEUS: &str = "prometheus";
+/// The folder with the credentials of an application that charges by itself, and its token's name.
+const APPLICATION: &str = "application";
 
 /// The files to write, by their path in `--dir`, and what it takes to make more of them.
 struct Plan {
@@ -83,7 +85,16 @@ pub fn run(mut context: Context<'_, '_>, setup: &Setup) -> Result<Exit, Problem>
     let endpoints: Vec<String> = setup.nodes.iter().map(client_address).collect();
     let endpoints = endpoints.join(",");
     let tokens = match bootstrap {
-        Some((_, name)) => plan.add_operator(dir, name, &endpoints, &*context.env.random)?,
+        Some((_, name)) => {
+            let random = &*context.env.random;
+            let mut tokens = plan.add_operator(dir, name, &endpoints, random)?;
+            // With workers, this ledger is only a rehearsal, and must get no real charge.
+            if setup.workers.is_empty() {
+                plan.add_application(&mut tokens, random)?;
+            }
+            plan.add("tokens", tokens.to_string());
+            tokens.to_string()
+        }
         None if dir.join("tokens").exists() => read(dir, "tokens")?,
         // The folder of a new CA has none. A joining machine fetches the present tokens anyway.
         None => TokenFile::default().to_string(),
@@ -215,7 +226,7 @@ impl Plan {
         name: &str,
         endpoints: &str,
         random: &dyn RandomSource,
-    ) -> Result<String, Problem> {
+    ) -> Result<TokenFile, Problem> {
         if name == PROMETHEUS {
             let what = format!("--operator: {name} is the name of the token for scrapes");
             return Err(Problem::failed(what, "choose another name"));
@@ -234,11 +245,25 @@ impl Plan {
             let (token, _) = tokens.create(identity, random);
             self.add(format!("{name}.token"), token + "\n");
         }
-        self.add("tokens", tokens.to_string());
         let settings = client_settings("BILLINGCTL", endpoints, &absolute(dir)?, name);
         let exports = settings.map(|line| format!("export {line}"));
         self.add(OPERATOR_SETTINGS, exports.concat());
-        Ok(tokens.to_string())
+        Ok(tokens)
+    }
+
+    /// Adds the folder that each instance of an application needs, and its token's hash to `tokens`.
+    fn add_application(
+        &mut self,
+        tokens: &mut TokenFile,
+        random: &dyn RandomSource,
+    ) -> Result<(), Problem> {
+        let identity = Identity::new(APPLICATION, [Role::Charger])
+            .map_err(|error| Problem::failed(error.to_string(), ""))?;
+        let (token, _) = tokens.create(identity, random);
+        let folder = Path::new(APPLICATION);
+        self.add(folder.join("token"), token + "\n");
+        self.add(folder.join("ca.crt"), self.ca_pem.clone());
+        Ok(())
     }
 
     fn add_node(
@@ -480,11 +505,19 @@ fn bootstrap_steps(setup: &Setup) -> Vec<String> {
     let mut lines = vec![
         COPY_BUNDLES.to_owned(),
         "  sudo billingd-first-start --bundle bundle --bootstrap".to_owned(),
-        "Add --no-prior-charges if no invoice of this ledger was ever charged. A machine without a node needs only --bundle.".to_owned(),
-        "Keep the other files here: the holder of ca.key can issue any role. Then ask the cluster:".to_owned(),
+        "Add --no-prior-charges if no invoice of this ledger was ever charged.".to_owned(),
+        "Keep the other files here: the holder of ca.key can issue any role. Then ask the cluster:"
+            .to_owned(),
         format!("  . {settings} && billingctl doctor"),
-        "The workers rehearse with a sandbox until you run `sudo billingd-go-live` on each machine.".to_owned(),
     ];
+    if setup.workers.is_empty() {
+        lines.extend(application_steps(setup));
+    } else {
+        lines.extend([
+            "A machine without a node needs only --bundle.".to_owned(),
+            "The workers rehearse with a sandbox until you run `sudo billingd-go-live` on each machine.".to_owned(),
+        ]);
+    }
     let workers = setup.workers.iter();
     let charging: Vec<_> = workers.filter(|host| !is_standby(setup, host)).collect();
     if let [only] = charging.as_slice()
@@ -495,6 +528,20 @@ fn bootstrap_steps(setup: &Setup) -> Vec<String> {
         ));
     }
     lines
+}
+
+/// Says how an application connects. The ledger gets its name only at the bootstrap.
+fn application_steps(setup: &Setup) -> [String; 5] {
+    let file = |name: &str| shell_word(&setup.options.dir.join(APPLICATION).join(name));
+    let endpoints: Vec<String> = setup.nodes.iter().map(client_address).collect();
+    [
+        "Give each instance of your application these settings:".to_owned(),
+        format!("  endpoints   {}", endpoints.join(",")),
+        format!("  cacert      {}", file("ca.crt")),
+        format!("  token_file  {}", file("token")),
+        "  ledger      the ledger name that `billingctl cluster status` shows once the cluster runs"
+            .to_owned(),
+    ]
 }
 
 fn join_steps(setup: &Setup) -> Vec<String> {
@@ -531,8 +578,10 @@ fn standby_steps(setup: &Setup) -> Vec<String> {
             ),
         ]);
     }
+    let has_workers =
+        !setup.workers.is_empty() || setup.options.dir.join("api-live.token").exists();
     for host in setup.standbys.iter().map(|standby| &standby.hosts[0]) {
-        if !setup.workers.contains(host) {
+        if has_workers && !setup.workers.contains(host) {
             lines.push(format!(
                 "{host} can charge after a restore only if it has a worker. You can pass --worker {host}."
             ));
