@@ -335,7 +335,7 @@ class Client:
         return await asyncio.to_thread(self.get_own_invoice, invoice_id)
 
     def cancel_own_invoice(self, invoice_id: str, *, reason: str = "") -> OwnInvoice:
-        """Cancels what is unpaid, also before the first `charge_once`. During a charge, the
+        """Cancels the unpaid rest, also before the first `charge_once`. During a charge, the
         cancellation counts when that ends, and a person is asked to refund a payment. Raises
         `Refused` for a paid invoice. Safe to repeat."""
         fields = {"reason": wire_text("reason", reason)}

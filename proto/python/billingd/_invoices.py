@@ -35,7 +35,7 @@ class OwnInvoice:
     due_minor: int
     """What remains to be charged."""
     needs_person: bool
-    """The invoice is on the list of those that need a person."""
+    """billingd lists the invoice for a person."""
 
 
 def invoice_from_wire(invoice: Any) -> OwnInvoice:

@@ -57,7 +57,7 @@ impl Client {
         self.invoice_after(request).await.map_err(Failure::of_read)
     }
 
-    /// Cancels what is unpaid, also before the first [`Client::charge_once`]. During a charge, the
+    /// Cancels the unpaid rest, also before the first [`Client::charge_once`]. During a charge, the
     /// cancellation counts when that ends, and a person is asked to refund a payment. Refused for a
     /// paid invoice. Safe to repeat.
     pub async fn cancel_own_invoice(

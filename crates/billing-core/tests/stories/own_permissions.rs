@@ -1,5 +1,5 @@
-//! The names of an own attempt, a key that is kept after "not sent", and a permission that nobody
-//! has received.
+//! The names of an own attempt, a key that is kept after "not sent", and a permission that its caller
+//! has not received.
 
 use billing_core::IdempotencyKey;
 

@@ -107,7 +107,7 @@ struct OwnInvoice {
     returned_minor: i64,
     /// What remains to be charged. Pass it to `begin` as `amount_minor`.
     due_minor: i64,
-    /// The invoice is on the list of those that need a person.
+    /// billingd lists the invoice for a person.
     needs_person: bool,
 }
 
@@ -129,7 +129,7 @@ async fn get_own_invoice(
     answer(caller.response(call).await.map_err(Failure::of_read))
 }
 
-/// Cancels what is unpaid, also before the first `begin`.
+/// Cancels the unpaid rest, also before the first `begin`.
 ///
 /// Needs the role `charger`. During a charge, the cancellation counts when that ends, and a person
 /// is asked to refund a payment. Safe to repeat.

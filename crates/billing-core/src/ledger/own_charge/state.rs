@@ -118,7 +118,7 @@ impl Ledger {
     }
 
     /// Returns the due date, if one was stated. Any other invoice is dated by the leader's clock. If
-    /// that was a year ahead, the application would wait a year, and nobody would be told.
+    /// that was a year ahead, the application would wait a year, and the ledger would not list it.
     pub(crate) fn own_due_at(&self, invoice: &Invoice) -> Option<WallTime> {
         let is_undated =
             (invoice.stated()).is_some_and(|stated| stated.has_due_date == Some(false));

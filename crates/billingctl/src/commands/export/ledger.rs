@@ -249,8 +249,8 @@ impl Known {
     }
 }
 
-/// Returns the provider's ids of the attempt's payments, also of those that have failed or were
-/// returned.
+/// Returns the provider's ids of the attempt's payments, including the failed and the
+/// returned payments.
 fn payments_of<'a>(
     state: &'a InvoiceFacts,
     attempt: &'a v1::OwnAttempt,
