@@ -1,0 +1,165 @@
+// What the client reports for each way in which `send` can end.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { randomUUID } from "node:crypto";
+import { EventEmitter, once } from "node:events";
+import { get } from "node:http";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Charged, Declined, NotSent, Pending, Unknown } from "billingd";
+import { startNode } from "billingd/testing";
+import { connect, DEBT, proxy, run, serve, wrong } from "./support.mjs";
+
+/** @typedef {import("billingd").ChargeOptions["send"]} Send */
+
+const node = await startNode();
+/** @type {Map<string | undefined, Record<string, unknown>>} */
+const reports = new Map();
+const client = connect(
+  await proxy(node.endpoint, (route, fields) => {
+    if (route === "finish") reports.set(String(fields.key).split(".").at(-1), fields);
+  }),
+);
+const provider = await serve((request, response) => {
+  if (request.url === "/reset") response.destroy();
+  if (request.url === "/504") response.writeHead(504).end("<html>");
+  if (request.url === "/half") response.writeHead(200).write("{");
+});
+const queued = () => new Promise(() => {});
+
+/** @param {Send} send @param {AbortSignal} [signal] */
+async function reportAfter(send, signal) {
+  const id = randomUUID();
+  await client.chargeOnce(id, { ...DEBT, send, signal }).catch(() => {});
+  assert.notEqual((await client.getOwnInvoice(id)).state.reason, "held", "the report was refused");
+  return reports.get(id) ?? assert.fail("no report");
+}
+
+/** @param {string} path @returns {Send} */
+const fetches = (path) => async () => {
+  const response = await fetch(provider + path, {
+    method: "POST",
+    body: "{}",
+    signal: AbortSignal.timeout(500),
+  });
+  return Charged(Object(await response.json()).id);
+};
+
+/** @type {Record<string, Send>} */
+const ENDED = {
+  throws: () => {
+    throw new Error("504 Gateway Timeout");
+  },
+  "rejects without an error": () => Promise.reject(),
+  "loses its connection": fetches("/reset"),
+  "gets no JSON": fetches("/504"),
+  "gets the time-out of fetch": fetches("/silent"),
+  "gets half a response": fetches("/half"),
+  "leaves a response unread": async () => Unknown((await fetch(`${provider}/504`)).statusText),
+  "gets an error of node:http": () => once(get(`${provider}/reset`), "response").then(wrong),
+  "has waited for its timer and its child": async () => {
+    clearTimeout(setTimeout(() => {}, 60_000));
+    await new Promise((resolve) => setTimeout(resolve, 1));
+    await run("true");
+    return Unknown();
+  },
+};
+
+/** @type {Record<string, Send>} */
+const NOT_ENDED = {
+  "races a queued request with a timer": () =>
+    Promise.race([queued().then(wrong), sleep(1, Unknown())]),
+  "calls a lost race not sent": () => Promise.race([wrong(queued()), sleep(1, NotSent())]),
+  "fails beside a running task": () =>
+    Promise.all([queued(), Promise.reject(new Error())]).then(wrong),
+  "forgets an await": () => {
+    void (async () => await queued())();
+    return Unknown();
+  },
+  "gives up on a job": () => Promise.reject(new Error("", { cause: new Error("job 7 timed out") })),
+  "gives up on an event": () =>
+    once(new EventEmitter(), "done", { signal: AbortSignal.abort() }).then(wrong),
+  "returns nothing": () => wrong(undefined),
+  "returns the provider's response": () => wrong({ status: "declined" }),
+  "sends the reference without the setting": ({ reference }) => Unknown(reference),
+};
+
+for (const [hasEnded, cases] of /** @type {const} */ ([
+  [true, ENDED],
+  [false, NOT_ENDED],
+])) {
+  for (const [name, send] of Object.entries(cases)) {
+    test(`a send that ${name} is unknown, and ${hasEnded ? "has ended" : "may go on"}`, async () => {
+      const report = await reportAfter(send);
+      assert.deepEqual([report.outcome, report.function_ended], ["unknown", hasEnded]);
+    });
+  }
+}
+
+test("one send's leftovers do not count for another that runs at the same time", async () => {
+  const sends = [ENDED, NOT_ENDED, ENDED].flatMap((cases) => Object.values(cases));
+  const ended = await Promise.all(
+    sends.map(async (send) => (await reportAfter(send)).function_ended),
+  );
+  assert.deepEqual(
+    ended,
+    sends.map((send) => Object.values(ENDED).includes(send)),
+  );
+});
+
+test("a send that leaves a timer or a child process may go on", async (t) => {
+  const afterTimer = await reportAfter(() => {
+    const timer = setTimeout(() => {}, 600_000);
+    t.after(() => clearTimeout(timer));
+    return Unknown();
+  });
+  const afterChild = await reportAfter(() => {
+    const child = execFile("cat");
+    t.after(() => child.kill());
+    return Unknown();
+  });
+  assert.deepEqual([afterTimer.function_ended, afterChild.function_ended], [false, false]);
+});
+
+test("after an abort, only a payment counts", async () => {
+  const outcomes = [];
+  for (const outcome of [Charged("a1"), Pending("a2"), Declined("x"), NotSent()]) {
+    const controller = new AbortController();
+    const send = () => {
+      controller.abort();
+      return outcome;
+    };
+    const report = await reportAfter(send, controller.signal);
+    outcomes.push(`${report.outcome} ${report.function_ended}`);
+  }
+  assert.deepEqual(outcomes, ["charged true", "pending true", "unknown false", "unknown false"]);
+});
+
+test("an error's text stays out of the audit log", async () => {
+  const report = await reportAfter(() => Promise.reject(new RangeError("sk_live_1")));
+  assert.equal(report.detail, "the function has raised RangeError");
+});
+
+test("a wrong field loses no outcome, and an unclear amount is unknown", async () => {
+  const unclear = { outcome: "unknown", detail: "the amount of the payment p is unclear" };
+  /** @type {[import("billingd").Outcome, object][]} */
+  const cases = [
+    [Charged(7n, { amountMinor: 4900n }), { payment_id: "7", amount_minor: 4900 }],
+    [Charged(8, { amountMinor: wrong("4900") }), { payment_id: "8", amount_minor: 4900 }],
+    [Charged(2 ** 60), {}],
+    [Charged(wrong({ secret: 1 })), {}],
+    [Charged("p", { amountMinor: wrong("49.00") }), unclear],
+    [Charged("p", { amountMinor: 49.5 }), unclear],
+    [Charged("p", { amountMinor: 0 }), unclear],
+    [Charged("p", wrong({ amount: 2000 })), unclear],
+    [Charged("p", wrong(2000)), unclear],
+    [Declined(51, { retryInMs: NaN, never: wrong("yes") }), { code: "51", never: true }],
+    [Declined("x", { retryInMs: Infinity }), { code: "x", retry_in_ms: 31 * 86_400_000 }],
+    [NotSent("x".repeat(1e6)), { detail: "x".repeat(1024) }],
+  ];
+  for (const [outcome, expected] of cases) {
+    const { key, token, function_ended, ...fields } = await reportAfter(() => outcome);
+    assert.deepEqual(fields, { outcome: outcome.kind, ...expected });
+  }
+});
