@@ -1,0 +1,75 @@
+package billingd;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import billingd.testing.Node;
+import java.util.List;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+
+/** A client never charges by another ledger, which would permit a paid invoice again. */
+class LedgerTest extends WithNode {
+    private static Node staging;
+
+    @BeforeAll
+    static void startStaging() {
+        staging = Node.startNode();
+    }
+
+    @AfterAll
+    static void stopStaging() {
+        staging.close();
+    }
+
+    @BeforeEach
+    void payInvoice() throws Exception {
+        assertTrue(charge(this::pay).isPaid());
+    }
+
+    @AfterEach
+    void assertPaidOnce() {
+        assertEquals(List.of(4900L), books);
+    }
+
+    @Test
+    void withoutANameTheMajorityDecides() throws Exception {
+        try (Client mixed = patient(staging.endpoint(), node.endpoint(), relay.url()).build()) {
+            assertTrue(chargeWith(mixed).isPaid());
+        }
+        try (var tie = patient(staging.endpoint(), relay.url()).timeout(SHORT_TIMEOUT).build()) {
+            assertFails(Unavailable.class, "different ledgers", () -> chargeWith(tie));
+        }
+    }
+
+    @Test
+    void aBrokenEndpointDoesNotBlockTheChoice() throws Exception {
+        relay.losesRepliesOf = "get";
+        try (Client half = patient(relay.url(), node.endpoint()).build()) {
+            assertTrue(chargeWith(half).isPaid());
+        }
+    }
+
+    @Test
+    void aClientDoesNotFollowToANewCluster() throws Exception {
+        try (Client hasty = patient(relay.url()).timeout(SHORT_TIMEOUT).build()) {
+            assertTrue(chargeWith(hasty).isPaid());
+            relay.node = staging;
+            assertFails(Unavailable.class, "meant for", () -> chargeWith(hasty));
+            relay.node = node;
+        }
+    }
+
+    @Test
+    void anAnswerWithoutTheNameDoesNotCount() throws Exception {
+        relay.node = staging;
+        relay.dropsLedgerHeader = true;
+        String ledger = Relay.ledgerOf(node);
+        try (Client named = patient(relay.url(), node.endpoint()).ledger(ledger).build()) {
+            assertTrue(chargeWith(named).isPaid());
+        }
+    }
+}

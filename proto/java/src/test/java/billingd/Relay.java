@@ -1,0 +1,87 @@
+package billingd;
+
+import billingd.testing.Node;
+import com.sun.net.httpserver.HttpExchange;
+import com.sun.net.httpserver.HttpServer;
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.net.URI;
+import java.net.http.HttpClient;
+import java.net.http.HttpRequest.BodyPublishers;
+import java.net.http.HttpRequest;
+import java.net.http.HttpResponse.BodyHandlers;
+import java.nio.charset.StandardCharsets;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+
+/** Stands in front of a node, notes what it has answered, and can lose the replies of one route. */
+final class Relay implements AutoCloseable {
+    private static final HttpClient HTTP = HttpClient.newBuilder()
+            .version(HttpClient.Version.HTTP_1_1)
+            .proxy(HttpClient.Builder.NO_PROXY)
+            .build();
+
+    /** The last part of the path whose replies are lost. */
+    volatile String losesRepliesOf = "";
+
+    volatile boolean dropsLedgerHeader;
+    volatile Node node;
+
+    private final Map<String, Json> lastRequests = new ConcurrentHashMap<>();
+    private final HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
+
+    Relay(Node node) throws IOException {
+        this.node = node;
+        server.createContext("/", this::forward);
+        server.setExecutor(Threads.POOL);
+        server.start();
+    }
+
+    static String ledgerOf(Node node) throws Exception {
+        var request = HttpRequest.newBuilder(URI.create(node.endpoint() + "/v1/leases")).build();
+        return Reply.ledgerOf(HTTP.send(request, BodyHandlers.ofString()));
+    }
+
+    String url() {
+        return "http://127.0.0.1:" + server.getAddress().getPort();
+    }
+
+    /** Waits until the node has answered a request of this route, and returns the last one. */
+    Json awaitRequest(String route) throws Exception {
+        Programs.waitUntil(() -> lastRequests.containsKey(route));
+        return lastRequests.get(route);
+    }
+
+    @Override
+    public void close() {
+        server.stop(0);
+    }
+
+    private void forward(HttpExchange exchange) throws IOException {
+        try (exchange) {
+            String path = exchange.getRequestURI().getPath();
+            byte[] body = exchange.getRequestBody().readAllBytes();
+            var request = HttpRequest.newBuilder(URI.create(node.endpoint() + path))
+                    .header("Content-Type", "application/json")
+                    .POST(BodyPublishers.ofByteArray(body));
+            String ledger = exchange.getRequestHeaders().getFirst(Transport.LEDGER_HEADER);
+            if (ledger != null && !dropsLedgerHeader) {
+                request.header(Transport.LEDGER_HEADER, ledger);
+            }
+            var reply = HTTP.send(request.build(), BodyHandlers.ofString());
+            String route = path.substring(path.lastIndexOf('/') + 1);
+            boolean isLost = route.equals(losesRepliesOf);
+            lastRequests.put(route, Json.parse(new String(body, StandardCharsets.UTF_8)));
+            if (isLost) {
+                return;
+            }
+            if (!dropsLedgerHeader) {
+                exchange.getResponseHeaders().add(Transport.LEDGER_HEADER, Reply.ledgerOf(reply));
+            }
+            exchange.sendResponseHeaders(reply.statusCode(), 0);
+            exchange.getResponseBody().write(reply.body().getBytes(StandardCharsets.UTF_8));
+        } catch (InterruptedException interrupt) {
+            throw new IOException(interrupt);
+        }
+    }
+}
