@@ -149,7 +149,7 @@ export class Client {
     key: string,
     options: CallOptions & { stoppedHolder: string; evidence: string },
   ): Promise<ChargeState>;
-  /** Reads an invoice. Rejects with `Refused` if no call has named it yet. */
+  /** Reads an invoice. It is refused with the reason `NOT_FOUND` if no call has named it yet. */
   getOwnInvoice(invoiceId: Id, options?: CallOptions): Promise<OwnInvoice>;
   /** Cancels the unpaid rest, also before the first charge. A paid invoice is `Refused`. */
   cancelOwnInvoice(
@@ -186,7 +186,10 @@ export class Client {
   close(): Promise<void>;
 }
 
-/** The right to send one request to the provider. */
+/**
+ * The right to send one request to the provider. Once `send` has ended without a payment, the key,
+ * the reference and the amount throw, so that a job in a queue cannot charge later.
+ */
 export interface Permission {
   /** Names the attempt. Give it to the provider uncut, unless you have set `sendsReference`. */
   readonly key: string;
@@ -412,7 +415,7 @@ export class BillingdError extends Error {}
 /** The cluster has refused the request. Nothing changed. */
 export class Refused extends BillingdError {
   constructor(reason: string, message: string, state?: ChargeState);
-  /** The `code` of the HTTP error, such as `invalid_request` or `unauthorized`. */
+  /** The cause for programs, such as `INVALID_ARGUMENT`, `UNAUTHENTICATED` or `TOO_EARLY`. */
   readonly reason: string;
   /** The invoice's state, if `chargeOnce` has named another total, currency or customer. */
   readonly state: ChargeState | undefined;

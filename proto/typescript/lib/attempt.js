@@ -3,7 +3,7 @@
 "use strict";
 
 const { typeName } = require("./check.js");
-const { NotReported, Unavailable } = require("./errors.js");
+const { BillingdError, NotReported, Unavailable } = require("./errors.js");
 const { Lease } = require("./lease.js");
 const { Watch, hasGivenUp } = require("./leftovers.js");
 const { NotSent, Unknown } = require("./outcomes.js");
@@ -37,7 +37,11 @@ class Attempt {
   /** Whether work that `send` has started may still send. */
   #mayGoOn = false;
 
-  /** @param {Charge} charge @param {wire.Permission} granted @param {Instant} sentAt */
+  /**
+   * @param {Charge} charge
+   * @param {wire.Permission} granted
+   * @param {Instant} sentAt
+   */
   constructor(charge, granted, sentAt) {
     this.#charge = charge;
     this.#granted = granted;
@@ -99,20 +103,33 @@ class Attempt {
     }
   }
 
-  /** @returns {api.Permission} */
+  /** @returns {api.Permission & { toJSON(): object }} */
   #permission() {
     const granted = this.#granted;
     const namesRead = this.#namesRead;
+    const name = this.#charge.sendsReference ? "reference" : "key";
     const remainingMs = () => (this.#left.signal.aborted ? 0 : this.#sendWindow.remainingMs);
+    const refuseLateUse = () => {
+      if (this.#left.signal.aborted && !hasKind(this.#outcome, "charged", "pending")) {
+        throw new BillingdError("this permission has ended with send, so nothing may use it");
+      }
+    };
     return {
-      amountMinor: granted.amount_minor,
       token: granted.token,
       continued: granted.continued,
+      // A JSON logger must not count as a reader of both names.
+      toJSON: () => ({ [name]: granted[name], amountMinor: granted.amount_minor }),
+      get amountMinor() {
+        refuseLateUse();
+        return granted.amount_minor;
+      },
       get key() {
+        refuseLateUse();
         namesRead.add("key");
         return granted.key;
       },
       get reference() {
+        refuseLateUse();
         namesRead.add("reference");
         return granted.reference;
       },

@@ -25,7 +25,7 @@ async function begin(charge) {
     try {
       return await beginOnce(charge);
     } catch (error) {
-      const isUsedUp = isRefusal(error, "lease_ended") && !charge.lease;
+      const isUsedUp = isRefusal(error, "LEASE_ENDED") && !charge.lease;
       if (!isUsedUp || reissues === REISSUES_MAX) throw error;
     }
   }
@@ -67,7 +67,8 @@ async function beginOnce(charge) {
     const freed = mayHideOne && (await giveBack(charge, fields.request_id, nodes.timeoutMs));
     return { refusal: freed || body.state };
   } catch (error) {
-    const isAnswer = error instanceof Refused && !isRefusal(error, "unauthorized", "forbidden");
+    const isAnswer =
+      error instanceof Refused && !isRefusal(error, "UNAUTHENTICATED", "PERMISSION_DENIED");
     if (isAnswer && mayBeApplied() > 1) {
       const freed = await giveBack(charge, fields.request_id, nodes.timeoutMs);
       if (freed) return { refusal: freed };
@@ -80,7 +81,9 @@ async function beginOnce(charge) {
 
 /**
  * Returns the invoice's new state if a permission was given back within `waitMs`. Never rejects.
- * @param {Charge} charge @param {string} requestId @param {number} waitMs
+ * @param {Charge} charge
+ * @param {string} requestId
+ * @param {number} waitMs
  */
 async function giveBack({ nodes, running, warn, invoiceId, lease }, requestId, waitMs) {
   const fields = { invoice_id: invoiceId, request_id: requestId };

@@ -12,7 +12,10 @@ const { stateOf } = require("./responses.js");
 /** @import { Charge } from "./client.js" */
 /** @import { State } from "./wire.js" */
 
-/** @param {Charge} charge @returns {Promise<api.ChargeResult>} */
+/**
+ * @param {Charge} charge
+ * @returns {Promise<api.ChargeResult>}
+ */
 async function chargeOnce(charge) {
   let { outcome, state } = await attempt(charge);
   const answered = state.look_up_ticket && (await lookUp(charge, state));
@@ -27,7 +30,10 @@ async function chargeOnce(charge) {
   return { isPaid: state.reason === "paid", outcome, state: stateOf(state) };
 }
 
-/** @param {Charge} charge @returns {Promise<{ outcome?: api.Outcome, state: State }>} */
+/**
+ * @param {Charge} charge
+ * @returns {Promise<{ outcome?: api.Outcome, state: State }>}
+ */
 async function attempt(charge) {
   const { granted, sentAt, refusal } = await begin(charge);
   return granted ? new Attempt(charge, granted, sentAt).run() : { state: refusal };
@@ -35,7 +41,8 @@ async function attempt(charge) {
 
 /**
  * Returns the invoice's new state, or `undefined` if the application has given no answer.
- * @param {Charge} charge @param {State} asked
+ * @param {Charge} charge
+ * @param {State} asked
  */
 async function lookUp(charge, asked) {
   const { nodes, signal, warn } = charge;
@@ -53,7 +60,8 @@ async function lookUp(charge, asked) {
 /**
  * Has only the name that `send` gives the provider. A search for the other one would find no
  * payment, and the customer would pay again. So would a search for a misspelt field's `undefined`.
- * @param {State} asked @param {boolean} [sendsReference]
+ * @param {State} asked
+ * @param {boolean} [sendsReference]
  */
 function question(asked, sendsReference) {
   const name = sendsReference ? "reference" : "key";

@@ -4,7 +4,10 @@
 
 const { isDate, isGeneratorFunction } = require("node:util/types");
 
-/** @template T @typedef {(name: string, value: unknown) => T} Check */
+/**
+ * @template T
+ * @typedef {(name: string, value: unknown) => T} Check
+ */
 
 // The ledger keeps no more of any text.
 const TEXT_LENGTH_MAX = 1024;
@@ -12,20 +15,29 @@ const WAIT_MS_MAX = 31 * 24 * 3_600_000;
 // Unix seconds that are taken for milliseconds give a date in 1970.
 const UNIX_MS_MIN = Date.UTC(1971, 0);
 
-/** @param {unknown} value @returns {string} */
+/**
+ * @param {unknown} value
+ * @returns {string}
+ */
 function typeName(value) {
   if (value === null) return "null";
   return (typeof value === "object" && value.constructor?.name) || typeof value;
 }
 
-/** @param {string} name @param {string} rule @param {unknown} value */
+/**
+ * @param {string} name
+ * @param {string} rule
+ * @param {unknown} value
+ */
 function wrongType(name, rule, value) {
   return new TypeError(`${name} must be ${rule}, and not this ${typeName(value)}`);
 }
 
 /**
  * Also lets `null` pass, as a database's row has it.
- * @template T @param {Check<T>} check @returns {Check<T | undefined>}
+ * @template T
+ * @param {Check<T>} check
+ * @returns {Check<T | undefined>}
  */
 function optional(check) {
   return (name, value) => (value === undefined || value === null ? undefined : check(name, value));
@@ -34,7 +46,8 @@ function optional(check) {
 /**
  * Checks each option. Refuses an unknown one, because a misspelt `ledger` would protect nothing.
  * @template {Record<string, Check<unknown>>} T
- * @param {unknown} given @param {T} checks
+ * @param {unknown} given
+ * @param {T} checks
  */
 function options(given, checks) {
   if (Object.prototype.toString.call(given ?? {}) !== "[object Object]") {
@@ -80,7 +93,11 @@ function shortText(name, value) {
   return Buffer.from(id(name, value).slice(0, TEXT_LENGTH_MAX)).toString();
 }
 
-/** @param {number} min @param {string} rule @returns {Check<number>} */
+/**
+ * @param {number} min
+ * @param {string} rule
+ * @returns {Check<number>}
+ */
 function integer(min, rule) {
   return (name, value) => {
     if (typeof value !== "bigint" && !Number.isInteger(value)) throw wrongType(name, rule, value);

@@ -27,7 +27,11 @@ const TIMEOUT_MS_DEFAULT = 10_000;
 const TTL_MS_DEFAULT = 30_000;
 const REPORT_FOR_MS_DEFAULT = 300_000;
 
-/** @param {string} invoiceId @param {unknown} options @param {string} defaultHolder */
+/**
+ * @param {string} invoiceId
+ * @param {unknown} options
+ * @param {string} defaultHolder
+ */
 function checkCharge(invoiceId, options, defaultHolder) {
   const given = check.options(options, {
     totalMinor: check.amount,
@@ -82,7 +86,10 @@ class Client {
   #warn;
   #running = new RunningCharges();
 
-  /** @param {string | readonly string[]} endpoints @param {api.ClientOptions} [options] */
+  /**
+   * @param {string | readonly string[]} endpoints
+   * @param {api.ClientOptions} [options]
+   */
   constructor(endpoints, options) {
     const given = check.options(options, {
       ledger: optional(check.headerValue),
@@ -252,14 +259,18 @@ class Client {
 
   /**
    * @template {keyof Responses} Route
-   * @param {Route} route @param {object} fields @param {AbortSignal} [signal]
+   * @param {Route} route
+   * @param {object} fields
+   * @param {AbortSignal} [signal]
    */
   async #call(route, fields, signal) {
     return (await this.#openNodes().call(route, fields, { signal })).body;
   }
 
   /**
-   * @param {InvoiceRoute} route @param {api.Id} invoiceId @param {object} change
+   * @param {InvoiceRoute} route
+   * @param {api.Id} invoiceId
+   * @param {object} change
    * @param {AbortSignal} [signal]
    */
   async #invoiceAfter(route, invoiceId, change, signal) {
@@ -267,7 +278,11 @@ class Client {
     return invoiceOf(await this.#call(route, fields, signal));
   }
 
-  /** @param {InvoiceRoute} route @param {api.Id} invoiceId @param {api.EntryOptions} options */
+  /**
+   * @param {InvoiceRoute} route
+   * @param {api.Id} invoiceId
+   * @param {api.EntryOptions} options
+   */
   #recordEntry(route, invoiceId, options) {
     const { id, amountMinor, currency, at, signal } = check.options(options, {
       id: check.id,

@@ -8,7 +8,11 @@ class BillingdError extends Error {
 }
 
 class Refused extends BillingdError {
-  /** @param {string} reason @param {string} message @param {api.ChargeState} [state] */
+  /**
+   * @param {string} reason
+   * @param {string} message
+   * @param {api.ChargeState} [state]
+   */
   constructor(reason, message, state) {
     super(`${reason}: ${message}`);
     this.reason = reason;
@@ -22,7 +26,11 @@ class ClientStopped extends Unavailable {}
 class LeaseLost extends BillingdError {}
 
 class NotReported extends BillingdError {
-  /** @param {string} key @param {api.Outcome} outcome @param {unknown} cause */
+  /**
+   * @param {string} key
+   * @param {api.Outcome} outcome
+   * @param {unknown} cause
+   */
   constructor(key, outcome, cause) {
     super(`the outcome "${outcome.kind}" of attempt ${key} is not recorded: ${cause}`, { cause });
     this.key = key;
@@ -30,7 +38,10 @@ class NotReported extends BillingdError {
   }
 }
 
-/** @param {unknown} error @param {string[]} reasons */
+/**
+ * @param {unknown} error
+ * @param {string[]} reasons
+ */
 function isRefusal(error, ...reasons) {
   return error instanceof Refused && reasons.includes(error.reason);
 }

@@ -36,16 +36,19 @@ async function acquire(request) {
       const leftMs = until - performance.now();
       if (error instanceof HeldByOther && waitMs > WAIT_MS_MAX) continue;
       // The request was withdrawn when a connection broke, or its lease ended before the answer.
-      if (isRefusal(error, "lease_ended") && leftMs > -request.nodes.timeoutMs) continue;
-      // A full queue has the code `refused`.
-      const mayPass = error instanceof Unavailable || isRefusal(error, "grants_not_yet", "refused");
+      if (isRefusal(error, "LEASE_ENDED") && leftMs > -request.nodes.timeoutMs) continue;
+      // A full queue has the reason `REFUSED`.
+      const mayPass = error instanceof Unavailable || isRefusal(error, "GRANTS_NOT_YET", "REFUSED");
       if (!mayPass || leftMs <= 0) throw error;
       await pause(Math.min(ASK_AGAIN_MS, leftMs), request.signal);
     }
   }
 }
 
-/** @param {LeaseRequest} request @param {number} waitMs */
+/**
+ * @param {LeaseRequest} request
+ * @param {number} waitMs
+ */
 async function ask(request, waitMs) {
   const { nodes, id, holder, ttlMs, signal } = request;
   const fields = { id, holder, ttl_ms: ttlMs, wait_ms: waitMs, request_id: randomUUID() };
@@ -76,7 +79,11 @@ class Lease {
   /** @type {Promise<void> | undefined} */
   #released;
 
-  /** @param {LeaseRequest} request @param {wire.Lease} granted @param {Deadline} deadline */
+  /**
+   * @param {LeaseRequest} request
+   * @param {wire.Lease} granted
+   * @param {Deadline} deadline
+   */
   constructor(request, granted, deadline) {
     this.#request = request;
     this.#deadline = deadline;
@@ -118,7 +125,9 @@ class Lease {
     if (!this.lost) this.#end("this process has released it");
     try {
       const { body } = await nodes.call("leases/release", { id, token: this.token });
-      if (body.lost) this.#lose("the cluster had ended it before its release");
+      // A slow release can find the lease expired, although the work has ended in time.
+      const wasRevoked = body.lost && this.#deadline.remainingMs > 0;
+      if (wasRevoked) this.#lose("the cluster had ended it before its release");
     } catch (error) {
       warn(`the lease on ${id} may stand until its TTL ends: ${error}`);
     }

@@ -13,7 +13,8 @@ const OBJECT_WITHIN_MS_MAX = 5000;
 
 /**
  * Returns the ledger that most endpoints have, or to which none objects.
- * @param {Transport} transport @param {number} timeoutMs
+ * @param {Transport} transport
+ * @param {number} timeoutMs
  */
 async function findLedger(transport, timeoutMs) {
   const until = performance.now() + timeoutMs;

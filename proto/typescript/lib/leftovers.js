@@ -6,6 +6,7 @@
 "use strict";
 
 const { AsyncLocalStorage, createHook } = require("node:async_hooks");
+const { channel } = require("node:diagnostics_channel");
 const timers = require("node:timers/promises");
 const { promiseHooks } = require("node:v8");
 
@@ -30,6 +31,15 @@ let watchesOpen = 0;
 /** @type {ReturnType<typeof promiseHooks.createHook> | undefined} */
 let stopPromiseHook;
 
+// A signal's reason can end any wait. These errors are known to have closed a request of `fetch`.
+const fetchErrors = new WeakSet();
+const failedFetches = channel("undici:request:error");
+
+/** @param {unknown} message */
+function onFailedFetch(message) {
+  fetchErrors.add(Object(Object(message).error));
+}
+
 const resourceHook = createHook({
   init: function init(_id, type, _trigger, resource) {
     if (type === "Timeout" || type === "PROCESSWRAP")
@@ -37,7 +47,10 @@ const resourceHook = createHook({
   },
 });
 
-/** @param {Promise<unknown>} promise @param {Promise<unknown>} [parent] */
+/**
+ * @param {Promise<unknown>} promise
+ * @param {Promise<unknown>} [parent]
+ */
 function onPromise(promise, parent) {
   // Only `await` and `then` make a promise with a parent, so it stands for code that waits to run.
   if (parent) currentWatch.getStore()?.add("PROMISE", promise, onPromise);
@@ -73,11 +86,16 @@ class Watch {
     if (watchesOpen === 0) {
       stopPromiseHook = promiseHooks.createHook({ init: onPromise, settled: onSettled });
       resourceHook.enable();
+      failedFetches.subscribe(onFailedFetch);
     }
     watchesOpen += 1;
   }
 
-  /** @param {string} type @param {object} resource @param {(...args: never[]) => void} hook */
+  /**
+   * @param {string} type
+   * @param {object} resource
+   * @param {(...args: never[]) => void} hook
+   */
   add(type, resource, hook) {
     this.#hasOverflowed ||= this.work.size >= WORK_MAX;
     if (!this.#isOpen || this.#hasOverflowed) return;
@@ -106,6 +124,7 @@ class Watch {
     if (watchesOpen === 0) {
       stopPromiseHook?.();
       resourceHook.disable();
+      failedFetches.unsubscribe(onFailedFetch);
     }
   }
 }
@@ -117,16 +136,16 @@ class Watch {
  */
 function hasGivenUp(thrown) {
   const chain = new Set([Object(thrown)]);
-  for (const { cause, errors } of chain) {
-    for (const inner of [cause, errors].flat()) if (inner) chain.add(Object(inner));
+  // Stripe's library keeps the cause in `detail`.
+  for (const { cause, detail, errors } of chain) {
+    for (const inner of [cause, detail, errors].flat()) if (inner) chain.add(Object(inner));
   }
   const errors = [...chain];
-  // Node's own waits, such as `events.once`, end with this code when their signal aborts.
-  if (errors.some(({ code, syscall }) => code === "ABORT_ERR" || /^spawn/.test(syscall)))
-    return true;
-  // `fetch` closes its request, and rejects with the `DOMException` of `AbortSignal.timeout`.
-  if (errors.some((error) => error instanceof DOMException || NETWORK_TIME_OUT.test(error.code)))
+  if (errors.some((error) => /^spawn/.test(error.syscall))) return true;
+  if (errors.some((error) => fetchErrors.has(error) || NETWORK_TIME_OUT.test(error.code))) {
     return false;
+  }
+  if (errors.some((error) => error.name === "AbortError")) return true;
   // "504 Gateway Timeout" is an answer to the request.
   return errors.some((error) =>
     /(?<!gateway )timed?.?out|deadline/i.test(`${error.name} ${error.message ?? error}`),

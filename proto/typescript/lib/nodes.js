@@ -4,9 +4,9 @@
 // given up: the next node gets a copy, and the first answer counts.
 "use strict";
 
-const { HeldByOther, Refused, Unavailable } = require("./errors.js");
+const { Unavailable } = require("./errors.js");
 const { findLedger } = require("./ledger.js");
-const { stateOf } = require("./responses.js");
+const { refusalOf } = require("./responses.js");
 const { Semaphore } = require("./semaphore.js");
 const { now, waitFor } = require("./time.js");
 
@@ -31,12 +31,16 @@ const { now, waitFor } = require("./time.js");
 const NEXT_NODE_AFTER_SILENCE_MS = 200;
 const NEXT_NODE_AFTER_FAILURE_MS = 50;
 const SAME_NODE_AFTER_FAILURE_MS = 200;
-const SAME_NODE_AFTER_SILENCE_MS = 5000;
+const SAME_NODE_AFTER_SILENCE_MS_MIN = 5000;
 // Each call needs a connection of its own. With a limit for each route, a burst of new charges
 // neither uses up the nodes' connections, nor makes renewals and reports wait behind it.
 const CALLS_PER_ROUTE_MAX = 32;
 
-/** @param {Reply} reply @param {string} ledger @returns {Kind} */
+/**
+ * @param {Reply} reply
+ * @param {string} ledger
+ * @returns {Kind}
+ */
 function kindOf({ status, body, ledger: answeredBy }, ledger) {
   if (status === 429 || status >= 500) return "busy";
   if (!body) return "down";
@@ -44,12 +48,6 @@ function kindOf({ status, body, ledger: answeredBy }, ledger) {
   if (status === 421 || answeredBy !== ledger) return "foreign";
   if (status === 200 || body.code === "no_permission") return "answered";
   return body.code ? "refused" : "down";
-}
-
-/** @param {Reply} reply */
-function refusalOf({ body = {}, summary }) {
-  const Refusal = body.code === "held_by_other" ? HeldByOther : Refused;
-  return new Refusal(body.code ?? "refused", summary, body.state && stateOf(body.state));
 }
 
 /** @param {SortedReply | undefined} reply */
@@ -70,7 +68,11 @@ class Nodes {
   /** After `close`, calls still work, so that no report is lost. */
   isClosed = false;
 
-  /** @param {Transport} transport @param {string | undefined} ledger @param {number} timeoutMs */
+  /**
+   * @param {Transport} transport
+   * @param {string | undefined} ledger
+   * @param {number} timeoutMs
+   */
   constructor(transport, ledger, timeoutMs) {
     this.#transport = transport;
     this.#ledger = ledger;
@@ -87,7 +89,9 @@ class Nodes {
    * Returns the response, and when the answered copy left. Rejects with `Refused`, `Unavailable` or
    * the signal's reason.
    * @template {keyof Responses} Route
-   * @param {Route} route @param {object} fields @param {CallOptions} [options]
+   * @param {Route} route
+   * @param {object} fields
+   * @param {CallOptions} [options]
    */
   async call(route, fields, options = {}) {
     const { timeoutMs = this.timeoutMs, waitMs = 0, signal } = options;
@@ -128,7 +132,10 @@ class Nodes {
   }
 
   /**
-   * @param {string} route @param {object} fields @param {string} ledger @param {number} until
+   * @param {string} route
+   * @param {object} fields
+   * @param {string} ledger
+   * @param {number} until
    * @param {CallOptions} options
    */
   async #firstAnswer(route, fields, ledger, until, options) {
@@ -140,13 +147,13 @@ class Nodes {
     for await (const [endpoint, reply] of this.#replies(route, fields, ledger, until, options)) {
       if (reply.kind === "answered" || reply.kind === "refused") {
         this.#order = [endpoint, ...endpoints.filter((other) => other !== endpoint)];
-        if (reply.kind === "refused") throw refusalOf(reply);
+        if (reply.kind === "refused") throw refusalOf(route, reply);
         return reply;
       }
       replies.set(endpoint, reply);
       const [denial] = withKind("denied");
       const mayBeServed = replies.size < endpoints.length || withKind("busy").length > 0;
-      if (denial && !mayBeServed && !options.outlastsDenial) throw refusalOf(denial);
+      if (denial && !mayBeServed && !options.outlastsDenial) throw refusalOf(route, denial);
     }
     throw new Unavailable(
       endpoints.map((one) => `${one}: ${explain(replies.get(one))}`).join("; "),
@@ -155,12 +162,16 @@ class Nodes {
 
   /**
    * Sends copies to the nodes in turn, at most one to each at a time, and yields their replies.
-   * @param {string} route @param {object} fields @param {string} ledger @param {number} until
+   * @param {string} route
+   * @param {object} fields
+   * @param {string} ledger
+   * @param {number} until
    * @param {CallOptions} options
    */
   async *#replies(route, fields, ledger, until, { signal, copies, waitMs = 0 }) {
     const ended = new AbortController();
-    const post = { ledger, silenceMs: waitMs + SAME_NODE_AFTER_SILENCE_MS, signal: ended.signal };
+    const silenceMs = waitMs + Math.max(SAME_NODE_AFTER_SILENCE_MS_MIN, this.timeoutMs / 2);
+    const post = { ledger, silenceMs, signal: ended.signal };
     const idle = this.#order.map((endpoint) => ({ endpoint, notBefore: 0 }));
     /** @type {[string, SortedReply][]} */
     const arrived = [];

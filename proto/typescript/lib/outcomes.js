@@ -5,7 +5,8 @@
 
 /**
  * Keeps a misplaced argument, as in `Charged(id, 2000)`, so that the report sees a wrong field.
- * @template T @param {T} options
+ * @template T
+ * @param {T} options
  */
 function fields(options) {
   const isRecord = Object.prototype.toString.call(options ?? {}) === "[object Object]";

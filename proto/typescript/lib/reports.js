@@ -43,7 +43,9 @@ function renamed(fields) {
 }
 
 /**
- * @template {keyof typeof FIELDS} K @param {unknown} value @param {K[]} kinds
+ * @template {keyof typeof FIELDS} K
+ * @param {unknown} value
+ * @param {K[]} kinds
  * @returns {value is Extract<api.Outcome | api.LookUpOutcome | api.PaymentNews, { kind: K }>}
  */
 function hasKind(value, ...kinds) {
@@ -58,7 +60,10 @@ function isOutcome(value) {
 /**
  * Returns the report of an outcome. Money may have moved, so an unusable field is only logged and
  * left out. A payment whose amount is in doubt is unknown: "49.00" may be euros or cents.
- * @param {api.Outcome} outcome @param {number} askedMinor @param {Warn} warn @returns {Report}
+ * @param {api.Outcome} outcome
+ * @param {number} askedMinor
+ * @param {Warn} warn
+ * @returns {Report}
  */
 function reportOf(outcome, askedMinor, warn) {
   /** @type {Record<string, check.Check<unknown>>} */
@@ -89,7 +94,9 @@ function reportOf(outcome, askedMinor, warn) {
 
 /**
  * Returns the fields for what a look-up has returned, or `undefined` if that is no answer.
- * @param {unknown} found @param {number} askedMinor @param {Warn} warn
+ * @param {unknown} found
+ * @param {number} askedMinor
+ * @param {Warn} warn
  */
 function answerFields(found, askedMinor, warn) {
   if (hasKind(found, "failed", "no_payment")) {

@@ -1,6 +1,8 @@
 // Translates a node's responses into the public types.
 "use strict";
 
+const { HeldByOther, Refused } = require("./errors.js");
+
 /** @import * as api from "../index.js" */
 /** @import * as wire from "./wire.js" */
 
@@ -18,7 +20,17 @@ const REASONS = [
   "outdated",
 ];
 
-/** @param {wire.State} state @returns {api.ChargeState} */
+/** The HTTP codes for which the gRPC clients have another name. */
+const REFUSAL_REASONS = new Map([
+  ["invalid_request", "INVALID_ARGUMENT"],
+  ["unauthorized", "UNAUTHENTICATED"],
+  ["forbidden", "PERMISSION_DENIED"],
+]);
+
+/**
+ * @param {wire.State} state
+ * @returns {api.ChargeState}
+ */
 function stateOf(state) {
   return {
     reason: REASONS.find((reason) => reason === state.reason) ?? "unspecified",
@@ -33,7 +45,10 @@ function stateOf(state) {
   };
 }
 
-/** @param {wire.Invoice} invoice @returns {api.OwnInvoice} */
+/**
+ * @param {wire.Invoice} invoice
+ * @returns {api.OwnInvoice}
+ */
 function invoiceOf(invoice) {
   return {
     invoiceId: invoice.invoice_id,
@@ -51,4 +66,17 @@ function invoiceOf(invoice) {
   };
 }
 
-module.exports = { invoiceOf, stateOf };
+/**
+ * @param {string} route
+ * @param {import("./transport.js").Reply} reply
+ */
+function refusalOf(route, { body = {}, summary }) {
+  const { code = "refused", state } = body;
+  // This route has no code of its own for an unknown invoice.
+  const isNotFound = route === "charges/get-own-invoice" && code === "refused";
+  const reason = isNotFound ? "NOT_FOUND" : (REFUSAL_REASONS.get(code) ?? code.toUpperCase());
+  const Refusal = reason === "HELD_BY_OTHER" ? HeldByOther : Refused;
+  return new Refusal(reason, summary, state && stateOf(state));
+}
+
+module.exports = { invoiceOf, refusalOf, stateOf };

@@ -15,7 +15,8 @@ class Semaphore {
 
   /**
    * False: the time or the signal has ended the wait, and the caller has no permit.
-   * @param {number} timeoutMs @param {AbortSignal} [signal]
+   * @param {number} timeoutMs
+   * @param {AbortSignal} [signal]
    */
   async acquire(timeoutMs, signal) {
     if (this.#free > 0) {

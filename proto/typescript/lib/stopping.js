@@ -23,7 +23,10 @@ class RunningCharges {
     if (this.isStopped) throw new ClientStopped("the client is stopped, and begins no charge");
   }
 
-  /** @template T @param {() => Promise<T>} charge */
+  /**
+   * @template T
+   * @param {() => Promise<T>} charge
+   */
   async run(charge) {
     /** @type {{ owner: RunningCharges | undefined }} */
     const call = { owner: this };
@@ -34,7 +37,10 @@ class RunningCharges {
     }
   }
 
-  /** @template T @param {Promise<T>} work */
+  /**
+   * @template T
+   * @param {Promise<T>} work
+   */
   add(work) {
     const forget = () => this.#work.delete(work);
     this.#work.add(work);

@@ -32,7 +32,8 @@ process.on("exit", () => {
 
 /**
  * Returns the last log line with each message.
- * @param {string} printed @returns {Map<string, Record<string, string>>}
+ * @param {string} printed
+ * @returns {Map<string, Record<string, string>>}
  */
 function eventsIn(printed) {
   const wholeLines = printed.split("\n").slice(0, -1);

@@ -24,7 +24,10 @@ class Deadline {
   #sentAt;
   #usableMs;
 
-  /** @param {Instant} sentAt @param {number} grantedMs */
+  /**
+   * @param {Instant} sentAt
+   * @param {number} grantedMs
+   */
   constructor(sentAt, grantedMs) {
     this.#sentAt = sentAt;
     this.#usableMs = grantedMs * USABLE_SHARE - MARGIN_MS;
@@ -39,7 +42,8 @@ class Deadline {
 
 /**
  * Waits for the time. False: the signal has aborted first.
- * @param {number} ms @param {AbortSignal} [signal]
+ * @param {number} ms
+ * @param {AbortSignal} [signal]
  */
 function pause(ms, signal) {
   const delay = Math.min(Math.max(ms, 0), TIMER_MS_MAX);
@@ -66,7 +70,9 @@ function waitsOf(signal) {
 
 /**
  * Waits until the promise settles, the time is over or the signal aborts. Leaves no timer behind.
- * @param {Promise<unknown>} promise @param {number} ms @param {AbortSignal} [signal]
+ * @param {Promise<unknown>} promise
+ * @param {number} ms
+ * @param {AbortSignal} [signal]
  */
 async function waitFor(promise, ms, signal) {
   const done = new AbortController();

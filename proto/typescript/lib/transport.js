@@ -27,7 +27,10 @@ const RESPONSE_LENGTH_MAX = 64 * 1024;
 const POOL = { keepAlive: true, timeout: 4000 };
 const LOOPBACK = /^(localhost|\[::1\]|127(\.\d+){3})$/;
 
-/** @param {unknown} endpoints @param {string} defaultScheme */
+/**
+ * @param {unknown} endpoints
+ * @param {string} defaultScheme
+ */
 function parseEndpoints(endpoints, defaultScheme) {
   const listed = Array.isArray(endpoints)
     ? endpoints
@@ -42,7 +45,10 @@ function parseEndpoints(endpoints, defaultScheme) {
   return [...new Set(origins)];
 }
 
-/** @param {http.IncomingMessage} response @returns {Promise<Reply>} */
+/**
+ * @param {http.IncomingMessage} response
+ * @returns {Promise<Reply>}
+ */
 async function readReply(response) {
   let text = "";
   for await (const chunk of response.setEncoding("utf8")) {
@@ -68,7 +74,11 @@ class Transport {
   #readAt = performance.now();
   #warning = "";
 
-  /** @param {unknown} endpoints @param {api.ClientOptions} options @param {(message: string) => void} warn */
+  /**
+   * @param {unknown} endpoints
+   * @param {api.ClientOptions} options
+   * @param {(message: string) => void} warn
+   */
   constructor(endpoints, { cacert, cert, key, token, tokenFile }, warn) {
     this.endpoints = parseEndpoints(endpoints, cacert ? "https" : "http");
     const plain = this.endpoints.filter((endpoint) => endpoint.startsWith("http:"));
@@ -94,7 +104,8 @@ class Transport {
 
   /**
    * Never rejects. `silenceMs` ends a request on a connection that may be dead.
-   * @param {string} url @param {object} fields
+   * @param {string} url
+   * @param {object} fields
    * @param {{ ledger?: string, silenceMs: number, signal: AbortSignal }} options
    * @returns {Promise<Reply>}
    */

@@ -1,4 +1,4 @@
-// Arguments, changes of an invoice, look-ups and the stop. The suite in tests/clients has the kills.
+// Arguments, changes of an invoice, look-ups and the stop. tests/clients has the kills.
 
 import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
@@ -24,7 +24,10 @@ import { connect, DEBT, mustNotSend, proxy, until, wrong } from "./support.mjs";
 const node = await startNode();
 const client = connect(node.endpoint);
 
-/** @param {string} id @param {Partial<import("billingd").ChargeOptions>} [options] */
+/**
+ * @param {string} id
+ * @param {Partial<import("billingd").ChargeOptions>} [options]
+ */
 const charge = (id, options, by = client) =>
   by.chargeOnce(id, { ...DEBT, send: mustNotSend, ...options });
 
@@ -58,7 +61,7 @@ test("a wrong argument is refused before anything is sent", async () => {
   for (const at of [new Date(1_800_000_000), new Date(NaN), wrong(Date.now())]) {
     await assert.rejects(client.reportPayment("wrong", Charged("p"), { at }), /at must be/);
   }
-  await assert.rejects(client.getOwnInvoice("wrong"), Refused);
+  await assert.rejects(client.getOwnInvoice("wrong"), { reason: "NOT_FOUND" });
 });
 
 test("a number, a bigint and a string name the same invoice", async () => {

@@ -33,7 +33,10 @@ const { endpoint } = await startNode(
   "--token-hashes=hashes",
 );
 
-/** @param {import("billingd").Client} client @param {string} id */
+/**
+ * @param {import("billingd").Client} client
+ * @param {string} id
+ */
 const isPaidBy = (client, id) =>
   client.chargeOnce(id, { ...DEBT, send: () => Charged() }).then(
     ({ isPaid }) => isPaid,
@@ -51,7 +54,7 @@ test("a new certificate counts once its key has arrived", async () => {
   };
   const client = connect(endpoint, { cacert, cert: "app.crt", key: "app.key", logger });
   await assert.rejects(client.chargeOnce("a", { ...DEBT, send: mustNotSend }), {
-    reason: "forbidden",
+    reason: "PERMISSION_DENIED",
   });
   copyFileSync("tls/charger.crt", "app.crt");
   await until(() => client.holder("a").then(() => logged.includes("previous credentials")));
@@ -60,7 +63,7 @@ test("a new certificate counts once its key has arrived", async () => {
 });
 
 test("a token charges, and is not printed with its client", async () => {
-  await assert.rejects(connect(endpoint, { cacert }).holder("b"), { reason: "unauthorized" });
+  await assert.rejects(connect(endpoint, { cacert }).holder("b"), { reason: "UNAUTHENTICATED" });
   const client = connect(`https://${endpoint}`, { cacert, token });
   assert(await isPaidBy(client, "b"));
   assert(!inspect(client, { depth: null, showHidden: true }).includes(token.trim()));

@@ -54,7 +54,7 @@ test("a forced release is a loss, at the next renewal or at the block's end", as
   const lease = await ana.acquire("forced", { ttlMs: 10_000 });
   await force();
   await until(() => lease.signal.aborted);
-  await assert.rejects(lease.release(), /lease_ended/);
+  await assert.rejects(lease.release(), /LEASE_ENDED/);
 });
 
 test("a holder that hears of no renewal loses its lease by its own clock", async () => {

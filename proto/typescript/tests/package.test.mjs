@@ -19,7 +19,10 @@ const read = (path) => readFileSync(join(PACKAGE, path), "utf8");
 /** @param {string} page */
 const exampleIn = (page) => read(page).match(/```js\n(.*?)```/s)?.[1] ?? assert.fail("no example");
 
-/** Returns the folder of a new application. @param {string} source */
+/**
+ * Returns the folder of a new application.
+ * @param {string} source
+ */
 async function install(source) {
   const clone = temporaryFolder();
   cpSync(PACKAGE, clone, { recursive: true, filter: (path) => basename(path) !== "node_modules" });
@@ -39,7 +42,10 @@ async function install(source) {
 for (const source of ["folder", "packed file"]) {
   test(`the installed ${source}`, async (t) => {
     const cwd = await install(source);
-    /** @param {string} file @param {string} code */
+    /**
+     * @param {string} file
+     * @param {string} code
+     */
     const output = async (file, code, variables = {}) => {
       writeFileSync(join(cwd, file), code);
       return (await run(process.execPath, [file], { cwd, env: { ...env, ...variables } })).stdout;
@@ -59,9 +65,10 @@ for (const source of ["folder", "packed file"]) {
         books.push({ ...Object(await json(request)), id: "pay_1", status: "succeeded" });
         return losesReply ? response.destroy() : response.end(JSON.stringify(books.at(-1)));
       });
+      const { headers } = await fetch(`http://${node.endpoint}/v1/charges`);
       const variables = {
         BILLINGD_URLS: node.endpoint,
-        BILLINGD_LEDGER: undefined,
+        BILLINGD_LEDGER: headers.get("billing-ledger"),
         PROVIDER_URL: provider,
       };
       const charge = () => output("charge.mjs", exampleIn("README.md"), variables);
@@ -80,7 +87,8 @@ for (const source of ["folder", "packed file"]) {
 
     await t.test("gives import and require the same classes", async () => {
       const code = `require("billingd/testing");
-        import("billingd").then(({ Refused }) => console.log(Refused === require("billingd").Refused));`;
+        const { Refused } = require("billingd");
+        import("billingd").then((imported) => console.log(imported.Refused === Refused));`;
       assert.equal(await output("both.cjs", code), "true\n");
     });
 

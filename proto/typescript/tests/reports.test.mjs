@@ -21,14 +21,23 @@ const client = connect(
     if (route === "finish") reports.set(String(fields.key).split(".").at(-1), fields);
   }),
 );
+/** @type {Map<unknown, AbortController>} */
+const timeOuts = new Map();
 const provider = await serve((request, response) => {
+  const timeOut = timeOuts.get(request.headers.id);
+  if (request.url === "/silent" || request.url === "/half") {
+    setTimeout(() => timeOut?.abort(new DOMException("timeout", "TimeoutError")), 200);
+  }
   if (request.url === "/reset") response.destroy();
   if (request.url === "/504") response.writeHead(504).end("<html>");
   if (request.url === "/half") response.writeHead(200).write("{");
 });
 const queued = () => new Promise(() => {});
 
-/** @param {Send} send @param {AbortSignal} [signal] */
+/**
+ * @param {Send} send
+ * @param {AbortSignal} [signal]
+ */
 async function reportAfter(send, signal) {
   const id = randomUUID();
   await client.chargeOnce(id, { ...DEBT, send, signal }).catch(() => {});
@@ -36,13 +45,17 @@ async function reportAfter(send, signal) {
   return reports.get(id) ?? assert.fail("no report");
 }
 
-/** @param {string} path @returns {Send} */
+/**
+ * @param {string} path
+ * @returns {Send}
+ */
 const fetches = (path) => async () => {
-  const response = await fetch(provider + path, {
-    method: "POST",
-    body: "{}",
-    signal: AbortSignal.timeout(500),
-  });
+  // The time-out starts once the provider has the request, however slow the machine is.
+  const id = randomUUID();
+  const timeOut = new AbortController();
+  timeOuts.set(id, timeOut);
+  const request = { method: "POST", headers: { id }, body: "{}", signal: timeOut.signal };
+  const response = await fetch(provider + path, request);
   return Charged(Object(await response.json()).id);
 };
 
@@ -55,6 +68,8 @@ const ENDED = {
   "loses its connection": fetches("/reset"),
   "gets no JSON": fetches("/504"),
   "gets the time-out of fetch": fetches("/silent"),
+  "wraps a socket's time-out": () =>
+    Promise.reject(Object.assign(new Error("timeout"), { detail: { code: "ETIMEDOUT" } })),
   "gets half a response": fetches("/half"),
   "leaves a response unread": async () => Unknown((await fetch(`${provider}/504`)).statusText),
   "gets an error of node:http": () => once(get(`${provider}/reset`), "response").then(wrong),
@@ -80,6 +95,9 @@ const NOT_ENDED = {
   "gives up on a job": () => Promise.reject(new Error("", { cause: new Error("job 7 timed out") })),
   "gives up on an event": () =>
     once(new EventEmitter(), "done", { signal: AbortSignal.abort() }).then(wrong),
+  "gives up with a signal's reason": () => Promise.reject(new DOMException("", "TimeoutError")),
+  "logs its permission, and sends the wrong name": (permission) =>
+    Unknown(JSON.stringify(permission) + permission.reference),
   "returns nothing": () => wrong(undefined),
   "returns the provider's response": () => wrong({ status: "declined" }),
   "sends the reference without the setting": ({ reference }) => Unknown(reference),
@@ -90,7 +108,7 @@ for (const [hasEnded, cases] of /** @type {const} */ ([
   [false, NOT_ENDED],
 ])) {
   for (const [name, send] of Object.entries(cases)) {
-    test(`a send that ${name} is unknown, and ${hasEnded ? "has ended" : "may go on"}`, async () => {
+    test(`a send that ${name} ${hasEnded ? "has ended" : "may go on"}`, async () => {
       const report = await reportAfter(send);
       assert.deepEqual([report.outcome, report.function_ended], ["unknown", hasEnded]);
     });
@@ -120,6 +138,17 @@ test("a send that leaves a timer or a child process may go on", async (t) => {
     return Unknown();
   });
   assert.deepEqual([afterTimer.function_ended, afterChild.function_ended], [false, false]);
+});
+
+test("a queued job cannot use the permission after a decline", async () => {
+  let kept = {};
+  await reportAfter((permission) => {
+    kept = permission;
+    return Declined("x");
+  });
+  for (const field of ["key", "reference", "amountMinor"]) {
+    assert.throws(() => Reflect.get(kept, field), /has ended/);
+  }
 });
 
 test("after an abort, only a payment counts", async () => {

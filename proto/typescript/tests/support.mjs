@@ -17,10 +17,16 @@ export const DEBT = { totalMinor: 4900, currency: "EUR", customerId: "cus_42" };
 export const run = promisify(execFile);
 export const mustNotSend = () => assert.fail("send has run");
 
-/** Lets a value of a wrong type pass the type checker. @param {unknown} value */
+/**
+ * Lets a value of a wrong type pass the type checker.
+ * @param {unknown} value
+ */
 export const wrong = (value) => /** @type {never} */ (value);
 
-/** @param {string | string[]} endpoints @param {import("billingd").ClientOptions} [options] */
+/**
+ * @param {string | string[]} endpoints
+ * @param {import("billingd").ClientOptions} [options]
+ */
 export function connect(endpoints, options) {
   return new Client(endpoints, { timeoutMs: PATIENCE_MS, logger: { warn() {} }, ...options });
 }
