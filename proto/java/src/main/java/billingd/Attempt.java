@@ -85,6 +85,11 @@ final class Attempt {
             outcome = new Unknown("the function was interrupted");
             return;
         }
+        permission.end();
+        if (returned instanceof NotSent && permission.isInUse()) {
+            outcome = new Unknown("another thread has the permission, and may send");
+            return;
+        }
         // A catch block that returns Unknown hides an interrupt or a future's time-out from us.
         mayGoOn = returned instanceof Unknown;
         outcome = returned;

@@ -2,15 +2,21 @@ package billingd;
 
 import java.io.InterruptedIOException;
 import java.net.SocketTimeoutException;
+import java.net.http.HttpTimeoutException;
 import java.nio.channels.ClosedByInterruptException;
 import java.util.Collections;
 import java.util.IdentityHashMap;
 import java.util.Set;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.TimeoutException;
+import java.util.regex.Pattern;
 
 /** Reads an exception of the application's function, with its causes and suppressed exceptions. */
 final class Failures {
+    /** "504 Gateway Timeout" is an answer to the request. */
+    private static final Pattern TIME_OUT =
+            Pattern.compile("(?i)(?<!gateway.?)timed?.?out|deadline");
+
     private Failures() {}
 
     /**
@@ -18,7 +24,14 @@ final class Failures {
      * ends the request itself, but a future's time-out or an interrupt stops no other thread.
      */
     static boolean mayLeaveWork(Throwable failure) {
-        return chain(failure).stream().anyMatch(Failures::isAbandonedWait);
+        Set<Throwable> chain = chain(failure);
+        if (chain.stream().anyMatch(Failures::isAbandonedWait)) {
+            return true;
+        }
+        // A wait for a latch, a queue or a process only returns false, so its caller throws an
+        // exception of its own.
+        return chain.stream().noneMatch(Failures::isNetworkTimeOut)
+                && chain.stream().anyMatch(error -> TIME_OUT.matcher(error.toString()).find());
     }
 
     /** Sets the interrupt flag again if the function has thrown because of an interrupt. */
@@ -28,8 +41,12 @@ final class Failures {
         }
     }
 
+    private static boolean isNetworkTimeOut(Throwable error) {
+        return error instanceof SocketTimeoutException || error instanceof HttpTimeoutException;
+    }
+
     private static boolean isAbandonedWait(Throwable error) {
-        if (error instanceof SocketTimeoutException) {
+        if (isNetworkTimeOut(error)) {
             return false;
         }
         return error instanceof TimeoutException

@@ -52,7 +52,7 @@ public final class Permission {
 
     /** The time left to send the request. Zero once your function has ended. */
     public synchronized Duration remaining() {
-        if (hasEnded) {
+        if (hasEnded || sendUntil.hasPassed()) {
             return Duration.ZERO;
         }
         noteReader();

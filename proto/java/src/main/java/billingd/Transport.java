@@ -1,12 +1,14 @@
 package billingd;
 
+import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.net.URI;
 import java.net.http.HttpClient;
-import java.net.http.HttpRequest.BodyPublishers;
 import java.net.http.HttpRequest;
-import java.net.http.HttpResponse.BodyHandlers;
+import java.net.http.HttpRequest.BodyPublishers;
 import java.net.http.HttpResponse;
+import java.net.http.HttpResponse.BodySubscriber;
+import java.net.http.HttpResponse.BodySubscribers;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -18,6 +20,7 @@ final class Transport {
     static final String LEDGER_HEADER = "Billing-Ledger";
     private static final Duration READ_FILES_EVERY = Duration.ofSeconds(1);
     private static final int FILE_BYTES_MAX = 1 << 20;
+    private static final int RESPONSE_BYTES_MAX = 64 << 10;
 
     private final Path cacert;
     private final Path cert;
@@ -53,7 +56,15 @@ final class Transport {
             request.header("Authorization", "Bearer " + token);
         }
         // sendAsync completes in the common pool, which a parallel stream of charges can fill.
-        return http.send(request.build(), BodyHandlers.ofString());
+        return http.send(request.build(), head -> boundedBody());
+    }
+
+    /** Cuts a longer body off, so that it is no JSON and counts as no answer. */
+    private static BodySubscriber<String> boundedBody() {
+        var body = new ByteArrayOutputStream();
+        var reader = BodySubscribers.ofByteArrayConsumer(chunk -> chunk.ifPresent(bytes ->
+                body.write(bytes, 0, Math.min(bytes.length, RESPONSE_BYTES_MAX - body.size()))));
+        return BodySubscribers.mapping(reader, done -> body.toString(StandardCharsets.UTF_8));
     }
 
     /** Takes changed files only if they are valid, because an operator replaces them one by one. */

@@ -11,6 +11,9 @@ final class Wire {
 
     private static final long WAIT_MS_MAX = Duration.ofDays(31).toMillis();
 
+    /** Unix seconds that are taken for milliseconds give 1970, so new news would count as old. */
+    private static final Instant DATE_MIN = Instant.EPOCH.plus(Duration.ofDays(365));
+
     private Wire() {}
 
     /** Money may have moved, so this refuses no field. */
@@ -111,7 +114,11 @@ final class Wire {
     }
 
     static Long unixMs(Instant at) {
-        return at == null ? null : Math.max(1, at.toEpochMilli());
+        if (at == null) {
+            return null;
+        }
+        Arguments.require(at.isAfter(DATE_MIN), "at must be after 1970: check its unit");
+        return at.toEpochMilli();
     }
 
     private static Json charged(Charged charged) {

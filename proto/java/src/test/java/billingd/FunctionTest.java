@@ -50,6 +50,7 @@ class FunctionTest extends WithNode {
     void anErrorOfTheNetworkIsUnknownAndHasEnded() throws Exception {
         for (Exception error : List.of(
                 new ConnectException("secret"),
+                new IOException("504 Gateway Timeout"),
                 new HttpTimeoutException("secret"),
                 new UncheckedIOException(new SocketTimeoutException()))) {
             chargeThrowing(error);
@@ -63,6 +64,7 @@ class FunctionTest extends WithNode {
         suppressing.addSuppressed(new TimeoutException());
         for (Exception error : List.of(
                 new TimeoutException(),
+                new IllegalStateException("the job has timed out"),
                 new CancellationException(),
                 new InterruptedIOException(),
                 new IOException(new ExecutionException(new TimeoutException())),
@@ -108,6 +110,11 @@ class FunctionTest extends WithNode {
         assertReported("unknown", false);
         assertFalse(kept.get().maySend());
         assertFails(ExecutionException.class, "ended", pool.submit(kept.get()::amountMinor)::get);
+        charge(permission -> {
+            pool.submit(permission::maySend).get();
+            return new NotSent("the pool is slow");
+        });
+        assertReported("unknown", false);
         pool.shutdown();
     }
 

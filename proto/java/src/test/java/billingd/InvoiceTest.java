@@ -80,12 +80,14 @@ class InvoiceTest extends WithNode {
 
     @Test
     void wrongArgumentsAreRefusedBeforeAnythingIsSent() {
+        Instant wrongUnit = Instant.ofEpochMilli(Instant.now().getEpochSecond());
         Map<String, Executable> cases = Map.of(
                 "totalMinor is required", () -> ChargeRequest.builder(id).build(),
                 "amountMinor must", () -> invoice(id).amountMinor(0),
                 "version must", () -> invoice(id).version(-1),
                 "keysHonoured must", () -> invoice(id).keysHonoured(Duration.ofNanos(1)),
                 "lookUp needs inFlight", () -> invoice(id).lookUp(attempt -> null).build(),
+                "1970", () -> client.reportPayment(id, new Pending("debit_1"), null, wrongUnit),
                 "no Unicode", () -> invoice("inv-\uD800"),
                 "above zero", () -> client.reportPayment(id, new Charged("pay_1", 0), null, null));
         cases.forEach((words, call) -> assertFails(IllegalArgumentException.class, words, call));

@@ -64,6 +64,14 @@ class LedgerTest extends WithNode {
     }
 
     @Test
+    void aHugeResponseIsNoAnswer() {
+        relay.paddingBytes = 100_000;
+        try (Client hasty = patient(relay.url()).timeout(SHORT_TIMEOUT).build()) {
+            assertFails(Unavailable.class, "status 200", () -> hasty.holder(id));
+        }
+    }
+
+    @Test
     void anAnswerWithoutTheNameDoesNotCount() throws Exception {
         relay.node = staging;
         relay.dropsLedgerHeader = true;

@@ -7,8 +7,8 @@ import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.net.URI;
 import java.net.http.HttpClient;
-import java.net.http.HttpRequest.BodyPublishers;
 import java.net.http.HttpRequest;
+import java.net.http.HttpRequest.BodyPublishers;
 import java.net.http.HttpResponse.BodyHandlers;
 import java.nio.charset.StandardCharsets;
 import java.util.Map;
@@ -25,6 +25,7 @@ final class Relay implements AutoCloseable {
     volatile String losesRepliesOf = "";
 
     volatile boolean dropsLedgerHeader;
+    volatile int paddingBytes;
     volatile Node node;
 
     private final Map<String, Json> lastRequests = new ConcurrentHashMap<>();
@@ -79,7 +80,8 @@ final class Relay implements AutoCloseable {
                 exchange.getResponseHeaders().add(Transport.LEDGER_HEADER, Reply.ledgerOf(reply));
             }
             exchange.sendResponseHeaders(reply.statusCode(), 0);
-            exchange.getResponseBody().write(reply.body().getBytes(StandardCharsets.UTF_8));
+            String padded = " ".repeat(paddingBytes) + reply.body();
+            exchange.getResponseBody().write(padded.getBytes(StandardCharsets.UTF_8));
         } catch (InterruptedException interrupt) {
             throw new IOException(interrupt);
         }
