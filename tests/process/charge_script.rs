@@ -272,19 +272,6 @@ async fn sigterm_and_ctrl_c_end_with_a_report() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "long"]
-async fn after_a_crash_behind_the_charge_no_script_runs_again() -> Result<()> {
-    let shop = Shop::start(1).await?;
-    let mut first = shop.charge("a --ttl 5s", &format!("{TAKE}; {UNTIL_GO}"))?;
-    first.wait_for_words("ready").await?;
-    first.kill()?;
-    shop.wait_for_end_of_lease("a").await?;
-    shop.expect_no_permission("a", 3).await?;
-    assert_eq!(shop.read("books"), "a 4900\n");
-    Ok(())
-}
-
-#[tokio::test]
-#[ignore = "long"]
 async fn a_script_outlives_its_lease_but_not_the_time_in_flight() -> Result<()> {
     let shop = Shop::start(1).await?;
     let mut hung = shop.charge("a --send-window 8s --in-flight 2s", "sleep 300")?;

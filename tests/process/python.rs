@@ -331,12 +331,6 @@ async fn a_lease_outlasts_a_killed_leader() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs Python"]
-async fn a_charge_outlasts_a_killed_leader() -> Result<()> {
-    keeps_its_lease("charge_fail_over.py", None, Cluster::kill).await
-}
-
-#[tokio::test]
-#[ignore = "needs Python"]
 async fn a_lease_outlasts_a_frozen_leader() -> Result<()> {
     keeps_its_lease("fail_over.py", None, |cluster, id| {
         cluster.node(id)?.signal(Signal::STOP)

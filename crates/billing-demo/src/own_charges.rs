@@ -29,7 +29,6 @@ pub async fn run(folder: &Path) -> Result<bool> {
         instances: INSTANCES,
         invoices: (1..=INVOICES).map(|nth| format!("inv-{nth}")).collect(),
         faults: FAULTS.map(|(id, fault)| (id.to_owned(), fault)).into(),
-        has_keys: false,
     })
     .await?;
 

@@ -1,8 +1,6 @@
 """`charge_once` in threads: outcomes, refusals, and requests and replies that are lost."""
 
 import pickle
-import subprocess
-import sys
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -14,7 +12,6 @@ import billingd
 import grpc
 from billingd import Charged, ChargeReason, Declined, NotSent, Permission, Unknown
 from charging import (
-    DEBT,
     BrokenCall,
     Charging,
     Deliver,
@@ -28,7 +25,7 @@ from charging import (
     wait_for,
     wait_until_free,
 )
-from support import ENDPOINTS, PATIENCE, billingctl, force_release, wait_until
+from support import PATIENCE, billingctl, force_release, wait_until
 
 
 class Outcomes(Charging):
@@ -40,14 +37,6 @@ class Outcomes(Charging):
         self.assertFalse(payment.may_send)
         self.assertEqual([result.is_paid for result in results if result.outcome], [True])
         self.assertEqual(self.assert_is_refused(ChargeReason.PAID).payment_id, f"pay-{payment.key}")
-
-    def test_the_lease_is_renewed_while_the_function_runs(self) -> None:
-        def send(permission: Permission) -> billingd.Outcome:
-            time.sleep(7)
-            self.assertEqual(self.assert_is_refused(ChargeReason.HELD).holder, "cem")
-            return self.provider.charge(permission)
-
-        self.assertTrue(self.charge(send, ttl=5, holder="cem").is_paid)
 
     def test_a_decline_makes_all_callers_wait(self) -> None:
         self.charge(returning(Declined("insufficient_funds", retry_in=3600)))
@@ -215,13 +204,6 @@ class Faults(Charging):
         with network(self.client, "Begin", at_first(delay, overtake)):
             self.assertTrue(self.charge().is_paid)
 
-    def test_a_begin_without_an_answer_is_taken_back(self) -> None:
-        self.client = self.enterContext(billingd.Client(ENDPOINTS, timeout=2))
-        with network(self.client, "Begin", lose_reply):
-            self.assertRaises(billingd.Unavailable, self.charge, ttl=300)
-            wait_until_free(self.other, self.name)
-        self.assertFalse(self.provider.payments)
-
     def test_a_permission_whose_lease_ends_before_the_repeat_is_given_back(self) -> None:
         def lose_reply_and_lease(deliver: Deliver) -> BrokenCall:
             deliver()
@@ -258,10 +240,6 @@ class Faults(Charging):
         self.assertFalse(self.provider.payments)
         wait_until_free(self.other, self.name)
 
-    def test_a_report_is_repeated(self) -> None:
-        with network(self.client, "Finish", at_first(lose_request, lose_reply)):
-            self.assertTrue(self.charge().is_paid)
-
     def test_an_undelivered_report_has_its_key_and_outcome(self) -> None:
         with (
             network(self.client, "Finish", lose_request),
@@ -289,16 +267,6 @@ class Faults(Charging):
 
         self.assertTrue(self.charge(send).is_paid)
         self.assertRaisesRegex(ValueError, "closed", self.charge)
-
-    def test_a_crash_after_the_charge_permits_no_second_one(self) -> None:
-        program = f"""
-import billingd, os
-client = billingd.Client("{ENDPOINTS}", timeout={PATIENCE})
-client.charge_once("{self.name}", **{DEBT}, ttl=5, send=lambda _: os._exit(9))
-"""
-        self.assertEqual(subprocess.call([sys.executable, "-c", program], timeout=PATIENCE), 9)
-        wait_for(self.other, self.name, ChargeReason.OUTCOME_UNKNOWN)
-        self.assert_is_refused(ChargeReason.OUTCOME_UNKNOWN)
 
 
 unittest.main()

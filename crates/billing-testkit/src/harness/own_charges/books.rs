@@ -1,9 +1,7 @@
 //! The provider's books of a run, and their comparison with the ledger.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Context, Result};
-use billing_client::{Client, Failure, Rejection, v1};
+use billing_client::{Client, v1};
 use serde_json::{Value, json};
 
 use super::provider::Charge;
@@ -12,21 +10,43 @@ use crate::books::{PAGE_SIZE, ledger};
 /// The total of every invoice, in cents of a euro.
 pub const TOTAL_MINOR: i64 = 4_900;
 
-/// Money that the provider has taken.
+/// The status of a payment at the provider.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PaymentStatus {
+    Pending,
+    Succeeded,
+    Failed,
+    Returned,
+    Refunded,
+}
+
+impl PaymentStatus {
+    /// The word in the provider's responses.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Pending => "pending",
+            Self::Succeeded => "succeeded",
+            Self::Failed => "failed",
+            Self::Returned => "returned",
+            Self::Refunded => "refunded",
+        }
+    }
+}
+
+/// A request that the provider has accepted.
 #[derive(Debug)]
 struct Payment {
     id: String,
     charge: Charge,
     /// A search has shown it.
     was_found: bool,
-    is_returned: bool,
+    status: PaymentStatus,
 }
 
 /// What the provider has done.
 #[derive(Debug, Default)]
 pub struct ProviderBooks {
     payments: Vec<Payment>,
-    pub(super) declined: BTreeSet<String>,
 }
 
 /// How the invoices of a run stand, by the provider's books and the ledger together.
@@ -34,8 +54,6 @@ pub struct ProviderBooks {
 pub struct Tally {
     /// Charged once, and PAID.
     pub paid: usize,
-    /// Declined and not charged. The ledger has no open attempt.
-    pub declined: usize,
     /// The ids that need a person because their outcome is unknown.
     pub listed: Vec<String>,
     /// The application has still work to do on these.
@@ -47,28 +65,29 @@ pub struct Tally {
 impl ProviderBooks {
     /// Takes the money, and returns the payment's id. With `has_keys`, a known reference gets its
     /// first payment instead.
-    pub(super) fn charge(&mut self, charge: Charge, has_keys: bool) -> String {
+    pub fn charge(&mut self, charge: Charge, has_keys: bool) -> String {
         let mut earlier = self.payments.iter().filter(|_| has_keys);
         if let Some(first) = earlier.find(|known| known.charge.reference == charge.reference) {
             return first.id.clone();
         }
-        let id = format!("pay_{}", self.payments.len() + 1);
+        // Several books may share a ledger, which questions an id that pays two invoices.
+        let id = format!("pay_{}_{}", self.payments.len() + 1, charge.invoice_id);
         self.payments.push(Payment {
             id: id.clone(),
             charge,
             was_found: false,
-            is_returned: false,
+            status: PaymentStatus::Succeeded,
         });
         id
     }
 
     /// Answers `GET /payments`. A payment shows at once.
-    pub(super) fn search(&mut self, reference: &str) -> Value {
+    pub fn search(&mut self, reference: &str) -> Value {
         let mut found = Vec::new();
         for payment in &mut self.payments {
             if payment.charge.reference == reference {
                 payment.was_found = true;
-                found.push(json!({"id": payment.id, "status": "succeeded"}));
+                found.push(json!({"id": payment.id, "status": payment.status.as_str()}));
             }
         }
         json!({"payments": found})
@@ -77,7 +96,7 @@ impl ProviderBooks {
     /// Answers `GET /returns`.
     pub(super) fn returns(&self) -> Value {
         let returns: Vec<Value> = (self.payments.iter())
-            .filter(|payment| payment.is_returned)
+            .filter(|payment| payment.status == PaymentStatus::Returned)
             .map(|payment| {
                 json!({
                     "id": format!("return_of_{}", payment.id),
@@ -96,8 +115,33 @@ impl ProviderBooks {
     /// them.
     pub fn take_back(&mut self, invoice_id: &str) {
         for payment in &mut self.payments {
-            payment.is_returned |= payment.charge.invoice_id == invoice_id;
+            if payment.charge.invoice_id == invoice_id {
+                payment.status = PaymentStatus::Returned;
+            }
         }
+    }
+
+    /// Changes the status of the payment with this id.
+    pub fn set_status(&mut self, payment_id: &str, status: PaymentStatus) {
+        for payment in &mut self.payments {
+            if payment.id == payment_id {
+                payment.status = status;
+            }
+        }
+    }
+
+    /// Returns the amounts of all payments that have neither failed nor gone back.
+    pub fn kept(&self) -> Vec<i64> {
+        self.payments
+            .iter()
+            .filter(|payment| {
+                matches!(
+                    payment.status,
+                    PaymentStatus::Pending | PaymentStatus::Succeeded
+                )
+            })
+            .map(|payment| payment.charge.amount_minor)
+            .collect()
     }
 
     /// Whether a look-up has found a payment of this invoice.
@@ -122,60 +166,29 @@ impl ProviderBooks {
         let mut tally = Tally::default();
         for id in invoices {
             let status = recorded.get(id).map(|entry| entry.status);
-            let is_listed = unknown.iter().any(|attempt| attempt.invoice_id == *id);
+            let is_listed = unknown.contains(id);
             match (self.amounts(id).as_slice(), status) {
                 ([TOTAL_MINOR], Some(v1::InvoiceStatus::Paid)) => tally.paid += 1,
                 ([], Some(v1::InvoiceStatus::Paid)) => tally.wrong.push(id.clone()),
                 ([] | [TOTAL_MINOR], _) if is_listed => tally.listed.push(id.clone()),
-                ([], Some(v1::InvoiceStatus::Pending)) if self.declined.contains(id) => {
-                    tally.declined += 1;
-                }
                 ([] | [TOTAL_MINOR], _) => tally.open.push(id.clone()),
                 _ => tally.wrong.push(id.clone()),
             }
         }
         Ok(tally)
     }
-
-    /// Answers the listed attempts from the books, as a person would. Leaves an attempt alone while
-    /// a look-up is too early. The caller must know that no holder will send any more.
-    pub async fn answer_list(&self, client: &Client) -> Result<()> {
-        for attempt in unknown_outcomes(client).await? {
-            let UnknownOutcome { key, holder, .. } = &attempt;
-            let answered = match self.payments_of(&attempt.invoice_id).next() {
-                Some(payment) => client.report_charged(key, &payment.id).await,
-                None => client.report_not_charged(key, holder, "the books").await,
-            };
-            match answered {
-                Ok(_) | Err(Failure::Rejected(Rejection::TooEarly { .. })) => {}
-                Err(failure) => return Err(failure.into()),
-            }
-        }
-        Ok(())
-    }
 }
 
-/// An attempt on the list of invoices that need a person.
-struct UnknownOutcome {
-    invoice_id: String,
-    key: String,
-    holder: String,
-}
-
-async fn unknown_outcomes(client: &Client) -> Result<Vec<UnknownOutcome>> {
+/// Returns the ids of the invoices that need a person, and have an open attempt.
+async fn unknown_outcomes(client: &Client) -> Result<Vec<String>> {
     let mut request = v1::ListCollectionRequest::default();
     request.page_size = PAGE_SIZE;
     let mut unknown = Vec::new();
     for listed in client.list_collection(request).await?.invoices {
         let state = listed.invoice.context("a listed invoice has no state")?;
         let own = listed.collection.and_then(|case| case.own_charge);
-        if let (Some(invoice), Some(attempt), Some(own)) = (state.invoice, state.open_attempt, own)
-        {
-            unknown.push(UnknownOutcome {
-                invoice_id: invoice.invoice_id,
-                key: attempt.idempotency_key,
-                holder: own.holder,
-            });
+        if own.is_some() && state.open_attempt.is_some() {
+            unknown.extend(state.invoice.map(|invoice| invoice.invoice_id));
         }
     }
     Ok(unknown)

@@ -7,7 +7,6 @@
 //! | variable | content |
 //! |---|---|
 //! | `BILLINGD_ENDPOINTS` | the nodes' gRPC addresses, separated by commas |
-//! | `BILLINGD_URLS` | the same for their HTTP ports, as URLs |
 //! | `BILLINGD_LEDGER` | the name of their ledger |
 //! | `PROVIDER_URL` | the provider |
 //! | `TTL_MS` | a short TTL for the lease, so that a run need not wait for the default |
@@ -15,13 +14,13 @@
 //! The provider has three calls:
 //!
 //! - `POST /charges` takes the JSON fields `invoice_id`, `amount_minor` and `reference`. It answers
-//!   200 with the payment's `id`, or 402 with a decline's `code`.
+//!   200 with the payment's `id`.
 //! - `GET /payments?reference=TEXT` answers with the list `payments`. Each has `id` and `status`.
 //! - `GET /returns` answers with the list `returns`. Each has its `id` and `kind`, and the
 //!   `payment_id`, `invoice_id`, `amount_minor` and `reference` of its payment.
 
 mod books;
-mod provider;
+pub mod provider;
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -35,7 +34,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::{Cluster, Output, Process, Signal, TIMEOUT, wait_until};
-pub use books::{ProviderBooks, TOTAL_MINOR, Tally};
+pub use books::{PaymentStatus, ProviderBooks, TOTAL_MINOR, Tally};
 use provider::{Action, Call};
 
 const TTL_MS: &str = "4000";
@@ -46,20 +45,15 @@ const PASS_EVERY: Duration = Duration::from_secs(3);
 /// Further requests wait in their connections.
 const CALLS_QUEUED_MAX: usize = 64;
 
-/// What happens at an invoice's first request to the provider. Only a decline repeats.
+/// What happens at an invoice's first request to the provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    Decline,
-    /// The connection closes, and no money moves.
-    LoseRequest,
     /// The money moves, and the connection closes.
     LoseReply,
     /// The money moves, and the caller is killed.
     KillCaller,
     /// The money moves, and the leader is killed before the caller can report. It starts again.
     KillLeader,
-    /// Likewise, and the leader is only stopped until another node leads.
-    FreezeLeader,
 }
 
 /// The application, the provider and the faults of a run.
@@ -70,8 +64,6 @@ pub struct RunOptions {
     pub invoices: Vec<String>,
     /// By invoice id.
     pub faults: BTreeMap<String, Fault>,
-    /// The provider charges once for each `reference`.
-    pub has_keys: bool,
 }
 
 /// A run of own charges. Its instances are killed when it is dropped.
@@ -120,7 +112,7 @@ impl OwnChargeRun {
         })
     }
 
-    /// Runs until each invoice is paid, declined, listed or wrong. Each instance then makes one more
+    /// Runs until each invoice is paid, listed or wrong. Each instance then makes one more
     /// whole pass, so that it has had the chance to charge twice.
     pub async fn settle(&mut self, cluster: &mut Cluster) -> Result<Tally> {
         let is_settled =
@@ -135,18 +127,6 @@ impl OwnChargeRun {
         };
         self.until(cluster, "each instance has made a pass", is_done)
             .await?;
-        self.tally(cluster).await
-    }
-
-    /// Gives the true answer for each listed invoice, and runs until none is listed or open. Call it
-    /// after [`OwnChargeRun::settle`], when the holders of those attempts have ended.
-    pub async fn finish_list(&mut self, cluster: &mut Cluster) -> Result<Tally> {
-        let is_done = async |run: &Self, cluster: &Cluster| {
-            run.books.answer_list(&cluster.client).await?;
-            let tally = run.tally(cluster).await?;
-            Ok(tally.listed.is_empty() && tally.open.is_empty())
-        };
-        self.until(cluster, "the list is finished", is_done).await?;
         self.tally(cluster).await
     }
 
@@ -196,19 +176,11 @@ impl OwnChargeRun {
         };
         let id = charge.invoice_id.clone();
         let fault = self.options.faults.remove(&id);
-        self.injected.extend(fault.map(|fault| (fault, id.clone())));
-        if fault == Some(Fault::LoseRequest) {
-            return Ok(());
-        }
-        if fault == Some(Fault::Decline) || self.books.declined.contains(&id) {
-            self.books.declined.insert(id);
-            let _ = call.answer.send((402, json!({"code": "no_funds"})));
-            return Ok(());
-        }
-        let payment = self.books.charge(charge, self.options.has_keys);
+        self.injected.extend(fault.map(|fault| (fault, id)));
+        let payment = self.books.charge(charge, false);
         let answer = || drop(call.answer.send((200, json!({"id": payment}))));
         match fault {
-            None | Some(Fault::Decline | Fault::LoseRequest) => answer(),
+            None => answer(),
             Some(Fault::LoseReply) => {}
             Some(Fault::KillCaller) => self.instances[call.caller].kill()?,
             Some(Fault::KillLeader) => {
@@ -218,13 +190,6 @@ impl OwnChargeRun {
                 wait_for_successor(cluster, leader).await?;
                 cluster.start_node(leader)?;
             }
-            Some(Fault::FreezeLeader) => {
-                let leader = cluster.wait_for_leader().await?;
-                cluster.node(leader)?.signal(Signal::STOP)?;
-                answer();
-                wait_for_successor(cluster, leader).await?;
-                cluster.node(leader)?.signal(Signal::CONT)?;
-            }
         }
         Ok(())
     }
@@ -232,9 +197,6 @@ impl OwnChargeRun {
     /// Starts each instance that does not run.
     fn restart_instances(&mut self, cluster: &Cluster, ledger: &str) -> Result<()> {
         let endpoints = cluster.endpoints();
-        let urls: Vec<String> = (1..=endpoints.len())
-            .map(|node| format!("http://{}", cluster.http_address(node)))
-            .collect();
         for (number, instance) in self.instances.iter_mut().enumerate() {
             if let Some(process) = &mut instance.process {
                 let Some(status) = process.exited()? else {
@@ -252,7 +214,6 @@ impl OwnChargeRun {
                 .args(&self.options.invoices)
                 .current_dir(cluster.folder())
                 .env("BILLINGD_ENDPOINTS", endpoints.join(","))
-                .env("BILLINGD_URLS", urls.join(","))
                 .env("BILLINGD_LEDGER", ledger)
                 .env("PROVIDER_URL", &instance.provider_url)
                 .env("TTL_MS", TTL_MS)

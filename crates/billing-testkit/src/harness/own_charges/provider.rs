@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 const BODY_BYTES_MAX: usize = 4_096;
 
 /// The body of `POST /charges`.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub struct Charge {
     pub invoice_id: String,
     pub amount_minor: i64,
@@ -70,6 +70,8 @@ async fn pass_on(
     let (status, body) = answered.await?;
     let response = Response::builder()
         .status(status)
+        // Some HTTP libraries send again if a connection that they have used before breaks.
+        .header("connection", "close")
         .header("content-type", "application/json");
     Ok(response.body(Full::from(body.to_string()))?)
 }

@@ -1,0 +1,151 @@
+//! The Rust client's adapter: see docs/reference/client-suite.md. It cancels a charge by dropping its
+//! future.
+
+use std::env;
+use std::error::Error;
+use std::time::{Duration, UNIX_EPOCH};
+
+use anyhow::{Context, Result, bail};
+use billing_client::{
+    ChargeOutcome, Client, LookUp, LookUpOutcome, OwnCharge, PaymentFailure, PaymentNews,
+    Permission, v1,
+};
+use billing_testkit::http::{Request, Response};
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::net::unix::pipe;
+use tokio::signal::unix::{SignalKind, signal};
+
+type AnyError = Box<dyn Error + Send + Sync>;
+
+const RETRY_IN: Duration = Duration::from_secs(1);
+
+/// Runs commands until SIGTERM or the end of stdin.
+pub async fn serve() -> Result<()> {
+    let client = Client::builder()
+        .endpoints(env::var("BILLINGD_ENDPOINTS")?.split(','))
+        .ledger(&env::var("BILLINGD_LEDGER")?)
+        .build()?;
+    let mut sigterm = signal(SignalKind::terminate())?;
+    let stdin = pipe::Receiver::from_owned_fd(rustix::io::dup(std::io::stdin())?)?;
+    let mut lines = BufReader::new(stdin).lines();
+    loop {
+        let line = tokio::select! {
+            line = lines.next_line() => line?,
+            _ = sigterm.recv() => None,
+        };
+        let Some(line) = line else { break };
+        tokio::select! {
+            state = run(&client, &line) => match state {
+                Ok(state) => println!("{}", reason_word(state.reason())),
+                Err(error) => println!("error {:?}", error.to_string()),
+            },
+            Ok(Some(_cancel)) = lines.next_line() => println!("error cancelled"),
+        }
+    }
+    client.given_back(Duration::from_secs(60)).await;
+    Ok(())
+}
+
+/// The reason as an adapter prints it, such as `not_before`.
+pub fn reason_word(reason: v1::ChargeReason) -> String {
+    reason
+        .as_str_name()
+        .trim_start_matches("CHARGE_REASON_")
+        .to_lowercase()
+}
+
+async fn run(client: &Client, line: &str) -> Result<v1::ChargeState> {
+    match line.split(' ').collect::<Vec<_>>()[..] {
+        ["charge", id, total, version] => {
+            let mut charge = OwnCharge::new(id, total.parse()?, "EUR", "cus_42")
+                .version(version.parse()?)
+                .sends_reference()
+                .ttl(time("TTL_MS")?)
+                .send_window(time("SEND_WINDOW_MS")?)
+                .in_flight(time("IN_FLIGHT_MS")?);
+            if !time("KEYS_HONOURED_MS")?.is_zero() {
+                charge = charge.keys_honoured(time("KEYS_HONOURED_MS")?);
+            }
+            let holder = format!("rust-{}", std::process::id());
+            let send = |permission| send(id, permission);
+            let result = client.charge_once_with_look_up(&charge, &holder, send, look_up);
+            Ok(result.await?.state)
+        }
+        ["news", id, status, payment, reference, amount, at_ms] => {
+            let amount = amount.parse()?;
+            let back = format!("back_{payment}");
+            let news = match status {
+                "succeeded" => PaymentNews::succeeded(id, payment, Some(amount)),
+                "failed" => PaymentNews::failed(id, payment, failure()),
+                "returned" => PaymentNews::returned(id, payment, &back, amount),
+                "refunded" => PaymentNews::refunded(id, payment, &back, amount),
+                _ => bail!("an unknown status: {status}"),
+            };
+            let at = UNIX_EPOCH + Duration::from_millis(at_ms.parse()?);
+            Ok(client
+                .report_payment(news.reference(reference).at(at))
+                .await?)
+        }
+        _ => bail!("an unknown command: {line}"),
+    }
+}
+
+async fn send(invoice_id: &str, permission: Permission) -> Result<ChargeOutcome, AnyError> {
+    let request = Request::new("POST /charges").json(&json!({
+        "invoice_id": invoice_id,
+        "amount_minor": permission.amount_minor(),
+        "reference": permission.reference(),
+    }));
+    let response = call_provider(request).await?;
+    let body = response.json()?;
+    match (response.status, body["status"].as_str()) {
+        (200, Some("succeeded")) => Ok(ChargeOutcome::charged(text(&body, "id")?)),
+        (200, Some("pending")) => Ok(ChargeOutcome::Pending {
+            payment_id: text(&body, "id")?.to_owned(),
+            expected_in: None,
+        }),
+        (402, _) => Ok(ChargeOutcome::Declined {
+            code: text(&body, "code")?.to_owned(),
+            retry_in: Some(RETRY_IN),
+        }),
+        _ => Err(response.to_string().into()),
+    }
+}
+
+async fn look_up(attempt: LookUp) -> Result<LookUpOutcome, AnyError> {
+    let reference = attempt.reference().context("no reference")?;
+    let request = Request::new(&format!("GET /payments?reference={reference}"));
+    let body = call_provider(request).await?.ok()?.json()?;
+    let Some(payment) = body["payments"].as_array().context("no list")?.first() else {
+        return Ok(LookUpOutcome::NoPayment);
+    };
+    let id = text(payment, "id")?;
+    match text(payment, "status")? {
+        "succeeded" => Ok(LookUpOutcome::charged(id)),
+        "pending" => Ok(LookUpOutcome::pending(id)),
+        "failed" => Ok(LookUpOutcome::Failed {
+            payment_id: id.to_owned(),
+            failure: failure(),
+        }),
+        status => Err(status.into()),
+    }
+}
+
+async fn call_provider(request: Request) -> Result<Response, AnyError> {
+    let url = env::var("PROVIDER_URL")?;
+    let response = request.send(url.trim_start_matches("http://"));
+    Ok(tokio::time::timeout(time("PROVIDER_TIMEOUT_MS")?, response).await??)
+}
+
+fn failure() -> PaymentFailure {
+    PaymentFailure::new("no_funds").retry_in(RETRY_IN)
+}
+
+fn time(variable: &str) -> Result<Duration> {
+    Ok(Duration::from_millis(env::var(variable)?.parse()?))
+}
+
+fn text<'a>(object: &'a Value, field: &'static str) -> Result<&'a str> {
+    object[field].as_str().context(field)
+}

@@ -1,0 +1,529 @@
+//! The table of cases. Each invoice is 49.00 EUR. At the end of each case, the ledger must agree with
+//! the provider's books, and must not need a person.
+
+use billing_testkit::harness::own_charges::PaymentStatus::{
+    Failed, Pending, Refunded, Returned, Succeeded,
+};
+use billing_testkit::harness::own_charges::TOTAL_MINOR;
+
+use crate::case::Reply::{Decline, HangUp, Payment, ServerError};
+use crate::case::Search::{Fails, Lags, Works};
+use crate::case::Step::*;
+use crate::case::Who::{Ana, Ben};
+use crate::case::{Case, LONG, Times};
+use crate::proxy::Loss::{AllReplies, AllRequests, DelayedReplies, FirstReply, FirstRequest};
+use crate::proxy::Method::{Begin, Finish, Renew};
+
+const ONCE: &[i64] = &[TOTAL_MINOR];
+/// For the cases that wait until the ledger believes "no payment".
+const SHORT_FLIGHT: Times = Times {
+    send_window_ms: 4_000,
+    in_flight_ms: 2_000,
+    ..LONG
+};
+
+pub const CASES: &[Case] = &[
+    Case {
+        name: "two_instances_at_once",
+        times: LONG,
+        steps: &[
+            Starts(Ana),
+            Starts(Ben),
+            Returns(Ana),
+            Returns(Ben),
+            Calls(Ana, "paid"),
+            Calls(Ben, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "decline_and_late_fee",
+        times: LONG,
+        steps: &[
+            Sends(Ana),
+            Respond(Decline),
+            Answers(Ana, "not_before"),
+            WaitIsOver,
+            States(5_400, 2),
+            Sends(Ana),
+            Respond(Decline),
+            Answers(Ana, "not_before"),
+            WaitIsOver,
+            States(4_900, 1),
+            Calls(Ana, "outdated"),
+            States(5_400, 2),
+            Calls(Ana, "paid"),
+        ],
+        kept: &[5_400],
+    },
+    // The network between the client and the nodes.
+    Case {
+        name: "lost_begin",
+        times: LONG,
+        steps: &[Disturb(Ana, Begin, FirstRequest), Calls(Ana, "paid")],
+        kept: ONCE,
+    },
+    Case {
+        name: "lost_reply_to_begin",
+        times: LONG,
+        steps: &[Disturb(Ana, Begin, FirstReply), Calls(Ana, "paid")],
+        kept: ONCE,
+    },
+    Case {
+        name: "lost_reply_to_a_rivals_begin",
+        times: LONG,
+        steps: &[
+            Sends(Ana),
+            Book(Succeeded),
+            Disturb(Ben, Begin, FirstReply),
+            Calls(Ben, "held"),
+            Respond(Payment),
+            Answers(Ana, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "all_replies_to_begin_lost",
+        times: LONG,
+        steps: &[
+            Disturb(Ana, Begin, AllReplies),
+            Starts(Ana),
+            Granted,
+            Returns(Ana),
+            Ledger("not_before"),
+            WaitIsOver,
+            Calls(Ben, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "lost_finish",
+        times: LONG,
+        steps: &[Disturb(Ana, Finish, FirstRequest), Calls(Ana, "paid")],
+        kept: ONCE,
+    },
+    Case {
+        name: "lost_reply_to_finish",
+        times: LONG,
+        steps: &[Disturb(Ana, Finish, FirstReply), Calls(Ana, "paid")],
+        kept: ONCE,
+    },
+    Case {
+        name: "foreign_ledger_among_the_addresses",
+        times: LONG,
+        steps: &[
+            Calls(Ana, "paid"),
+            ForeignNodeFirst(Ben),
+            Calls(Ben, "paid"),
+        ],
+        kept: ONCE,
+    },
+    // The leader.
+    Case {
+        name: "killed_leader",
+        times: LONG,
+        steps: &[
+            Sends(Ana),
+            Book(Succeeded),
+            KillLeader,
+            Respond(Payment),
+            Answers(Ana, "paid"),
+            Calls(Ben, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "frozen_leader",
+        times: LONG,
+        steps: &[
+            Sends(Ana),
+            Book(Succeeded),
+            FreezeLeader,
+            Respond(Payment),
+            Answers(Ana, "paid"),
+            Calls(Ben, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "renewal_at_a_frozen_leader",
+        times: Times {
+            ttl_ms: 12_000,
+            ..LONG
+        },
+        steps: &[
+            Sends(Ana),
+            FreezeLeader,
+            PassMs(16_000),
+            Ledger("held"),
+            Book(Succeeded),
+            Respond(Payment),
+            Answers(Ana, "paid"),
+        ],
+        kept: ONCE,
+    },
+    // The process.
+    Case {
+        name: "kill_before_the_charge",
+        times: Times {
+            ttl_ms: 3_000,
+            ..SHORT_FLIGHT
+        },
+        steps: &[
+            Sends(Ana),
+            Kill(Ana),
+            Ledger("outcome_unknown"),
+            WaitIsOver,
+            Calls(Ben, "outcome_unknown"),
+            Listed,
+            ConfirmNotCharged,
+            WaitIsOver,
+            Calls(Ben, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "kill_after_the_charge",
+        times: Times {
+            ttl_ms: 3_000,
+            ..LONG
+        },
+        steps: &[
+            Sends(Ana),
+            Book(Succeeded),
+            Kill(Ana),
+            Ledger("outcome_unknown"),
+            Calls(Ben, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "sigterm_in_begin",
+        times: LONG,
+        steps: &[
+            Disturb(Ana, Begin, DelayedReplies),
+            Starts(Ana),
+            Granted,
+            Sigterm(Ana),
+            PassMs(1_000),
+            Mend(Ana),
+            Exits(Ana),
+            WaitIsOver,
+            Calls(Ben, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "sigterm_in_the_function",
+        times: LONG,
+        steps: &[
+            Sends(Ana),
+            Sigterm(Ana),
+            PassMs(1_000),
+            Book(Succeeded),
+            Respond(Payment),
+            Exits(Ana),
+            Ledger("paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "cancellation_and_exit_in_begin",
+        times: LONG,
+        steps: &[
+            Disturb(Ana, Begin, DelayedReplies),
+            Starts(Ana),
+            Granted,
+            Cancel(Ana),
+            Returns(Ana),
+            Sigterm(Ana),
+            Exits(Ana),
+            Ledger("not_before"),
+            WaitIsOver,
+            Calls(Ben, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "cancellation_in_the_function",
+        times: LONG,
+        steps: &[
+            Sends(Ana),
+            Cancel(Ana),
+            Returns(Ana),
+            Ledger("outcome_unknown"),
+            Calls(Ben, "outcome_unknown"),
+            Book(Succeeded),
+            Calls(Ben, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "cancellation_in_finish",
+        times: LONG,
+        steps: &[
+            Disturb(Ana, Finish, AllRequests),
+            Starts(Ana),
+            Hit(Ana),
+            Cancel(Ana),
+            PassMs(1_000),
+            Mend(Ana),
+            Ledger("paid"),
+        ],
+        kept: ONCE,
+    },
+    // The function.
+    Case {
+        name: "exception_before_the_charge",
+        times: SHORT_FLIGHT,
+        steps: &[
+            Sends(Ana),
+            Respond(ServerError),
+            Returns(Ana),
+            Ledger("outcome_unknown"),
+            WaitIsOver,
+            Calls(Ana, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "exception_after_the_charge",
+        times: SHORT_FLIGHT,
+        steps: &[
+            Sends(Ana),
+            Book(Succeeded),
+            Respond(HangUp),
+            Returns(Ana),
+            WaitIsOver,
+            Calls(Ana, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "time_out_before_a_late_charge",
+        times: Times {
+            provider_timeout_ms: 5_000,
+            ..LONG
+        },
+        steps: &[
+            Sends(Ana),
+            Returns(Ana),
+            Ledger("outcome_unknown"),
+            Calls(Ben, "outcome_unknown"),
+            Book(Succeeded),
+            Calls(Ben, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "function_outlasts_its_ttl",
+        times: Times {
+            ttl_ms: 9_000,
+            ..LONG
+        },
+        steps: &[
+            Sends(Ana),
+            PassMs(12_000),
+            Calls(Ben, "held"),
+            Book(Succeeded),
+            Respond(Payment),
+            Answers(Ana, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "function_outlasts_its_lease",
+        times: Times {
+            ttl_ms: 3_000,
+            ..LONG
+        },
+        steps: &[
+            Disturb(Ana, Renew, AllRequests),
+            Sends(Ana),
+            Ledger("outcome_unknown"),
+            Hit(Ana),
+            Mend(Ana),
+            Calls(Ben, "outcome_unknown"),
+            PassMs(1_000),
+            Book(Succeeded),
+            Respond(Payment),
+            Answers(Ana, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "permission_after_its_send_window",
+        times: Times {
+            send_window_ms: 1_000,
+            ..LONG
+        },
+        steps: &[
+            Disturb(Ana, Begin, DelayedReplies),
+            Starts(Ana),
+            Granted,
+            PassMs(1_100),
+            Mend(Ana),
+            Returns(Ana),
+            WaitIsOver,
+            Calls(Ben, "paid"),
+            FirstPermissionUnused,
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "permission_after_its_lease",
+        times: Times {
+            ttl_ms: 1_000,
+            ..LONG
+        },
+        steps: &[
+            Disturb(Ana, Begin, DelayedReplies),
+            Starts(Ana),
+            Granted,
+            PassMs(1_100),
+            Mend(Ana),
+            Returns(Ana),
+            WaitIsOver,
+            Calls(Ben, "paid"),
+            FirstPermissionUnused,
+        ],
+        kept: ONCE,
+    },
+    // Debits, and later news.
+    Case {
+        name: "debit_succeeds_by_look_up",
+        times: LONG,
+        steps: &[
+            Sends(Ana),
+            Book(Pending),
+            Respond(Payment),
+            Answers(Ana, "pending"),
+            Calls(Ana, "pending"),
+            Book(Succeeded),
+            Calls(Ana, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "debit_fails_by_look_up",
+        times: LONG,
+        steps: &[
+            Sends(Ana),
+            Book(Pending),
+            Respond(Payment),
+            Answers(Ana, "pending"),
+            Book(Failed),
+            Calls(Ana, "not_before"),
+            WaitIsOver,
+            Calls(Ana, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "debit_fails_by_news",
+        times: LONG,
+        steps: &[
+            Sends(Ana),
+            Book(Pending),
+            Respond(Payment),
+            Answers(Ana, "pending"),
+            Book(Failed),
+            Reports(Ana),
+            Ledger("not_before"),
+            Retry,
+            Calls(Ana, "paid"),
+            Reports(Ana),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "debit_succeeds_and_is_returned",
+        times: LONG,
+        steps: &[
+            Sends(Ana),
+            Book(Pending),
+            Respond(Payment),
+            Answers(Ana, "pending"),
+            Book(Succeeded),
+            Reports(Ana),
+            Ledger("paid"),
+            Book(Returned),
+            Reports(Ana),
+            Reports(Ana),
+            Calls(Ana, "needs_person"),
+            Listed,
+            Retry,
+            Calls(Ana, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "news_of_a_lost_payment_and_its_refund",
+        times: LONG,
+        steps: &[
+            Sends(Ana),
+            Book(Succeeded),
+            Respond(HangUp),
+            Returns(Ana),
+            Reports(Ana),
+            Ledger("paid"),
+            Book(Refunded),
+            Reports(Ana),
+            Calls(Ana, "paid"),
+        ],
+        kept: &[],
+    },
+    // Look-ups.
+    Case {
+        name: "look_up_lags",
+        times: LONG,
+        steps: &[
+            Sends(Ana),
+            Book(Succeeded),
+            Respond(HangUp),
+            Returns(Ana),
+            SetSearch(Lags),
+            Calls(Ana, "outcome_unknown"),
+            SetSearch(Works),
+            Calls(Ana, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "look_up_raises",
+        times: SHORT_FLIGHT,
+        steps: &[
+            Sends(Ana),
+            Book(Succeeded),
+            Respond(HangUp),
+            Returns(Ana),
+            WaitIsOver,
+            SetSearch(Fails),
+            Starts(Ana),
+            Returns(Ana),
+            Ledger("outcome_unknown"),
+            SetSearch(Works),
+            Calls(Ana, "paid"),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "look_up_lags_and_the_key_is_honoured",
+        times: Times {
+            keys_honoured_ms: 86_400_000,
+            ..LONG
+        },
+        steps: &[
+            Sends(Ana),
+            Book(Succeeded),
+            Respond(HangUp),
+            Returns(Ana),
+            SetSearch(Lags),
+            Sends(Ben),
+            Book(Succeeded),
+            Respond(Payment),
+            Answers(Ben, "paid"),
+        ],
+        kept: ONCE,
+    },
+];

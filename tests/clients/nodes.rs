@@ -1,0 +1,118 @@
+//! The three nodes that all cases share, and one node of another ledger.
+
+use std::path::Path;
+use std::rc::Rc;
+
+use anyhow::Result;
+use billing_client::Client;
+use billing_testkit::harness::{Cluster, ClusterOptions, Signal};
+use tokio::sync::{Mutex, OnceCell, watch};
+
+/// The two ports of a node, each as `host:port`.
+#[derive(Clone)]
+pub struct Address {
+    pub grpc: String,
+    pub http: String,
+}
+
+pub struct Nodes {
+    /// The suite's own view of the ledger.
+    pub client: Client,
+    pub ledger_name: String,
+    cluster: Mutex<Cluster>,
+    foreign: Cluster,
+}
+
+impl Nodes {
+    pub async fn start(folder: &Path) -> Result<Nodes> {
+        let start = |name, nodes| {
+            let mut options = ClusterOptions::new(folder.join(name));
+            options.nodes = nodes;
+            options.http = true;
+            Cluster::start(options)
+        };
+        let (cluster, foreign) = tokio::try_join!(start("nodes", 3), start("foreign", 1))?;
+        Ok(Nodes {
+            client: cluster.client.clone(),
+            ledger_name: cluster.client.ledger(false).await?.ledger_name,
+            cluster: Mutex::new(cluster),
+            foreign,
+        })
+    }
+
+    /// The leader comes first, so that its faults hit the node that a client uses.
+    pub async fn addresses(&self) -> Result<Vec<Address>> {
+        let mut cluster = self.cluster.lock().await;
+        let (leader, _) = cluster.wait_for_agreement().await?;
+        let mut addresses: Vec<_> = (1..=3).map(|id| address(&cluster, id)).collect();
+        addresses.swap(0, leader - 1);
+        Ok(addresses)
+    }
+
+    pub fn foreign_address(&self) -> Address {
+        address(&self.foreign, 1)
+    }
+
+    pub async fn kill_leader(&self) -> Result<()> {
+        let mut cluster = self.cluster.lock().await;
+        let leader = cluster.wait_for_leader().await?;
+        cluster.kill(leader)
+    }
+
+    pub async fn freeze_leader(&self) -> Result<()> {
+        let mut cluster = self.cluster.lock().await;
+        let leader = cluster.wait_for_leader().await?;
+        cluster.node(leader)?.signal(Signal::STOP)
+    }
+
+    /// Brings a killed or frozen node back.
+    pub async fn repair(&self) -> Result<()> {
+        let mut cluster = self.cluster.lock().await;
+        for id in 1..=3 {
+            match cluster.node(id) {
+                Ok(node) => node.signal(Signal::CONT)?,
+                Err(_) => cluster.start_node(id)?,
+            }
+        }
+        for id in 1..=3 {
+            cluster.wait_until_caught_up(id).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Lets all clients share one fault of the leader. Each client's run of the case has a clone.
+#[derive(Clone)]
+pub struct LeaderFault {
+    /// A run keeps this until it reaches the fault. Unlike a barrier, it does not wait for a run that
+    /// has failed earlier.
+    not_ready: Option<watch::Receiver<()>>,
+    all_ready: watch::Sender<()>,
+    injected: Rc<OnceCell<()>>,
+}
+
+impl LeaderFault {
+    pub fn new() -> LeaderFault {
+        let (all_ready, not_ready) = watch::channel(());
+        LeaderFault {
+            not_ready: Some(not_ready),
+            all_ready,
+            injected: Rc::default(),
+        }
+    }
+
+    /// Waits until each clone has called this or is dropped. One of them then runs its `fault`.
+    pub async fn inject(&mut self, fault: impl Future<Output = Result<()>>) -> Result<()> {
+        self.not_ready = None;
+        self.all_ready.closed().await;
+        self.injected.get_or_try_init(|| fault).await?;
+        Ok(())
+    }
+}
+
+fn address(cluster: &Cluster, id: usize) -> Address {
+    Address {
+        grpc: cluster.endpoint(id),
+        http: cluster.http_address(id),
+    }
+}

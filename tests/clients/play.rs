@@ -1,0 +1,311 @@
+//! Runs the steps of one case for one client, and judges it by the provider's books.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use billing_client::v1::{self, ChargeReason};
+use billing_testkit::harness::own_charges::TOTAL_MINOR;
+use tokio::time::{sleep, timeout};
+
+use crate::adapters::{Adapter, rust::reason_word};
+use crate::case::{Case, LONG, Step, Who};
+use crate::instance::Instance;
+use crate::nodes::{Address, LeaderFault, Nodes};
+use crate::provider::Provider;
+use crate::proxy::{Protocol, Proxy};
+
+const STEP_TIME_MAX: Duration = Duration::from_secs(90);
+/// Each read of the ledger costs all three nodes CPU time.
+const POLL_EVERY: Duration = Duration::from_millis(200);
+const CALL_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// How often `Sends` accepts an error, which a stalled machine can cause.
+const ERRORS_MAX: usize = 2;
+const LOG_LINES_SHOWN: usize = 15;
+
+/// Runs the case. An error names the failed step, and has the end of the adapters' stderr.
+pub async fn play(
+    case: &Case,
+    adapter: Adapter<'_>,
+    nodes: &Nodes,
+    leader_fault: LeaderFault,
+    folder: &Path,
+) -> Result<()> {
+    let invoice_id = format!("{}-{}", adapter.name(), case.name);
+    let mut run = CaseRun {
+        case,
+        adapter,
+        nodes,
+        leader_fault,
+        addresses: nodes.addresses().await?,
+        folder: folder.join(&invoice_id),
+        invoice_id,
+        total_minor: TOTAL_MINOR,
+        version: 1,
+        instances: BTreeMap::new(),
+        proxies: BTreeMap::new(),
+        with_foreign_node: None,
+        provider: Provider::start(case.times.keys_honoured_ms > 0).await?,
+    };
+    fs::create_dir(&run.folder)?;
+    let result = run
+        .all_steps()
+        .await
+        .map_err(|error| anyhow!("{error:#}{}", run.end_of_log()));
+    let kept = run.kept();
+    if kept.len() > 1 {
+        let error = result
+            .err()
+            .unwrap_or_else(|| anyhow!("after the last step"));
+        return Err(error.context(format!("charged twice: the provider has kept {kept:?}")));
+    }
+    result
+}
+
+struct CaseRun<'a> {
+    case: &'a Case,
+    adapter: Adapter<'a>,
+    nodes: &'a Nodes,
+    leader_fault: LeaderFault,
+    addresses: Vec<Address>,
+    folder: PathBuf,
+    invoice_id: String,
+    total_minor: i64,
+    version: u64,
+    instances: BTreeMap<Who, Instance>,
+    /// An instance without a proxy calls the nodes directly.
+    proxies: BTreeMap<Who, Proxy>,
+    with_foreign_node: Option<Who>,
+    provider: Provider,
+}
+
+impl CaseRun<'_> {
+    async fn all_steps(&mut self) -> Result<()> {
+        for (number, step) in (1..).zip(self.case.steps) {
+            let result = match timeout(STEP_TIME_MAX, self.step(*step)).await {
+                Ok(result) => result,
+                Err(_) => {
+                    let state = self.state().await;
+                    let shown = state.map_or_else(|error| error.to_string(), |state| state.message);
+                    Err(anyhow!(
+                        "not done after {STEP_TIME_MAX:?}; the ledger says: {shown}"
+                    ))
+                }
+            };
+            result.with_context(|| format!("step {number}, {step:?}"))?;
+        }
+        self.judge().await
+    }
+
+    async fn judge(&self) -> Result<()> {
+        let invoice = self.invoice().await?;
+        let kept = self.kept();
+        let owed = self.case.kept;
+        ensure!(
+            kept == owed,
+            "the provider has kept {kept:?}, and not {owed:?}"
+        );
+        ensure!(
+            invoice.paid_minor - invoice.refunded_minor == kept.iter().sum::<i64>(),
+            "the provider has kept {kept:?}, but the ledger has {invoice:?}"
+        );
+        ensure!(!invoice.needs_person, "a person is needed: {invoice:?}");
+        ensure!(
+            self.proxies.values().all(Proxy::has_hit),
+            "the network's fault has hit no call"
+        );
+        Ok(())
+    }
+
+    async fn step(&mut self, step: Step) -> Result<()> {
+        let client = &self.nodes.client;
+        match step {
+            Step::Calls(who, expected) => {
+                self.start_charge(who).await?;
+                self.expect_answer(who, expected).await?;
+            }
+            Step::Starts(who) => self.start_charge(who).await?,
+            Step::Sends(who) => self.call_until_sent(who).await?,
+            Step::Answers(who, expected) => self.expect_answer(who, expected).await?,
+            Step::Returns(who) => {
+                self.running(who)?.answer().await?;
+            }
+            Step::States(total_minor, version) => {
+                self.total_minor = total_minor;
+                self.version = version;
+            }
+            Step::Reports(who) => {
+                let news = self.provider.state().news()?;
+                self.tell(who, &news).await?;
+                let answer = self.running(who)?.answer().await?;
+                ensure!(!answer.starts_with("error"), "the answer is {answer:?}");
+            }
+            Step::Cancel(who) => self.tell(who, "cancel").await?,
+            Step::Sigterm(who) => self.running(who)?.terminate()?,
+            Step::Exits(who) => self.running(who)?.wait_for_exit().await?,
+            Step::Kill(who) => drop(self.instances.remove(&who)),
+
+            Step::Book(status) => self.provider.state().book(status)?,
+            Step::Respond(reply) => self.provider.state().respond(reply)?,
+            Step::SetSearch(search) => self.provider.state().search = search,
+
+            Step::Disturb(who, method, loss) => {
+                self.proxies.entry(who).or_default().disturb(method, loss)
+            }
+            Step::Hit(who) => until(async || Ok(self.proxies[&who].has_hit())).await?,
+            Step::Mend(who) => self.proxies[&who].mend(),
+            Step::ForeignNodeFirst(who) => self.with_foreign_node = Some(who),
+            Step::KillLeader => self.leader_fault.inject(self.nodes.kill_leader()).await?,
+            Step::FreezeLeader => self.leader_fault.inject(self.nodes.freeze_leader()).await?,
+
+            Step::Ledger(reason) => {
+                until(async || Ok(reason_word(self.state().await?.reason()) == reason)).await?
+            }
+            // The same log entry states the invoice and grants the permission.
+            Step::Granted => until(async || Ok(self.invoice().await.is_ok())).await?,
+            Step::WaitIsOver => {
+                let is_over = async || {
+                    let state = self.state().await?;
+                    Ok(state.reason() != ChargeReason::Held && state.wait_ms == 0)
+                };
+                until(is_over).await?;
+            }
+            Step::PassMs(ms) => sleep(Duration::from_millis(ms)).await,
+            Step::FirstPermissionUnused => {
+                let invoice = client.get_invoice(&self.invoice_id, false).await?;
+                ensure!(invoice.attempts > 1, "the client has used it");
+            }
+            Step::Listed => ensure!(self.invoice().await?.needs_person, "no person is asked"),
+            Step::ConfirmNotCharged => {
+                let state = self.state().await?;
+                client
+                    .report_not_charged(&state.key, &state.holder, "the books")
+                    .await?;
+            }
+            Step::Retry => {
+                client
+                    .retry_own_invoice(&self.invoice_id, "new-card")
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn start_charge(&mut self, who: Who) -> Result<()> {
+        let command = format!(
+            "charge {} {} {}",
+            self.invoice_id, self.total_minor, self.version
+        );
+        self.tell(who, &command).await
+    }
+
+    async fn expect_answer(&mut self, who: Who, expected: &str) -> Result<()> {
+        let answer = self.running(who)?.answer().await?;
+        ensure!(answer == expected, "the answer is {answer:?}");
+        Ok(())
+    }
+
+    /// Calls again while no request comes, because a slow machine can use up a short permission.
+    async fn call_until_sent(&mut self, who: Who) -> Result<()> {
+        self.provider.state().holds_next = true;
+        let mut errors = 0;
+        loop {
+            self.start_charge(who).await?;
+            let instance = self.instances.get_mut(&who).context("no instance")?;
+            let answer = tokio::select! {
+                biased;
+                sent = until(async || Ok(!self.provider.state().holds_next)) => return sent,
+                answer = instance.answer() => answer?,
+            };
+            if answer != "not_before" {
+                errors += 1;
+            }
+            ensure!(
+                errors <= ERRORS_MAX,
+                "no request has come, and the answer is {answer:?}"
+            );
+            sleep(CALL_AGAIN_AFTER).await;
+        }
+    }
+
+    /// Starts the instance if this is its first command.
+    async fn tell(&mut self, who: Who, command: &str) -> Result<()> {
+        if !self.instances.contains_key(&who) {
+            let instance = self.start(who).await?;
+            self.instances.insert(who, instance);
+        }
+        self.running(who)?.tell(command).await
+    }
+
+    fn running(&mut self, who: Who) -> Result<&mut Instance> {
+        self.instances.get_mut(&who).context("no instance")
+    }
+
+    async fn start(&mut self, who: Who) -> Result<Instance> {
+        let mut addresses = self.addresses.clone();
+        if self.with_foreign_node == Some(who) {
+            addresses.insert(0, self.nodes.foreign_address());
+        }
+        if let Some(proxy) = self.proxies.get_mut(&who) {
+            for node in &mut addresses {
+                node.grpc = proxy.listen(&node.grpc, Protocol::Grpc).await?;
+                node.http = proxy.listen(&node.http, Protocol::Http).await?;
+            }
+        }
+        let (endpoints, urls): (Vec<_>, Vec<_>) = addresses
+            .into_iter()
+            .map(|node| (node.grpc, format!("http://{}", node.http)))
+            .unzip();
+        let shared = self.case.times;
+        let own = if who == Who::Ana { shared } else { LONG };
+        let mut command = self.adapter.command(&self.folder)?;
+        command
+            .env("BILLINGD_ENDPOINTS", endpoints.join(","))
+            .env("BILLINGD_URLS", urls.join(","))
+            .env("BILLINGD_LEDGER", &self.nodes.ledger_name)
+            .env("PROVIDER_URL", &self.provider.url)
+            .env("PROVIDER_TIMEOUT_MS", own.provider_timeout_ms.to_string())
+            .env("TTL_MS", own.ttl_ms.to_string())
+            .env("SEND_WINDOW_MS", own.send_window_ms.to_string())
+            .env("IN_FLIGHT_MS", shared.in_flight_ms.to_string())
+            .env("KEYS_HONOURED_MS", shared.keys_honoured_ms.to_string())
+            .env("no_proxy", "127.0.0.1");
+        let log = File::options().create(true).append(true).open(self.log())?;
+        Instance::start(command, log)
+    }
+
+    fn kept(&self) -> Vec<i64> {
+        self.provider.state().books.kept()
+    }
+
+    async fn invoice(&self) -> Result<v1::OwnInvoice> {
+        Ok(self.nodes.client.get_own_invoice(&self.invoice_id).await?)
+    }
+
+    async fn state(&self) -> Result<v1::ChargeState> {
+        self.invoice().await?.state.context("no state")
+    }
+
+    fn log(&self) -> PathBuf {
+        self.folder.join("stderr.log")
+    }
+
+    fn end_of_log(&self) -> String {
+        let log = fs::read_to_string(self.log()).unwrap_or_default();
+        let skipped = log.lines().count().saturating_sub(LOG_LINES_SHOWN);
+        log.lines()
+            .skip(skipped)
+            .flat_map(|line| ["\n    ", line])
+            .collect()
+    }
+}
+
+/// Polls until the condition holds. The step's time limit ends the wait.
+async fn until(holds: impl AsyncFn() -> Result<bool>) -> Result<()> {
+    while !holds().await? {
+        sleep(POLL_EVERY).await;
+    }
+    Ok(())
+}
