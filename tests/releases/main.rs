@@ -1,5 +1,6 @@
 //! What released versions wrote, and programs written for them, work with this version.
 
+mod charge_examples;
 mod data;
 mod dev;
 mod facts;

@@ -41,6 +41,10 @@ fn the_changelog_and_the_manifests_name_these_versions() {
     }
     let image = include_str!("../../crates/billing-server/packaging/kubernetes/kustomization.yaml");
     assert!(image.contains(&format!("newTag: {}\n", billing_env::VERSION)));
+    let typescript = include_str!("../../proto/typescript/package.json");
+    assert!(typescript.contains(&format!("\"version\": \"{}\",", billing_env::VERSION)));
+    let java = include_str!("../../proto/java/pom.xml");
+    assert!(java.contains(&format!("<version>{}</version>", billing_env::VERSION)));
     let python = include_str!("../../proto/python/pyproject.toml");
     assert!(python.contains(&format!("version = \"{}\"\n", billing_env::VERSION)));
 }

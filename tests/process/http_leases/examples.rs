@@ -1,4 +1,4 @@
-//! Runs the manual's clients for the shell and for Node, as the page has them, through faults.
+//! Runs the manual's lease client for the shell, and an earlier manual's for Node, through faults.
 //! Only the addresses of the nodes are replaced.
 
 use std::fs;
@@ -18,6 +18,7 @@ use crate::common::{code_block, start_in};
 use crate::metrics::http::wait_for_value;
 
 const PAGE: &str = include_str!("../../../docs/reference/http-leases.md");
+const NODE_CLIENT: &str = include_str!("../../releases/examples/lease.mjs");
 const DEFAULT_NODES: [&str; 3] = ["127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103"];
 /// The TTL in both examples.
 const TTL: Duration = Duration::from_secs(15);
@@ -45,10 +46,13 @@ fn has_tools() -> bool {
         .all(|tool| require_command(tool, &["--version"]))
 }
 
-/// Saves both examples under the names that the page gives them.
+/// Saves both examples under the names that their callers use.
 fn save_examples(folder: &Path, nodes: &[String; 3]) -> Result<()> {
-    for (name, language) in [("with-lease", "bash\n"), ("lease.mjs", "javascript\n")] {
-        let mut code = code_block(PAGE, language)?.to_owned();
+    for (name, code) in [
+        ("with-lease", code_block(PAGE, "bash\n")?),
+        ("lease.mjs", NODE_CLIENT),
+    ] {
+        let mut code = code.to_owned();
         for (default, node) in DEFAULT_NODES.iter().zip(nodes) {
             ensure!(code.contains(default), "{name} lacks {default}");
             code = code.replace(default, node);
@@ -385,8 +389,7 @@ async fn they_run_as_the_page_says() -> Result<()> {
     in_folder(lint)?.expect(0, &[])?;
     in_folder(shell("a \"b\"/é", "echo under $LEASE_TOKEN; exit 3"))?.expect(3, &["under "])?;
     in_folder(shell("", "true"))?.expect(75, &["no lease", "id must be"])?;
-    let (_, usage) = PAGE.rsplit_once("```javascript").context("no program")?;
-    let (usage, _) = usage.split_once("```").context("no end")?;
+    let usage = include_str!("../../releases/examples/daily_report.mjs");
     in_folder(node(usage))?.expect(0, &["page 3 under token "])?;
     Ok(())
 }

@@ -1,7 +1,6 @@
 //! Leases and own charges over HTTP and JSON, against real nodes.
 
 mod calls;
-mod charge_examples;
 mod charges;
 mod description;
 mod examples;

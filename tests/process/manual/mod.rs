@@ -56,7 +56,7 @@ const GRPC: Page = Page {
     text: include_str!("../../../docs/reference/grpc.md"),
     charges: &[],
 };
-/// `http_leases/examples.rs` runs its clients for the shell and for Node.
+/// `http_leases/examples.rs` runs its lease client for the shell.
 const HTTP_LEASES: Page = Page {
     text: include_str!("../../../docs/reference/http-leases.md"),
     charges: &[],

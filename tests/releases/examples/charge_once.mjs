@@ -1,5 +1,5 @@
 // Charges invoices once, however many copies of this program run. Needs Node 20, and no package.
-// Copy `chargeOnce`, `begin`, `report`, `call` and `isOwnLedger`. docs/reference/http-leases.md explains them.
+// An earlier manual told users to copy this file, so a test keeps it working. New code uses proto/typescript.
 //
 //   export BILLINGD_URLS=http://127.0.0.1:8101 BILLINGD_LEDGER=NAME PROVIDER_URL=http://127.0.0.1:9000
 //   node charge_once.mjs inv-7

@@ -1,5 +1,5 @@
 // Charges invoices once, however many copies of this program run. Needs Java 17, and no package.
-// Copy it, and replace `charge`, `lookUp`, `onWebhook` and `main`. docs/reference/http-leases.md explains it.
+// An earlier manual told users to copy this file, so a test keeps it working. New code uses proto/java.
 //
 //   export BILLINGD_URLS=http://127.0.0.1:8101 BILLINGD_LEDGER=NAME PROVIDER_URL=http://127.0.0.1:9000
 //   java ChargeOnce.java inv-7

@@ -1,5 +1,6 @@
-//! Runs the examples for Node and Java against a provider that loses requests and answers,
-//! redirects and debits, and through a proxy that loses every second answer of the node.
+//! Users have copied the examples for Node and Java in `examples/`, so they must keep working. Runs
+//! them against a provider that loses requests and answers, redirects and debits, and through a proxy
+//! that loses every second answer of the node.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,16 +9,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result};
-use billing_testkit::harness::{TIMEOUT, free_ports, run, wait_until};
+use billing_client::v1::{ChargeReason, ChargeState};
+use billing_testkit::harness::{Cluster, ClusterOptions, TIMEOUT, free_ports, run, wait_until};
 use billing_testkit::http::Request;
 use billing_testkit::require_command;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
+use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
-
-use super::charges::refusal;
-use super::{begin, charge_request, start, with};
 
 /// Each invoice, its state after the first pass of the example, and after the second, which looks
 /// payments up. A lost answer follows a good one, because HTTP clients are most ready to send again
@@ -152,7 +152,7 @@ async fn run_example(
     variables: &[(&str, &str)],
     arguments: &[&str],
 ) -> Result<Vec<String>> {
-    let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/billing-server/examples");
+    let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases/examples");
     let mut command = Command::new(program);
     command.arg(examples.join(file)).args(arguments);
     command.envs(variables.iter().copied());
@@ -162,12 +162,25 @@ async fn run_example(
     Ok(lines.map(str::to_owned).collect())
 }
 
+async fn start_node() -> Result<(TempDir, Cluster)> {
+    let folder = tempfile::tempdir()?;
+    let mut options = ClusterOptions::new(folder.path());
+    options.nodes = 1;
+    options.http = true;
+    Ok((folder, Cluster::start(options).await?))
+}
+
+async fn state_of(cluster: &Cluster, invoice_id: &str) -> Result<ChargeState> {
+    let invoice = cluster.client.get_own_invoice(invoice_id).await?;
+    invoice.state.context("no state")
+}
+
 async fn sends_each_charge_once(program: &str, file: &str) -> Result<()> {
     if !require_command(program, &["--version"]) {
         return Ok(());
     }
     let example = (program, file);
-    let (_folder, cluster) = start(1, &[]).await?;
+    let (_folder, cluster) = start_node().await?;
     let node = &cluster.http_address(1);
     let requests = Arc::new(Mutex::new(Vec::new()));
     let provider = serve(provider(requests.clone())).await?;
@@ -184,7 +197,7 @@ async fn sends_each_charge_once(program: &str, file: &str) -> Result<()> {
     assert_eq!(run_example(example, &variables, &ids).await?, first);
 
     wait_until("the time in flight is over", TIMEOUT, async || {
-        Ok(refusal(node, &begin("unsearchable", "ben")).await?["wait_ms"] == 0)
+        Ok(state_of(&cluster, "unsearchable").await?.wait_ms == 0)
     })
     .await?;
     let second = INVOICES.map(|(id, _, reason)| format!("{id} {reason}"));
@@ -192,8 +205,8 @@ async fn sends_each_charge_once(program: &str, file: &str) -> Result<()> {
 
     let succeeded = json!({"invoice_id": "debit", "payment_id": "pay_debit", "status": "succeeded",
         "amount_minor": 4_900, "at_unix_ms": 1_790_000_000_000_i64});
-    let returned = with(with(succeeded.clone(), "status", "returned"), "id", "rt_1");
-    let returned = with(returned, "at_unix_ms", 1_790_000_001_000_i64);
+    let returned = json!({"invoice_id": "debit", "payment_id": "pay_debit", "status": "returned",
+        "id": "rt_1", "amount_minor": 4_900, "at_unix_ms": 1_790_000_001_000_i64});
     for (event, reason) in [(succeeded, "paid"), (returned, "needs_person")] {
         let arguments = ["--webhook", &event.to_string()];
         assert_eq!(
@@ -203,7 +216,7 @@ async fn sends_each_charge_once(program: &str, file: &str) -> Result<()> {
     }
 
     // Neither another ledger nor an answer without a name may say that this invoice is free.
-    let (_staging_folder, staging) = start(1, &[]).await?;
+    let (_staging_folder, staging) = start_node().await?;
     let unnamed = serve(Arc::new(|_, _| Box::pin(async { Some((200, json!({}))) }))).await?;
     let urls = format!("http://{},{unnamed},http://{node}", staging.http_address(1));
     let ledger = cluster.client.ledger(false).await?.ledger_name;
@@ -223,10 +236,8 @@ async fn sends_each_charge_once(program: &str, file: &str) -> Result<()> {
     ];
     run_example(example, &variables, &["unreceived"]).await?;
     wait_until("the permission is given back", TIMEOUT, async || {
-        let response = charge_request("begin", &begin("unreceived", "ben"))
-            .send(node)
-            .await?;
-        Ok(response.status == 200)
+        let state = state_of(&cluster, "unreceived").await?;
+        Ok(state.reason() == ChargeReason::NotBefore && state.wait_ms == 0)
     })
     .await?;
 
@@ -248,7 +259,7 @@ async fn the_node_example_sends_each_charge_once() -> Result<()> {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[ignore = "needs Java"]
 async fn the_java_example_sends_each_charge_once() -> Result<()> {
     sends_each_charge_once("java", "ChargeOnce.java").await
 }
