@@ -13,19 +13,18 @@ export NEXTEST_TEST_THREADS ?= $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN
 export RUST_TEST_THREADS ?= $(NEXTEST_TEST_THREADS)
 TEST_RUNNER = $(if $(NEXTEST),nextest run,test)
 RUN_TESTS = $(CARGO) $(TEST_RUNNER) --locked --workspace --no-fail-fast
-# `make test-rest` runs every ignored test but these. Each has a target of its own, except the last,
-# which tests a user's program.
+# `make test-rest` runs every ignored test but these. Each has a target of its own.
 UPGRADE_TESTS := a_cluster_is_upgraded_node_by_node a_worker_of_0_4_cancels the_money_of_version_0_4_gets_journals
 STRIPE_TYPES_TESTS := every_request_fits_stripes_types
 EVENT_TESTS := every_kind_of_event_occurs_in_ a_failed_story_of_the_shop
-SKIP_SEPARATE_TESTS := $(addprefix --skip ,$(UPGRADE_TESTS) $(STRIPE_TYPES_TESTS) $(EVENT_TESTS) your_program_charges_nothing_twice)
+SKIP_SEPARATE_TESTS := $(addprefix --skip ,$(UPGRADE_TESTS) $(STRIPE_TYPES_TESTS) $(EVENT_TESTS))
 # The Python files that `make check` checks.
 PYTHON_FILES := tests/stalls.py tests/install/application.py tests/releases/python_api.py proto/python crates/billing-bench/src/failover/callers.py \
-	crates/billing-sandbox/examples/send_mail.py tests/process/api/job.py tests/process/own_charge
+	crates/billing-sandbox/examples/send_mail.py tests/process/api/job.py tests/process/own_charge tests/clients/adapters
 # This test builds on run.py, which has no types.
 LINTED_FILES := $(PYTHON_FILES) tests/install/own_charge.py
 # The shell scripts that `make check` checks. Most have no extension, so their first line finds them.
-SHELL_SCRIPTS = $(shell grep -rlIE '^.!/.*[/ ](ba)?sh$$' .ci crates/*/packaging crates/*/*.sh tests --exclude='*.rs')
+SHELL_SCRIPTS = $(shell grep -rlIE '^.!/.*[/ ](ba)?sh$$' .ci crates/*/packaging crates/*/*.sh proto/java/mvn-offline tests --exclude='*.rs')
 RUFF := ruff --config line-length=100 --config 'cache-dir="target/ruff"'
 DATA ?= data
 INVOICES ?= 10000
@@ -39,13 +38,23 @@ PROGRAMS ?= target/release
 BUILD_PROGRAMS = $(if $(filter file,$(origin PROGRAMS)),build)
 VERSION = $(shell sed -n 's/^pub const VERSION: &str = "\(.*\)";/\1/p' crates/billing-env/src/lib.rs)
 WHEEL_VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' proto/python/pyproject.toml)
+NPM_VERSION = $(shell sed -n 's/^  "version": "\(.*\)",/\1/p' proto/typescript/package.json)
+JAR_VERSION = $(shell sed -n 's|.*<version>\(.*\)</version>.*|\1|p' proto/java/pom.xml | head -n 1)
+# A command that fails unless a client has the programs' version. Arguments: its manifest, and its version.
+check_version = [ '$(2)' = '$(VERSION)' ] || { echo '$(1) has the version $(2), and must have $(VERSION)' >&2; exit 1; }
+# Maven with Debian's packages, of which GSON is one.
+MAVEN := proto/java/mvn-offline --quiet --file proto/java
+GSON := /usr/share/java/gson.jar
+BUILT_JAR := proto/java/target/billingd-$(JAR_VERSION).jar
 # An image's tag cannot contain the + of a local version.
 IMAGE = billingd:$(subst +,-,$(VERSION))
 # The files of a release, by the target that builds each.
-ASSETS ?= dist deb wheel image
+ASSETS ?= dist deb wheel npm jar image
 FILE_dist = target/dist/billingd-$(VERSION)-$(shell uname -m)-linux.tar.gz
 FILE_deb = target/deb/billingd_$(VERSION)_$(shell dpkg --print-architecture).deb
 FILE_wheel = target/wheel/billingd-$(VERSION)-py3-none-any.whl
+FILE_npm = target/npm/billingd-$(VERSION).tgz
+FILE_jar = target/jar/billingd-$(VERSION).jar
 FILE_image = target/image/billingd-$(VERSION)-$(shell uname -m)-image.tar.gz
 PROFILED := target/profiled
 PROFILED_BUILD := $(CARGO) build --release --locked --target-dir $(PROFILED)
@@ -62,8 +71,8 @@ RUN_OPTIMIZED_TESTS = $(CARGO) $(TEST_RUNNER) --locked --no-fail-fast $(if $(NEX
 .PHONY: help example test cluster dev build check test-all sim debug quick fix demo pictures clean test-rest test-money test-packages \
 	test-programs test-stalls test-journal test-switches test-release test-stripe-types test-upgrade test-faults \
 	test-install sim-one sim-twice sim-events sim-canary sim-binary model bench bench-cost bench-pace bench-peers bench-crowd \
-	bench-failover bench-join bench-binary peers profiled deb dist wheel wheel-version image image-files release-check \
-	checksums
+	bench-failover bench-join bench-binary peers profiled deb dist wheel npm jar client-versions image image-files release-check \
+	checksums test-clients test-typescript test-java
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
@@ -84,7 +93,7 @@ test: debug ## every crate and every promise in a small size, with real processe
 	$(if $(NEXTEST),$(CARGO) test --locked --doc || status=$$?;) \
 	printf '%s\n' '' 'Left out, and run by `make test-all`:' \
 	'  the full size of the random tests and searches, and the long tests with real processes;' \
-	'  PostgreSQL and MariaDB, the browser, and the Python client;' \
+	'  PostgreSQL and MariaDB, the browser, and the clients for Python, TypeScript and Java;' \
 	'  tests that need root, Python, Node, Java, curl or another tool.'; \
 	if [ $$status = 0 ]; then echo 'All other tests passed.'; else echo 'Some tests FAILED: see above.'; fi; exit $$status
 
@@ -99,7 +108,7 @@ dev: ## a node, the sandbox, a worker with its HTTP API, and the web UI, until C
 build: ## optimized programs in target/release: billingd, billingctl, billing-worker, billing-sandbox
 	$(CARGO) build --release --locked $(SHIPPED)
 
-check: ## format and clippy; with their tools also licences, Python and shell scripts
+check: ## format and clippy; with their tools also licences, Python, shell scripts and workflows
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	$(CARGO) clippy --locked --workspace --test faults -- -D warnings
@@ -111,8 +120,10 @@ check: ## format and clippy; with their tools also licences, Python and shell sc
 	else echo "ruff or mypy is not installed: Python not checked (pip install ruff mypy types-grpcio types-protobuf)"; fi
 	@if command -v shellcheck >/dev/null; then shellcheck $(SHELL_SCRIPTS); \
 	else echo "shellcheck is not installed: shell scripts not checked (apt-get install shellcheck)"; fi
+	@if command -v actionlint >/dev/null; then actionlint .github/workflows/*.yml; \
+	else echo "actionlint is not installed: workflows not checked (conda-forge has it)"; fi
 
-test-all: test-packages test test-rest ## also the full sizes, all databases, the browser, Python and Node; first names a missing program
+test-all: test-packages test test-rest test-clients test-typescript test-java ## also the full sizes, all databases, the browser and all clients; first names a missing program
 
 sim: sim-binary ## simulate clusters with faults (SEEDS=40 FIRST_SEED=1 SCENARIO=swarm; RESUME=FILE continues a sweep; SCENARIO=fast_shop searches for wrong money)
 	@target/$(SIM_PROFILE)/billing-sim sweep --scenario '$(SCENARIO)' $(if $(SEEDS),--seeds '$(SEEDS)') --first-seed '$(FIRST_SEED)' $(if $(RESUME),--resume '$(RESUME)')
@@ -151,7 +162,7 @@ test-rest test-money: export TEST_SIZE := full
 test-rest: export SKIPPED_TESTS := $(CURDIR)/target/skipped-tests
 test-rest test-money: export PYTHON := $(CURDIR)/target/tools/python/bin/python
 test-rest test-money: export NODE_PATH := $(CURDIR)/target/tools/page/node_modules:$(CURDIR)/target/tools/verdict/node_modules
-test-rest: test-packages debug ## the part of test-all that `make test` leaves out
+test-rest: test-packages debug ## the long tests and the full sizes, which `make test` leaves out
 	@: > "$$SKIPPED_TESTS"
 	@status=0; $(RUN_TESTS) -- --ignored $(SKIP_SEPARATE_TESTS) || status=$$?; \
 	$(RUN_TESTS) --lib -- fuzz:: bad_payers_files || status=$$?; \
@@ -162,6 +173,29 @@ test-rest: test-packages debug ## the part of test-all that `make test` leaves o
 test-money: test-packages debug ## the part of test-rest that CI always runs: released data, kills, own charges, and the money of rows
 	$(RUN_TESTS) --test old_logs --test releases -- --ignored $(SKIP_SEPARATE_TESTS)
 	$(RUN_TESTS) --test process -- --ignored $(SKIP_SEPARATE_TESTS) kills:: own_charge:: open_amounts:: source::totals:: source::balances::
+
+test-clients: debug target/tools/python/installed target/clients/java/Adapter.class ## one table of cases for all five clients, on three nodes (ARGS='--client java kill' chooses)
+	$(CARGO) test --locked --workspace --test clients -- $(ARGS)
+
+test-typescript test-java: export BILLINGD_PROGRAM := $(CURDIR)/target/debug/billingd
+test-typescript: debug proto/typescript/node_modules/.package-lock.json ## the TypeScript package: types, linter, its own tests, and its installation
+	cd proto/typescript && npm run lint && npm test
+
+test-java: debug ## the Java package: the compiler's warnings, its own tests, and its installation
+	$(MAVEN) test
+
+proto/typescript/node_modules/.package-lock.json: proto/typescript/package-lock.json
+	cd proto/typescript && npm ci --no-audit --no-fund
+
+# Maven leaves an unchanged jar as it is.
+$(BUILT_JAR): proto/java/pom.xml $(shell find proto/java/src/main)
+	$(MAVEN) package -Dmaven.test.skip
+	@touch $@
+
+target/clients/java/Adapter.class: tests/clients/adapters/Adapter.java $(BUILT_JAR)
+	rm -rf $(@D)
+	install -D -m 0644 -t $(@D) $(BUILT_JAR) $(GSON)
+	javac -Xlint:all -Werror -cp '$(@D)/*' -d $(@D) $<
 
 test-packages: test-programs target/tools/python/installed target/tools/page/installed target/tools/verdict/installed
 
@@ -291,12 +325,21 @@ deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/profil
 dist: $(BUILD_PROGRAMS) ## an archive in target/dist: stripped programs, manual pages, the manual, protos and licence notices (PROGRAMS and VERSION as for deb)
 	@crates/billing-server/packaging/archive '$(PROGRAMS)' '$(VERSION)' target/dist
 
-wheel: wheel-version ## the Python client's wheel in target/wheel; its version must be VERSION
+wheel: client-versions ## the Python client's wheel in target/wheel; its version must be VERSION
 	python3 -m venv target/tools/wheel
 	target/tools/wheel/bin/pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir target/wheel ./proto/python
 
-wheel-version:
-	@[ '$(WHEEL_VERSION)' = '$(VERSION)' ] || { echo 'proto/python/pyproject.toml has the version $(WHEEL_VERSION), and must have $(VERSION)' >&2; exit 1; }
+npm: client-versions ## the TypeScript client's packed file in target/npm
+	mkdir -p target/npm
+	npm pack --loglevel warn --pack-destination target/npm ./proto/typescript
+
+jar: client-versions $(BUILT_JAR) ## the Java client's jar in target/jar; needs Debian's Maven packages
+	install -D -m 0644 $(BUILT_JAR) $(FILE_jar)
+
+client-versions:
+	@$(call check_version,proto/python/pyproject.toml,$(WHEEL_VERSION))
+	@$(call check_version,proto/typescript/package.json,$(NPM_VERSION))
+	@$(call check_version,proto/java/pom.xml,$(JAR_VERSION))
 
 image: image-files ## the container image billingd:VERSION, also saved in target/image; needs Docker with BuildKit (PROGRAMS and VERSION as for deb)
 	docker build --file crates/billing-server/packaging/container/Containerfile --tag '$(IMAGE)' \
@@ -313,10 +356,10 @@ image-files: $(BUILD_PROGRAMS)
 	strip -o target/image/programs/$$program '$(PROGRAMS)'/$$program || exit; done
 	$(if $(NOTICES),cat '$(NOTICES)',crates/billing-server/packaging/third-party-licenses) >target/image/notices/THIRD-PARTY-LICENSES
 
-release-check: wheel-version ## fails unless TAG=v0.7.0 and the Python client have the programs' version
+release-check: client-versions ## fails unless TAG=v0.7.0 and the clients have the programs' version
 	@[ "$$TAG" = 'v$(VERSION)' ] || { echo "the tag is '$$TAG', and must be v$(VERSION)" >&2; exit 1; }
 
-checksums: ## copies this version's archive, package, wheel and image to target/assets, and writes SHA256SUMS there (ASSETS='dist deb wheel' chooses)
+checksums: ## copies this version's archive, package, clients and image to target/assets, and writes SHA256SUMS there (ASSETS='dist deb wheel' chooses)
 	rm -rf target/assets
 	mkdir -p target/assets
 	install -m 644 $(foreach asset,$(ASSETS),$(or $(FILE_$(asset)),$(error ASSETS has the unknown name $(asset)))) target/assets

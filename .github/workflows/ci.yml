@@ -9,6 +9,10 @@ on:
       all:
         description: Also run the slow checks, as before a release
         type: boolean
+  workflow_call:
+    inputs:
+      all:
+        type: boolean
 
 permissions:
   contents: read
@@ -29,7 +33,7 @@ jobs:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add rustfmt clippy
-      # .ci/install takes Node from conda-forge, because Debian 12's is too old for Playwright.
+      # .ci/install takes actionlint from conda-forge, and also Node, because Debian 12's is too old for Playwright.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -9,6 +9,12 @@ on:
 permissions: {}
 
 jobs:
+  # Last night's run has tested another commit, so the tag gets its own.
+  nightly:
+    uses: ./.github/workflows/nightly.yml
+    permissions:
+      contents: read
+
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -24,8 +30,11 @@ jobs:
       - run: make release-check
         env:
           TAG: ${{ github.ref_name }}
-      - run: apt-get update && apt-get install --yes --no-install-recommends dpkg-dev python3-venv
-      - run: make dist deb wheel
+      - run: >-
+          apt-get update && apt-get install --yes --no-install-recommends dpkg-dev python3-venv npm
+          default-jdk-headless maven libgoogle-gson-java junit5 libsurefire-java
+          libmaven-compiler-plugin-java libmaven-jar-plugin-java libmaven-resources-plugin-java
+      - run: make dist deb wheel npm jar
         env:
           DEBFULLNAME: ${{ vars.DEBFULLNAME }}
           DEBEMAIL: ${{ vars.DEBEMAIL }}
@@ -38,6 +47,8 @@ jobs:
             target/dist
             target/deb
             target/wheel
+            target/npm
+            target/jar
 
   # Runs outside a container, because it needs the runner's Docker.
   image:
@@ -67,7 +78,7 @@ jobs:
 
   # The only job that may write. It runs no code of the repository or of its dependencies.
   publish:
-    needs: image
+    needs: [image, nightly]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:

@@ -146,6 +146,8 @@ async fn the_archive_charges_from_any_folder_and_has_its_notices() -> Result<()>
         "proto/billing/v1/lease.proto",
         "proto/python/pyproject.toml",
         "proto/python/billingd/py.typed",
+        "proto/typescript/lib/index.js",
+        "proto/java/pom.xml",
     ] {
         assert_eq!(fs::read(root.join(file))?, fs::read(file)?, "{file}");
     }
