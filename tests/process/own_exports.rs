@@ -566,13 +566,22 @@ async fn a_part_without_an_id_is_refused_if_it_could_count_wrongly() -> Result<(
     shop.load(&[part], 1, &["only a part"]).await?;
     let paid = "pay-a-1,paid,2020-01-01,80.00,EUR,,,";
     let first = "pay-a-1,refunded,2020-01-02,10.00,EUR,,,";
-    shop.load(&[paid, first], 0, &["recorded"]).await?;
+    shop.load(&[paid, first], 1, &["only a part"]).await?;
+    let with_id = format!("{first}ref-1");
+    shop.load(&[paid, &with_id], 0, &["recorded"]).await?;
     shop.load(&[paid, first], 0, &["no news"]).await?;
     let second = "pay-a-1,refunded,TODAY,10.00,EUR,,,";
     shop.load(&[paid, second], 1, &["may be the same money"])
         .await?;
     let sums = shop.sums("a").await?;
     assert_eq!((sums.refunded_minor, sums.disputed_minor), (1_000, 0));
+
+    shop.charge("b", Fate::Charged).await?;
+    let whole = "pay-b-1,refunded,TODAY,80.00,EUR,,,";
+    shop.load(&[whole], 0, &["recorded"]).await?;
+    let webhook = PaymentNews::refunded("b", "pay-b-1", "ref-2", 8_000);
+    shop.cluster.client.report_payment(webhook).await?;
+    assert_eq!(shop.sums("b").await?.refunded_minor, 8_000);
     shop.cluster.stop().await
 }
 
@@ -623,20 +632,21 @@ async fn a_column_that_is_not_read_hides_no_money_of_an_own_payment() -> Result<
     let (_folder, mut shop) = open_shop().await?;
     shop.charge("a", Fate::Charged).await?;
     let load = async |lines: &str, code, words: &str| {
-        let header = "payment_id,status,amount,invoice_id,Related,Amount Refunded,Disputed Amount";
+        let header =
+            "payment_id,status,amount,return_id,invoice_id,Related,Amount Refunded,Disputed Amount";
         let path = shop.cluster.folder().join("export.csv");
         std::fs::write(path, format!("{header}\n{lines}\n"))?;
         shop.ctl(&format!("{LOAD} --columns date="), code, &[words])
             .await
     };
     let second_id = "also has pay-a-1";
-    load("cb-1,completed,-80.00,,pay-a-1,,", 1, second_id).await?;
-    load("ch-1,paid,80.00,a,pay-a-1,,", 1, second_id).await?;
-    load("pay-a-1,paid,80.00,,,0.00,80.00", 1, "the status returned").await?;
-    load("pay-a-1,refunded,80.00,,,9.00,", 1, "the status refunded").await?;
-    let partly_refunded = "pay-a-1,paid,80.00,,,9.00,";
+    load("cb-1,completed,-80.00,,,pay-a-1,,", 1, second_id).await?;
+    load("ch-1,paid,80.00,,a,pay-a-1,,", 1, second_id).await?;
+    load("pay-a-1,paid,80.00,,,,0.00,80.00", 1, "the status returned").await?;
+    load("pay-a-1,refunded,80.00,,,,9.00,", 1, "the status refunded").await?;
+    let partly_refunded = "pay-a-1,paid,80.00,,,,9.00,";
     load(partly_refunded, 1, "the status refunded").await?;
-    let with_refund = format!("{partly_refunded}\npay-a-1,refunded,9.00,,,,");
+    let with_refund = format!("{partly_refunded}\npay-a-1,refunded,9.00,ref-1,,,,");
     load(&with_refund, 0, "recorded").await?;
     load(partly_refunded, 0, "no news").await?;
     let sums = shop.sums("a").await?;

@@ -225,8 +225,8 @@ impl<'a> Planner<'a> {
                     line.line, cell.text
                 ),
                 format!(
-                    "give the payment a line with that amount and the status {}, or clear the cell \
-                     if you still have the money",
+                    "give the payment a line with that amount, the status {} and a return_id, or \
+                     clear the cell if you still have the money",
                     cell.status.word()
                 ),
             ))
@@ -438,9 +438,8 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// Skips or refuses a return or refund without an id, unless it is the payment's only one. A
-    /// return must also be whole: a webhook may bring it again under its id, and the two parts would
-    /// both be owed.
+    /// Skips or refuses a return or refund without an id, unless it is the payment's only one. It
+    /// must also be whole: a webhook may bring it again under its id, and both parts would count.
     fn repeat_without_id(&self, line: &ExportLine, amount: u64) -> Option<Step> {
         let state = self.target.state;
         let others = self.lines.iter().filter(|of| of.status.is_money_back());
@@ -455,10 +454,10 @@ impl<'a> Planner<'a> {
         }
         let Some(other) = self.backs.first() else {
             let paid = self.entry.map_or(state.sums().due, |entry| entry.amount);
-            return (line.status == Status::Returned && amount < paid).then(|| {
+            return (amount < paid).then(|| {
                 Step::Refuse(Message::new(
-                    "this returns only a part of the payment, and has no id",
-                    "write the provider's id of the return into the column return_id",
+                    "this gives back only a part of the payment, and has no id",
+                    "write the provider's id of the return or refund into the column return_id",
                 ))
             });
         };
