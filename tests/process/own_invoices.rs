@@ -88,6 +88,22 @@ async fn the_advice_about_a_fee_after_the_payment_ends_the_listing() -> Result<(
 }
 
 #[tokio::test]
+async fn the_advice_about_a_fee_after_a_full_credit_ends_the_listing() -> Result<()> {
+    let (_folder, cluster) = start_cluster(1, &[]).await?;
+    let client = &cluster.client;
+    let app = Application::default();
+    app.charge(&cluster, "inv", Fate::DeclinedForGood).await?;
+    let note = OwnEntry::new("note-1", TOTAL, "EUR");
+    client.record_own_credit_note("inv", note).await?;
+    let raised = invoice("inv", TOTAL + 500).version(1);
+    assert_eq!(charge(client, &raised).await?, Err(ChargeReason::Cancelled));
+    assert!(client.get_own_invoice("inv").await?.needs_person);
+    follow(&cluster, "inv", "under an id of its own; then", "CANCELLED")?;
+    assert!(!client.get_own_invoice("inv").await?.needs_person);
+    Ok(())
+}
+
+#[tokio::test]
 async fn billingctl_corrects_the_customer_under_the_same_id() -> Result<()> {
     let (folder, cluster) = start_cluster(1, &[]).await?;
     let app = Application::default();

@@ -12,7 +12,7 @@ pub struct OwnVersion {
     pub(crate) number: u64,
     /// The debt of that version, as long as it differs from the recorded one.
     pub(crate) next_debt: Option<OwnDebt>,
-    /// An operator has confirmed that the recorded payments pay `next_debt` too.
+    /// A confirmation or a cancellation has said that the invoice stays closed under `next_debt`.
     pub(crate) is_accepted: bool,
 }
 

@@ -180,8 +180,8 @@ fn words(reason: PersonReason) -> Words {
         },
         PersonReason::InvoiceChanged => Words {
             label: "Invoice changed",
-            sentence: "Your application has changed the invoice after money had come, so billingd \
-                       keeps the recorded amount and charges no difference.",
+            sentence: "Your application has changed the invoice after it was paid or credited, so \
+                       billingd keeps the recorded amount and charges no difference.",
             for_clerk: "Find out what the customer owes. Refund what was too much, or have the \
                         difference billed as a new invoice. Then tell your operator.",
             for_operator: "find out what the customer owes, and follow billingctl invoice explain",

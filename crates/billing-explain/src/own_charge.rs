@@ -174,6 +174,10 @@ fn changed(state: &InvoiceFacts) -> Option<String> {
              missing, under an id of its own; then: billingctl charge resolve {id} --charged \
              {payment} --evidence TEXT"
         ),
+        _ if state.api_status() == InvoiceStatus::Cancelled => format!(
+            "{stated}, but credit notes have closed the invoice; bill only what they do not cover, \
+             under an id of its own; then: billingctl invoice cancel {id} --reason TEXT"
+        ),
         _ => format!(
             "{stated}, but money has moved under the recorded customer and currency; if those are \
              right, let the application state them under a higher version; otherwise: billingctl \

@@ -190,6 +190,23 @@ fn no_version_and_no_change_touches_an_invoice_of_the_workers() {
 }
 
 #[test]
+fn a_fee_on_a_fully_credited_invoice_is_listed_until_it_is_cancelled() {
+    check_permitted(
+        "
+         0s  ana finishes inv/1 declined wait 1s token 1 => not before 1000 ms; total 49
+         1s  ana changes inv credit C1 of 49 => cancelled; 0 due
+         1s  case of inv                     => finished
+         2s  ben asks inv of 54 version 2    => cancelled; total 49
+         2s  case of inv                     => invoice_changed
+         3s  op cancels inv                  => CANCELLED
+         3s  case of inv                     => finished
+         4s  ben asks inv of 59 version 3    => cancelled; total 49
+         4s  case of inv                     => invoice_changed
+    ",
+    );
+}
+
+#[test]
 fn a_cancellation_before_the_first_begin_holds() {
     check(
         "

@@ -26,7 +26,11 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         debt: &CancelDebt,
     ) -> Result<Reply, Rejection> {
-        if invoice.phase == Phase::Cancelled || invoice.ignores_cancellation(debt) {
+        if invoice.phase == Phase::Cancelled {
+            invoice.accept_version();
+            return invoice.status_reply();
+        }
+        if invoice.ignores_cancellation(debt) {
             return invoice.status_reply();
         }
         if !invoice.is_in_review_for_row_alone() {

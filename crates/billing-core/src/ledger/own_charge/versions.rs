@@ -210,7 +210,10 @@ impl Invoice {
         self.unresolved_attempt().is_some() || self.has_pending_payment()
     }
 
-    /// Whether a person must decide about a version that the ledger cannot follow.
+    /// Whether a person must decide about a version that the ledger cannot follow. A cancellation
+    /// gives up any total, but credit notes give up only their amounts.
+    ///
+    /// For example, a credit note of 49 closes an invoice of 49, and a fee then raises it to 54.
     pub(crate) fn asks_about_version(&self) -> bool {
         let version = self.extension.version.as_deref();
         let Some(version) = version.filter(|version| version.next_debt.is_some()) else {
@@ -219,7 +222,8 @@ impl Invoice {
         match self.phase {
             Phase::Paid => !version.is_accepted && rule!(PaidInvoiceChangeIsListed),
             Phase::Ready | Phase::Failed => !self.may_be_charged(),
-            Phase::Cancelled | Phase::Review(_) => false,
+            Phase::Cancelled => !version.is_accepted && !self.is_cancelled(),
+            Phase::Review(_) => false,
         }
     }
 
@@ -246,10 +250,10 @@ impl Invoice {
 }
 
 impl InvoiceHandle {
-    /// Notes an operator's word that the payments of a PAID invoice also pay its highest version.
-    pub(super) fn accept_version(&mut self) {
-        if self.phase == Phase::Paid
-            && self.next_debt().is_some()
+    /// Notes the decision that a PAID or CANCELLED invoice stays so under its highest version.
+    pub(crate) fn accept_version(&mut self) {
+        if self.is_settled()
+            && self.asks_about_version()
             && let Some(version) = &mut self.change().extension.version
         {
             version.is_accepted = true;
