@@ -7,7 +7,8 @@
 
 use std::io::{self, BufReader, Read, Seek, Write};
 
-use billing_core::{Archived, BadSnapshot, Ledger, WallTime};
+use billing_core::WallTime;
+use billing_core::snapshot::{BadSnapshot, StoredLedger};
 use prost::Message;
 
 use crate::v1::{BackupChunk, BackupHeader, BackupResponse, BackupTrailer, backup_response::Part};
@@ -295,19 +296,19 @@ impl<R: Read> Read for Reader<R> {
 /// Verifies the file, then the ledger in it: its invariants, its audit chain, and its hash in the
 /// header. This reads the ledger twice. `progress` receives the number of bytes read so far, which
 /// ends at twice the size of the ledger. Returns the file's summary and the ledger.
-pub fn verify(
+pub fn verify<L: StoredLedger>(
     from: &mut (impl Read + Seek),
     progress: impl FnMut(u64),
-) -> Result<(Whole, Ledger), BackupError> {
+) -> Result<(Whole, L), BackupError> {
     verify_with(from, progress, &mut |_| Ok(()))
 }
 
 /// Like [`verify`]. Passes the archived records to `archived`, after the file was found intact.
-pub fn verify_with(
+pub fn verify_with<L: StoredLedger>(
     from: &mut (impl Read + Seek),
     mut progress: impl FnMut(u64),
-    archived: &mut dyn FnMut(Archived) -> io::Result<()>,
-) -> Result<(Whole, Ledger), BackupError> {
+    archived: &mut dyn FnMut(L::Archived) -> io::Result<()>,
+) -> Result<(Whole, L), BackupError> {
     from.rewind()?;
     let mut reader = Reader::open(BufReader::new(&mut *from))?;
     while reader.next_chunk()?.is_some() {
@@ -322,7 +323,7 @@ pub fn verify_with(
             bytes: whole.bytes,
             progress: &mut progress,
         };
-        Ledger::read_with(&mut second_pass, archived).map_err(ledger_error)?
+        L::read_with(&mut second_pass, archived).map_err(ledger_error)?
     };
     // The file may have changed since the first pass.
     let again = reader.finish()?;
@@ -351,13 +352,13 @@ pub struct ClockBehind {
 ///
 /// The earlier of two times counts: that of the header, and that of the last log entry. A node with
 /// a wrong clock may have written either, and then the other one has a majority's time.
-pub fn check_clock(whole: &Whole, ledger: &Ledger, now: WallTime) -> Result<(), ClockBehind> {
+pub fn check_clock(whole: &Whole, last_entry: WallTime, now: WallTime) -> Result<(), ClockBehind> {
     let header = whole
         .header
         .wall_time
         .as_ref()
         .and_then(|time| crate::convert::wall_time(time, "wall_time").ok());
-    let made = header.map_or(ledger.wall(), |header| header.min(ledger.wall()));
+    let made = header.map_or(last_entry, |header| header.min(last_entry));
     match now.ms_until(made) {
         0..=CLOCK_BEHIND_MAX_MS => Ok(()),
         by_ms => Err(ClockBehind { by_ms }),

@@ -4,7 +4,7 @@
 use billing_core::limits::ENTRIES_MAX;
 use billing_core::{
     AccountId, AmountMinor, BeginPayment, ClaimWork, Command, Currency, EntryKind, EntryView,
-    FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView, Ledger, LostDispute,
+    FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView, LostDispute,
     ObjectToClose, OutOfBounds, ProviderAccount, ProviderId, RecordEntry, Reference, Rejection,
     ReportReading, ReportRise, ReportRow, ReportVoidRow, SourceId,
 };
@@ -447,22 +447,6 @@ impl From<ObjectToClose> for v1::ObjectToClose {
             provider_object: object.object.to_string(),
             idempotency_key: object.key.to_string(),
             account: Some((&object.account).into()),
-        }
-    }
-}
-
-impl From<&Ledger> for v1::GetLedgerResponse {
-    fn from(ledger: &Ledger) -> v1::GetLedgerResponse {
-        v1::GetLedgerResponse {
-            ledger_id: text_or_empty(ledger.ledger_id()),
-            ledger_name: ledger.ledger_name().unwrap_or_default(),
-            release: ledger.release_in_use(),
-            charges_allowed: ledger.charges_allowed(),
-            live: ledger.is_live(),
-            has_test_attempts: ledger.has_test_attempts(),
-            sources: ledger.sources().iter().map(Into::into).collect(),
-            // The node adds it, because it may know of a restore before its ledger does.
-            replaced_by: None,
         }
     }
 }

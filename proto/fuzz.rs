@@ -6,7 +6,7 @@ use billing_core::finding::{EndFinding, Finding};
 use billing_core::{
     Act, AllowCharges, AttachProviderObject, AttemptOutcome, BeginCharge, BeginPayment, CancelDebt,
     CancelInvoice, ClaimInvoices, ClaimWork, CloseSession, ForceRelease, ForgetObject, HoldInvoice,
-    KeepAlive, MarkInvoicePaid, OutOfBounds, PauseProvider, PostponeInvoice, RecordEntry,
+    KeepAlive, Ledger, MarkInvoicePaid, OutOfBounds, PauseProvider, PostponeInvoice, RecordEntry,
     RegisterSource, Rejection, ReleaseLease, RenewLease, ReportLostChange, ReportOnPayment,
     RequeueInvoice, ResolveCharge, RetryInvoice, SettleCharge, SplitPayment, StrikePayment,
     SubmitInvoice, Terms,
@@ -219,7 +219,7 @@ pub fn backup(bytes: &[u8]) -> Option<(Whole, Vec<u8>)> {
 /// has failed.
 pub fn backup_verified(bytes: &[u8]) -> Option<[u8; 32]> {
     let mut file = std::io::Cursor::new(bytes);
-    let (_, ledger) = crate::backup::verify(&mut file, |_| ()).ok()?;
+    let (_, ledger) = crate::backup::verify::<Ledger>(&mut file, |_| ()).ok()?;
     Some(ledger.state_hash())
 }
 

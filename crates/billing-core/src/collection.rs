@@ -199,6 +199,25 @@ pub struct CollectionView {
     pub failed_refunds: Vec<Reference>,
 }
 
+impl CollectionView {
+    /// For the ledger, which then sets the other fields.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(case: Option<Collection>) -> Self {
+        Self {
+            case,
+            unpaid: None,
+            retried_at: None,
+            tried_methods: None,
+            findings: Vec::new(),
+            found_payments: Vec::new(),
+            own_charge: None,
+            deferral: None,
+            failed_refunds: Vec::new(),
+        }
+    }
+}
+
 /// An invoice that is not finished, as a scan of the ledger finds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -215,7 +234,23 @@ pub struct Unfinished<'a> {
     pub awaits_customer_since: Option<WallTime>,
 }
 
-/// Selects the invoices of [`crate::Ledger::list_collection`].
+impl<'a> Unfinished<'a> {
+    /// For the ledger, which then sets the other fields.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(invoice: &'a InvoiceId, case: Collection, due: u64) -> Self {
+        Self {
+            invoice,
+            case,
+            currency: None,
+            due,
+            due_at: None,
+            awaits_customer_since: None,
+        }
+    }
+}
+
+/// Selects the invoices of `Ledger::list_collection`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CollectionFilter {
     /// With None, for any reason.

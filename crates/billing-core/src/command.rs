@@ -175,7 +175,7 @@ pub struct WithRecords {
     pub command: Command,
 }
 
-/// The record of an archived invoice, as [`crate::Applied::archived`] had it.
+/// The record of an archived invoice, as `Applied::archived` had it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchivedRecord {
     pub number: u64,

@@ -49,6 +49,22 @@ pub struct Awaited {
     pub provider_customer: Option<CustomerId>,
 }
 
+impl Awaited {
+    /// Whether both can mean the same debt: neither names another owner or customer than the other.
+    pub(crate) fn fits(&self, other: &Self) -> bool {
+        let has_customer = self.customer.is_none()
+            || other.customer.is_none()
+            || self
+                .ids()
+                .any(|id| other.ids().any(|other_id| other_id == id));
+        self.owner.zip(other.owner).is_none_or(|(a, b)| a == b) && has_customer
+    }
+
+    fn ids(&self) -> impl Iterator<Item = &CustomerId> {
+        self.customer.iter().chain(&self.provider_customer)
+    }
+}
+
 /// Why a worker has cancelled or postponed an invoice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StopReason {
@@ -104,6 +120,18 @@ pub struct InvoiceNextStep {
     /// In minor units. 0: the step has no amount.
     pub amount: u64,
     pub other_invoice: Option<InvoiceId>,
+}
+
+impl InvoiceNextStep {
+    /// Builds the step that asks a person for the row's total.
+    pub(crate) fn state_total() -> Self {
+        Self {
+            kind: NextStepKind::StateTotal,
+            entry: None,
+            amount: 0,
+            other_invoice: None,
+        }
+    }
 }
 
 /// The kinds of [`InvoiceNextStep`].

@@ -1,7 +1,7 @@
 //! Hashes records for the state hash, by which replicas are compared. serde turns a record into
 //! canonical bytes (fixed-width little-endian numbers, lengths before contents, variants by
 //! number), so every stored field is hashed. Audit records are hashed in another form, see
-//! ledger/record/audit.rs.
+//! audit.rs.
 
 use serde::ser::{self, Serialize};
 use std::fmt;

@@ -150,6 +150,33 @@ pub struct EntryView {
     pub provider_customer: Option<CustomerId>,
 }
 
+impl EntryView {
+    /// For the ledger, which then sets the other fields.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(id: Reference, kind: EntryKind, amount: u64) -> Self {
+        Self {
+            id,
+            kind,
+            amount,
+            currency: None,
+            at: None,
+            test: false,
+            own: false,
+            struck: false,
+            in_question: false,
+            counted_by_source: false,
+            moved: 0,
+            split_from: None,
+            day: None,
+            void: None,
+            is_debit: false,
+            is_typed: false,
+            provider_customer: None,
+        }
+    }
+}
+
 /// Why an entry does not count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VoidReason {

@@ -30,21 +30,20 @@ use crate::order::{
 };
 use crate::own_charge::{OwnAttempt, RunningHolder};
 use crate::own_invoice::OwnVersion;
-use crate::own_payment::TrackedPayment;
-use crate::payment_check::UncheckedPayments;
+use crate::own_payment::{TrackedPayment, UncheckedPayments};
 use crate::row_question::{AwaitedVoidRow, Rise};
 
 /// Declares a struct of optional fields. A line is `name: Type = tag, since release;`.
 macro_rules! extension {
     ($(#[$doc:meta])* $name:ident {$(
-        $(#[doc = $field_doc:literal])* $(#[cfg($only:meta)])?
+        $(#[doc = $field_doc:literal])*
         $field:ident: $type:ty = $tag:literal, since $release:literal;
     )*}) => {
         $(#[$doc])*
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
         #[non_exhaustive]
         pub struct $name {$(
-            $(#[doc = $field_doc])* $(#[cfg($only)])?
+            $(#[doc = $field_doc])*
             pub $field: Option<$type>,
         )*}
 
@@ -54,7 +53,7 @@ macro_rules! extension {
             #[must_use]
             pub fn min_release(&self) -> Option<u32> {
                 let mut release = None;
-                $($(#[cfg($only)])? if self.$field.is_some() {
+                $(if self.$field.is_some() {
                     release = release.max(Some($release));
                 })*
                 release
@@ -65,7 +64,7 @@ macro_rules! extension {
                 #[deny(unreachable_patterns)]
                 let _ = |tag: u32| match tag { $($tag => (),)* _ => () };
                 let mut fields = Fields::default();
-                $($(#[cfg($only)])? fields.put($tag, self.$field.as_ref())?;)*
+                $(fields.put($tag, self.$field.as_ref())?;)*
                 Ok(fields)
             }
         }
@@ -80,7 +79,7 @@ macro_rules! extension {
             fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
                 let stored = Fields(Vec::deserialize(from)?);
                 let read = Self {$(
-                    $(#[cfg($only)])? $field: stored.get($tag).map_err(D::Error::custom)?,
+                    $field: stored.get($tag).map_err(D::Error::custom)?,
                 )*};
                 // Dropping an unknown field would change the record.
                 if read.fields().map_err(D::Error::custom)? == stored {
@@ -189,10 +188,6 @@ extension! {
         version: Box<OwnVersion> = 47, since 7;
         /// A digest of the id of each retry that its application has asked for.
         retry_ids: Vec<u64> = 48, since 7;
-        #[cfg(test)]
-        test_text: String = 1_000_001, since 2;
-        #[cfg(test)]
-        test_number: u64 = 1_000_000, since 1;
     }
 }
 
@@ -230,8 +225,6 @@ extension! {
         began_at: WallTime = 14, since 7;
         /// The invoice has got another customer or currency since this own attempt has ended.
         has_former_payer: () = 15, since 7;
-        #[cfg(test)]
-        test_number: u64 = 1_000_000, since 2;
     }
 }
 

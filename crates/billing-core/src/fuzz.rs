@@ -178,7 +178,7 @@ mod tests {
     fn an_audit_record_is_read_whole_or_refused() {
         let decoder = Decoder {
             name: "core_audit",
-            seeds: &crate::ledger::audit::tests::every_kind(),
+            seeds: &crate::ledger::tests::audit_records::every_kind(),
             words: &[b"\xff\xff\xff\xff\xff\xff\xff\xff", b"\x80\0", b"\0\0\0\0"],
             memory: Memory {
                 fixed: 8_192,

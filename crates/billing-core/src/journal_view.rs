@@ -39,6 +39,27 @@ pub struct JournalView {
     pub highest_accepted: Option<AcceptedAmount>,
 }
 
+impl JournalView {
+    /// For the ledger, which then sets the other fields.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(version: u32) -> Self {
+        Self {
+            version,
+            undoable: Vec::new(),
+            open_disputes: Vec::new(),
+            dispute_stages: Vec::new(),
+            grace_ms: 0,
+            rule_change: None,
+            rise: None,
+            is_void_row_decided: false,
+            lost_change: None,
+            books: None,
+            highest_accepted: None,
+        }
+    }
+}
+
 /// The highest amount that a row has asked for, from its last accepted rise on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -46,6 +67,18 @@ pub struct AcceptedAmount {
     pub amount: AmountMinor,
     /// The entries that the row may have taken into account by then.
     pub earlier_entries: Vec<Reference>,
+}
+
+impl AcceptedAmount {
+    /// For the ledger.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(amount: AmountMinor, earlier_entries: Vec<Reference>) -> Self {
+        Self {
+            amount,
+            earlier_entries,
+        }
+    }
 }
 
 /// An operator's action that [`crate::Action::Undo`] can take back.
@@ -64,6 +97,23 @@ pub struct UndoableAction {
     pub other_invoice: Option<InvoiceId>,
     /// Set if the undo needs [`crate::Act::confirmed`].
     pub warning: Option<UndoWarning>,
+}
+
+impl UndoableAction {
+    /// For the ledger, which then sets the other fields.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(number: u32, kind: ActionKind, amount: u64) -> Self {
+        Self {
+            number,
+            recorded_at: None,
+            kind,
+            entry: None,
+            amount,
+            other_invoice: None,
+            warning: None,
+        }
+    }
 }
 
 /// The kinds of [`UndoableAction`]. The audit log stores them.
@@ -171,5 +221,22 @@ impl Movement {
     /// Returns the typed day, or else the day in UTC. None: it has no date.
     pub(crate) fn day(&self) -> Option<Day> {
         self.date.map(|date| date.day.unwrap_or(Day::of(date.at)))
+    }
+
+    /// For the ledger, which then sets the other fields.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(entry: Reference, kind: EntryKind, amount: i64, currency: Currency) -> Self {
+        Self {
+            entry,
+            kind,
+            is_reversal: false,
+            amount,
+            currency,
+            date: None,
+            test: false,
+            by_transfer: false,
+            recorded_at: None,
+        }
     }
 }

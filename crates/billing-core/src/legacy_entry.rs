@@ -31,6 +31,27 @@ pub struct Entry {
     pub(crate) loss_counted: bool,
 }
 
+impl Entry {
+    pub(crate) fn is_money_in(&self, currency: Currency) -> bool {
+        self.kind.is_money_in() && self.currency.is_none_or(|named| named == currency)
+    }
+
+    /// The part of this payment that was refunded because it was too much.
+    pub(crate) fn refunded_excess(&self, entries: &[Entry]) -> u64 {
+        entries
+            .iter()
+            .filter(|entry| !entry.struck)
+            .filter(|entry| entry.kind.payment() == Some(&self.id))
+            .map(|entry| entry.excess)
+            .sum()
+    }
+
+    /// Whether it is a transfer, or a payment that billingd has not made.
+    pub(crate) fn is_from_outside(&self) -> bool {
+        self.kind.is_money_in() && !self.own
+    }
+}
+
 /// Why an operator must review an entry, even if the sums fit. The entry is then *in question*.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Question {

@@ -2,6 +2,7 @@
 //! outcome proves. Reads no clock, does no I/O and uses no randomness, so the same log gives the
 //! same state on every replica, byte for byte. See docs/internals/ledger.md.
 
+mod applied;
 mod cow;
 mod digest;
 mod key_set;
@@ -9,6 +10,7 @@ mod recent;
 mod refusal;
 mod table;
 
+pub mod audit;
 pub mod books;
 pub mod collection;
 pub mod command;
@@ -33,11 +35,13 @@ pub mod own_charge;
 pub mod own_invoice;
 pub mod own_payment;
 pub mod payment_check;
+pub mod query;
 pub mod rejection;
 pub mod release;
 pub mod reply;
 pub mod row_question;
 pub mod rules;
+pub mod snapshot;
 mod status;
 mod unpaid_cause;
 
@@ -65,7 +69,7 @@ pub use ledger::audit::{
 pub use ledger::{
     Archived, BadSnapshot, Broken, Config, Group, InvoiceFilter, InvoiceMovements, Ledger,
     ListPlace, Listing, MovementFilter, PeekWork, Period, PersonNeeded, SearchKey, SumKind, Sums,
-    Total, Workload,
+    Total, Workload, archived_movements, movement_keys, reads_record,
 };
 pub use lost_change::{LostChange, LostChangeKind};
 pub use money::Money;

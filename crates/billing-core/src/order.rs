@@ -29,6 +29,14 @@ pub struct Order {
     pub declines: Vec<MethodDecline>,
 }
 
+impl Order {
+    /// Whether the attempt uses `method`. A retry with the customer's default may not, because the
+    /// default may have changed since the request.
+    pub(crate) fn charges_its_method(&self) -> bool {
+        !(self.is_default && self.stage == OrderStage::Retrying)
+    }
+}
+
 /// How far the newest charge request has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OrderStage {
@@ -156,6 +164,25 @@ pub struct OrderView {
     pub may_lower_debt: bool,
     /// A charge request has created or lowered the debt, and no statement has followed.
     pub stated_by_request: bool,
+}
+
+impl OrderView {
+    /// For the ledger, which then sets the other fields.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(account: ProviderAccount) -> Self {
+        Self {
+            account,
+            method: None,
+            is_default: false,
+            caller_retries: false,
+            details: None,
+            requested: false,
+            declines: Vec::new(),
+            may_lower_debt: false,
+            stated_by_request: false,
+        }
+    }
 }
 
 /// How an invoice was being collected when money or a cancellation closed it. An undo returns to

@@ -250,6 +250,29 @@ pub struct OwnChargeView {
     pub next_debt: Option<OwnDebt>,
 }
 
+impl OwnChargeView {
+    /// For the ledger, which then sets the other fields.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(holder: String) -> Self {
+        Self {
+            holder,
+            has_keys: false,
+            payment_id: None,
+            running_holders: String::new(),
+            holders_ended: false,
+            has_look_up: false,
+            sends_reference: false,
+            in_flight_until: None,
+            attempts: Vec::new(),
+            pending: Vec::new(),
+            lost: Vec::new(),
+            doubted: Vec::new(),
+            next_debt: None,
+        }
+    }
+}
+
 /// What clients see of an own attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -259,6 +282,19 @@ pub struct OwnAttemptView {
     pub began_at: Option<WallTime>,
     /// The provider's ids of its payments that are pending or have succeeded.
     pub payments: Vec<Reference>,
+}
+
+impl OwnAttemptView {
+    /// For the ledger.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(key: IdempotencyKey, began_at: Option<WallTime>, payments: Vec<Reference>) -> Self {
+        Self {
+            key,
+            began_at,
+            payments,
+        }
+    }
 }
 
 /// What clients see of a pending payment.
@@ -278,6 +314,23 @@ pub struct PendingPaymentView {
     pub dated: Option<WallTime>,
 }
 
+impl PendingPaymentView {
+    /// For the ledger, which then sets the other fields.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(payment: Reference, since: WallTime) -> Self {
+        Self {
+            payment,
+            key: None,
+            since,
+            expected_at: None,
+            is_again: false,
+            is_unclear: false,
+            dated: None,
+        }
+    }
+}
+
 /// A payment that has failed or was returned. The provider may present it again under its id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -285,6 +338,15 @@ pub struct LostPaymentView {
     pub payment: Reference,
     /// None: no known attempt has made it.
     pub key: Option<IdempotencyKey>,
+}
+
+impl LostPaymentView {
+    /// For the ledger.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(payment: Reference, key: Option<IdempotencyKey>) -> Self {
+        Self { payment, key }
+    }
 }
 
 /// A payment that was recorded again after a return or a strike, or whose id another invoice has.
@@ -296,4 +358,17 @@ pub struct DoubtedPaymentView {
     /// The provider's id.
     pub payment: Reference,
     pub other_invoice: Option<InvoiceId>,
+}
+
+impl DoubtedPaymentView {
+    /// For the ledger.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(entry: Reference, payment: Reference, other_invoice: Option<InvoiceId>) -> Self {
+        Self {
+            entry,
+            payment,
+            other_invoice,
+        }
+    }
 }

@@ -35,3 +35,23 @@ pub struct OwnInvoiceView {
     pub due: u64,
     pub needs_person: bool,
 }
+
+impl OwnInvoiceView {
+    /// For the ledger, which then sets the other fields.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(invoice: InvoiceId, state: OwnChargeState) -> Self {
+        Self {
+            invoice,
+            state,
+            debt: None,
+            version: None,
+            credited: 0,
+            paid: 0,
+            refunded: 0,
+            returned: 0,
+            due: 0,
+            needs_person: false,
+        }
+    }
+}

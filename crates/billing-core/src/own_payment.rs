@@ -76,3 +76,10 @@ impl TrackedPayment {
         self.dated = at.and(at.max(self.dated));
     }
 }
+
+/// The indexes of the audit records that a new leader must search for own payments, both included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UncheckedPayments {
+    pub first: u64,
+    pub last: u64,
+}

@@ -1,18 +1,9 @@
 //! What the leader reads to find one payment id on two invoices. The rules are in
 //! `ledger/own_charge/shared_ids.rs`. See docs/internals/own-payments.md.
 
-use serde::{Deserialize, Serialize};
-
 use crate::command::QuestionPayment;
 use crate::ids::{InvoiceId, Reference, WallTime};
-
-/// The indexes of the audit records that a new leader must search for own payments, both included.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct UncheckedPayments {
-    pub first: u64,
-    pub last: u64,
-}
+pub use crate::own_payment::UncheckedPayments;
 
 /// A provider's payment that counts on an invoice.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
+pub use crate::applied::*;
 use crate::collection::CollectionView;
 use crate::command::{ProviderAccount, Terms};
 use crate::currency::Currency;
@@ -34,7 +35,7 @@ pub enum Reply {
         was_open: bool,
     },
     Leased(Leased),
-    /// The request waits for the lease. Its answer follows later in [`Applied::answers`].
+    /// The request waits for the lease. Its answer follows later in `Applied::answers`.
     Queued,
     WaiterWithdrawn {
         was_waiting: bool,
@@ -65,7 +66,7 @@ pub enum Reply {
     /// Answers PauseProvider, PauseCharges, AllowCharges and Tick.
     Done,
     /// Answers AcquireLeases, RenewLeases and ReleaseLeases: one result per item. The answer to a
-    /// queued item follows in [`Applied::answers`].
+    /// queued item follows in `Applied::answers`.
     Each(Vec<Result<Reply, Rejection>>),
     /// The command has corrected the debt, or changed what its row shows.
     Corrected,
@@ -110,67 +111,6 @@ pub struct WaiterAnswer {
     pub session: SessionId,
     pub seq: Seq,
     pub result: Result<Reply, Rejection>,
-}
-
-/// The result of one `apply`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Applied {
-    /// One per command, in the same order.
-    pub results: Vec<Result<Reply, Rejection>>,
-    /// Answers to waiting requests, in the order in which they were decided.
-    pub answers: Vec<WaiterAnswer>,
-    /// Unexpected charges, which an operator must see at once.
-    pub alarms: Vec<Alarm>,
-    /// The attempts that the ledger has begun although it should not have. The result of such a
-    /// command in `results` must not reach its caller.
-    pub failed_self_checks: Vec<FailedSelfCheck>,
-    /// Invoices that left the memory. The node stores them.
-    pub archived: Vec<ArchivedInvoice>,
-    /// Audit records that left the memory. The node stores them.
-    pub archived_audit: Vec<ArchivedAudit>,
-}
-
-/// The ledger has accepted a command that it should have refused. That is a bug in this crate. The
-/// node must not tell the caller that the attempt has begun.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct FailedSelfCheck {
-    /// The position of the command in its batch.
-    pub command_index: usize,
-    pub invoice: InvoiceId,
-    pub violation: AttemptViolation,
-}
-
-/// Why an attempt that has just begun must not be charged.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[non_exhaustive]
-pub enum AttemptViolation {
-    #[error("it has {unresolved} unresolved attempts, and exactly one open attempt is allowed")]
-    NotOneOpenAttempt { unresolved: usize },
-    #[error("its attempt is for {amount_minor} minor units, and {due_minor} are due")]
-    MoreThanDue { amount_minor: u64, due_minor: u64 },
-    #[error("its attempt was begun with token {token}, which does not hold the lease")]
-    NotLeaseHolder { token: FencingToken },
-}
-
-/// The record of an invoice that left the memory.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ArchivedInvoice {
-    /// Counts the archived records from 1, without gaps.
-    pub number: u64,
-    pub invoice: InvoiceId,
-    pub status: InvoiceStatus,
-    pub record: Vec<u8>,
-}
-
-/// Consecutive audit records that left the memory.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ArchivedAudit {
-    /// The index of the first record.
-    pub first: u64,
-    /// A Bloom filter over the invoices that the records are about.
-    pub filter: Vec<u8>,
-    pub records: Vec<u8>,
 }
 
 /// A charge that the ledger did not expect. The invoice is in REVIEW.
@@ -365,6 +305,25 @@ pub struct ObjectToClose {
     /// A key under which the result can be reported.
     pub key: IdempotencyKey,
     pub account: ProviderAccount,
+}
+
+impl ObjectToClose {
+    /// For the ledger.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(
+        invoice: InvoiceId,
+        object: ObjectId,
+        key: IdempotencyKey,
+        account: ProviderAccount,
+    ) -> Self {
+        Self {
+            invoice,
+            object,
+            key,
+            account,
+        }
+    }
 }
 
 /// Why an operator must decide about an invoice.

@@ -81,11 +81,12 @@ impl<R: Read + Seek> Source<R> {
     /// Reads and verifies the whole backup, and refuses it if this machine's clock is behind it.
     /// The error is a message for the operator.
     pub fn read(mut file: R, id: RestoreId, env: &Env) -> Result<Source<R>, String> {
-        let (whole, ledger) = backup::verify(&mut file, |_| {}).map_err(|error| match error {
-            BackupError::Io(error) => format!("{error}; nothing was changed"),
-            other => format!("{other}; nothing was changed"),
-        })?;
-        backup::check_clock(&whole, &ledger, WallTime(env.clock.wall_ms()))
+        let (whole, ledger) =
+            backup::verify::<Ledger>(&mut file, |_| {}).map_err(|error| match error {
+                BackupError::Io(error) => format!("{error}; nothing was changed"),
+                other => format!("{other}; nothing was changed"),
+            })?;
+        backup::check_clock(&whole, ledger.wall(), WallTime(env.clock.wall_ms()))
             .map_err(|error| format!("{error}; nothing was changed"))?;
         Ok(Source {
             file,
@@ -134,7 +135,7 @@ fn copy_archive(
     disk: &Disk,
 ) -> Result<(), StoreError> {
     let mut copy = ArchiveCopy::to(&disk.archive, ledger);
-    let copied = backup::verify_with(from, |_| {}, &mut |archived| copy.add(archived));
+    let copied = backup::verify_with::<Ledger>(from, |_| {}, &mut |archived| copy.add(archived));
     match copied {
         Ok((_, ledger)) => copy.finish(&ledger),
         Err(error) => Err(StoreError::from(io::Error::from(error))),

@@ -4,8 +4,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::{CancelInvoice, PostponeInvoice, RecordEntry, SubmitInvoice};
-use crate::debt::{Awaited, Owner, RegisteredSource, StopReason};
+use crate::debt::{Awaited, Owner, ROW_CLOSED, RegisteredSource, Stated, StopReason};
 use crate::ids::*;
+use crate::rule;
 
 /// Creates an invoice, or corrects it. Safe to repeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +33,20 @@ impl StateDebt {
             replaces_revision: 0,
             correct_attempted: false,
             former_customer: None,
+        }
+    }
+
+    /// Whether this command is a deliberate correction of `stated`. An application must name the
+    /// current revision. An operator must set `correct_attempted`, and own the debt.
+    pub(crate) fn replaces(&self, stated: Stated) -> bool {
+        match self.owner {
+            // The revision stops a delayed copy. If 80 became 85 and then 70, a late copy of the
+            // first correction must not charge 85.
+            Owner::Api => {
+                self.replaces_revision == stated.revision || !rule!(CorrectionNamesRevision)
+            }
+            Owner::Operator => self.correct_attempted && stated.owner == Owner::Operator,
+            Owner::Source => false,
         }
     }
 }
@@ -82,4 +97,19 @@ pub struct RegisterSource {
     pub source: RegisteredSource,
     /// If the table has moved: the identity that the ledger has stored for this name.
     pub replaces_identity: Option<Reference>,
+}
+
+/// Gives the cancellation a typed reason. Workers of 0.2 and 0.3 give theirs as a sentence.
+impl From<&CancelInvoice> for CancelDebt {
+    fn from(cancel: &CancelInvoice) -> Self {
+        let is_by_row = cancel
+            .reason
+            .iter()
+            .any(|reason| reason.as_str() == ROW_CLOSED);
+        Self {
+            cancel: cancel.clone(),
+            stop_reason: is_by_row.then_some(StopReason::RowClosed),
+            even_if_unknown: false,
+        }
+    }
 }

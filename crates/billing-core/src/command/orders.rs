@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::debts::StateDebt;
 use super::{ProviderAccount, SubmitInvoice, Terms};
+use crate::debt::Owner;
 use crate::ids::*;
 use crate::limits::DETAILS_BYTES_MAX;
 
@@ -42,6 +44,18 @@ pub struct RequestCharge {
     /// The declined attempt that the caller has seen. If it is the newest one, the request skips
     /// the wait after its decline.
     pub after_attempt: Option<AttemptNumber>,
+}
+
+impl RequestCharge {
+    /// Returns the command that creates the invoice of this request, with the application as its
+    /// owner and without a due date.
+    pub(crate) fn statement(&self) -> StateDebt {
+        let submit = SubmitInvoice {
+            due_at: None,
+            ..self.submit.clone()
+        };
+        StateDebt::new(submit, Owner::Api)
+    }
 }
 
 /// A job's call gets a payment that has other metadata than the call. Safe to repeat.

@@ -29,13 +29,14 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::audit::{AuditEvent, RecordFields};
 use crate::command::{Command, OwnCaller, StateDebt};
 use crate::day::Day;
 use crate::debt::Owner;
 use crate::extension::LedgerExtension;
 use crate::ids::{
-    Actor, AttemptNumber, ClusterTime, Evidence, FencingToken, IdempotencyKey, InvoiceId, LedgerId,
-    ProviderId, Reference, Seq, SessionId, Stamp, TtlMs, WallTime,
+    Actor, AttemptNumber, ClusterTime, Detail, Evidence, FencingToken, IdempotencyKey, InvoiceId,
+    LedgerId, ProviderId, Reference, Seq, SessionId, Stamp, TtlMs, WallTime,
 };
 use crate::journal::Origin;
 use crate::limits::{
@@ -51,7 +52,6 @@ use crate::rule;
 use crate::table::Table;
 use legacy::Addition;
 use record::archive::Archive;
-use record::audit::{AuditEvent, RecordFields};
 use record::audit_log::AuditLog;
 use record::ended::EndedSessions;
 use record::hashes::StaleDigests;
@@ -59,16 +59,16 @@ use record::index::Index;
 use record::snapshot::FORMAT_OLDEST;
 use record::state::{IndexEntries, Invoice, Request, Session};
 
+pub use crate::audit;
+pub use crate::audit::PersonNeeded;
 pub use crate::debt::ROW_CLOSED;
-pub use lease::claims::PeekWork;
+pub use crate::query::{InvoiceMovements, MovementFilter, PeekWork, Period, Workload};
+pub use crate::snapshot::{BadSnapshot, Broken};
 pub use query::listing::{Group, ListPlace, Listing, SearchKey, SumKind, Sums, Total};
-pub use query::period::{InvoiceMovements, MovementFilter, Period};
+pub use query::period::{archived_movements, movement_keys};
 pub use query::reads::InvoiceFilter;
-pub use query::workload::Workload;
-pub use record::audit;
-pub use record::audit_need::PersonNeeded;
-pub use record::invariants::Broken;
-pub use record::snapshot::{Archived, BadSnapshot};
+pub use record::archive::reads_record;
+pub use record::snapshot::Archived;
 
 /// The reply to a submission or charge request that changes nothing.
 const UNCHANGED: Reply = Reply::Submitted { unchanged: true };
@@ -547,6 +547,17 @@ impl Ledger {
     /// Appends an audit record that is not about an invoice.
     fn append_ledger_audit(&mut self, what: AuditEvent) {
         self.append_audit(what, None, FencingToken::NONE, None);
+    }
+
+    /// Writes the record that [`crate::AuditRecord::decision`] reads. `words` are a clause in lower case.
+    fn audit_decision(&mut self, id: &InvoiceId, words: &str) {
+        let reason = Detail::stored(words);
+        self.append_audit(
+            AuditEvent::Postponed { reason },
+            Some(id),
+            FencingToken::NONE,
+            None,
+        );
     }
 
     /// Appends one audit record. Its actor is the sender of the current command.

@@ -5,8 +5,8 @@
 
 use super::Ledger;
 use super::lease::leases::LeaseEnd;
-use super::record::audit::AuditEvent;
 use super::record::invoice_handle::InvoiceHandle;
+use crate::audit::AuditEvent;
 use crate::command::{
     AllowCharges, Bootstrap, BootstrapNamed, BootstrapWithin, Command, FinishUpgrade, ForceRelease,
     PauseProvider, Restore,

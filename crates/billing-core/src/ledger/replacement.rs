@@ -2,7 +2,7 @@
 //! before they reach the log: see [`crate::Command::is_taken_when_replaced`].
 
 use super::Ledger;
-use super::record::audit::AuditEvent;
+use crate::audit::AuditEvent;
 use crate::command::{Restore, RestoredCluster};
 use crate::ids::{Detail, Evidence};
 use crate::rejection::Rejection;

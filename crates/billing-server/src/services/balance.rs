@@ -116,8 +116,8 @@ impl BalanceService for Services {
     ) -> Result<Response<v1::GetLedgerResponse>, Status> {
         let read = self
             .backend
-            .read(request.get_ref().stale_ok, |ledger| ledger.into());
-        let mut response: v1::GetLedgerResponse = read.await?.value;
+            .read(request.get_ref().stale_ok, ledger_response);
+        let mut response = read.await?.value;
         if let Some(other) = self.backend.node.replaced_by() {
             response.charges_allowed = false;
             let replacement = response.replaced_by.get_or_insert_default();
@@ -172,5 +172,21 @@ pub fn page_of_balances(read: Read<ScanPage<InvoiceView>>) -> v1::ListBalancesRe
         .as_ref()
         .map(page::token_after)
         .unwrap_or_default();
+    response
+}
+
+/// Leaves `replaced_by` to the node, which may know of a restore before its ledger does.
+fn ledger_response(ledger: &Ledger) -> v1::GetLedgerResponse {
+    let mut response = v1::GetLedgerResponse::default();
+    response.ledger_id = ledger
+        .ledger_id()
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    response.ledger_name = ledger.ledger_name().unwrap_or_default();
+    response.release = ledger.release_in_use();
+    response.charges_allowed = ledger.charges_allowed();
+    response.live = ledger.is_live();
+    response.has_test_attempts = ledger.has_test_attempts();
+    response.sources = ledger.sources().iter().map(Into::into).collect();
     response
 }

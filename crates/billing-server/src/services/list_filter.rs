@@ -96,7 +96,7 @@ impl ListFilter for MovementFilter {
     }
 
     fn index_keys(&self) -> Vec<SearchKey> {
-        self.keys()
+        billing_core::movement_keys(self)
     }
 
     fn status(&self) -> Option<InvoiceStatus> {
@@ -133,6 +133,6 @@ impl ListFilter for MovementFilter {
     }
 
     fn archived_row(&self, _ledger: &Ledger, record: &[u8]) -> Option<InvoiceMovements> {
-        self.select_archived(record)
+        billing_core::archived_movements(self, record)
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result};
 use billing_client::{AcquireOptions, Client, Failure, Terms};
-use billing_core::{AttemptOutcome, AuditEvent, FencingToken, WallTime};
+use billing_core::{AttemptOutcome, AuditEvent, FencingToken, Ledger, WallTime};
 use billing_proto::backup;
 use billing_proto::restore::RestoreId;
 use billing_server::address::Peer;
@@ -87,14 +87,14 @@ pub(super) async fn take_scheduled_backup(client: Client) -> Result<Option<Vec<u
     let file = take_backup(client.clone()).await?;
     let now = WallTime(client.env().clock.wall_ms());
     // A damaged file stays, so that its restore fails the run.
-    let is_ahead = backup::verify(&mut Cursor::new(&file), |_| {})
-        .is_ok_and(|(whole, ledger)| backup::check_clock(&whole, &ledger, now).is_err());
+    let is_ahead = backup::verify::<Ledger>(&mut Cursor::new(&file), |_| {})
+        .is_ok_and(|(whole, ledger)| backup::check_clock(&whole, ledger.wall(), now).is_err());
     Ok((!is_ahead).then_some(file))
 }
 
 /// Verifies the backup, and returns its number of audit records.
 pub(super) fn backup_length(file: &[u8]) -> Result<u64> {
-    let (_, ledger) = backup::verify(&mut Cursor::new(file), |_| {})?;
+    let (_, ledger) = backup::verify::<Ledger>(&mut Cursor::new(file), |_| {})?;
     Ok(ledger.audit_last_index())
 }
 

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use billing_core::limits::AUDIT_CHUNK_RECORDS;
-use billing_core::{Archived, LedgerId, WallTime};
+use billing_core::{Archived, Ledger, LedgerId, WallTime};
 use billing_env::{Clock, within};
 use billing_proto::backup::{
     BackupError, Checker, Whole, check_clock, verify_with, write as write_part,
@@ -335,13 +335,13 @@ fn verified(context: &mut Context<'_, '_>, path: &Path) -> Result<(Whole, Conten
         Ok(())
     };
     let show = |done| progress.update(done, &bytes(done / 2));
-    let outcome = verify_with(&mut file, show, &mut count);
+    let outcome = verify_with::<Ledger>(&mut file, show, &mut count);
     progress.finish();
     let (whole, ledger) = outcome.map_err(|error| match &error {
         BackupError::Newer { .. } => wrong(&error, "this one was not changed"),
         _ => wrong(&error, another),
     })?;
-    check_clock(&whole, &ledger, WallTime(context.env.clock.wall_ms()))
+    check_clock(&whole, ledger.wall(), WallTime(context.env.clock.wall_ms()))
         .map_err(|error| wrong(&error, "until then a restore refuses this backup"))?;
     let contents = Contents {
         ledger,

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
+use crate::audit::AuditEvent;
 use crate::command::{AttachProviderObject, BeginCharge, ProviderAccount, Terms};
 use crate::extension::LedgerExtension;
 use crate::ids::{AmountMinor, AttemptNumber, FencingToken, IdempotencyKey, InvoiceId, ProviderId};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase, ProviderObject};
 use crate::rejection::Rejection;
@@ -299,7 +299,7 @@ impl Ledger {
             .as_ref()
             .map(|submission| submission.amount);
         attempt.extension.amount = Some(amount).filter(|amount| Some(*amount) != submitted);
-        self.extension.note_mode(&begin.terms);
+        note_mode(&mut self.extension, &begin.terms);
         let changed = invoice.change();
         if changed.uncancelled_object().is_some() && changed.payable_object().is_none() {
             // The recorded object has succeeded, so the rest of the amount needs a new one.
@@ -435,18 +435,16 @@ impl Ledger {
     }
 }
 
-impl LedgerExtension {
-    /// Records that the ledger has begun an attempt in live mode, or in test mode. A manual attempt
-    /// counts as neither.
-    pub(crate) fn note_mode(&mut self, terms: &Terms) {
-        if terms.provider.as_str() == MANUAL {
-            return;
-        }
-        if terms.live {
-            self.live = Some(());
-        } else {
-            self.tested = Some(());
-        }
+/// Records that the ledger has begun an attempt in live mode, or in test mode. A manual attempt
+/// counts as neither.
+pub(crate) fn note_mode(ledger: &mut LedgerExtension, terms: &Terms) {
+    if terms.provider.as_str() == MANUAL {
+        return;
+    }
+    if terms.live {
+        ledger.live = Some(());
+    } else {
+        ledger.tested = Some(());
     }
 }
 
@@ -476,34 +474,36 @@ impl Invoice {
             account: object.account.clone(),
             live: object.live,
         };
-        recorded.check_same(&self.id, &presented.into())
+        check_same_account(&recorded, &self.id, &presented.into())
     }
 }
 
-impl ProviderAccount {
-    /// Refuses `presented` if its provider, account or mode differs from this one's.
-    pub(crate) fn check_same(
-        &self,
-        invoice: &InvoiceId,
-        presented: &Self,
-    ) -> Result<(), Rejection> {
-        let mode = |live: bool| if live { "live" } else { "test" };
-        let fields = [
-            (
-                "provider",
-                self.provider.as_str(),
-                presented.provider.as_str(),
-            ),
-            ("account", self.account.as_str(), presented.account.as_str()),
-            ("mode", mode(self.live), mode(presented.live)),
-        ];
-        for (field, recorded, presented) in fields {
-            if recorded != presented {
-                return Err(wrong_terms(invoice, field, recorded, presented));
-            }
+/// Refuses `presented` if its provider, account or mode differs from `recorded`.
+pub(crate) fn check_same_account(
+    recorded: &ProviderAccount,
+    invoice: &InvoiceId,
+    presented: &ProviderAccount,
+) -> Result<(), Rejection> {
+    let mode = |live: bool| if live { "live" } else { "test" };
+    let fields = [
+        (
+            "provider",
+            recorded.provider.as_str(),
+            presented.provider.as_str(),
+        ),
+        (
+            "account",
+            recorded.account.as_str(),
+            presented.account.as_str(),
+        ),
+        ("mode", mode(recorded.live), mode(presented.live)),
+    ];
+    for (field, recorded, presented) in fields {
+        if recorded != presented {
+            return Err(wrong_terms(invoice, field, recorded, presented));
         }
-        Ok(())
     }
+    Ok(())
 }
 
 /// Refuses to continue an attempt with another account or other parameters than it began with. The
@@ -513,7 +513,7 @@ fn check_same_terms(
     recorded: &Terms,
     presented: &Terms,
 ) -> Result<(), Rejection> {
-    ProviderAccount::from(recorded).check_same(invoice, &presented.into())?;
+    check_same_account(&recorded.into(), invoice, &presented.into())?;
     let recorded = &recorded.fingerprint;
     let presented = &presented.fingerprint;
     if recorded != presented {

@@ -2,10 +2,10 @@
 //! forget a lost provider object. Also what a withdrawal or a strike does to the attempts.
 //! None opens an attempt that can charge, or ends one without evidence.
 
+use crate::audit::AuditEvent;
 use crate::command::{ForgetObject, PostponeInvoice, RequeueInvoice, RetryInvoice};
 use crate::ids::{AttemptNumber, Evidence, FencingToken, Reference};
 use crate::ledger::Ledger;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase, Proof};
 use crate::limits::STRUCK_KEPT_MAX;

@@ -2,11 +2,11 @@
 //!
 //! An invoice's *phase* is its status without regard to leases and attempts: see [`Phase`].
 
+use crate::audit::AuditEvent;
 use crate::command::SubmitInvoice;
 use crate::ids::{FencingToken, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase, Submission};
 use crate::rejection::Rejection;

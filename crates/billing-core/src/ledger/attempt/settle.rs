@@ -2,6 +2,7 @@
 //! ends an attempt only if no request with the same key has succeeded or still can. Silence and
 //! time-outs never prove that the customer was not charged.
 
+use crate::audit::AuditEvent;
 use crate::command::{
     AttemptOutcome, Charged, Finality, NotCharged, Resolution, ResolveCharge, Retry, SettleCharge,
 };
@@ -14,7 +15,6 @@ use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::lease::leases::backoff_ms;
 use crate::ledger::legacy::Addition;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Decline, Invoice, LastSettlement, Phase, Proof};
 use crate::limits::{ATTEMPTS_KEPT_MAX, PENDING_MS_MAX};

@@ -4,10 +4,10 @@
 //! A reason that a command causes is announced with that command. Time and the absence of workers
 //! cause the others, so the leader looks for those and proposes `AnnounceNeeds`.
 
+use crate::audit::PersonNeeded;
 use crate::collection::{Collection, PersonReason};
 use crate::ids::InvoiceId;
 use crate::ledger::Ledger;
-use crate::ledger::record::audit_need::PersonNeeded;
 use crate::ledger::record::state::Invoice;
 use crate::reply::Reply;
 
@@ -46,7 +46,7 @@ impl Ledger {
                 let before = std::mem::replace(&mut invoice.change().extension.announced, reason);
                 if let Some(reason) = reason.filter(|reason| before != Some(*reason)) {
                     let invoice = id.clone();
-                    ledger.append_ledger_audit(PersonNeeded { invoice, reason }.event());
+                    ledger.append_ledger_audit(PersonNeeded::new(invoice, reason).event());
                 }
             });
         }

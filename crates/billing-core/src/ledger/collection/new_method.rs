@@ -1,10 +1,10 @@
 //! Restarts a declined invoice when its customer has a payment method that it has not tried.
 
+use crate::audit::AuditEvent;
 use crate::collection::{TriedMethods, UnpaidCause};
 use crate::command::RetryWithNewMethod;
 use crate::ids::{Evidence, FencingToken, MethodId, WallTime};
 use crate::ledger::Ledger;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase, Proof};
 use crate::limits::{NEW_METHOD_AWAITED_MS, TRIED_METHODS_MAX};

@@ -14,18 +14,20 @@ impl Ledger {
     /// Returns what clients see of the invoice's collection, or None until the upgrade that begins
     /// to record its causes.
     pub(crate) fn collection_view(&self, invoice: &Invoice) -> Option<CollectionView> {
-        self.has(Addition::Collection).then(|| CollectionView {
-            case: self.collection(invoice, &self.workers(), self.wall_earliest()),
-            unpaid: invoice.extension.unpaid,
-            retried_at: invoice.extension.retried_at,
-            tried_methods: invoice.awaits_new_method(self.wall_latest()).cloned(),
-            findings: self.finding_details(invoice),
-            found_payments: self.found_payments(invoice),
-            own_charge: self.own_charge_view(invoice),
-            deferral: (invoice.extension.deferral.as_deref())
+        self.has(Addition::Collection).then(|| {
+            let case = self.collection(invoice, &self.workers(), self.wall_earliest());
+            let mut view = CollectionView::new(case);
+            view.unpaid = invoice.extension.unpaid;
+            view.retried_at = invoice.extension.retried_at;
+            view.tried_methods = invoice.awaits_new_method(self.wall_latest()).cloned();
+            view.findings = self.finding_details(invoice);
+            view.found_payments = self.found_payments(invoice);
+            view.own_charge = self.own_charge_view(invoice);
+            view.deferral = (invoice.extension.deferral.as_deref())
                 .filter(|deferral| deferral.until > self.wall_earliest() && !invoice.is_settled())
-                .cloned(),
-            failed_refunds: invoice.extension.failed_refunds.clone().unwrap_or_default(),
+                .cloned();
+            view.failed_refunds = invoice.extension.failed_refunds.clone().unwrap_or_default();
+            view
         })
     }
 
@@ -35,16 +37,13 @@ impl Ledger {
         let workers = self.workers();
         self.invoices.values().map(move |invoice| {
             let case = self.collection(invoice, &workers, self.wall_earliest())?;
-            Some(Unfinished {
-                case,
-                awaits_customer_since: case
-                    .reason()
-                    .and_then(|reason| invoice.awaits_customer_since(reason)),
-                invoice: &invoice.id,
-                currency: invoice.currency(),
-                due: invoice.balance().due,
-                due_at: invoice.submission.as_ref().map(|debt| debt.due_at),
-            })
+            let mut unfinished = Unfinished::new(&invoice.id, case, invoice.balance().due);
+            unfinished.awaits_customer_since = case
+                .reason()
+                .and_then(|reason| invoice.awaits_customer_since(reason));
+            unfinished.currency = invoice.currency();
+            unfinished.due_at = invoice.submission.as_ref().map(|debt| debt.due_at);
+            Some(unfinished)
         })
     }
 

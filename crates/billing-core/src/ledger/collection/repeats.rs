@@ -5,11 +5,11 @@
 //! three times, and books 120. A job that only numbers its attempts sends the same calls, so only a
 //! person can tell the two apart.
 
+use crate::audit::AuditEvent;
 use crate::command::ReportRepeat;
 use crate::debt::{InvoiceNextStep, NextStepKind};
 use crate::ids::FencingToken;
 use crate::ledger::Ledger;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::limits::{REPEAT_KEYS_MAX, REPEATS_KEPT_MAX};

@@ -6,21 +6,13 @@
 //! `wall_earliest` is the earliest wall time that may be right, given that clocks jump or disagree.
 
 use crate::command::{ClaimInvoices, ClaimWork, ProviderAccount};
-use crate::ids::{FencingToken, InvoiceId, SessionId, SourceId};
+use crate::ids::{FencingToken, InvoiceId, SourceId};
 use crate::ledger::Ledger;
 use crate::ledger::record::state::{Answer, Lane, RequestBody};
+use crate::query::PeekWork;
 use crate::rejection::Rejection;
 use crate::reply::{Claimed, ClaimedInvoice, Reply};
 use crate::rule;
-
-/// A worker's question whether it should send a [`ClaimWork`] with these fields. It is a read, and
-/// never in the log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PeekWork {
-    pub session: SessionId,
-    pub account: ProviderAccount,
-    pub source: Option<SourceId>,
-}
 
 /// The lanes whose invoices one worker can charge. A [`Lane`] is the queue of the invoices that need
 /// the same table, provider account and worker version.

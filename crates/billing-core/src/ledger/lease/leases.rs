@@ -4,11 +4,11 @@
 //! answer. A client without a session gets an implicit one, which ends with its only lease. A
 //! waiter is *absent* if its client has disconnected: see `waiters.rs`.
 
+use crate::audit::AuditEvent;
 use crate::command::{AcquireLease, ReleaseLease, RenewLease, Requester};
 use crate::ids::{Evidence, FencingToken, HolderId, InvoiceId, Seq, SessionId, TtlMs};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Answer, EndedKind, Invoice, Lease, OwnTtl, Phase, RequestBody};
 use crate::rejection::{Bound, Rejection};

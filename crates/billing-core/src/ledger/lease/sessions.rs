@@ -7,12 +7,12 @@
 use std::sync::Arc;
 
 use super::leases::LeaseEnd;
+use crate::audit::AuditEvent;
 use crate::command::{CloseSession, KeepAlive, OpenSession};
 use crate::cow::CowMap;
 use crate::digest::{Tag, digest};
 use crate::ids::{ClusterTime, FencingToken, HolderId, Seq, SessionId, TtlMs};
 use crate::ledger::Ledger;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::state::{
     Answer, EndedKind, EndedSession, Request, RequestBody, Session,
 };

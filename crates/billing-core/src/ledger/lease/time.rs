@@ -2,10 +2,10 @@
 //! must tick. No write is safe because of a clock. See docs/internals/time.md.
 
 use super::leases::LeaseEnd;
+use crate::audit::AuditEvent;
 use crate::digest::{Tag, digest};
 use crate::ids::{ClusterTime, FencingToken, Seq, SessionId};
 use crate::ledger::Ledger;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Lease, Session};
 use crate::limits::{IMPLICIT_REMEMBERED_MS, TICK_MS_DISTANT, TICK_MS_IDLE, TICK_MS_MIN};

@@ -20,6 +20,7 @@ mod requests;
 use super::Ledger;
 use crate::command::Command;
 use crate::extension::LedgerExtension;
+use crate::ledger::attempt::attempts::note_mode;
 use crate::rejection::Rejection;
 use crate::release::{BALANCES, DEBTS, JOURNAL, OWN_PAYMENTS, TOTALS};
 use crate::reply::Reply;
@@ -112,7 +113,7 @@ impl Ledger {
         if self.release >= BALANCES {
             let attempts = self.invoices.values().flat_map(|invoice| &invoice.attempts);
             for terms in attempts.filter_map(|attempt| attempt.terms.as_ref()) {
-                self.extension.note_mode(terms);
+                note_mode(&mut self.extension, terms);
             }
         }
     }

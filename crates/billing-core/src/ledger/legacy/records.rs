@@ -1,27 +1,11 @@
 //! Reads the records and commands of earlier releases in today's terms.
 
-use crate::command::{CancelDebt, CancelInvoice};
-use crate::debt::{Owner, ROW_CLOSED, Stated, StopReason};
+use crate::debt::{Owner, Stated};
 use crate::entry::EntryKind;
 use crate::ids::AttemptNumber;
 use crate::ledger::record::state::{Attempt, Charge, Invoice, Phase, Proof};
 use crate::legacy_entry::{Decision, Entry, Question};
 use crate::reply::ReviewReason;
-
-/// Gives the cancellation a typed reason. Workers of 0.2 and 0.3 give theirs as a sentence.
-impl From<&CancelInvoice> for CancelDebt {
-    fn from(cancel: &CancelInvoice) -> Self {
-        let is_by_row = cancel
-            .reason
-            .iter()
-            .any(|reason| reason.as_str() == ROW_CLOSED);
-        Self {
-            cancel: cancel.clone(),
-            stop_reason: is_by_row.then_some(StopReason::RowClosed),
-            even_if_unknown: false,
-        }
-    }
-}
 
 impl Invoice {
     /// Whether no owner has stated the debt, and no payment was recorded, since the upgrade to

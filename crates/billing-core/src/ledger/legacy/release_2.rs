@@ -1,11 +1,11 @@
 //! Payments in releases 1 and 2: an invoice has no balance, and exactly one whole payment pays it.
 
+use crate::audit::AuditEvent;
 use crate::command::{
     AttemptOutcome, Charged, Command, MarkInvoicePaid, Resolution, ResolveCharge, StrikePayment,
 };
 use crate::ids::{AttemptNumber, FencingToken};
 use crate::ledger::Ledger;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Phase};
 use crate::limits::CHARGES_PER_INVOICE_MAX;

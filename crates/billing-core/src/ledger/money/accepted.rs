@@ -60,8 +60,8 @@ pub(super) fn highest_accepted(journal: &[Fact]) -> Option<AcceptedAmount> {
             || highest.listed.contains(&entry.id);
         is_earlier.then(|| entry.id.clone())
     };
-    Some(AcceptedAmount {
-        amount: highest.amount,
-        earlier_entries: journal.iter().enumerate().filter_map(earlier).collect(),
-    })
+    Some(AcceptedAmount::new(
+        highest.amount,
+        journal.iter().enumerate().filter_map(earlier).collect(),
+    ))
 }

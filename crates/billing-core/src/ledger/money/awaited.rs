@@ -11,7 +11,7 @@ use super::status::MoneyChangeCause;
 use crate::command::{CancelDebt, HoldInvoice, RecordEntry};
 use crate::debt::{Awaited, Owner, StopReason};
 use crate::entry::EntryKind;
-use crate::ids::{AmountMinor, CustomerId, Reference};
+use crate::ids::{AmountMinor, Reference};
 use crate::journal::{Doubt, FactKind, Origin};
 use crate::ledger::Ledger;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -19,22 +19,6 @@ use crate::ledger::record::state::{Invoice, Phase};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
 use crate::rule;
-
-impl Awaited {
-    /// Whether both can mean the same debt: neither names another owner or customer than the other.
-    pub(crate) fn fits(&self, other: &Self) -> bool {
-        let has_customer = self.customer.is_none()
-            || other.customer.is_none()
-            || self
-                .ids()
-                .any(|id| other.ids().any(|other_id| other_id == id));
-        self.owner.zip(other.owner).is_none_or(|(a, b)| a == b) && has_customer
-    }
-
-    fn ids(&self) -> impl Iterator<Item = &CustomerId> {
-        self.customer.iter().chain(&self.provider_customer)
-    }
-}
 
 impl Ledger {
     /// Records an entry that may arrive before its invoice. If the debt is not stated yet, the

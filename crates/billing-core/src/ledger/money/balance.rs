@@ -118,17 +118,17 @@ impl Reading {
         let uncovered = collectable.saturating_sub(covered) + overdrawn;
         let shortfall = shortfall(book, returned, whole.saturating_sub(other));
         let gap = uncovered.min(shortfall);
+        let mut balance = Balance::default();
+        balance.owed = least;
+        balance.credited = credited;
+        balance.paid = paid;
+        balance.refunded = refunded;
+        balance.disputed = book.payments().map(|payment| payment.lost).sum();
+        balance.due = uncovered - gap;
+        balance.to_refund = paid.saturating_sub(refunded + most);
+        balance.gap = gap;
         Sums {
-            balance: Balance {
-                owed: least,
-                credited,
-                paid,
-                refunded,
-                disputed: book.payments().map(|payment| payment.lost).sum(),
-                due: uncovered - gap,
-                to_refund: paid.saturating_sub(refunded + most),
-                gap,
-            },
+            balance,
             whole,
             covered,
             shortfall,

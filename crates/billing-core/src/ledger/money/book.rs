@@ -569,10 +569,8 @@ impl Book {
             .filter(|line| total.listed.contains(line.id()))
             .map(|line| line.amount)
             .sum();
-        let stated = RowTotal {
-            other: total.other.saturating_sub(recorded_since),
-            ..total.clone()
-        };
+        let mut stated = total.clone();
+        stated.other = total.other.saturating_sub(recorded_since);
         let sums = |total: &RowTotal| (total.total, total.other, total.is_void);
         let has_same_sums = self.stated_total().map(sums) == Some(sums(&stated));
         if total.is_by_person || !has_same_sums {

@@ -7,15 +7,15 @@
 use super::accepted::highest_accepted;
 use super::account::Account;
 use super::status::MoneyChangeCause;
+use crate::audit::AuditEvent;
 use crate::books::{Books, BooksView, RowReading, RowTotal};
 use crate::collection::UnpaidCause;
 use crate::command::{ReportReading, StateDebt, SubmitInvoice};
-use crate::debt::{InvoiceNextStep, NextStepKind, Owner, Stated};
+use crate::debt::{Owner, Stated};
 use crate::entry::Row;
 use crate::ids::{AmountMinor, FencingToken, SourceId};
 use crate::journal::{Fact, FactKind, Origin};
 use crate::ledger::attempt::invoices::check_same_bill;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::ledger::{Ledger, UNCHANGED};
@@ -25,17 +25,6 @@ use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
 use crate::row_question::Rise;
 use crate::rule;
-
-impl InvoiceNextStep {
-    pub(super) fn state_total() -> Self {
-        Self {
-            kind: NextStepKind::StateTotal,
-            entry: None,
-            amount: 0,
-            other_invoice: None,
-        }
-    }
-}
 
 impl Ledger {
     /// Whether every node knows rows with a total.
@@ -239,12 +228,10 @@ impl Ledger {
         );
         self.audit_decision(&invoice.id, &words);
         self.change_money(invoice, MoneyChangeCause::Correction, |ledger, invoice| {
-            let stated = RowTotal {
-                is_by_person: true,
-                is_void: reading.is_void,
-                listed: reading.listed.clone(),
-                ..RowTotal::new(total, other)
-            };
+            let mut stated = RowTotal::new(total, other);
+            stated.is_by_person = true;
+            stated.is_void = reading.is_void;
+            stated.listed = reading.listed.clone();
             let changed = invoice.change();
             changed.store_reading(&row.source, &reading);
             changed.extension.books.get_or_insert_default().answered = Some(reading);
@@ -280,16 +267,16 @@ impl Ledger {
         }
         let books = invoice.books();
         let journal = invoice.extension.journal.as_ref();
-        Some(BooksView {
-            highest_total: self.highest_total(invoice, account),
-            total: account.book.stated_total().cloned(),
-            reading: books.map(|books| books.reading.clone()),
-            needs_total: self.needs_total(invoice, account),
-            differs: books.is_some_and(|books| books.differs_since.is_some()),
-            overrides_row: invoice.overrides_row(account),
-            awaits_reading: self.awaits_reading(invoice, account),
-            changed_at: journal.and_then(|journal| journal.last()?.recorded_at),
-        })
+        let mut view = BooksView::default();
+        view.highest_total = self.highest_total(invoice, account);
+        view.total = account.book.stated_total().cloned();
+        view.reading = books.map(|books| books.reading.clone());
+        view.needs_total = self.needs_total(invoice, account);
+        view.differs = books.is_some_and(|books| books.differs_since.is_some());
+        view.overrides_row = invoice.overrides_row(account);
+        view.awaits_reading = self.awaits_reading(invoice, account);
+        view.changed_at = journal.and_then(|journal| journal.last()?.recorded_at);
+        Some(view)
     }
 }
 
@@ -405,19 +392,17 @@ impl Invoice {
         if self.is_reading_answered(account) {
             return None;
         }
-        let sums = match (reading.sums, account.book.stated_total()) {
+        let mut row_total = match (reading.sums, account.book.stated_total()) {
             (Some(sums), _) => RowTotal::new(sums.total, sums.other),
             (None, Some(known)) if known.is_void != reading.is_void => {
                 RowTotal::new(known.total, known.other)
             }
             (None, _) => return None,
         };
-        Some(RowTotal {
-            is_void: reading.is_void,
-            is_read: reading.sums.is_some_and(|sums| !sums.is_short),
-            listed: reading.listed.clone(),
-            ..sums
-        })
+        row_total.is_void = reading.is_void;
+        row_total.is_read = reading.sums.is_some_and(|sums| !sums.is_short);
+        row_total.listed = reading.listed.clone();
+        Some(row_total)
     }
 
     /// Returns the rise in the newest reading: a higher total that makes more owed, or less other

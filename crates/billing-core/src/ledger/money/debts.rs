@@ -4,20 +4,19 @@
 
 use super::account::Question;
 use super::status::MoneyChangeCause;
+use crate::audit::AuditEvent;
 use crate::collection::UnpaidCause;
 use crate::command::{StateDebt, SubmitInvoice};
 use crate::debt::{FormerPayer, Owner, Stated};
 use crate::ids::{AmountMinor, CustomerId};
 use crate::journal::FactKind;
 use crate::ledger::attempt::invoices::check_same_bill;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase, Submission};
 use crate::ledger::{Ledger, UNCHANGED};
 use crate::limits::FORMER_PAYERS_MAX;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
-use crate::rule;
 
 /// What the amount of a statement is.
 #[derive(Clone, Copy)]
@@ -323,22 +322,6 @@ impl Ledger {
             && !changed.needs_operator_to_restart()
         {
             self.close_invoice(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
-        }
-    }
-}
-
-impl StateDebt {
-    /// Whether this command is a deliberate correction of `stated`. An application must name the
-    /// current revision. An operator must set `correct_attempted`, and own the debt.
-    pub(crate) fn replaces(&self, stated: Stated) -> bool {
-        match self.owner {
-            // The revision stops a delayed copy. If 80 became 85 and then 70, a late copy of the
-            // first correction must not charge 85.
-            Owner::Api => {
-                self.replaces_revision == stated.revision || !rule!(CorrectionNamesRevision)
-            }
-            Owner::Operator => self.correct_attempted && stated.owner == Owner::Operator,
-            Owner::Source => false,
         }
     }
 }

@@ -3,6 +3,7 @@
 
 use super::account::{Account, Question};
 use super::status::MoneyChangeCause;
+use crate::audit::AuditEvent;
 use crate::command::{CancelDebt, Charged, RequeueInvoice, ResolveCharge};
 use crate::debt::{Owner, StopReason};
 use crate::entry::{Closing, VoidReason};
@@ -10,7 +11,6 @@ use crate::ids::{AttemptNumber, ClusterTime, FencingToken, Reference};
 use crate::journal::{FactKind, Origin};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::rejection::{Rejection, invalid};

@@ -4,6 +4,7 @@
 use super::account::{Account, Question};
 use super::book::Line;
 use super::status::MoneyChangeCause;
+use crate::audit::AuditEvent;
 use crate::command::{Charged, MarkInvoicePaid, RecordEntry};
 use crate::debt::Owner;
 use crate::entry::{EntryKind, Row, VoidReason};
@@ -11,7 +12,6 @@ use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
 use crate::journal::{Doubt, EntryDate, FactKind, Origin, Posting};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Invoice, Phase};
 use crate::limits::{ENTRIES_MAX, FACTS_MAX};

@@ -8,12 +8,12 @@
 
 use super::account::Account;
 use super::status::MoneyChangeCause;
+use crate::audit::AuditEvent;
 use crate::command::ReportLostChange;
 use crate::debt::{Awaited, NextStepKind};
 use crate::ids::{AmountMinor, FencingToken};
 use crate::journal::FactKind;
 use crate::ledger::Ledger;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::lost_change::LostChangeKind;

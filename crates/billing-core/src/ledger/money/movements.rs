@@ -55,9 +55,9 @@ pub(super) fn movements(
         for (id, new) in standing_movements(&book, &chargebacks) {
             let entry = entries.entry(id.clone()).or_default();
             let rows = entry.change_to(new, fact, may_mend_slip);
-            listed.extend(rows.into_iter().map(|row| Movement {
-                recorded_at: fact.recorded_at,
-                ..row
+            listed.extend(rows.into_iter().map(|mut movement| {
+                movement.recorded_at = fact.recorded_at;
+                movement
             }));
         }
     }
@@ -91,7 +91,9 @@ fn standing_movements<'a>(
             day: None,
         });
         if let Some((_, lost)) = standing.iter_mut().find(|(id, _)| **id == taken.id) {
-            *lost = lost.take().map(|lost| Movement { date, ..lost });
+            if let Some(lost) = lost {
+                lost.date = date;
+            }
             continue;
         }
         let payment = book
@@ -99,14 +101,14 @@ fn standing_movements<'a>(
             .filter(|_| !book.is_void(&taken.id));
         let undecided = payment
             .and_then(|line| movement(book, line))
-            .map(|paid| Movement {
-                entry: taken.id.clone(),
-                kind: EntryKind::Dispute {
+            .map(|mut movement| {
+                movement.entry = taken.id.clone();
+                movement.kind = EntryKind::Dispute {
                     payment: taken.payment.clone(),
-                },
-                amount: -taken.amount.get().cast_signed(),
-                date,
-                ..paid
+                };
+                movement.amount = -taken.amount.get().cast_signed();
+                movement.date = date;
+                movement
             });
         standing.push((&taken.id, undecided));
     }
@@ -216,11 +218,10 @@ impl ListedEntry {
 }
 
 fn reversal(movement: &Movement) -> Movement {
-    Movement {
-        is_reversal: !movement.is_reversal,
-        amount: -movement.amount,
-        ..movement.clone()
-    }
+    let mut reversal = movement.clone();
+    reversal.is_reversal = !movement.is_reversal;
+    reversal.amount = -movement.amount;
+    reversal
 }
 
 /// Returns the positions of the facts that can move money, in the order in which they are listed.
@@ -300,15 +301,14 @@ fn movement(book: &Book, line: &Line) -> Option<Movement> {
         }
         None => line.is_typed_transfer(),
     };
-    Some(Movement {
-        entry: line.id().clone(),
-        kind: line.kind().clone(),
-        is_reversal: false,
+    let mut movement = Movement::new(
+        line.id().clone(),
+        line.kind().clone(),
         amount,
-        currency: line.posting.currency.or(book.currency)?,
-        date: line.posting.date,
-        test: line.posting.test,
-        by_transfer,
-        recorded_at: None,
-    })
+        line.posting.currency.or(book.currency)?,
+    );
+    movement.date = line.posting.date;
+    movement.test = line.posting.test;
+    movement.by_transfer = by_transfer;
+    Some(movement)
 }

@@ -4,17 +4,17 @@
 //! An *order* is what the ledger stores of an invoice's charge requests: the provider account, the
 //! payment method and its declines. It is not an order in a shop. See docs/internals/orders.md.
 
+use crate::audit::AuditEvent;
 use crate::collection::UnpaidCause;
 use crate::command::{
     AttemptOutcome, BeginCharge, NotCharged, OpenCustomerAttempt, ProviderAccount, RequestCharge,
-    RetryInvoice, RetryWaits, StateDebt, SubmitInvoice, UNKNOWN_CUSTOMER,
+    RetryInvoice, RetryWaits, StateDebt, UNKNOWN_CUSTOMER,
 };
 use crate::debt::{Owner, Stated};
 use crate::extension::InvoiceExtension;
 use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, FencingToken, Priority, RetryInMs};
-use crate::ledger::attempt::attempts::CLOSING_OBJECT_MS;
+use crate::ledger::attempt::attempts::{CLOSING_OBJECT_MS, check_same_account};
 use crate::ledger::attempt::invoices::check_same_bill;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase, Proof};
 use crate::ledger::{Ledger, UNCHANGED};
@@ -526,36 +526,23 @@ impl Ledger {
         let with_wait = |decline: &MethodDecline| {
             (decline.clone(), decline.retry_at.map(|at| now.ms_until(at)))
         };
-        Some(OrderView {
-            account: order.account.clone(),
-            method: (requested || !order.is_default || invoice.resumes_request())
-                .then(|| order.method.clone()),
-            is_default: order.is_default,
-            caller_retries: order.caller_retries,
-            details: order.details.clone(),
-            requested,
-            declines: order.declines.iter().map(with_wait).collect(),
-            may_lower_debt: self.job_may_lower_debt(invoice),
-            stated_by_request: invoice.extension.stated_by_request.is_some(),
-        })
+        let mut view = OrderView::new(order.account.clone());
+        view.method = (requested || !order.is_default || invoice.resumes_request())
+            .then(|| order.method.clone());
+        view.is_default = order.is_default;
+        view.caller_retries = order.caller_retries;
+        view.details = order.details.clone();
+        view.requested = requested;
+        view.declines = order.declines.iter().map(with_wait).collect();
+        view.may_lower_debt = self.job_may_lower_debt(invoice);
+        view.stated_by_request = invoice.extension.stated_by_request.is_some();
+        Some(view)
     }
 }
 
 /// Whether the schedule is no longer than the banks allow for a returned debit.
 fn is_for_debit(waits: &RetryWaits) -> bool {
     waits.after(DEBIT_REPEATS_MAX as u32).is_none()
-}
-
-impl RequestCharge {
-    /// Returns the command that creates the invoice of this request, with the application as its
-    /// owner and without a due date.
-    pub(crate) fn statement(&self) -> StateDebt {
-        let submit = SubmitInvoice {
-            due_at: None,
-            ..self.submit.clone()
-        };
-        StateDebt::new(submit, Owner::Api)
-    }
 }
 
 impl Invoice {
@@ -657,7 +644,7 @@ impl Invoice {
     pub(crate) fn check_order_account(&self, presented: &ProviderAccount) -> Result<(), Rejection> {
         let order = self.extension.order.as_deref();
         order.map_or(Ok(()), |order| {
-            order.account.check_same(&self.id, presented)
+            check_same_account(&order.account, &self.id, presented)
         })
     }
 
@@ -751,14 +738,6 @@ impl Invoice {
             }
             Phase::Ready | Phase::Failed => {}
         }
-    }
-}
-
-impl Order {
-    /// Whether the attempt uses `method`. A retry with the customer's default may not, because the
-    /// default may have changed since the request.
-    fn charges_its_method(&self) -> bool {
-        !(self.is_default && self.stage == OrderStage::Retrying)
     }
 }
 

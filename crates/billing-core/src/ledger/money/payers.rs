@@ -7,12 +7,12 @@
 use super::account::Account;
 use super::book::Line;
 use super::status::MoneyChangeCause;
+use crate::audit::AuditEvent;
 use crate::command::{RecordCustomerPayment, RecordEntry, StrikePayment};
 use crate::entry::{EntryKind, PayingCustomer};
 use crate::ids::{Evidence, FencingToken, Reference};
 use crate::journal::{Doubt, Fact, FactKind, Origin};
 use crate::ledger::Ledger;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::limits::LISTED_INVOICES_MAX;

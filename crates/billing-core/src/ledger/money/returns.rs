@@ -5,12 +5,12 @@
 use super::account::Account;
 use super::book::Line;
 use super::status::MoneyChangeCause;
+use crate::audit::AuditEvent;
 use crate::command::{LowerDispute, PaymentNews, RecordEntry, ReportDisputeStage, ReportOnPayment};
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, Detail, Evidence, FencingToken, Reference};
 use crate::journal::{DisputeStage, Doubt, Fact, FactKind, OpenDispute, Origin, Posting};
 use crate::ledger::Ledger;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::money::Money;
 use crate::rejection::{Rejection, invalid};

@@ -8,11 +8,11 @@
 use super::account::Account;
 use super::rows::{check_bounds, counted_ids};
 use super::status::MoneyChangeCause;
+use crate::audit::AuditEvent;
 use crate::command::ReportRise;
 use crate::entry::Row;
 use crate::ids::{AmountMinor, FencingToken};
 use crate::journal::{Fact, FactKind, Origin};
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::ledger::{Ledger, UNCHANGED};

@@ -6,13 +6,13 @@
 
 use super::row_debt::disputed_outside_payment;
 use super::status::MoneyChangeCause;
+use crate::audit::AuditEvent;
 use crate::command::{RegisterSource, ReportRow, StateDebt, SubmitInvoice};
 use crate::debt::{Owner, RegisteredSource};
 use crate::entry::{Closing, Row};
 use crate::ids::{AmountMinor, FencingToken, Reference, SourceId, WallTime};
 use crate::journal::FactKind;
 use crate::ledger::attempt::invoices::check_same_bill;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::ledger::{Ledger, UNCHANGED};

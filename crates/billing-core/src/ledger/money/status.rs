@@ -2,13 +2,13 @@
 //! its provider object is marked for cancellation, and the balance decides the status.
 
 use super::account::{Account, Question};
+use crate::audit::AuditEvent;
 use crate::collection::UnpaidCause;
 use crate::debt::ROW_CLOSED;
 use crate::entry::VoidReason;
 use crate::ids::{Evidence, FencingToken, InvoiceId, Reference};
 use crate::journal::{Fact, FactKind, Origin};
 use crate::ledger::Ledger;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Invoice, Phase};
 use crate::limits::{CORRECTION_GRACE_MS, FACTS_MAX, FACTS_RESERVED, STRUCK_KEPT_MAX};

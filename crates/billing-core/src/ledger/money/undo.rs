@@ -8,12 +8,12 @@ use super::account::{Account, Question};
 use super::book::{Line, standing_facts};
 use super::status::MoneyChangeCause;
 use super::void_rows::splits_of_answer;
+use crate::audit::AuditEvent;
 use crate::command::{Act, Action, CorrectEntry, RecordMoney, StrikePayment, UndoAction};
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference};
 use crate::journal::{EntryDate, Fact, FactKind, Origin};
 use crate::journal_view::{ActionKind, UndoWarning, UndoableAction};
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::ledger::{ActContext, Ledger};
@@ -403,15 +403,12 @@ impl Ledger {
                 let has_moved = has_money_moved_after(account, *position) || is_share_used;
                 has_moved.then_some(UndoWarning::MoneyMovedSince)
             };
-            Some(UndoableAction {
-                number: *position as u32,
-                recorded_at: fact.recorded_at,
-                kind,
-                entry: line.cloned(),
-                amount,
-                other_invoice,
-                warning,
-            })
+            let mut action = UndoableAction::new(*position as u32, kind, amount);
+            action.recorded_at = fact.recorded_at;
+            action.entry = line.cloned();
+            action.other_invoice = other_invoice;
+            action.warning = warning;
+            Some(action)
         };
         facts.iter().filter_map(describe).collect()
     }

@@ -133,27 +133,26 @@ impl Line {
 impl Account {
     /// Returns the entries as clients see them, the oldest first.
     pub(crate) fn entry_views(&self) -> Vec<EntryView> {
-        let view = |line: &Line| EntryView {
-            id: line.id().clone(),
-            kind: line.kind().clone(),
-            amount: line.amount,
-            currency: line.posting.currency.or(self.book.currency),
-            at: line.at(),
-            day: line.posting.date.and_then(|date| date.day),
-            test: line.posting.test,
-            own: line.posting.own,
-            struck: line.void.is_some() || line.is_all_lost(),
-            void: line.void.map(|void| void.reason),
-            in_question: self.question_about(line.id()).is_some(),
-            counted_by_source: self.is_listed(line.id()),
-            moved: line.moved,
-            split_from: line.posting.share_of.clone(),
-            is_debit: line.is_debit,
-            is_typed: line.is_typed(self),
-            provider_customer: line
+        let view = |line: &Line| {
+            let mut view = EntryView::new(line.id().clone(), line.kind().clone(), line.amount);
+            view.currency = line.posting.currency.or(self.book.currency);
+            view.at = line.at();
+            view.day = line.posting.date.and_then(|date| date.day);
+            view.test = line.posting.test;
+            view.own = line.posting.own;
+            view.struck = line.void.is_some() || line.is_all_lost();
+            view.void = line.void.map(|void| void.reason);
+            view.in_question = self.question_about(line.id()).is_some();
+            view.counted_by_source = self.is_listed(line.id());
+            view.moved = line.moved;
+            view.split_from = line.posting.share_of.clone();
+            view.is_debit = line.is_debit;
+            view.is_typed = line.is_typed(self);
+            view.provider_customer = line
                 .paid_by
                 .as_ref()
-                .map(|paid_by| paid_by.customer.provider_id.clone()),
+                .map(|paid_by| paid_by.customer.provider_id.clone());
+            view
         };
         self.book.lines.iter().map(view).collect()
     }
@@ -206,27 +205,26 @@ impl Ledger {
         let grace_until = invoice.extension.grace_until;
         let books = self.books_view(invoice, account);
         let lacks_total = books.as_ref().is_some_and(|books| books.total.is_none());
-        JournalView {
-            version: invoice.version(),
-            undoable: self.undoable(invoice, account),
-            open_disputes: account.book.open_disputes.clone(),
-            dispute_stages: (account.book.open_disputes.iter())
-                .map(|open| dispute_stage(&invoice.journal(), &open.id))
-                .collect(),
-            grace_ms: grace_until.map_or(0, |until| self.scalars.now.ms_until(until)),
-            // A settled record of an earlier release keeps its sums until its money changes.
-            rule_change: account.rule_change.filter(|_| invoice.has_journal()),
-            rise: if invoice.has_read_sums() {
-                invoice.rise_of_reading(&invoice.journal(), account)
-            } else {
-                invoice.extension.rise.as_deref().cloned()
-            },
-            is_void_row_decided: account.book.void_row_answer.is_some(),
-            lost_change: account.lost_change().cloned(),
-            books,
-            highest_accepted: lacks_total
-                .then(|| highest_accepted(&invoice.journal()))
-                .flatten(),
-        }
+        let mut view = JournalView::new(invoice.version());
+        view.undoable = self.undoable(invoice, account);
+        view.open_disputes = account.book.open_disputes.clone();
+        view.dispute_stages = (account.book.open_disputes.iter())
+            .map(|open| dispute_stage(&invoice.journal(), &open.id))
+            .collect();
+        view.grace_ms = grace_until.map_or(0, |until| self.scalars.now.ms_until(until));
+        // A settled record of an earlier release keeps its sums until its money changes.
+        view.rule_change = account.rule_change.filter(|_| invoice.has_journal());
+        view.rise = if invoice.has_read_sums() {
+            invoice.rise_of_reading(&invoice.journal(), account)
+        } else {
+            invoice.extension.rise.as_deref().cloned()
+        };
+        view.is_void_row_decided = account.book.void_row_answer.is_some();
+        view.lost_change = account.lost_change().cloned();
+        view.books = books;
+        view.highest_accepted = lacks_total
+            .then(|| highest_accepted(&invoice.journal()))
+            .flatten();
+        view
     }
 }

@@ -7,10 +7,10 @@
 
 use super::account::Account;
 use super::status::MoneyChangeCause;
+use crate::audit::AuditEvent;
 use crate::command::ReportVoidRow;
 use crate::ids::{CustomerId, Detail, FencingToken, InvoiceId, Reference};
 use crate::journal::{Fact, FactKind, Origin};
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::ledger::{Ledger, UNCHANGED};

@@ -153,18 +153,16 @@ impl Ledger {
     fn own_invoice_of(&self, invoice: &Invoice) -> OwnInvoiceView {
         let balance = invoice.balance();
         let case = self.collection_view(invoice).and_then(|view| view.case);
-        OwnInvoiceView {
-            invoice: invoice.id.clone(),
-            state: self.own_state(invoice, true),
-            debt: invoice.debt(),
-            version: invoice.extension.version.as_ref().map(|known| known.number),
-            credited: balance.credited,
-            paid: balance.paid,
-            refunded: balance.refunded,
-            returned: balance.disputed,
-            due: balance.due,
-            needs_person: case.and_then(Collection::reason).is_some(),
-        }
+        let mut view = OwnInvoiceView::new(invoice.id.clone(), self.own_state(invoice, true));
+        view.debt = invoice.debt();
+        view.version = invoice.extension.version.as_ref().map(|known| known.number);
+        view.credited = balance.credited;
+        view.paid = balance.paid;
+        view.refunded = balance.refunded;
+        view.returned = balance.disputed;
+        view.due = balance.due;
+        view.needs_person = case.and_then(Collection::reason).is_some();
+        view
     }
 }
 

@@ -1,6 +1,7 @@
 //! Records the outcome of an own attempt, and ends the attempt if it has not charged. Opens none.
 
 use super::tracked::{Report, Source};
+use crate::audit::AuditEvent;
 use crate::command::{Finality, FinishOwnCharge, OwnOutcome, OwnRetry, Resolution, ResolveCharge};
 use crate::digest::{Tag, digest};
 use crate::ids::{
@@ -10,7 +11,6 @@ use crate::ledger::Ledger;
 use crate::ledger::attempt::settle::{NextAttempt, decline_is_final, record_decline};
 use crate::ledger::lease::leases::backoff_ms;
 use crate::ledger::legacy::Addition;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Decline, Invoice, LastSettlement, Phase, Proof};
 use crate::limits::NOT_SENT;

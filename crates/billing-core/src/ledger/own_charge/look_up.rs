@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::tracked::{Report, Source};
+use crate::audit::AuditEvent;
 use crate::command::{
     AnswerLookUp, BeginOwnCharge, LookUpAnswer, OwnCaller, ResolveByExport, Terms,
 };
@@ -11,7 +12,6 @@ use crate::ids::{ClusterTime, Detail, FencingToken, RetryInMs, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::attempt::settle::NextAttempt;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase, Proof};
 use crate::limits::{LOST_ATTEMPTS_MAX, STALLED_AFTER_MS};

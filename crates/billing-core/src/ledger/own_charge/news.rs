@@ -2,11 +2,11 @@
 //! status.
 
 use super::tracked::{Report, Source};
+use crate::audit::AuditEvent;
 use crate::command::{Charged, PaymentStatus, QuestionPayment, ReportPayment, Resolution};
 use crate::entry::EntryKind;
 use crate::ids::{AttemptNumber, Detail, Evidence, FencingToken, IdempotencyKey};
 use crate::ledger::Ledger;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice};
 use crate::limits::{DAY_MS, REFERENCES_TRIED};

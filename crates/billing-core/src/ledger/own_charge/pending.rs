@@ -1,13 +1,13 @@
 //! Records that an own payment is pending or has failed, and ends the attempt of a failed one.
 
 use super::tracked::{Order, Report, Source};
+use crate::audit::AuditEvent;
 use crate::collection::{Unpaid, UnpaidCause};
 use crate::command::{Finality, OwnRetry, PaymentFailure};
 use crate::ids::{Detail, FencingToken, Reference};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::settle::{NextAttempt, record_decline};
 use crate::ledger::legacy::Addition;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Decline, Invoice, Phase, Proof};
 use crate::limits::OTHER_PAYMENT_AWAITED_MS;

@@ -1,6 +1,7 @@
 //! Remembers which audit records have own payments whose ids the leader has not checked, and answers
 //! the reads of that check. `apply` compares no ids itself, because it reads no archive.
 
+use crate::audit::AuditEvent;
 use crate::entry::EntryKind;
 use crate::ids::{Evidence, FencingToken, IdempotencyKey, InvoiceId, Reference};
 use crate::journal::FactKind;
@@ -8,7 +9,6 @@ use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::query::listing::SearchKey;
 use crate::ledger::record::archive::unpack;
-use crate::ledger::record::audit::{AuditEvent, AuditRecord};
 use crate::ledger::record::state::Invoice;
 use crate::payment_check::{HeldPayment, UncheckedPayments};
 use crate::reply::Reply;
@@ -88,18 +88,6 @@ impl HeldPayment {
     #[must_use]
     pub fn in_record(record: &[u8]) -> Option<Vec<Self>> {
         unpack(record).as_ref().map(Invoice::held_payments)
-    }
-}
-
-impl AuditRecord {
-    /// Returns the invoice to which this record may have brought a payment's id.
-    #[must_use]
-    pub fn invoice_with_new_payment(&self) -> Option<&InvoiceId> {
-        let has_payment = matches!(
-            self.what,
-            AuditEvent::Charged { .. } | AuditEvent::EntryCorrected { .. }
-        );
-        self.invoice.as_ref().filter(|_| has_payment)
     }
 }
 

@@ -1,13 +1,13 @@
 //! Says why an application may not charge an invoice now, and which invoices and attempts are its
 //! own.
 
+use crate::audit::AuditEvent;
 use crate::command::OwnCaller;
 use crate::debt::Owner;
 use crate::ids::{AttemptNumber, ClusterTime, FencingToken, IdempotencyKey, ProviderId, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::attempts::MANUAL;
 use crate::ledger::legacy::Addition;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase};
 use crate::limits::OWN_HOLDERS_MAX;

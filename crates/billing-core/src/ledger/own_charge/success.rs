@@ -1,6 +1,7 @@
 //! Records the money of news and look-ups: a payment that has succeeded, a return and a refund.
 
 use super::tracked::{Order, Report, Source, repeated_id};
+use crate::audit::AuditEvent;
 use crate::command::{Charged, MoneyBack, OwnPayment, RecordEntry};
 use crate::currency::Currency;
 use crate::entry::EntryKind;
@@ -10,7 +11,6 @@ use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::legacy::Addition;
 use crate::ledger::money::status::MoneyChangeCause;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Phase};
 use crate::rejection::{Rejection, invalid};

@@ -3,11 +3,11 @@
 //! Some libraries retry and raise only their last error, so such a request may have arrived. The
 //! attempt ends all the same, so that its invoice can be cancelled, corrected or deferred.
 
+use crate::audit::AuditEvent;
 use crate::command::{BeginOwnCharge, OwnCaller};
 use crate::ids::{AttemptNumber, ClusterTime, FencingToken};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Attempt, Invoice, Proof};
 use crate::reply::AttemptState;

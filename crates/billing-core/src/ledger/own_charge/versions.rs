@@ -19,7 +19,7 @@ impl Ledger {
     /// possible now.
     pub(super) fn raise_version(&mut self, begin: &BeginOwnCharge, number: u64) {
         self.with_existing_invoice(&begin.invoice, |ledger, invoice| {
-            let next_debt = Some(begin.debt());
+            let next_debt = Some(debt_of(begin));
             let is_accepted = (invoice.extension.version.as_deref())
                 .is_some_and(|known| known.is_accepted && known.next_debt == next_debt);
             invoice.change().extension.version = Some(Box::new(OwnVersion {
@@ -190,7 +190,7 @@ impl Invoice {
                 return Standing::Outdated(highest);
             }
             (Some(version), _) if Some(version) != highest => {
-                if self.has_own_charges() || begin.debt() == recorded {
+                if self.has_own_charges() || debt_of(begin) == recorded {
                     return Standing::Higher(version);
                 }
                 recorded
@@ -198,7 +198,7 @@ impl Invoice {
             (Some(_), _) => self.next_debt().cloned().unwrap_or(recorded),
             (None, _) => recorded,
         };
-        if begin.debt() == expected {
+        if debt_of(begin) == expected {
             Standing::Current
         } else {
             Standing::Other(expected)
@@ -261,12 +261,10 @@ impl InvoiceHandle {
     }
 }
 
-impl BeginOwnCharge {
-    fn debt(&self) -> OwnDebt {
-        OwnDebt {
-            customer: self.customer.clone(),
-            total: self.total,
-            currency: self.currency,
-        }
+fn debt_of(begin: &BeginOwnCharge) -> OwnDebt {
+    OwnDebt {
+        customer: begin.customer.clone(),
+        total: begin.total,
+        currency: begin.currency,
     }
 }

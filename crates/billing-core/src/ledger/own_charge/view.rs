@@ -26,23 +26,22 @@ impl Ledger {
                 .own()
                 .zip(invoice.payment_of_attempt(attempt.number))
         });
-        Some(OwnChargeView {
-            holder: own.map(OwnAttempt::holder_names).unwrap_or_default(),
-            has_keys: own.is_some_and(|own| own.continued_until.is_some()),
-            payment_id: paid.and_then(|(own, payment)| own.provider_id_of(payment).cloned()),
-            running_holders: open.map(Attempt::running_holder_names).unwrap_or_default(),
-            holders_ended: open.is_some_and(Attempt::have_holders_ended),
-            has_look_up: newest.is_some_and(Attempt::has_look_up),
-            sends_reference: newest.is_some_and(Attempt::sends_reference),
-            in_flight_until: open.map(|attempt| self.in_flight_until_wall(attempt)),
-            attempts: attempts
-                .map(|attempt| self.attempt_view(invoice, attempt))
-                .collect(),
-            pending: self.pending_views(invoice),
-            lost: self.lost_views(invoice),
-            doubted: invoice.doubted_views(),
-            next_debt: invoice.next_debt().cloned(),
-        })
+        let mut view = OwnChargeView::new(own.map(OwnAttempt::holder_names).unwrap_or_default());
+        view.has_keys = own.is_some_and(|own| own.continued_until.is_some());
+        view.payment_id = paid.and_then(|(own, payment)| own.provider_id_of(payment).cloned());
+        view.running_holders = open.map(Attempt::running_holder_names).unwrap_or_default();
+        view.holders_ended = open.is_some_and(Attempt::have_holders_ended);
+        view.has_look_up = newest.is_some_and(Attempt::has_look_up);
+        view.sends_reference = newest.is_some_and(Attempt::sends_reference);
+        view.in_flight_until = open.map(|attempt| self.in_flight_until_wall(attempt));
+        view.attempts = attempts
+            .map(|attempt| self.attempt_view(invoice, attempt))
+            .collect();
+        view.pending = self.pending_views(invoice);
+        view.lost = self.lost_views(invoice);
+        view.doubted = invoice.doubted_views();
+        view.next_debt = invoice.next_debt().cloned();
+        Some(view)
     }
 
     fn attempt_view(&self, invoice: &Invoice, attempt: &Attempt) -> OwnAttemptView {
@@ -54,24 +53,24 @@ impl Ledger {
             .filter(|_| invoice.unnamed_payment_of(number).is_none())
             .map(|entry| invoice.provider_id_of(entry));
         let payments: Vec<Reference> = paid.into_iter().chain(pending).cloned().collect();
-        OwnAttemptView {
-            key: self.own_key(invoice, attempt.number),
-            began_at: attempt.began_at(),
+        OwnAttemptView::new(
+            self.own_key(invoice, attempt.number),
+            attempt.began_at(),
             payments,
-        }
+        )
     }
 
     fn pending_views(&self, invoice: &Invoice) -> Vec<PendingPaymentView> {
         let payments = invoice.pending_payments();
         payments
-            .map(|(payment, pending)| PendingPaymentView {
-                payment: payment.id.clone(),
-                key: payment.attempt.map(|number| self.own_key(invoice, number)),
-                since: pending.since,
-                expected_at: pending.expected_at,
-                is_again: pending.is_again,
-                is_unclear: pending.is_unclear,
-                dated: payment.dated,
+            .map(|(payment, pending)| {
+                let mut view = PendingPaymentView::new(payment.id.clone(), pending.since);
+                view.key = payment.attempt.map(|number| self.own_key(invoice, number));
+                view.expected_at = pending.expected_at;
+                view.is_again = pending.is_again;
+                view.is_unclear = pending.is_unclear;
+                view.dated = payment.dated;
+                view
             })
             .collect()
     }
@@ -84,9 +83,11 @@ impl Ledger {
             .filter(|payment| {
                 payment.failure.is_some() || invoice.is_returned(&invoice.entry_of(&payment.id))
             })
-            .map(|payment| LostPaymentView {
-                payment: payment.id.clone(),
-                key: payment.attempt.map(|number| self.own_key(invoice, number)),
+            .map(|payment| {
+                LostPaymentView::new(
+                    payment.id.clone(),
+                    payment.attempt.map(|number| self.own_key(invoice, number)),
+                )
             })
             .collect()
     }
@@ -96,10 +97,12 @@ impl Invoice {
     fn doubted_views(&self) -> Vec<DoubtedPaymentView> {
         (self.tracked_payments().iter())
             .filter(|payment| payment.repeats > 0 || payment.other_invoice.is_some())
-            .map(|payment| DoubtedPaymentView {
-                entry: self.entry_of(&payment.id),
-                payment: payment.id.clone(),
-                other_invoice: payment.other_invoice.clone(),
+            .map(|payment| {
+                DoubtedPaymentView::new(
+                    self.entry_of(&payment.id),
+                    payment.id.clone(),
+                    payment.other_invoice.clone(),
+                )
             })
             .collect()
     }

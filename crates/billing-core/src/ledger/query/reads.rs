@@ -1,6 +1,7 @@
 //! Reads: single records, pages of records, counts and the audit log. Changes nothing.
 
 use super::listing::{Group, Listing, SearchKey};
+use crate::audit::{AuditEvent, AuditRecord, ChainHash};
 use crate::command::ProviderAccount;
 use crate::currency::Currency;
 use crate::ids::{
@@ -9,11 +10,9 @@ use crate::ids::{
 };
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
-use crate::ledger::record::audit::{AuditEvent, AuditRecord, ChainHash};
 use crate::ledger::record::index::is_listed;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{ALL_PROVIDERS, PAGE_MAX};
-use crate::order::OrderView;
 use crate::recent::merge_sorted;
 use crate::rejection::Rejection;
 use crate::reply::{
@@ -192,12 +191,7 @@ impl Ledger {
             };
             account
                 .is_none_or(|wanted| *wanted == own)
-                .then(|| ObjectToClose {
-                    invoice: invoice.id.clone(),
-                    object: object.id.clone(),
-                    key,
-                    account: own,
-                })
+                .then(|| ObjectToClose::new(invoice.id.clone(), object.id.clone(), key, own))
         })
     }
 
@@ -556,9 +550,9 @@ impl Ledger {
             object: invoice.payable_object().map(|object| object.id.clone()),
             closing_object: invoice.object_to_close().is_some(),
             attempt_outdated: invoice.has_withdrawn_attempt() && !money.is_cancelled,
-            order: self.order_view(invoice).map(|order| OrderView {
-                may_lower_debt: order.may_lower_debt && self.has(Addition::LowerRequests),
-                ..order
+            order: self.order_view(invoice).map(|mut order| {
+                order.may_lower_debt &= self.has(Addition::LowerRequests);
+                order
             }),
             stated: invoice.stated(),
             awaits_debt: invoice.awaits_debt(),

@@ -3,35 +3,8 @@
 use crate::ids::WallTime;
 use crate::ledger::Ledger;
 use crate::ledger::record::state::Invoice;
+use crate::query::Workload;
 use crate::reply::InvoiceStatus;
-
-/// The number of invoices in each status, and how many of them wait. An id that is only leased is
-/// no invoice, and is in no count.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Workload {
-    counts: [u64; InvoiceStatus::ALL.len()],
-    /// The PENDING invoices that wait only for their due date.
-    pub not_due: u64,
-    /// The PENDING invoices of [`Ledger::pending_retries`].
-    pub retries: u64,
-    /// The IN_DOUBT invoices that a worker can continue now.
-    pub doubts_due: u64,
-}
-
-impl Workload {
-    /// Returns the number of invoices with this status, archived or not.
-    #[must_use]
-    pub fn count(&self, status: InvoiceStatus) -> u64 {
-        self.counts[status as usize]
-    }
-
-    /// Returns the number of all invoices.
-    #[must_use]
-    pub fn total(&self) -> u64 {
-        self.counts.iter().sum()
-    }
-}
 
 impl Ledger {
     /// Counts the invoices at the time `wall`. The caller passes it because the ledger's own time
@@ -61,11 +34,10 @@ impl Ledger {
             counts[status as usize] = count;
         }
         counts[InvoiceStatus::Processing as usize] -= only_leased.count() as u64;
-        Workload {
-            counts,
-            not_due: not_due.count() as u64,
-            retries: self.pending_retries(),
-            doubts_due: doubts_due.count() as u64,
-        }
+        let mut workload = Workload::new(counts);
+        workload.not_due = not_due.count() as u64;
+        workload.retries = self.pending_retries();
+        workload.doubts_due = doubts_due.count() as u64;
+        workload
     }
 }

@@ -209,14 +209,12 @@ impl ArchivedInvoice {
     }
 }
 
-impl ArchivedRecord {
-    /// Whether the command reads the invoice of this record.
-    #[must_use]
-    pub fn is_read_by(&self, command: &Command) -> bool {
-        unpack(&self.record)
-            .map(|invoice| invoice.id)
-            .is_some_and(|id| command.invoices_read().any(|read| *read == id))
-    }
+/// Whether the command reads the invoice of this record.
+#[must_use]
+pub fn reads_record(command: &Command, archived: &ArchivedRecord) -> bool {
+    unpack(&archived.record)
+        .map(|invoice| invoice.id)
+        .is_some_and(|id| command.invoices_read().any(|read| *read == id))
 }
 
 impl Ledger {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::audit::{AuditRecord, ChainHash, RecordFields, hash_of};
+use crate::audit::{AuditRecord, ChainHash, RecordFields, hash_of};
 use crate::ids::InvoiceId;
 use crate::limits::AUDIT_CHUNK_RECORDS;
 use crate::reply::ArchivedAudit;

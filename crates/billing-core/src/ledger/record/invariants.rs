@@ -12,14 +12,7 @@ use crate::ledger::Ledger;
 use crate::ledger::query::listing::Listing;
 use crate::limits::{AUDIT_CHUNK_RECORDS, AUDIT_RECORDS_MAX};
 use crate::reply::AttemptState;
-
-/// An invariant that does not hold, and the record that breaks it.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invariant {rule} is broken: {what}")]
-pub struct Broken {
-    pub rule: &'static str,
-    pub what: String,
-}
+use crate::snapshot::Broken;
 
 fn broken(rule: &'static str, what: String) -> Result<(), Broken> {
     Err(Broken { rule, what })

@@ -10,10 +10,7 @@
 //! - `invariants.rs` checks that the state is consistent.
 
 pub(super) mod archive;
-pub mod audit;
 pub(super) mod audit_log;
-pub(super) mod audit_need;
-mod audit_words;
 pub(super) mod ended;
 pub(super) mod hashes;
 pub(super) mod index;

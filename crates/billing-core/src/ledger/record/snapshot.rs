@@ -16,23 +16,23 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::archive::{Archive, Totals};
-use super::audit::ChainHash;
 use super::audit_log::AuditLog;
 use super::ended::EndedSessions;
 use super::index::LaneQueues;
-use super::invariants::Broken;
 use super::state::{
     Answer, DueKey, EndedSession, IndexEntries, Invoice, Lane, RequestBody, Session, Waiter,
 };
+use crate::audit::ChainHash;
 use crate::cow::CowMap;
 use crate::digest::{Tag, digest};
-use crate::ids::{Evidence, FencingToken, InvoiceId, ProviderId, SessionId};
+use crate::ids::{Evidence, FencingToken, InvoiceId, LedgerId, ProviderId, SessionId};
 use crate::ledger::query::listing::Listing;
 use crate::ledger::{ApplyContext, Config, Ledger, Scalars};
 use crate::limits::AUDIT_CHUNK_RECORDS;
 use crate::release::Formats;
 use crate::reply::{ArchivedAudit, ArchivedInvoice};
 use crate::rule;
+use crate::snapshot::{BadSnapshot, StoredLedger};
 
 /// The newest format. A ledger is written in the oldest format that holds its state, so that nodes
 /// of two releases can exchange snapshots until the upgrade is finished. An older binary refuses a
@@ -47,21 +47,6 @@ const PART_BYTES_MAX: u32 = 256 << 20;
 // A million records per second would reach it after 146,000 years. Above it, indexes could
 // overflow.
 const AUDIT_FIRST_MAX: u64 = 1 << 62;
-
-/// Why a snapshot was refused.
-#[derive(Debug, thiserror::Error)]
-pub enum BadSnapshot {
-    #[error("the snapshot has format {found}, this binary reads up to {known}: use a newer binary")]
-    NewerFormat { found: u16, known: u16 },
-    #[error("the snapshot is damaged: {0}")]
-    Torn(String),
-    #[error("the snapshot contains an impossible state: {0}")]
-    Broken(#[from] Broken),
-    #[error("the snapshot's state hash does not match its contents")]
-    Hash,
-    #[error("the snapshot could not be read: {0}")]
-    Io(#[from] io::Error),
-}
 
 /// The contents of a part, by its number in the snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -338,6 +323,25 @@ impl Ledger {
 pub enum Archived {
     Invoice(ArchivedInvoice),
     Audit(ArchivedAudit),
+}
+
+impl StoredLedger for Ledger {
+    type Archived = Archived;
+
+    fn read_with<R: Read>(
+        from: &mut R,
+        archived: &mut dyn FnMut(Archived) -> io::Result<()>,
+    ) -> Result<Self, BadSnapshot> {
+        Ledger::read_with(from, archived)
+    }
+
+    fn ledger_id(&self) -> Option<&LedgerId> {
+        Ledger::ledger_id(self)
+    }
+
+    fn state_hash(&self) -> [u8; 32] {
+        Ledger::state_hash(self)
+    }
 }
 
 /// Encodes a key of the archive in 16 bytes. postcard would need 19 for most keys.

@@ -126,7 +126,7 @@ fn divide(command: Command, records: Vec<ArchivedRecord>) -> Vec<Command> {
     halves
         .into_iter()
         .flat_map(|half| {
-            let wanted = |record: &&ArchivedRecord| record.is_read_by(&half);
+            let wanted = |record: &&ArchivedRecord| billing_core::reads_record(&half, record);
             let records = records.iter().filter(wanted).cloned().collect();
             divide(half, records)
         })

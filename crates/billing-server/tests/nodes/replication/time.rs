@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use billing_core::Ledger;
 use billing_server::node::Consistency;
 use tokio::time::Instant;
 
@@ -68,7 +69,8 @@ async fn a_leader_whose_wall_clock_is_off_stamps_the_majority_s() -> Result<()> 
         stamped.0.abs_diff(true_ms) < 30_000,
         "{stamped:?} was stamped at {true_ms}"
     );
-    let (backup, _) = billing_proto::backup::verify(&mut cluster.backup(ahead).await?, |_| {})?;
+    let (backup, _) =
+        billing_proto::backup::verify::<Ledger>(&mut cluster.backup(ahead).await?, |_| {})?;
     let made_s = backup.header.wall_time.unwrap_or_default().seconds;
     ensure!(
         (made_s.unsigned_abs() * 1_000).abs_diff(true_ms) < 30_000,

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_core::{
-    Actor, Archived, AuditRecord, CHAIN_START, CancelInvoice, Command, InvoiceId, verify_chain,
+    Actor, Archived, AuditRecord, CHAIN_START, CancelInvoice, Command, InvoiceId, Ledger,
+    verify_chain,
 };
 use billing_proto::{Failure, backup, v1};
 use billing_testkit::harness::{TIMEOUT, wait_until};
@@ -114,7 +115,7 @@ async fn a_node_that_joins_and_a_backup_get_the_archive() -> Result<()> {
 
     let mut file = cluster.backup(1).await?;
     let mut ids = Vec::new();
-    let verified = backup::verify_with(&mut file, |_| {}, &mut |archived| {
+    let verified = backup::verify_with::<Ledger>(&mut file, |_| {}, &mut |archived| {
         if let Archived::Invoice(invoice) = archived {
             ids.push(invoice.invoice.to_string());
         }

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use billing_core::Ledger;
 use billing_proto::{backup, v1};
 use billing_server::node::{Damage, NodeConfig};
 use billing_server::raft::Offload;
@@ -110,7 +111,7 @@ async fn answers(cluster: &Cluster, at: u64) -> Result<String, Status> {
 async fn back_up(cluster: &Cluster, at: u64) -> Result<usize> {
     let mut file = cluster.backup(at).await?;
     let mut count = 0;
-    backup::verify_with(&mut file, |_| {}, &mut |_| {
+    backup::verify_with::<Ledger>(&mut file, |_| {}, &mut |_| {
         count += 1;
         Ok(())
     })?;

@@ -3,7 +3,6 @@
 
 use std::borrow::Cow;
 
-use crate::currency::Currency;
 use crate::entry::{Balance, Closing, EntryKind, EntryView, Row};
 use crate::ids::{AmountMinor, Reference, WallTime};
 use crate::ledger::record::state::Invoice;
@@ -25,22 +24,6 @@ impl BalanceSums {
     /// The part of the whole debt that no money covers.
     pub fn lacking(&self) -> u64 {
         self.whole.saturating_sub(self.kept)
-    }
-}
-
-impl Entry {
-    pub(crate) fn is_money_in(&self, currency: Currency) -> bool {
-        self.kind.is_money_in() && self.currency.is_none_or(|named| named == currency)
-    }
-
-    /// The part of this payment that was refunded because it was too much.
-    pub(crate) fn refunded_excess(&self, entries: &[Entry]) -> u64 {
-        entries
-            .iter()
-            .filter(|entry| !entry.struck)
-            .filter(|entry| entry.kind.payment() == Some(&self.id))
-            .map(|entry| entry.excess)
-            .sum()
     }
 }
 
@@ -351,24 +334,22 @@ impl Invoice {
             .submission
             .as_ref()
             .map(|submission| submission.currency);
-        let view = |entry: &Entry| EntryView {
-            id: entry.id.clone(),
-            kind: entry.kind.clone(),
-            amount: self.amount_of_v4(entry),
-            currency: entry.currency.or(invoiced),
-            at: entry.at,
-            test: entry.test,
-            own: entry.own,
-            struck: entry.struck,
-            in_question: entry.question.is_some() && !entry.struck,
-            moved: self.moved_from_v4(&entry.id),
-            split_from: self.split_from_v4(&entry.id),
-            counted_by_source: self.is_counted_v4(&entry.id),
-            day: None,
-            void: None,
-            is_debit: false,
-            is_typed: false,
-            provider_customer: None,
+        let view = |entry: &Entry| {
+            let mut view = EntryView::new(
+                entry.id.clone(),
+                entry.kind.clone(),
+                self.amount_of_v4(entry),
+            );
+            view.currency = entry.currency.or(invoiced);
+            view.at = entry.at;
+            view.test = entry.test;
+            view.own = entry.own;
+            view.struck = entry.struck;
+            view.in_question = entry.question.is_some() && !entry.struck;
+            view.moved = self.moved_from_v4(&entry.id);
+            view.split_from = self.split_from_v4(&entry.id);
+            view.counted_by_source = self.is_counted_v4(&entry.id);
+            view
         };
         self.entries_v4().iter().map(view).collect()
     }

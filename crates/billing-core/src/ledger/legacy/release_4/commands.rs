@@ -1,6 +1,7 @@
 //! The commands of releases 3 and 4 that cancel, requeue, request or settle an invoice, where they
 //! touch its money.
 
+use crate::audit::AuditEvent;
 use crate::command::{
     CancelDebt, Charged, MarkInvoicePaid, RecordEntry, RequestCharge, RequeueInvoice,
     ResolveCharge, RetryInvoice,
@@ -9,7 +10,6 @@ use crate::debt::Owner;
 use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
 use crate::ledger::attempt::payments::ReportedAttempt;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::ledger::{Ledger, UNCHANGED};

@@ -3,11 +3,11 @@
 //! newer one. Each version is a *statement*. See docs/internals/debts.md.
 
 use super::rebalance::MoneyChangeCause;
+use crate::audit::AuditEvent;
 use crate::command::{StateDebt, SubmitInvoice};
 use crate::debt::{FormerPayer, Owner, Stated};
 use crate::ids::{AmountMinor, CustomerId, DeclineCode};
 use crate::ledger::attempt::invoices::check_same_bill;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase, Submission};
 use crate::ledger::{Ledger, UNCHANGED};

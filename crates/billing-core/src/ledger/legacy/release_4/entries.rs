@@ -3,13 +3,13 @@
 
 use super::balance::BalanceSums;
 use super::rebalance::MoneyChangeCause;
+use crate::audit::AuditEvent;
 use crate::command::{Charged, RecordEntry, StrikePayment};
 use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, AttemptNumber, Detail, Evidence, FencingToken, Reference};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::legacy::Addition;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Invoice, Phase};
 use crate::legacy_entry::{Decision, Entry, Question};

@@ -1,12 +1,12 @@
 //! What follows when the money of an invoice changes: an attempt for the old amount is withdrawn,
 //! its provider object is marked for cancellation, and the balance decides the status.
 
+use crate::audit::AuditEvent;
 use crate::debt::{ROW_CLOSED, StopReason};
 use crate::entry::{Closing, EntryKind};
 use crate::ids::{AmountMinor, Evidence, FencingToken, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::legacy_entry::{Decision, Entry, Question};

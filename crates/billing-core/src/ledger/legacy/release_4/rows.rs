@@ -6,12 +6,12 @@
 //! struck payment. A row is *closed* if it owes nothing.
 
 use super::rebalance::MoneyChangeCause;
+use crate::audit::AuditEvent;
 use crate::command::{ReportRow, StateDebt, SubmitInvoice};
 use crate::debt::Owner;
 use crate::entry::{Closing, EntryKind, Row};
 use crate::ids::{FencingToken, Reference, SourceId, WallTime};
 use crate::ledger::attempt::invoices::check_same_bill;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::ledger::{Ledger, UNCHANGED};
@@ -124,7 +124,7 @@ impl Ledger {
                     .get_or_insert(Decision::Accepted { owed });
             }
             for entry in changed.entries_mut_v4() {
-                entry.compare_with(report, has_new_amount);
+                compare_with(entry, report, has_new_amount);
             }
             let open = if report.closed {
                 0
@@ -141,31 +141,29 @@ impl Ledger {
     }
 }
 
-impl Entry {
-    /// Marks this entry for review if the row may or may not count it, and clears the mark once the
-    /// report settles that.
-    fn compare_with(&mut self, report: &ReportRow, has_new_amount: bool) {
-        match &self.kind {
-            EntryKind::Dispute { .. } => {
-                if self.loss_counted || report.closed {
-                    self.question = None;
-                }
+/// Marks this entry for review if the row may or may not count it, and clears the mark once the
+/// report settles that.
+fn compare_with(entry: &mut Entry, report: &ReportRow, has_new_amount: bool) {
+    match &entry.kind {
+        EntryKind::Dispute { .. } => {
+            if entry.loss_counted || report.closed {
+                entry.question = None;
             }
-            EntryKind::Payment | EntryKind::Transfer if report.counted.contains(&self.id) => {
-                self.question.take_if(|question| {
-                    !matches!(
-                        question,
-                        Question::OtherSum | Question::OtherDebt | Question::AboveDebt
-                    )
-                });
-            }
-            EntryKind::Payment | EntryKind::Transfer => {
-                if (!self.own || has_new_amount) && rule!(UncountedPaymentReviewed) {
-                    self.question.get_or_insert(Question::Uncounted);
-                }
-            }
-            EntryKind::CreditNote | EntryKind::Refund { .. } => {}
         }
+        EntryKind::Payment | EntryKind::Transfer if report.counted.contains(&entry.id) => {
+            entry.question.take_if(|question| {
+                !matches!(
+                    question,
+                    Question::OtherSum | Question::OtherDebt | Question::AboveDebt
+                )
+            });
+        }
+        EntryKind::Payment | EntryKind::Transfer => {
+            if (!entry.own || has_new_amount) && rule!(UncountedPaymentReviewed) {
+                entry.question.get_or_insert(Question::Uncounted);
+            }
+        }
+        EntryKind::CreditNote | EntryKind::Refund { .. } => {}
     }
 }
 

@@ -8,13 +8,13 @@
 //! In this file, `holder` is the invoice on which a payment is recorded, and not a lease holder.
 
 use super::rebalance::MoneyChangeCause;
+use crate::audit::AuditEvent;
 use crate::command::{RecordEntry, RecordMoney, SplitPayment};
 use crate::debt::{SharedPayment, Sharing};
 use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference};
 use crate::ledger::Ledger;
 use crate::ledger::query::listing::SearchKey;
-use crate::ledger::record::audit::AuditEvent;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::legacy_entry::Entry;
@@ -506,13 +506,6 @@ impl Ledger {
                 ledger.remove_entry_v4(invoice, id, &evidence);
             });
         }
-    }
-}
-
-impl Entry {
-    /// Whether it is a transfer, or a payment that billingd has not made.
-    fn is_from_outside(&self) -> bool {
-        self.kind.is_money_in() && !self.own
     }
 }
 

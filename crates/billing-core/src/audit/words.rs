@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use super::audit::AuditEvent;
+use super::AuditEvent;
 use crate::command::Resolution;
 use crate::ids::{AmountMinor, Evidence, MetadataName};
 use crate::money::Money;

@@ -1,16 +1,18 @@
 //! Tests that need private state: each invariant detects a damaged ledger, snapshots are complete,
 //! and clones do not change.
 
+pub(crate) mod audit_records;
+mod older_forms;
+
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::str::FromStr;
 use std::sync::Arc;
 
 use super::query::reads::InvoiceFilter;
-use super::record::audit::{CHAIN_START, verify_chain};
-use super::record::snapshot::BadSnapshot;
 use super::record::state::{Invoice, Phase, Proof};
 use super::*;
+use crate::audit::{CHAIN_START, chain_hash, verify_chain};
 use crate::command::{Command, *};
 use crate::cow::CowMap;
 use crate::currency::Currency;
@@ -343,10 +345,10 @@ fn i6_detects_a_second_attempt_beside_an_open_one() {
 #[test]
 fn i9_detects_a_field_that_another_node_may_not_know() {
     detects_in("paid", "I9", |invoice| {
-        invoice.extension.test_text = Some("hi".into())
+        invoice.extension.copy = Some(id("other"))
     });
     detects_in("paid", "I9", |invoice| {
-        invoice.attempts[0].extension.test_number = Some(7)
+        invoice.attempts[0].extension.began_at = Some(WallTime(7))
     });
 }
 
@@ -355,16 +357,16 @@ fn extensions_are_hashed_and_survive_a_snapshot_and_the_archive() {
     let paid = id("paid");
     let mut ledger = busy();
     let finish = FinishUpgrade {
-        release: 2,
+        release: RELEASE,
         settled_kept: 1,
         audit_kept: u32::MAX,
     };
-    apply_one(&mut ledger, 5, Command::FinishUpgrade(finish)).unwrap();
+    apply_one(&mut ledger, 5, Command::StartRelease(finish)).unwrap();
     let mut hashes = BTreeSet::from([ledger.state_hash()]);
     let changes: [fn(&mut Invoice); 3] = [
-        |invoice| invoice.extension.test_text = Some("hi".into()),
-        |invoice| invoice.extension.test_number = Some(0),
-        |invoice| invoice.attempts[0].extension.test_number = Some(7),
+        |invoice| invoice.extension.copy = Some(id("other")),
+        |invoice| invoice.extension.rises_asked = Some(0),
+        |invoice| invoice.attempts[0].extension.began_at = Some(WallTime(7)),
     ];
     for change in changes {
         ledger.with_existing_invoice(&paid, |_, invoice| change(invoice.change()));
@@ -372,9 +374,9 @@ fn extensions_are_hashed_and_survive_a_snapshot_and_the_archive() {
     }
     let check = |ledger: &Ledger| {
         let invoice = ledger.invoice(&paid).unwrap();
-        assert_eq!(invoice.extension.test_text.as_deref(), Some("hi"));
-        assert_eq!(invoice.extension.test_number, Some(0));
-        assert_eq!(invoice.attempts[0].extension.test_number, Some(7));
+        assert_eq!(invoice.extension.copy, Some(id("other")));
+        assert_eq!(invoice.extension.rises_asked, Some(0));
+        assert_eq!(invoice.attempts[0].extension.began_at, Some(WallTime(7)));
     };
 
     let mut snapshot = Vec::new();
@@ -386,7 +388,7 @@ fn extensions_are_hashed_and_survive_a_snapshot_and_the_archive() {
     let archived = ledger.apply(stamp(5), &[]).archived.remove(0);
     assert_eq!(archived.invoice, paid);
     let view = ledger.archived_view(&archived.record).unwrap();
-    assert_eq!(view.extension.test_number, Some(0));
+    assert_eq!(view.extension.rises_asked, Some(0));
     let longer = [archived.record.as_slice(), &[0]].concat();
     assert_eq!(ledger.archived_view(&longer), None);
 
@@ -622,4 +624,14 @@ fn a_search_without_results_reads_one_page_at_a_time() {
         assert_eq!(*last, id(&format!("inv-{:05}", looks * PAGE_MAX - 1)));
     }
     assert_eq!(looks, 3);
+}
+
+#[test]
+fn the_audit_log_hashes_what_it_keeps() {
+    let record = busy().audit.get(7).unwrap();
+    let mut log = AuditLog::starting_at(7, CHAIN_START);
+    log.push(&record.fields(), usize::MAX);
+    let kept = log.get(7).expect("it was just pushed");
+    assert_eq!(kept.hash, chain_hash(&CHAIN_START, &record.canonical()));
+    assert_eq!(kept.canonical(), record.canonical());
 }

@@ -6,10 +6,9 @@
 //! without an invoice. A worker's own `Postponed` always has one. An older program therefore counts
 //! the need for no invoice, and shows its text only in the whole log.
 
-use super::audit::{AuditEvent, AuditRecord};
+use super::{AuditEvent, AuditRecord};
 use crate::collection::PersonReason;
 use crate::ids::{Detail, FencingToken, InvoiceId};
-use crate::ledger::Ledger;
 
 /// Stands between the invoice and the reason. Audit logs keep it, so it never changes.
 const NEEDS: &str = " needs a person: ";
@@ -29,18 +28,12 @@ impl PersonNeeded {
         let reason = Detail::stored(&text);
         AuditEvent::Postponed { reason }
     }
-}
 
-impl Ledger {
-    /// Writes the record that [`AuditRecord::decision`] reads. `words` are a clause in lower case.
-    pub(crate) fn audit_decision(&mut self, id: &InvoiceId, words: &str) {
-        let reason = Detail::stored(words);
-        self.append_audit(
-            AuditEvent::Postponed { reason },
-            Some(id),
-            FencingToken::NONE,
-            None,
-        );
+    /// For the ledger.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(invoice: InvoiceId, reason: PersonReason) -> Self {
+        Self { invoice, reason }
     }
 }
 
