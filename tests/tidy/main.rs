@@ -22,7 +22,7 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const FILE_LINES_MAX: usize = 900;
 
 /// For each crate, the workspace crates that it may have in `[dependencies]`.
-const DEPENDENCIES: [(&str, &[&str]); 24] = [
+const DEPENDENCIES: [(&str, &[&str]); 25] = [
     ("billing-access", &["billing-env"]),
     ("billing-tls", &["billing-access", "billing-env"]),
     ("billing-observe", &["billing-access", "billing-env"]),
@@ -41,7 +41,8 @@ const DEPENDENCIES: [(&str, &[&str]); 24] = [
         ],
     ),
     ("billing-settings", &["billing-env"]),
-    ("billing-core", &[]),
+    ("billing-types", &[]),
+    ("billing-core", &["billing-types"]),
     ("billing-env", &[]),
     // billing-core is an optional dependency, for builds that can switch safety rules off.
     ("billing-store", &["billing-core", "billing-env"]),
@@ -189,12 +190,12 @@ const RESTRICTED_WORDS: [(&[&str], &[&str], &str); 8] = [
         &[".decimals()"],
         // These parse amounts, or convert them into a provider's unit.
         &[
-            "billing-core",
+            "billing-types",
             "billing-gate",
             "billing-sheets",
             "billing-source",
         ],
-        "format an amount with billing_core::Money or billing_explain::text",
+        "format an amount with billing_types::Money or billing_explain::text",
     ),
     (
         &["strftime("],
@@ -265,7 +266,10 @@ const RESTRICTED_WORDS: [(&[&str], &[&str], &str); 8] = [
     ),
 ];
 
-/// The dependencies of billing-core. None reads a clock, does I/O or uses randomness.
+/// The crates whose code runs in `apply`.
+const LEDGER_CRATES: [&str; 2] = ["billing-types", "billing-core"];
+
+/// The other dependencies of those crates. None reads a clock, does I/O or uses randomness.
 const LEDGER_DEPENDENCIES: [&str; 5] = [
     "blake3",
     "postcard",
@@ -285,6 +289,15 @@ fn sources(folder: impl AsRef<Path>) -> io::Result<BTreeMap<PathBuf, String>> {
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             found.insert(path, fs::read_to_string(entry.path())?);
         }
+    }
+    Ok(found)
+}
+
+/// The [`sources`] of the [`LEDGER_CRATES`].
+fn ledger_sources() -> io::Result<BTreeMap<PathBuf, String>> {
+    let mut found = BTreeMap::new();
+    for name in LEDGER_CRATES {
+        found.extend(sources(format!("crates/{name}/src"))?);
     }
     Ok(found)
 }
@@ -420,20 +433,20 @@ fn the_money_rules_never_ask_for_a_release() -> anyhow::Result<()> {
 #[test]
 fn nothing_in_the_ledger_avoids_its_determinism_lints() -> anyhow::Result<()> {
     let mut wrong = Vec::new();
-    if !Path::new(ROOT)
-        .join("crates/billing-core/clippy.toml")
-        .is_file()
-    {
-        wrong.push("billing-core has no clippy.toml".to_owned());
-    }
-    for dependency in dependencies("billing-core")?.keys() {
-        if !LEDGER_DEPENDENCIES.contains(&dependency.as_str()) {
-            wrong.push(format!(
-                "billing-core depends on {dependency}: if that is deterministic, add it to LEDGER_DEPENDENCIES"
-            ));
+    let lints = |name| fs::read(Path::new(ROOT).join(format!("crates/{name}/clippy.toml")));
+    for name in LEDGER_CRATES {
+        if lints(name).ok() != Some(lints("billing-core")?) {
+            wrong.push(format!("{name} lacks the clippy.toml of billing-core"));
+        }
+        for dependency in dependencies(name)?.keys().map(String::as_str) {
+            if !LEDGER_CRATES.contains(&dependency) && !LEDGER_DEPENDENCIES.contains(&dependency) {
+                wrong.push(format!(
+                    "{name} depends on {dependency}: if that is deterministic, add it to LEDGER_DEPENDENCIES"
+                ));
+            }
         }
     }
-    for (path, text) in sources("crates/billing-core/src")? {
+    for (path, text) in ledger_sources()? {
         let code = product_code(&text);
         for lint in ["clippy::disallowed_", "clippy::style", "clippy::all"] {
             if code.contains(lint) {
@@ -568,7 +581,7 @@ fn no_shipped_crate_enables_a_test_feature() -> anyhow::Result<()> {
 /// off, and no other feature enables it.
 #[test]
 fn every_safety_rule_is_used_and_in_force() -> anyhow::Result<()> {
-    let list = Path::new("crates/billing-core/src/rules.rs");
+    let list = Path::new("crates/billing-types/src/rules.rs");
     let declared: BTreeSet<String> = fs::read_to_string(Path::new(ROOT).join(list))?
         .lines()
         .skip_while(|line| line.trim() != "rules! {")

@@ -1,8 +1,8 @@
 //! Keeps the ledger's stored types as they were released. postcard stores a field or a variant by
 //! its position, in the log, in snapshots and between nodes. So a struct never changes, and an enum
-//! only grows at its end. `billing-core/src/extension.rs` takes new fields.
+//! only grows at its end. `billing-types/src/extension.rs` takes new fields.
 
-use crate::sources;
+use crate::ledger_sources;
 
 /// One line for each type, and for each field of an extension. A release adds its new ones.
 const RELEASED: &str = include_str!("../released/stored_types.txt");
@@ -41,7 +41,7 @@ fn keeps(released: &str, now: &str) -> bool {
 #[test]
 fn released_types_are_stored_as_before() -> anyhow::Result<()> {
     let mut types = Vec::new();
-    for text in sources("crates/billing-core/src")?.into_values() {
+    for text in ledger_sources()?.into_values() {
         types.extend(stored_types(&text));
         let extension_fields = text.lines().filter(|line| line.contains(", since "));
         types.extend(extension_fields.map(|line| line.trim().to_owned()));

@@ -4,7 +4,7 @@
 use crate::collection::UnpaidCause;
 use crate::command::UNKNOWN_CUSTOMER;
 use crate::ids::DeclineCode;
-use crate::refusal::{RefusalKind, refusal_kind};
+use crate::{RefusalKind, refusal_kind};
 
 /// Returns the cause that the gates of versions 0.1 to 0.4 have meant by this code. `counted`: the
 /// attempt has used up a retry.
@@ -28,7 +28,7 @@ pub(crate) fn cause_of_code(code: &DeclineCode, counted: bool) -> UnpaidCause {
             RefusalKind::Account => UnpaidCause::AccountRefused,
             RefusalKind::Obstacle => UnpaidCause::Temporary,
             RefusalKind::Request if counted => UnpaidCause::RequestRefused,
-            RefusalKind::Request => UnpaidCause::Held,
+            _ => UnpaidCause::Held,
         },
     }
 }

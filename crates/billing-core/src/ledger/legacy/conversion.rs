@@ -14,7 +14,7 @@ use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::legacy_entry::{Decision, Entry, Question};
 use crate::order::SuspendedSchedule;
-use crate::status::InvoiceStatus;
+use crate::reply::InvoiceStatus;
 
 fn fact(kind: FactKind) -> Fact {
     fact_while(InvoiceStatus::Pending, kind)

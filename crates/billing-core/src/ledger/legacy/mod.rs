@@ -106,10 +106,9 @@ impl Ledger {
     /// Works out whether the ledger has made live or test attempts. Releases 1 and 2 do not store
     /// that, so the upgrade reads it from the newest invoices, which are in memory.
     fn derive_mode(&mut self) {
-        self.extension = LedgerExtension {
-            totals_since: self.extension.totals_since,
-            ..LedgerExtension::default()
-        };
+        let totals_since = self.extension.totals_since;
+        self.extension = LedgerExtension::default();
+        self.extension.totals_since = totals_since;
         if self.release >= BALANCES {
             let attempts = self.invoices.values().flat_map(|invoice| &invoice.attempts);
             for terms in attempts.filter_map(|attempt| attempt.terms.as_ref()) {

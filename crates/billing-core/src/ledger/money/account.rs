@@ -15,9 +15,9 @@ use crate::ids::{AmountMinor, InvoiceId, Reference};
 use crate::journal::{Doubt, Fact, FactKind};
 use crate::journal_view::RuleChange;
 use crate::lost_change::LostChange;
+use crate::reply::InvoiceStatus;
 use crate::reply::ReviewReason;
 use crate::rule;
-use crate::status::InvoiceStatus;
 
 /// What an operator must say about an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,8 +17,8 @@ use super::totals::kept_with_total;
 use crate::currency::Currency;
 use crate::entry::{Balance, EntryKind};
 use crate::journal::{Doubt, Fact};
+use crate::reply::InvoiceStatus;
 use crate::rule;
-use crate::status::InvoiceStatus;
 
 /// The facts that count, with the history of the invoice's row if it has one.
 #[derive(Clone, Default)]

@@ -7,9 +7,9 @@ use crate::entry::{EntryKind, PayingCustomer, VoidReason};
 use crate::ids::{AmountMinor, InvoiceId, Reference, WallTime};
 use crate::journal::{Doubt, EntryDate, Fact, FactKind, OpenDispute, Origin, Posting};
 use crate::lost_change::{LostChange, LostChangeKind};
+use crate::reply::InvoiceStatus;
 use crate::row_question::VoidRowAnswer;
 use crate::rule;
-use crate::status::InvoiceStatus;
 
 /// A fact with its position in the journal.
 pub(super) type Numbered<'a> = (usize, &'a Fact);

@@ -276,6 +276,7 @@ impl Ledger {
                 amount: AmountMinor::new(report.amount.get().min(payment.amount))?,
                 opened_at: taken_at.unwrap_or(self.wall_earliest()),
             })),
+            _ => return Err(invalid("stage", "one that the ledger knows")),
         };
         self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
             ledger.append_fact(invoice, fact);

@@ -10,9 +10,9 @@ use super::book::{Book, Line, Numbered, Returned};
 use crate::entry::Row;
 use crate::ids::{AmountMinor, Reference, WallTime};
 use crate::journal::{Doubt, Fact, FactKind, Origin};
+use crate::reply::InvoiceStatus;
 use crate::row_question::Rise;
 use crate::rule;
-use crate::status::InvoiceStatus;
 
 /// What the reports of a row have shown so far.
 #[derive(Clone)]

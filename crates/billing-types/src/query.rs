@@ -70,7 +70,7 @@ pub struct Period {
 
 impl Period {
     /// Whether the date is in the period.
-    pub(crate) fn contains(&self, date: EntryDate) -> bool {
+    pub fn contains(&self, date: EntryDate) -> bool {
         match date.day {
             Some(day) => self.days.contains(&day),
             None => self.times.contains(&date.at),

@@ -51,7 +51,7 @@ pub struct Awaited {
 
 impl Awaited {
     /// Whether both can mean the same debt: neither names another owner or customer than the other.
-    pub(crate) fn fits(&self, other: &Self) -> bool {
+    pub fn fits(&self, other: &Self) -> bool {
         let has_customer = self.customer.is_none()
             || other.customer.is_none()
             || self
@@ -91,19 +91,19 @@ pub struct RegisteredSource {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sharing {
     /// This invoice's own payments that are, or may be, meant for other invoices too.
-    pub(crate) offered: Vec<SharedPayment>,
+    pub offered: Vec<SharedPayment>,
     /// The payments that an operator must split before this invoice is charged, each with the
     /// invoice on which it is recorded.
-    pub(crate) questions: Vec<(InvoiceId, Reference)>,
+    pub questions: Vec<(InvoiceId, Reference)>,
     /// Until release 4: the invoice was FAILED before it began to wait for a split.
-    pub(crate) was_failed: bool,
+    pub was_failed: bool,
     /// The payments of which this invoice has a share.
-    pub(crate) received: Vec<(InvoiceId, Reference)>,
+    pub received: Vec<(InvoiceId, Reference)>,
 }
 
 /// A payment that may be meant for several invoices.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SharedPayment {
+pub struct SharedPayment {
     pub id: Reference,
     /// The other invoices that the payment names, and that the ledger has put into REVIEW for it.
     /// None: the payment names one invoice.
@@ -124,7 +124,7 @@ pub struct InvoiceNextStep {
 
 impl InvoiceNextStep {
     /// Builds the step that asks a person for the row's total.
-    pub(crate) fn state_total() -> Self {
+    pub fn state_total() -> Self {
         Self {
             kind: NextStepKind::StateTotal,
             entry: None,

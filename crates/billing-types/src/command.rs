@@ -282,7 +282,8 @@ impl Requester {
     }
 
     /// Returns the TTL of the lease alone, or of its implicit session.
-    pub(crate) fn ttl(&self) -> Option<TtlMs> {
+    #[doc(hidden)]
+    pub fn ttl(&self) -> Option<TtlMs> {
         match self {
             Self::Session { ttl, .. } => *ttl,
             Self::Implicit { ttl, .. } => Some(*ttl),
@@ -718,7 +719,8 @@ impl RetryWaits {
         self.0.get(usize::try_from(failed_before).ok()?).copied()
     }
 
-    pub(crate) fn last(&self) -> Option<RetryInMs> {
+    #[doc(hidden)]
+    pub fn last(&self) -> Option<RetryInMs> {
         self.0.last().copied()
     }
 }

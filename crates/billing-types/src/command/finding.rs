@@ -31,7 +31,7 @@ impl ComparedSide {
         matches!(self, Self::UnchargedRows(_))
     }
 
-    pub(crate) fn min_release(&self) -> u32 {
+    pub fn min_release(&self) -> u32 {
         match self {
             Self::Provider(_) | Self::Source(_) => JOURNAL,
             Self::UnchargedRows(_) => TOTALS,

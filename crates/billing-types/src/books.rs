@@ -20,9 +20,9 @@ pub struct RowTotal {
     pub is_void: bool,
     pub is_by_person: bool,
     /// The query `total` has given it, and the row shows no sign of a refund that the ledger lacks.
-    pub(crate) is_read: bool,
+    pub is_read: bool,
     /// The ids that the row lists, also those that the ledger does not know yet.
-    pub(crate) listed: Vec<Reference>,
+    pub listed: Vec<Reference>,
 }
 
 /// What a worker has read of a row, in one snapshot of the database.
@@ -64,15 +64,15 @@ pub struct RowSums {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Books {
     /// The newest reading.
-    pub(crate) reading: RowReading,
+    pub reading: RowReading,
     /// How many readings there were. It is a part of the invoice's version.
-    pub(crate) readings: u32,
+    pub readings: u32,
     /// The reading that a person's newest statement has answered.
-    pub(crate) answered: Option<RowReading>,
+    pub answered: Option<RowReading>,
     /// When a worker first saw that the row asks for another amount than is due.
-    pub(crate) differs_since: Option<WallTime>,
+    pub differs_since: Option<WallTime>,
     /// A worker has seen that difference again an hour later.
-    pub(crate) has_lasted: bool,
+    pub has_lasted: bool,
 }
 
 /// What readers see of both books.

@@ -9,11 +9,11 @@ use crate::own_charge::{OwnChargeState, OwnDebt};
 /// The highest version that a Begin has stated for an invoice.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnVersion {
-    pub(crate) number: u64,
+    pub number: u64,
     /// The debt of that version, as long as it differs from the recorded one.
-    pub(crate) next_debt: Option<OwnDebt>,
+    pub next_debt: Option<OwnDebt>,
     /// A confirmation or a cancellation has said that the invoice stays closed under `next_debt`.
-    pub(crate) is_accepted: bool,
+    pub is_accepted: bool,
 }
 
 /// What an application sees of its invoice.

@@ -32,7 +32,7 @@ pub struct Order {
 impl Order {
     /// Whether the attempt uses `method`. A retry with the customer's default may not, because the
     /// default may have changed since the request.
-    pub(crate) fn charges_its_method(&self) -> bool {
+    pub fn charges_its_method(&self) -> bool {
         !(self.is_default && self.stage == OrderStage::Retrying)
     }
 }
@@ -72,13 +72,13 @@ pub struct RecentDeclines(Vec<(MethodId, ClusterTime)>);
 
 impl RecentDeclines {
     /// Adds a decline, and forgets the declines that no limit counts any more.
-    pub(crate) fn add(&mut self, method: &MethodId, now: ClusterTime) {
+    pub fn add(&mut self, method: &MethodId, now: ClusterTime) {
         self.0.retain(|(_, at)| at.plus(DECLINE_WINDOW_MS) > now);
         self.0.push((method.clone(), now));
     }
 
     /// Returns the time from which the limits allow another attempt with this method.
-    pub(crate) fn allowed_from(&self, method: &MethodId) -> ClusterTime {
+    pub fn allowed_from(&self, method: &MethodId) -> ClusterTime {
         let end_of_limit = |&(declines, window_ms): &(usize, u64)| {
             let (_, oldest) = self
                 .0
@@ -96,7 +96,7 @@ impl RecentDeclines {
 
     /// Whether a request may try this method now: it is within its own limits, and is not one
     /// method too many.
-    pub(crate) fn allow(&self, method: &MethodId, now: ClusterTime) -> bool {
+    pub fn allow(&self, method: &MethodId, now: ClusterTime) -> bool {
         let others: BTreeSet<_> = self
             .0
             .iter()
@@ -111,9 +111,9 @@ impl RecentDeclines {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Repeats {
     /// How many different ones there were.
-    pub(crate) count: u32,
+    pub count: u32,
     /// The [`crate::ReportRepeat::digest`] of each, the newest last.
-    pub(crate) digests: Vec<u64>,
+    pub digests: Vec<u64>,
     /// Set until an operator has checked them.
     pub unchecked: Option<UncheckedRepeats>,
 }
@@ -189,10 +189,10 @@ impl OrderView {
 /// this.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SuspendedSchedule {
-    pub(crate) was_failed: bool,
-    pub(crate) next_try: ClusterTime,
+    pub was_failed: bool,
+    pub next_try: ClusterTime,
     /// Why the last attempt failed.
-    pub(crate) reason: Option<Detail>,
+    pub reason: Option<Detail>,
     /// The declined payment methods of the invoice's charge request.
-    pub(crate) declines: Vec<MethodDecline>,
+    pub declines: Vec<MethodDecline>,
 }

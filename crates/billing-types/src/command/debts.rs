@@ -38,7 +38,7 @@ impl StateDebt {
 
     /// Whether this command is a deliberate correction of `stated`. An application must name the
     /// current revision. An operator must set `correct_attempted`, and own the debt.
-    pub(crate) fn replaces(&self, stated: Stated) -> bool {
+    pub fn replaces(&self, stated: Stated) -> bool {
         match self.owner {
             // The revision stops a delayed copy. If 80 became 85 and then 70, a late copy of the
             // first correction must not charge 85.

@@ -10,23 +10,23 @@ use crate::ids::{AttemptNumber, ClusterTime, InvoiceId, Reference, WallTime};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrackedPayment {
     /// The provider's id.
-    pub(crate) id: Reference,
+    pub id: Reference,
     /// None: no known attempt has made it.
-    pub(crate) attempt: Option<AttemptNumber>,
+    pub attempt: Option<AttemptNumber>,
     /// The provider's date of its present status.
-    pub(crate) dated: Option<WallTime>,
-    pub(crate) pending: Option<Pending>,
+    pub dated: Option<WallTime>,
+    pub pending: Option<Pending>,
     /// Its newest failure. It stays if the payment is presented again.
-    pub(crate) failure: Option<PaymentFailure>,
+    pub failure: Option<PaymentFailure>,
     /// How often it was recorded again after a return or a strike.
-    pub(crate) repeats: u32,
+    pub repeats: u32,
     /// Set once the ledger has asked about it because that invoice has the same id.
-    pub(crate) other_invoice: Option<InvoiceId>,
+    pub other_invoice: Option<InvoiceId>,
 }
 
 /// The wait for a payment's outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Pending {
+pub struct Pending {
     pub since: WallTime,
     /// When news last said that it is pending. That may have been a second presentation, which a
     /// look-up shows only a time in flight later.
@@ -41,7 +41,7 @@ pub(crate) struct Pending {
 }
 
 impl TrackedPayment {
-    pub(crate) fn new(id: Reference) -> Self {
+    pub fn new(id: Reference) -> Self {
         Self {
             id,
             attempt: None,
@@ -55,7 +55,7 @@ impl TrackedPayment {
 
     /// Takes the payment for pending, because news with a later date has overtaken its failure or its
     /// return. The provider may have presented it again.
-    pub(crate) fn assume_pending(&mut self, now: ClusterTime, wall: WallTime) {
+    pub fn assume_pending(&mut self, now: ClusterTime, wall: WallTime) {
         self.pending.get_or_insert(Pending {
             since: wall,
             heard_at: Some(now),
@@ -67,12 +67,12 @@ impl TrackedPayment {
     }
 
     /// Whether it has failed, or has lost money and was recorded again.
-    pub(crate) fn has_ended_before(&self) -> bool {
+    pub fn has_ended_before(&self) -> bool {
         self.failure.is_some() || self.repeats > 0
     }
 
     /// Notes the provider's date of a new status. The date of an older status must not stand for it.
-    pub(crate) fn date_new_status(&mut self, at: Option<WallTime>) {
+    pub fn date_new_status(&mut self, at: Option<WallTime>) {
         self.dated = at.and(at.max(self.dated));
     }
 }

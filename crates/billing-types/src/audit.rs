@@ -48,7 +48,7 @@ pub struct AuditRecord {
 /// The fields of a record that do not follow from its position in the log. Borrowed, so that none
 /// is copied before it is written.
 #[derive(Serialize)]
-pub(crate) struct RecordFields<'a> {
+pub struct RecordFields<'a> {
     pub at: ClusterTime,
     pub wall: WallTime,
     pub actor: &'a Actor,
@@ -93,7 +93,7 @@ impl AuditRecord {
     }
 
     /// Borrows the fields that the log stores: all but the index and the hash.
-    pub(crate) fn fields(&self) -> RecordFields<'_> {
+    pub fn fields(&self) -> RecordFields<'_> {
         RecordFields {
             at: self.at,
             wall: self.wall,
@@ -141,7 +141,7 @@ pub fn chain_hash(previous: &ChainHash, canonical: &[u8]) -> ChainHash {
 }
 
 /// Like [`chain_hash`], with both inputs in one slice.
-pub(crate) fn hash_of(previous_and_canonical: &[u8]) -> ChainHash {
+pub fn hash_of(previous_and_canonical: &[u8]) -> ChainHash {
     *blake3::hash(previous_and_canonical).as_bytes()
 }
 

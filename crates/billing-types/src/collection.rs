@@ -155,7 +155,7 @@ pub struct Unpaid {
     /// The first of the reports in a row with this cause.
     pub since: WallTime,
     /// The first of the reports in a row that have neither used up a retry nor called for a person.
-    pub(crate) held_up_since: Option<WallTime>,
+    pub held_up_since: Option<WallTime>,
 }
 
 /// The payment methods that have not paid an invoice whose workers try a new method by themselves.
@@ -170,10 +170,10 @@ pub struct TriedMethods {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkerGroup {
     /// None: they claim with `ClaimInvoices`, which names no account.
-    pub(crate) account: Option<ProviderAccount>,
-    pub(crate) source: Option<SourceId>,
+    pub account: Option<ProviderAccount>,
+    pub source: Option<SourceId>,
     /// Some of their sessions. The group is present while one of these is open.
-    pub(crate) sessions: Vec<SessionId>,
+    pub sessions: Vec<SessionId>,
 }
 
 /// What clients see of an invoice's collection.

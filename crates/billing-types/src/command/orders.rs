@@ -49,7 +49,8 @@ pub struct RequestCharge {
 impl RequestCharge {
     /// Returns the command that creates the invoice of this request, with the application as its
     /// owner and without a due date.
-    pub(crate) fn statement(&self) -> StateDebt {
+    #[doc(hidden)]
+    pub fn statement(&self) -> StateDebt {
         let submit = SubmitInvoice {
             due_at: None,
             ..self.submit.clone()
@@ -79,13 +80,15 @@ pub struct OpenCustomerAttempt {
 
 impl Terms {
     /// Whether these are the terms of an attempt in which the customer confirms the payment.
-    pub(crate) fn are_for_customer(&self) -> bool {
+    #[doc(hidden)]
+    pub fn are_for_customer(&self) -> bool {
         self.fingerprint.as_bytes() == CUSTOMER_FINGERPRINT
     }
 
     /// Whether the fingerprint says that the gate has read the invoice's charge request, and so
     /// charges the payment method that it asks for.
-    pub(crate) fn follows_order(&self) -> bool {
+    #[doc(hidden)]
+    pub fn follows_order(&self) -> bool {
         self.fingerprint
             .as_bytes()
             .starts_with(ORDER_FINGERPRINT_PREFIX)

@@ -18,12 +18,12 @@ use crate::status::InvoiceStatus;
 /// Something that has happened to an invoice's money, or that a person has decided about it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fact {
-    pub(crate) kind: FactKind,
-    pub(crate) origin: Origin,
+    pub kind: FactKind,
+    pub origin: Origin,
     /// When the ledger heard of it. None: before the invoice had a journal.
-    pub(crate) recorded_at: Option<WallTime>,
+    pub recorded_at: Option<WallTime>,
     /// The invoice's status at that time.
-    pub(crate) status: InvoiceStatus,
+    pub status: InvoiceStatus,
 }
 
 impl Fact {
@@ -34,7 +34,7 @@ impl Fact {
     }
 
     /// Returns about how many ids the fact has, as a measure of its size.
-    pub(crate) fn ids(&self) -> usize {
+    pub fn ids(&self) -> usize {
         match &self.kind {
             FactKind::RowReported(row) | FactKind::RowAssumed(row) => {
                 1 + row.counted.len() + row.closed_by.iter().flatten().count()
@@ -49,7 +49,7 @@ impl Fact {
 
 /// The sender of a fact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Origin {
+pub enum Origin {
     /// A person, or an application that speaks for one, through [`crate::Command::Act`].
     Operator,
     /// A client of any other command, usually a gate that reports what the provider shows.
@@ -62,7 +62,7 @@ pub(crate) enum Origin {
 
 /// What a [`Fact`] says.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum FactKind {
+pub enum FactKind {
     /// The owner has stated or corrected the invoice's total.
     Debt { amount: AmountMinor },
     /// A worker has read the invoice's row.
@@ -163,7 +163,7 @@ pub(crate) enum FactKind {
 
 /// An entry as it was first recorded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Posting {
+pub struct Posting {
     pub id: Reference,
     pub kind: EntryKind,
     /// None: it came before the debt, and is for all of it.
@@ -211,7 +211,7 @@ pub enum DisputeStage {
 
 /// What an entry contradicts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Doubt {
+pub enum Doubt {
     /// It came unannounced before the invoice, so it may belong to another debt with the same id.
     NotSubmitted,
     /// It came before its debt, and expected another owner, customer or currency.

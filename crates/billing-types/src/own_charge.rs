@@ -25,40 +25,40 @@ pub struct OwnDebt {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnAttempt {
     /// The names of its holders, each once, the newest last.
-    pub(crate) holders: Vec<HolderId>,
+    pub holders: Vec<HolderId>,
     /// The Begin that has got the newest permission.
-    pub(crate) request: RequestId,
+    pub request: RequestId,
     /// Set if the provider honours keys: from this time on, by either clock, no holder continues
     /// the attempt.
-    pub(crate) continued_until: Option<(ClusterTime, WallTime)>,
+    pub continued_until: Option<(ClusterTime, WallTime)>,
     /// A holder has reported that it does not know the outcome.
-    pub(crate) was_unknown: bool,
+    pub was_unknown: bool,
     /// A holder has reported after a person had ended the attempt without a charge. It opens again
     /// as soon as no other attempt is unresolved.
-    pub(crate) is_contradicted: bool,
+    pub is_contradicted: bool,
     /// Set once a report has named a payment that was recorded under the id derived from the key.
-    pub(crate) alias: Option<PaymentAlias>,
+    pub alias: Option<PaymentAlias>,
 }
 
 /// A holder that has not reported the end of its function.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunningHolder {
-    pub(crate) token: FencingToken,
-    pub(crate) name: HolderId,
+    pub token: FencingToken,
+    pub name: HolderId,
     /// The Begin that has got its permission.
-    pub(crate) request: RequestId,
+    pub request: RequestId,
 }
 
 /// Two ids of one payment. They stay one payment also after a strike or a dispute.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PaymentAlias {
+pub struct PaymentAlias {
     pub recorded_id: Reference,
     pub provider_id: Reference,
 }
 
 impl OwnAttempt {
     /// An attempt that has no holder yet.
-    pub(crate) fn new(request: RequestId) -> Self {
+    pub fn new(request: RequestId) -> Self {
         Self {
             holders: Vec::with_capacity(1),
             request,
@@ -70,13 +70,13 @@ impl OwnAttempt {
     }
 
     /// Returns the provider's id for this recorded payment, if a later report has brought it.
-    pub(crate) fn provider_id_of(&self, recorded: &Reference) -> Option<&Reference> {
+    pub fn provider_id_of(&self, recorded: &Reference) -> Option<&Reference> {
         let alias = self.alias.as_ref()?;
         (alias.recorded_id == *recorded).then_some(&alias.provider_id)
     }
 
     /// Names the processes that may have sent the key, separated by commas.
-    pub(crate) fn holder_names(&self) -> String {
+    pub fn holder_names(&self) -> String {
         let names: Vec<&str> = self.holders.iter().map(HolderId::as_str).collect();
         names.join(", ")
     }
@@ -154,9 +154,9 @@ pub enum OwnChargeState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LookUpTicket {
     /// The look-up has begun after this time.
-    pub(crate) asked_at: ClusterTime,
+    pub asked_at: ClusterTime,
     /// A digest of that time, the attempt and the invoice's tracked payments.
-    pub(crate) state: u64,
+    pub state: u64,
 }
 
 impl fmt::Display for LookUpTicket {

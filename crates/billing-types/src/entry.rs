@@ -65,22 +65,22 @@ pub struct PayingCustomer {
 /// What the user's table says about an invoice that comes from it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
-    pub(crate) source: SourceId,
+    pub source: SourceId,
     /// The row's last open amount. None: the submitted amount.
-    pub(crate) open: Option<AmountMinor>,
+    pub open: Option<AmountMinor>,
     /// The table subtracts payments from its amounts.
-    pub(crate) remainder: bool,
+    pub remainder: bool,
     /// The payments that the open amount counts.
-    pub(crate) counted: Vec<Reference>,
+    pub counted: Vec<Reference>,
     /// Set while the row owes nothing, with the payments that the table counts now.
-    pub(crate) closed_by: Option<Vec<Reference>>,
+    pub closed_by: Option<Vec<Reference>>,
     /// When and how the row was last closed. A requeue clears it.
-    pub(crate) closing: Option<Closing>,
+    pub closing: Option<Closing>,
 }
 
 /// How a row was closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Closing {
+pub struct Closing {
     /// When the ledger heard of it. A later payment cannot be what closed the row.
     pub at: WallTime,
     /// The shop has given up the rest, so the row does not claim to be paid.

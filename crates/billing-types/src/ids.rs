@@ -202,7 +202,8 @@ text_id!(
 
 impl Detail {
     /// Takes a text that the ledger has made of stored values. Like those, it is not checked.
-    pub(crate) fn stored(text: &str) -> Self {
+    #[doc(hidden)]
+    pub fn stored(text: &str) -> Self {
         Self(Arc::from(text))
     }
 }
@@ -242,7 +243,8 @@ text_id!(
 
 impl InvoiceId {
     /// Takes an id from a stored text. Like every stored value, it is not checked.
-    pub(crate) fn stored(text: &str) -> Self {
+    #[doc(hidden)]
+    pub fn stored(text: &str) -> Self {
         Self(Arc::from(text))
     }
 
@@ -364,7 +366,8 @@ impl RetryInMs {
     pub const MINUTE: Self = Self(60_000);
     pub const MAX: Self = Self(RETRY_IN_MS_MAX);
     /// No wait. Only for the ledger's own use: no request has it.
-    pub(crate) const NOW: Self = Self(0);
+    #[doc(hidden)]
+    pub const NOW: Self = Self(0);
 
     /// Returns the wait within the bounds that is nearest to `ms`.
     #[must_use]
@@ -375,7 +378,8 @@ impl RetryInMs {
 
 impl TtlMs {
     pub const MAX: Self = Self(TTL_MS_MAX);
-    pub(crate) const OWN_CHARGE: Self = Self(OWN_TTL_MS);
+    #[doc(hidden)]
+    pub const OWN_CHARGE: Self = Self(OWN_TTL_MS);
 }
 
 impl AttemptNumber {
@@ -388,12 +392,14 @@ impl Seq {
 }
 
 impl ValidForMs {
-    pub(crate) const MANUAL: Self = Self(3_600_000); // An hour for an operator to make the charge.
+    #[doc(hidden)]
+    pub const MANUAL: Self = Self(3_600_000); // An hour for an operator to make the charge.
 }
 
 impl InFlightMs {
     // Ten minutes for a charge that the person has started.
-    pub(crate) const MANUAL: Self = Self(600_000);
+    #[doc(hidden)]
+    pub const MANUAL: Self = Self(600_000);
 }
 
 /// Among invoices that are due at the same time, a higher priority is claimed first.

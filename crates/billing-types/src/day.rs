@@ -22,7 +22,7 @@ pub struct Month(u32);
 
 impl Month {
     /// Returns this month and the following ones, up to and including `last`.
-    pub(crate) fn through(self, last: Self) -> impl ExactSizeIterator<Item = Self> {
+    pub fn through(self, last: Self) -> impl ExactSizeIterator<Item = Self> {
         (self.0..last.0 + 1).map(Self)
     }
 }

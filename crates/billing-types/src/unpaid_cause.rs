@@ -35,7 +35,7 @@ pub enum UnpaidCause {
 impl UnpaidCause {
     /// Whether the customer's bank was asked, and has declined the payment method.
     #[must_use]
-    pub(crate) fn is_bank_decline(self) -> bool {
+    pub fn is_bank_decline(self) -> bool {
         matches!(
             self,
             Self::Declined | Self::LackOfFunds | Self::AuthenticationNeeded | Self::MethodCondemned

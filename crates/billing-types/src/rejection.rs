@@ -180,7 +180,7 @@ pub enum Rejection {
 }
 
 /// Builds the rejection "`field` must be `bound`".
-pub(crate) fn invalid(field: &'static str, bound: impl Into<String>) -> Rejection {
+pub fn invalid(field: &'static str, bound: impl Into<String>) -> Rejection {
     Rejection::InvalidArgument {
         field: field.into(),
         bound: bound.into().into(),
@@ -238,7 +238,8 @@ impl std::fmt::Display for Bound {
 
 impl Bound {
     /// Refuses one more record with `Overloaded` if `count` has reached `max`.
-    pub(crate) fn check(self, count: usize, max: usize) -> Result<(), Rejection> {
+    #[doc(hidden)]
+    pub fn check(self, count: usize, max: usize) -> Result<(), Rejection> {
         if count < max {
             return Ok(());
         }

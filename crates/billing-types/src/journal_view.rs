@@ -185,7 +185,7 @@ pub struct RuleChange {
 
 impl RuleChange {
     /// Returns None if the balance has the old sums.
-    pub(crate) fn between(old_due: u64, old_to_refund: u64, new: &Balance) -> Option<Self> {
+    pub fn between(old_due: u64, old_to_refund: u64, new: &Balance) -> Option<Self> {
         (old_due != new.due || old_to_refund != new.to_refund).then_some(Self {
             old_due,
             old_to_refund,
@@ -219,7 +219,7 @@ pub struct Movement {
 
 impl Movement {
     /// Returns the typed day, or else the day in UTC. None: it has no date.
-    pub(crate) fn day(&self) -> Option<Day> {
+    pub fn day(&self) -> Option<Day> {
         self.date.map(|date| date.day.unwrap_or(Day::of(date.at)))
     }
 

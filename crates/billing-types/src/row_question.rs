@@ -13,16 +13,16 @@ pub struct Rise {
     /// The [`crate::ReportRise::accepted_max`] of the report.
     pub accepted_max: u64,
     /// The payments and disputes that `open` counts, in order of id.
-    pub(crate) counted: Vec<Reference>,
+    pub counted: Vec<Reference>,
 }
 
 /// The invoice whose void row stops this one, until an operator has decided about its money.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AwaitedVoidRow {
-    pub(crate) invoice: InvoiceId,
+    pub invoice: InvoiceId,
     /// Its money, in minor units. 0: it has another currency. This is a copy, because that invoice
     /// may be archived.
-    pub(crate) held: u64,
+    pub held: u64,
 }
 
 /// What becomes of the money of a void row. The log stores a variant by its position.

@@ -6,7 +6,7 @@
 
 pub use crate::release::RELEASE;
 
-pub(crate) const DAY_MS: u64 = 86_400_000;
+pub const DAY_MS: u64 = 86_400_000;
 
 // Texts.
 

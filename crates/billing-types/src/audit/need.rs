@@ -23,7 +23,7 @@ pub struct PersonNeeded {
 
 impl PersonNeeded {
     /// Returns the event of its record, with a text such as `inv-7 needs a person: failed`.
-    pub(crate) fn event(&self) -> AuditEvent {
+    pub fn event(&self) -> AuditEvent {
         let text = format!("{}{NEEDS}{}", self.invoice, self.reason.as_str());
         let reason = Detail::stored(&text);
         AuditEvent::Postponed { reason }

@@ -10,34 +10,34 @@ use crate::ids::{AmountMinor, Reference, WallTime};
 /// An entry as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    pub(crate) id: Reference,
-    pub(crate) kind: EntryKind,
+    pub id: Reference,
+    pub kind: EntryKind,
     /// None: the amount of the invoice.
-    pub(crate) amount: Option<AmountMinor>,
+    pub amount: Option<AmountMinor>,
     /// None: the currency of the invoice.
-    pub(crate) currency: Option<Currency>,
-    pub(crate) at: Option<WallTime>,
-    pub(crate) test: bool,
+    pub currency: Option<Currency>,
+    pub at: Option<WallTime>,
+    pub test: bool,
     /// This ledger has started the payment.
-    pub(crate) own: bool,
+    pub own: bool,
     /// The entry is voided, and does not count.
-    pub(crate) struck: bool,
+    pub struck: bool,
     /// Set while an operator must review this entry.
-    pub(crate) question: Option<Question>,
+    pub question: Option<Question>,
     /// The part of a refund that gave back an overpayment. That part has not paid the invoice.
-    pub(crate) excess: u64,
+    pub excess: u64,
     /// For a dispute or a struck payment: the row has changed since, so its amount includes the
     /// loss.
-    pub(crate) loss_counted: bool,
+    pub loss_counted: bool,
 }
 
 impl Entry {
-    pub(crate) fn is_money_in(&self, currency: Currency) -> bool {
+    pub fn is_money_in(&self, currency: Currency) -> bool {
         self.kind.is_money_in() && self.currency.is_none_or(|named| named == currency)
     }
 
     /// The part of this payment that was refunded because it was too much.
-    pub(crate) fn refunded_excess(&self, entries: &[Entry]) -> u64 {
+    pub fn refunded_excess(&self, entries: &[Entry]) -> u64 {
         entries
             .iter()
             .filter(|entry| !entry.struck)
@@ -47,14 +47,14 @@ impl Entry {
     }
 
     /// Whether it is a transfer, or a payment that billingd has not made.
-    pub(crate) fn is_from_outside(&self) -> bool {
+    pub fn is_from_outside(&self) -> bool {
         self.kind.is_money_in() && !self.own
     }
 }
 
 /// Why an operator must review an entry, even if the sums fit. The entry is then *in question*.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Question {
+pub enum Question {
     /// It came before the invoice, so it may belong to another debt with the same id.
     NotSubmitted,
     /// The provider took another amount than the attempt's, or another currency.
@@ -88,7 +88,7 @@ pub enum Decision {
 /// A payment or transfer that the merchant has kept at a cancellation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptPayment {
-    pub(crate) id: Reference,
+    pub id: Reference,
     /// The part that was kept, and its disputes, which the merchant may still win.
-    pub(crate) with_disputes: u64,
+    pub with_disputes: u64,
 }
