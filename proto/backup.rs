@@ -7,8 +7,8 @@
 
 use std::io::{self, BufReader, Read, Seek, Write};
 
-use billing_core::WallTime;
-use billing_core::snapshot::{BadSnapshot, StoredLedger};
+use billing_types::WallTime;
+use billing_types::snapshot::{BadSnapshot, StoredLedger};
 use prost::Message;
 
 use crate::v1::{BackupChunk, BackupHeader, BackupResponse, BackupTrailer, backup_response::Part};

@@ -1,8 +1,8 @@
 //! Translates the messages of `BalanceService` to and from the types of the ledger. A value that is
 //! out of bounds is refused with the name of its field.
 
-use billing_core::limits::ENTRIES_MAX;
-use billing_core::{
+use billing_types::limits::ENTRIES_MAX;
+use billing_types::{
     AccountId, AmountMinor, BeginPayment, ClaimWork, Command, Currency, EntryKind, EntryView,
     FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView, LostDispute,
     ObjectToClose, OutOfBounds, ProviderAccount, ProviderId, RecordEntry, Reference, Rejection,

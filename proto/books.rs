@@ -1,7 +1,9 @@
 //! Translates the readings and totals of rows to and from the types of the ledger.
 
-use billing_core::limits::ENTRIES_MAX;
-use billing_core::{AmountMinor, BooksView, OutOfBounds, Reference, RowReading, RowSums, RowTotal};
+use billing_types::limits::ENTRIES_MAX;
+use billing_types::{
+    AmountMinor, BooksView, OutOfBounds, Reference, RowReading, RowSums, RowTotal,
+};
 
 use crate::convert::{amount_or_none, in_field, timestamp, wall_time};
 use crate::v1;

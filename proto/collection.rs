@@ -1,7 +1,7 @@
 //! Translates the messages of `CollectionService`, and what an invoice shows of its collection, to
 //! and from the types of the ledger.
 
-use billing_core::{
+use billing_types::{
     AttemptOutcome, Collection, CollectionFilter, CollectionView, InvoiceId, MethodId, OutOfBounds,
     PeekWork, PersonReason, ReportUnpaid, RetryWithNewMethod, SessionId, SettleCharge, SourceId,
     UnpaidCause, UnpaidStep,

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use billing_core::{
+use billing_types::{
     AccountId, ActionKind, AmountMinor, AttemptOutcome, AttemptState, Bill, Bound, ChargeAttempt,
     Charged, Claimed, ClaimedInvoice, Currency, CustomerId, DeclineCode, Detail, Finality,
     Fingerprint, InFlightMs, InvoiceId, InvoiceStatus, InvoiceView, LeaseView, Leased,

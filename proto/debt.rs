@@ -2,8 +2,8 @@
 //! ledger. A debt is an invoice's total, a *statement* is one version of it, and its *owner* is who
 //! may change it: an operator, an application or a table.
 
-use billing_core::limits::LISTED_INVOICES_MAX;
-use billing_core::{
+use billing_types::limits::LISTED_INVOICES_MAX;
+use billing_types::{
     Awaited, CancelDebt, CancelInvoice, Command, CustomerId, Evidence, FormerPayer, HoldInvoice,
     InvoiceId, InvoiceNextStep, OutOfBounds, Owner, PayingCustomer, RecordCustomerPayment,
     RecordMoney, Reference, RegisterSource, RegisteredSource, RetryInvoice, SourceId, SplitPayment,

@@ -1,8 +1,8 @@
 //! Reads from the audit log how a lease has ended. The cluster refuses a token in the same way
 //! after a forced release, after the holder's own payment and after an earlier copy of the release.
 
-use billing_core::limits::PAGE_MAX;
-use billing_core::{FencingToken, Rejection};
+use billing_types::limits::PAGE_MAX;
+use billing_types::{FencingToken, Rejection};
 
 use crate::{Failure, v1};
 

@@ -1,9 +1,9 @@
 //! Translates the findings of reconciliations to and from the types of the ledger.
 
-use billing_core::finding::{
+use billing_types::finding::{
     ComparedSide, EndFinding, Finding, FindingKey, FindingSubject, OpenFinding,
 };
-use billing_core::{Detail, InvoiceId, OutOfBounds, Reference, SourceId, WallTime};
+use billing_types::{Detail, InvoiceId, OutOfBounds, Reference, SourceId, WallTime};
 use prost_types::Timestamp;
 
 use crate::convert::{in_field, text_or_empty, timestamp, value_or_none, wall_time};

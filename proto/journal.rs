@@ -1,7 +1,7 @@
 //! Translates the messages of `JournalService`, and what an invoice shows of its journal, to and
 //! from the types of the ledger.
 
-use billing_core::{
+use billing_types::{
     AcceptedAmount, Act, Action, CancelDebt, CancelInvoice, Command, CorrectEntry, Currency,
     CustomerId, Day, Deferral, DisputeStage, EntryDate, Evidence, InvoiceId, InvoiceMovements,
     JournalView, LostChange, LostChangeKind, LowerDispute, MovementFilter, OpenDispute,

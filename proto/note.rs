@@ -1,7 +1,7 @@
 //! Writes the `note` of an invoice: what an operator should know, in words. Clients of earlier
 //! releases see no balance, so the note is all that they can show of it.
 
-use billing_core::{
+use billing_types::{
     EntryKind, EntryView, InvoiceStatus, InvoiceView, Money, NextStepKind, Reference, ReviewReason,
     VoidReason,
 };

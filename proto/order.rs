@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use billing_core::limits::REPEAT_KEYS_MAX;
-use billing_core::{
+use billing_types::limits::REPEAT_KEYS_MAX;
+use billing_types::{
     AttemptNumber, Command, InvoiceId, MetadataName, MethodId, OpenCustomerAttempt, OrderView,
     OutOfBounds, PaymentDetails, Reference, ReportRepeat, RequestAmount, RequestCharge,
 };

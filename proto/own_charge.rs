@@ -2,11 +2,11 @@
 //!
 //! A report comes after money may have moved, so no text or wait in it is a reason to refuse it.
 
-use billing_core::limits::{
+use billing_types::limits::{
     EVIDENCE_BYTES_MAX, KEY_RETENTION_MS_MAX, OWN_IN_FLIGHT_MS, OWN_NOT_SENT_WAIT_MS,
     OWN_SEND_WINDOW_MS, PENDING_MS_MAX, TEXT_BYTES_MAX,
 };
-use billing_core::{
+use billing_types::{
     BeginOwnAttempt, BeginOwnCharge, Command, Currency, CustomerId, DeclineCode, Detail, Evidence,
     FencingToken, FinishOwnCharge, HolderId, IdempotencyKey, InFlightMs, InvoiceId, OutOfBounds,
     OwnCaller, OwnChargeState, OwnChargeView, OwnLease, OwnOutcome, OwnPayment, OwnPending,

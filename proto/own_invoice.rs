@@ -1,7 +1,7 @@
 //! Translates the messages of `OwnInvoiceService` to and from the types of the ledger.
 
-use billing_core::limits::EVIDENCE_BYTES_MAX;
-use billing_core::{
+use billing_types::limits::EVIDENCE_BYTES_MAX;
+use billing_types::{
     ChangeOwnInvoice, Command, Currency, Evidence, InvoiceId, OutOfBounds, OwnChange, OwnEntry,
     OwnInvoiceView, fit_line,
 };

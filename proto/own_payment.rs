@@ -1,7 +1,7 @@
 //! Translates the messages of `OwnPaymentService` to and from the types of the ledger.
 
-use billing_core::limits::{EVIDENCE_BYTES_MAX, OWN_FAILURE_WAIT_MS};
-use billing_core::{
+use billing_types::limits::{EVIDENCE_BYTES_MAX, OWN_FAILURE_WAIT_MS};
+use billing_types::{
     AnswerLookUp, Currency, Evidence, GiveBack, InvoiceId, LookUpAnswer, MoneyBack, OutOfBounds,
     OwnChargeState, OwnRetry, PaymentFailure, PaymentStatus, Reference, ReportPayment, RequestId,
     ResolveByExport, RetryInMs, WallTime, fit_line,

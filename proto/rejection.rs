@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use billing_core::{
+use billing_types::{
     AttemptNumber, Bound, Evidence, FencingToken, HolderId, IdempotencyKey, InvoiceId,
     InvoiceStatus, LedgerId, MembershipReason, ObjectId, OutOfBounds, ProviderId, Reference,
     Rejection, Seq, SessionId,

@@ -1,7 +1,7 @@
 //! Translates requests to commands of the ledger. Checks each field, and names the field and its
 //! bound in the error.
 
-use billing_core::{
+use billing_types::{
     AcquireLease, AllowCharges, AttachProviderObject, AttemptOutcome, BeginCharge, CancelInvoice,
     ClaimInvoices, ClaimMax, CloseSession, Detail, Evidence, FencingToken, ForceRelease,
     ForgetObject, HolderId, IdempotencyKey, InvoiceId, KeepAlive, MarkInvoicePaid, ObjectId,

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use billing_core::Rejection;
+use billing_types::Rejection;
 use prost::Message;
 use prost_types::Any;
 use tonic::{Code, Status};

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fmt::Debug};
 
-use billing_core::{
+use billing_types::{
     AcquireLease, AmountMinor, AttemptOutcome, Charged, Currency, DeclineCode, Detail,
     FencingToken, Finality, InvoiceStatus, ObjectId, OutOfBounds, Reference, Rejection,
     ReleaseLease, Requester, Seq, SessionId, SettleCharge, SubmitInvoice, Terms, TtlMs, WallTime,

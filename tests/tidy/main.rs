@@ -28,13 +28,13 @@ const DEPENDENCIES: [(&str, &[&str]); 25] = [
     ("billing-observe", &["billing-access", "billing-env"]),
     (
         "billing-explain",
-        &["billing-core", "billing-proto", "billing-sheets"],
+        &["billing-types", "billing-proto", "billing-sheets"],
     ),
     (
         "billing-page",
         &[
             "billing-access",
-            "billing-core",
+            "billing-types",
             "billing-env",
             "billing-explain",
             "billing-proto",
@@ -44,20 +44,20 @@ const DEPENDENCIES: [(&str, &[&str]); 25] = [
     ("billing-types", &[]),
     ("billing-core", &["billing-types"]),
     ("billing-env", &[]),
-    // billing-core is an optional dependency, for builds that can switch safety rules off.
-    ("billing-store", &["billing-core", "billing-env"]),
+    // billing-types is an optional dependency, for builds that can switch safety rules off.
+    ("billing-store", &["billing-types", "billing-env"]),
     // Only for the version that it prints.
     ("billing-model", &["billing-env"]),
-    ("billing-sheets", &["billing-core"]),
+    ("billing-sheets", &["billing-types"]),
     (
         "billing-source",
-        &["billing-core", "billing-env", "billing-sheets"],
+        &["billing-types", "billing-env", "billing-sheets"],
     ),
     (
         "billing-rpc",
         &[
             "billing-access",
-            "billing-core",
+            "billing-types",
             "billing-env",
             "billing-proto",
             "billing-tls",
@@ -96,7 +96,7 @@ const DEPENDENCIES: [(&str, &[&str]); 25] = [
         "billing-client",
         &[
             "billing-access",
-            "billing-core",
+            "billing-types",
             "billing-env",
             "billing-proto",
             "billing-tls",
@@ -106,7 +106,7 @@ const DEPENDENCIES: [(&str, &[&str]); 25] = [
         "billing-gate",
         &[
             "billing-client",
-            "billing-core",
+            "billing-types",
             "billing-env",
             "billing-proto",
         ],
@@ -116,7 +116,7 @@ const DEPENDENCIES: [(&str, &[&str]); 25] = [
         &[
             "billing-access",
             "billing-client",
-            "billing-core",
+            "billing-types",
             "billing-env",
             "billing-explain",
             "billing-gate",
@@ -133,7 +133,9 @@ const DEPENDENCIES: [(&str, &[&str]); 25] = [
         &[
             "billing-access",
             "billing-client",
+            // Only to verify a backup.
             "billing-core",
+            "billing-types",
             "billing-env",
             "billing-explain",
             "billing-proto",
@@ -372,6 +374,15 @@ fn crates_depend_only_on_allowed_crates() -> anyhow::Result<()> {
         }
     }
     report(&wrong)
+}
+
+/// Every client depends on the root package.
+#[test]
+fn the_wire_depends_on_no_ledger() -> anyhow::Result<()> {
+    let mut names: Vec<String> = dependencies("..")?.keys().cloned().collect();
+    names.retain(|name| name.starts_with("billing"));
+    assert_eq!(names, ["billing-types"]);
+    Ok(())
 }
 
 #[test]
@@ -620,10 +631,10 @@ fn every_safety_rule_is_used_and_in_force() -> anyhow::Result<()> {
                 ));
             }
         }
-        let store_knows_core = name == "billing-store"
-            && manifest["dependencies"]["billing-core"].get("optional") != Some(&true.into());
-        if store_knows_core {
-            wrong.push("billing-store depends on billing-core in every build".to_owned());
+        let store_knows_types = name == "billing-store"
+            && manifest["dependencies"]["billing-types"].get("optional") != Some(&true.into());
+        if store_knows_types {
+            wrong.push("billing-store depends on billing-types in every build".to_owned());
         }
     }
     report(&wrong)?;

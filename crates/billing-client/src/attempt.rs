@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use billing_core::{AttemptOutcome, Terms};
 use billing_env::BootTime;
 use billing_proto::{Failure, v1};
+use billing_types::{AttemptOutcome, Terms};
 
 use crate::{charges::Begun, deadline::Loss, guard::LeaseGuard};
 

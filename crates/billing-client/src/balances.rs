@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::{BeginPayment, Command, FencingToken, InvoiceId, RecordEntry, Rejection};
-use billing_core::{OutOfBounds, release::BALANCES};
 use billing_proto::{Failure, balance, request::ITEMS_MAX, v1};
+use billing_types::{BeginPayment, Command, FencingToken, InvoiceId, RecordEntry, Rejection};
+use billing_types::{OutOfBounds, release::BALANCES};
 use futures::{Stream, future::try_join_all};
 use prost::Message;
 use tonic::{Code, Status};

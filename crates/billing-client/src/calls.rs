@@ -7,7 +7,6 @@
 
 use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
-use billing_core::rule;
 use billing_env::{BootTime, BoxFuture, Clock, MonoTime, within};
 use billing_proto::status::NO_MAJORITY;
 use billing_proto::{
@@ -15,6 +14,7 @@ use billing_proto::{
     status::{never_connected, not_applied},
 };
 use billing_tls::HandshakeError;
+use billing_types::rule;
 use bytes::Bytes;
 use tonic::{Code, Response, Status};
 

@@ -1,12 +1,12 @@
 //! Charge attempts as single calls, and what an operator records about charges. Applications use
 //! [`crate::LeaseGuard::begin_charge`], which builds on them.
 
-use billing_core::{AttemptOutcome, FencingToken};
 use billing_env::BootTime;
 use billing_proto::{
     Failure,
     v1::{self, resolve_charge_request::Charged},
 };
+use billing_types::{AttemptOutcome, FencingToken};
 
 use crate::{calls::Repeat, client::Client, unary::missing};
 

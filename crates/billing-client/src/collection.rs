@@ -1,8 +1,8 @@
 //! Reads how debts get paid or why they need a person, and reports why an invoice stays unpaid.
 
-use billing_core::{OutOfBounds, SessionId};
 use billing_proto::v1::report_unpaid_request::Step;
 use billing_proto::{Failure, v1};
+use billing_types::{OutOfBounds, SessionId};
 
 use crate::{
     balances::{if_known, out_of_bounds},

@@ -5,9 +5,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use billing_core::Rejection;
 use billing_env::{BootTime, Clock};
 use billing_proto::Failure;
+use billing_types::Rejection;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tonic::Status;

@@ -3,8 +3,8 @@
 //! a release (a cluster version) without owners, the client uses the calls of that release where
 //! they mean the same.
 
-use billing_core::{OutOfBounds, Rejection};
 use billing_proto::{Failure, v1};
+use billing_types::{OutOfBounds, Rejection};
 
 use crate::{
     balances::{if_known, out_of_bounds},

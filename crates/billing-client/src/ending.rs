@@ -1,8 +1,8 @@
 //! Tells a holder whether its lease lasted until the end of its work.
 
-use billing_core::{InvoiceId, Rejection};
 use billing_env::within;
 use billing_proto::ending::{Ending, read_ending};
+use billing_types::{InvoiceId, Rejection};
 
 use crate::{deadline::Loss, guard::LeaseGuard};
 

@@ -6,9 +6,9 @@ use std::{
     time::Duration,
 };
 
-use billing_core::{FencingToken, InvoiceId, Rejection, RequestId, SessionId, limits, rule};
 use billing_env::BootTime;
 use billing_proto::{Failure, v1};
+use billing_types::{FencingToken, InvoiceId, Rejection, RequestId, SessionId, limits, rule};
 use tokio::{runtime::Handle, task::AbortHandle};
 use tonic::Status;
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use billing_core::FencingToken;
 use billing_proto::{
     Failure,
     v1::{self, invoice_service_client::InvoiceServiceClient},
 };
+use billing_types::FencingToken;
 use futures::Stream;
 
 use crate::{

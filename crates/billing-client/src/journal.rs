@@ -2,9 +2,9 @@
 //! movements of money. If a node runs a release (a cluster version) without journals, the client
 //! uses the calls of that release where they mean the same.
 
-use billing_core::ReportOnPayment;
 use billing_proto::v1::act_request::Action;
 use billing_proto::{Failure, v1};
+use billing_types::ReportOnPayment;
 
 use crate::{
     balances::{if_known, needs_upgrade, out_of_bounds},

@@ -9,12 +9,12 @@ use std::{
     time::Duration,
 };
 
-use billing_core::{
+use billing_env::{BootTime, within};
+use billing_proto::Failure;
+use billing_types::{
     FencingToken, Rejection, SessionId,
     limits::{ANSWERS_KEPT_MAX, LEASES_PER_SESSION_MAX},
 };
-use billing_env::{BootTime, within};
-use billing_proto::Failure;
 use tokio::sync::mpsc;
 
 use crate::{

@@ -3,9 +3,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use billing_core::{FencingToken, InvoiceId, Rejection};
 use billing_env::{BootTime, within};
 use billing_proto::Failure;
+use billing_types::{FencingToken, InvoiceId, Rejection};
 
 use crate::{
     client::Client,

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use billing_core::{FencingToken, SessionId};
 use billing_proto::{Failure, v1};
+use billing_types::{FencingToken, SessionId};
 use futures::Stream;
 
 use crate::{

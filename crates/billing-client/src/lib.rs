@@ -104,11 +104,11 @@ mod watch;
 pub use access::is_denied;
 pub use attempt::ChargeAttempt;
 pub use backup::Backup;
-/// The name of [`AttemptOutcome`] before version 0.5.
-pub use billing_core::AttemptOutcome as Outcome;
-pub use billing_core::{AttemptOutcome, FencingToken, Rejection, SessionId, Terms};
 pub use billing_proto::{Failure, v1};
 pub use billing_tls::{Credentials, CredentialsError, Tls, Token};
+/// The name of [`AttemptOutcome`] before version 0.5.
+pub use billing_types::AttemptOutcome as Outcome;
+pub use billing_types::{AttemptOutcome, FencingToken, Rejection, SessionId, Terms};
 pub use charges::Begun;
 pub use client::{BuildError, Client, ClientBuilder};
 pub use deadline::Loss;
@@ -127,13 +127,13 @@ pub use watch::{WatchOptions, Watched};
 /// A text or a number with bounds is made with `new` or `parse`, which fail with
 /// [`OutOfBounds`](types::OutOfBounds).
 pub mod types {
-    pub use billing_core::{
+    pub use billing_env::{BootTime, Env};
+    pub use billing_types::{
         AccountId, AmountMinor, AttemptNumber, Bound, Charged, Currency, DeclineCode, Detail,
         Evidence, Finality, Fingerprint, HolderId, IdempotencyKey, InFlightMs, InvoiceId,
         InvoiceStatus, LedgerId, MembershipReason, NotCharged, ObjectId, OutOfBounds, ProviderId,
         Reference, Retry, RetryInMs, RetryWaits, Seq, ValidForMs, WallTime,
     };
-    pub use billing_env::{BootTime, Env};
     pub use futures::Stream;
     pub use prost_types::Timestamp;
     pub use tonic::Status;

@@ -7,8 +7,8 @@
 
 use std::sync::Arc;
 
-use billing_core::rule;
 use billing_proto::status::{CLUSTER_OF, FOLDER_ID};
+use billing_types::rule;
 use http::{HeaderMap, HeaderValue, Uri};
 use parking_lot::Mutex;
 use tonic::{Code, Status};

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use billing_core::limits::ANSWERS_KEPT_MAX;
+use billing_types::limits::ANSWERS_KEPT_MAX;
 use tokio::sync::Notify;
 
 use parking_lot::Mutex;

@@ -10,9 +10,9 @@ use std::{
     time::Duration,
 };
 
-use billing_core::{Rejection, SessionId};
 use billing_env::BootTime;
 use billing_proto::{Failure, request, v1};
+use billing_types::{Rejection, SessionId};
 use futures::future::join_all;
 
 use crate::{

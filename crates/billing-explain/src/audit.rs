@@ -2,8 +2,8 @@
 //! and milliseconds. It never changes, because `audit verify` compares it, so this file formats the
 //! record's fields instead.
 
-use billing_core::{AuditEvent, AuditRecord, CHAIN_START, Currency, Resolution};
 use billing_proto::{convert::timestamp, note::review_reason, v1};
+use billing_types::{AuditEvent, AuditRecord, CHAIN_START, Currency, Resolution};
 
 use crate::prose::{with_customer_names, with_span};
 use crate::text::{customer_name, date, money, time};

@@ -4,9 +4,9 @@
 //! Amounts are signed here, because a difference can be negative. Each sum of the facts was an
 //! `int64` on the wire, so no cast loses anything.
 
-use billing_core::{Day, InvoiceStatus, Owner, Reference};
 use billing_proto::convert::timestamp;
 use billing_proto::v1::{EntryKind, NextStepKind, VoidReason};
+use billing_types::{Day, InvoiceStatus, Owner, Reference};
 use jiff::tz::TimeZone;
 use prost_types::Timestamp;
 

@@ -1,8 +1,8 @@
 //! The two books of an invoice from a table, for people: what its row has shown, what the ledger
 //! has, and what follows from a total. See docs/internals/totals.md.
 
-use billing_core::{InvoiceStatus, RowTotal};
 use billing_proto::v1::{NextStepKind, StateTotalAction};
+use billing_types::{InvoiceStatus, RowTotal};
 
 use crate::facts::InvoiceFacts;
 use crate::text::money;

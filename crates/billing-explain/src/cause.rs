@@ -1,8 +1,8 @@
 //! Decides why an invoice waits for a person's answer. Pure, and without words: [`crate::question`]
 //! has those, and [`crate::choices`] has the answers.
 
-use billing_core::{InvoiceStatus, NextStepKind};
 use billing_proto::convert::WireEnum;
+use billing_types::{InvoiceStatus, NextStepKind};
 
 use crate::facts::{InvoiceFacts, StepFacts};
 

@@ -4,9 +4,9 @@
 //! People follow a step to the letter. So only an invoice whose charges have ended gets the advice
 //! to ask for a transfer, and no step ends a wait that protects the customer from a second charge.
 
-use billing_core::{PersonReason as LedgerReason, StopReason};
 use billing_proto::convert::WireEnum;
 use billing_proto::v1::{self, CollectionCase, InvoiceStatus, PersonReason, UnpaidCause};
+use billing_types::{PersonReason as LedgerReason, StopReason};
 use jiff::tz::TimeZone;
 
 use crate::advice::{advice_for, commands::INQUIRY_STEP};

@@ -1,8 +1,8 @@
 //! Tells the merchant why an invoice is unpaid, and what can still pay it. The provider's own
 //! message for a decline is written for the cardholder.
 
-use billing_core::DeclineCode;
 use billing_proto::v1::UnpaidCause;
+use billing_types::DeclineCode;
 
 use crate::audience::Audience;
 use crate::facts::InvoiceFacts;

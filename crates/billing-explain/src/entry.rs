@@ -3,9 +3,9 @@
 
 use std::fmt;
 
-use billing_core::{Currency, OutOfBounds, Reference};
 use billing_proto::v1::{CorrectAction, EntryKind, RecordAction, RecordEntryRequest};
 use billing_sheets::{BadTime, TimeArg, typed_amount};
+use billing_types::{Currency, OutOfBounds, Reference};
 use jiff::{Timestamp, ZonedDateTime};
 
 use crate::balance::entry_amount;

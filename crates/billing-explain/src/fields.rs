@@ -2,11 +2,11 @@
 //! `billingctl invoice get`, and the details in the web UI. A new field is shown by this file
 //! alone.
 
-use billing_core::{Balance, BooksView, RowReading, RowTotal, WallTime};
 use billing_proto::{
     convert::timestamp,
     v1::{self, GetInvoiceResponse, InvoiceStatus},
 };
+use billing_types::{Balance, BooksView, RowReading, RowTotal, WallTime};
 use jiff::tz::TimeZone;
 use prost_types::Timestamp;
 

@@ -1,8 +1,8 @@
 //! Reads single values of a node's messages, for the code that prints them or has only the answer
 //! of `GetInvoice`. Advice and forms read [`crate::facts::InvoiceFacts`].
 
-use billing_core::{RefusalKind, refusal_kind};
 use billing_proto::v1::{self, GetInvoiceResponse};
+use billing_types::{RefusalKind, refusal_kind};
 
 use crate::text::{date, time};
 

@@ -1,8 +1,8 @@
 //! What an invoice's journal shows besides the balance, in sentences for a clerk: open disputes,
 //! the wait after an undo, the actions that can be undone, and why money is to be refunded.
 
-use billing_core::{InvoiceStatus, Reference, StopReason};
 use billing_proto::v1::{ActionKind, EntryKind, UndoWarning};
+use billing_types::{InvoiceStatus, Reference, StopReason};
 use jiff::tz::TimeZone;
 
 use crate::balance::kind_name;

@@ -1,8 +1,8 @@
 //! What people read about an invoice that its application charges itself, where that differs from
 //! a worker's invoice. No text here counts on a worker, on Stripe, or on a look-up by billingd.
 
-use billing_core::{AuditEvent, Finality, IdempotencyKey, Resolution};
 use billing_proto::v1::{self, InvoiceStatus, PersonReason};
+use billing_types::{AuditEvent, Finality, IdempotencyKey, Resolution};
 
 use crate::advice::advice_for;
 use crate::advice::commands::{await_dispute, correct_total, record_pending};

@@ -2,10 +2,10 @@
 //! has written them, or an audit record stores only the words. No other file may take a note, a
 //! reason or a refusal apart. These texts are released, so they do not change.
 
-use billing_core::ledger::ROW_CLOSED;
-use billing_core::{RetryInMs, ReviewReason, StopReason};
 use billing_proto::convert::WireEnum;
 use billing_proto::note;
+use billing_types::debt::ROW_CLOSED;
+use billing_types::{RetryInMs, ReviewReason, StopReason};
 
 use crate::text::{customer_name, money, span};
 

@@ -1,8 +1,8 @@
 //! Puts the [`Cause`] of an invoice's question into words. [`crate::advice`] has the answers.
 
-use billing_core::ReviewReason;
 use billing_proto::note::review_reason;
 use billing_proto::v1::EntryKind;
+use billing_types::ReviewReason;
 
 use crate::audience::Audience;
 use crate::books::both_books;
@@ -158,7 +158,7 @@ pub(crate) fn background(audience: Audience, state: &InvoiceFacts) -> Option<Str
         Cause::LostInvoice => {
             "a restore has lost this invoice, which billingd has not collected".to_owned()
         }
-        Cause::MaybeSubtracted if state.owner == Some(billing_core::Owner::Operator) => {
+        Cause::MaybeSubtracted if state.owner == Some(billing_types::Owner::Operator) => {
             format!("its file gave an open amount, which may have {entry} deducted already")
         }
         Cause::MaybeSubtracted => {

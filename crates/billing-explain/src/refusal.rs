@@ -1,7 +1,7 @@
 //! Refusals of the cluster as text for people.
 
-use billing_core::{Rejection, WallTime};
 use billing_proto::convert::timestamp;
+use billing_types::{Rejection, WallTime};
 
 use crate::prose::about_action;
 use crate::text::{customer_name, moment, money, span, time};

@@ -1,7 +1,7 @@
 //! The key of an invoice's newest charge attempt, and the time of its next one.
 
-use billing_core::{AttemptNumber, IdempotencyKey, InvoiceId, InvoiceStatus, LedgerId};
 use billing_proto::v1::CollectionCase;
+use billing_types::{AttemptNumber, IdempotencyKey, InvoiceId, InvoiceStatus, LedgerId};
 
 use crate::facts::InvoiceFacts;
 use crate::own_charge;

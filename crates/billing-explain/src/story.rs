@@ -1,11 +1,11 @@
 //! The state and the audit records of an invoice as sentences for a clerk. They say "billingd"
 //! and "charge", and leave out workers, attempts, leases, tokens and keys.
 
-use billing_core::{
+use billing_proto::v1::{self, InvoiceStatus};
+use billing_types::{
     ActionKind, AuditEvent, AuditRecord, CHAIN_START, EntryKind, FencingToken, Reference,
     Resolution, VoidRowAnswer,
 };
-use billing_proto::v1::{self, InvoiceStatus};
 use jiff::tz::TimeZone;
 
 use crate::advice::advice_for;

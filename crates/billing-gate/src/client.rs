@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use billing_client::{Begun, Client, LeaseGuard};
-use billing_core::{
+use billing_proto::v1::report_unpaid_request::Step;
+use billing_proto::{Failure, convert, v1};
+use billing_types::{
     AccountId, AmountMinor, AttemptOutcome, AuditRecord, Bill, CHAIN_START, Detail, DisputeStage,
     EntryKind, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus,
     LowerDispute, ObjectId, OutOfBounds, PaymentNews, ProviderId, RecordCustomerPayment,
     RecordEntry, RecordMoney, Reference, Rejection, ReportDisputeStage, ReportOnPayment,
     ReportUnpaid, SubmitInvoice, Terms, UnpaidStep, WallTime,
 };
-use billing_proto::v1::report_unpaid_request::Step;
-use billing_proto::{Failure, convert, v1};
 use tonic::Status;
 
 use crate::port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort, read_each, take_step};
@@ -113,7 +113,7 @@ impl LedgerPort for Client {
         request.amount_minor = on_wire(report.amount);
         request.at = report.at.map(billing_proto::convert::timestamp);
         // A cluster takes this report only once its upgrade is finished.
-        if self.ledger(false).await?.release >= billing_core::release::TOTALS {
+        if self.ledger(false).await?.release >= billing_types::release::TOTALS {
             self.report_on_payment(request).await?;
         }
         Ok(())

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use billing_core::{AccountId, InFlightMs, OutOfBounds, ProviderId, Terms, ValidForMs};
+use billing_types::{AccountId, InFlightMs, OutOfBounds, ProviderId, Terms, ValidForMs};
 
 use crate::endpoint::Endpoint;
 use crate::pace::Rates;

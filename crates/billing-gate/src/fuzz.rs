@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-use billing_core::{
+use billing_types::{
     AmountMinor, Bill, Currency, CustomerId, IdempotencyKey, InvoiceId, ObjectId, Priority,
     WallTime,
 };

@@ -66,12 +66,12 @@ mod waits;
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_core::{
+use billing_env::{BootTime, Env, doubled};
+use billing_proto::Failure;
+use billing_types::{
     Bill, Charged, CustomerId, Finality, InvoiceStatus, Money, ObjectId, Rejection, Terms,
     UnpaidCause, rule,
 };
-use billing_env::{BootTime, Env, doubled};
-use billing_proto::Failure;
 use http::header::HeaderMap;
 use parking_lot::RwLock;
 use prometheus_client::metrics::counter::Counter;

@@ -1,7 +1,7 @@
 //! Reads the invoice ids that a payment lists in its `metadata[invoice_id]`. An id may contain any
 //! separator, so only the ledger can tell whether such a text is a list.
 
-use billing_core::InvoiceId;
+use billing_types::InvoiceId;
 
 /// The most ids that the gate reads from one list. The 500 characters of a metadata value at Stripe
 /// hold no more.

@@ -2,7 +2,7 @@
 //! The first value names the *whole invoice*, and the others follow in the order of their keys'
 //! names. Ledgers store these ids, so the form must never change.
 
-use billing_core::{InvoiceId, OutOfBounds};
+use billing_types::{InvoiceId, OutOfBounds};
 
 /// Needs no quoting in a URL or a shell, and separates no list of invoices.
 const SEPARATOR: char = '~';

@@ -53,7 +53,7 @@ pub use assumptions::AssumptionVerdict as Verdict;
 pub use assumptions::{
     AssumptionVerdict, CheckError, CheckOptions, CheckReport, CheckRow, check_assumptions,
 };
-pub use billing_core::{RefusalKind, UNKNOWN_CUSTOMER, refusal_kind};
+pub use billing_types::{RefusalKind, UNKNOWN_CUSTOMER, refusal_kind};
 pub use client::bill_of;
 pub use config::{GateConfig, GateError, LookSettings};
 pub use endpoint::{BadUrl, Endpoint};

@@ -4,15 +4,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_core::{
+use billing_env::BootTime;
+use billing_proto::{Failure, balance, v1};
+use billing_types::{
     AmountMinor, AttachProviderObject, AttemptOutcome, AuditRecord, BeginCharge, BeginPayment,
     Command, Detail, Evidence, FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView,
     LowerDispute, ObjectId, PostponeInvoice, RecordCustomerPayment, RecordEntry, RecordMoney,
     Reference, Rejection, Reply, ReportDisputeStage, ReportOnPayment, ReportUnpaid, RetryInMs,
     SettleCharge, StrikePayment, Terms,
 };
-use billing_env::BootTime;
-use billing_proto::{Failure, balance, v1};
 use tonic::Status;
 
 use crate::port::{Attempt, BegunAttempt, LedgerPort};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use billing_core::{RefusalKind, UnpaidCause, refusal_kind};
+use billing_types::{RefusalKind, UnpaidCause, refusal_kind};
 
 /// The code of an attempt in which the gate has not sent the payment method, because of a lost
 /// dispute or an earlier decline that condemns it.

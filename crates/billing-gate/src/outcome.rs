@@ -1,7 +1,7 @@
 //! The outcome of one charge, as the gate returns it to the worker.
 
-use billing_core::{Charged, DeclineCode, Detail, InvoiceStatus, Rejection};
 use billing_proto::Failure;
+use billing_types::{Charged, DeclineCode, Detail, InvoiceStatus, Rejection};
 
 /// How one charge has ended, and whether the ledger has recorded that.
 #[derive(Debug)]

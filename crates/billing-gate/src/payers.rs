@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::{CustomerId, MethodId};
+use billing_types::{CustomerId, MethodId};
 
 const MANDATE_PREFIX: &str = "mandate_";
 

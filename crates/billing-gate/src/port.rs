@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
-use billing_core::{
+use billing_env::BootTime;
+use billing_proto::{Failure, v1};
+use billing_types::{
     AccountId, AmountMinor, AttemptOutcome, AttemptState, AuditRecord, ChargeAttempt, Charged,
     Detail, EntryKind, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId,
     InvoiceStatus, LowerDispute, ObjectId, ProviderId, RecordCustomerPayment, RecordEntry,
     RecordMoney, Reference, Rejection, ReportDisputeStage, ReportOnPayment, ReportUnpaid, Terms,
     UnpaidStep,
 };
-use billing_env::BootTime;
-use billing_proto::{Failure, v1};
 use tonic::Status;
 
 use crate::provider::ChargeKind;

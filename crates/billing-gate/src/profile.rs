@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use billing_core::limits::{KEY_RETENTION_MS_MAX, PENDING_MS_MAX};
-use billing_core::{RetryInMs, RetryWaits};
+use billing_types::limits::{KEY_RETENTION_MS_MAX, PENDING_MS_MAX};
+use billing_types::{RetryInMs, RetryWaits};
 use serde::Deserialize;
 
 use crate::pace::Rates;

@@ -4,10 +4,10 @@
 
 use std::ops::Deref;
 
-use billing_core::{
+use billing_proto::v1;
+use billing_types::{
     Currency, CustomerId, DisputeStage, IdempotencyKey, InvoiceId, Money, ObjectId,
 };
-use billing_proto::v1;
 
 use crate::webhooks::{PaymentChange, RelatedObject};
 

@@ -3,8 +3,8 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-use billing_core::{IdempotencyKey, InvoiceId, ObjectId};
 use billing_proto::Failure;
+use billing_types::{IdempotencyKey, InvoiceId, ObjectId};
 use ring::hmac;
 
 /// Verifies and parses one provider's webhook events. Every method is a pure function of its

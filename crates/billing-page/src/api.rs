@@ -8,7 +8,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use billing_access::Origin;
-use billing_core::Rejection;
 use billing_env::{Clock, within};
 use billing_explain::facts::InvoiceFacts;
 use billing_proto::status;
@@ -21,6 +20,7 @@ use billing_proto::v1::{
     lease_service_client::LeaseServiceClient, own_payment_service_client::OwnPaymentServiceClient,
     report_service_client::ReportServiceClient,
 };
+use billing_types::Rejection;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response, header::AUTHORIZATION};
 use tonic::{Code, Status, body::Body};

@@ -2,10 +2,10 @@
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
-use billing_core::limits::PAGE_MAX;
 use billing_explain::{
     csv, facts::InvoiceFacts, fields::InvoiceRow, movements::MovementRow, text::decimal,
 };
+use billing_types::limits::PAGE_MAX;
 use futures::{StreamExt, future::OptionFuture, stream};
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use tonic::Status;

@@ -1,8 +1,8 @@
 //! Why an action was not made, or not all of it. `views::refusal` puts each case into words.
 
-use billing_core::Rejection;
 use billing_explain::entry::Mistake;
 use billing_proto::Failure;
+use billing_types::Rejection;
 use tonic::Status;
 
 /// Why an action was not confirmed.

@@ -30,8 +30,8 @@ mod words;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use billing_core::{WallTime, Workload};
 use billing_env::Env;
+use billing_types::{WallTime, Workload};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;

@@ -1,12 +1,12 @@
 //! Decides which buttons an invoice's page has. It offers only an action that the viewer may take,
 //! that the ledger would accept, and that can have the effect which its name promises.
 
-use billing_core::release::TOTALS;
 use billing_explain::choices::{self, Amount, Choice, choices};
 use billing_explain::decline::{self, Remedy};
 use billing_explain::facts::InvoiceFacts;
 use billing_proto::Failure;
 use billing_proto::v1::{InvoiceStatus, PersonReason, UnpaidCause};
+use billing_types::release::TOTALS;
 
 use crate::actions::{Action, next_actions};
 use crate::error::ActionError;

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use billing_core::{Reference, limits::ALL_PROVIDERS};
 use billing_env::within;
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::invoice::id;
 use billing_explain::slips::pays_other_invoice;
 use billing_proto::{Failure, v1};
+use billing_types::{Reference, limits::ALL_PROVIDERS};
 use tonic::Status;
 
 use crate::actions::Action;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::limits::PAGE_MAX;
 use billing_explain::movements::{Days, LeftOut, MovementRow, Total, Totals};
 use billing_explain::text::{TimeArg, year_month};
 use billing_proto::v1;
+use billing_types::limits::PAGE_MAX;
 use jiff::tz::TimeZone;
 use tonic::Status;
 

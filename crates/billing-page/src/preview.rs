@@ -1,13 +1,13 @@
 //! Shows what an action would do. The node computes that with the ledger's own rules, from the
 //! requests that are sent afterwards. Changes nothing.
 
-use billing_core::{Reference, Rejection};
 use billing_explain::balance::entry_amount;
 use billing_explain::books::needs_operator;
 use billing_explain::facts::{EntryFacts, InvoiceFacts};
 use billing_explain::fields::all_sums;
 use billing_proto::Failure;
 use billing_proto::v1::preview_change_request::Change;
+use billing_types::{Reference, Rejection};
 
 use crate::actions::{Action, invoice_version};
 use crate::error::ActionError;

@@ -11,10 +11,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use billing_access::{Identity, Origin, Role};
-use billing_core::Workload;
 use billing_env::{Clock, MonoTime};
 use billing_proto::convert::status_from_wire;
 use billing_proto::v1::InvoiceStatus;
+use billing_types::Workload;
 
 use crate::Site;
 use crate::api::Api;

@@ -4,7 +4,6 @@
 //! An action on money is an `Act` with the version of the invoice's journal, so the ledger refuses
 //! it once the invoice has changed. A cluster without journals gets the released call instead.
 
-use billing_core::{Evidence, Reference};
 use billing_explain::deferral;
 use billing_explain::entry::{
     Mistake, TypedDate, TypedEntry, check_against_balance, correction, currency_of, minor_or_zero,
@@ -21,6 +20,7 @@ use billing_proto::v1::preview_change_request::Change;
 use billing_proto::v1::report_payment_request::{self, Status};
 use billing_proto::v1::resolve_charge_request::{Charged, NotCharged, Word};
 use billing_proto::v1::{self, EntryKind, InvoiceStatus};
+use billing_types::{Evidence, Reference};
 use jiff::ZonedDateTime;
 
 use crate::actions::{Action, is_correctable, recording_of};

@@ -1,12 +1,12 @@
 //! The invoices that the query of a URL selects, for a list and for its download.
 
-use billing_core::WallTime;
-use billing_core::limits::PAGE_MAX;
 use billing_explain::collection::reason_of_key;
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::text::{NameSearch, TimeArg, customer_id};
 use billing_proto::convert::timestamp;
 use billing_proto::v1::{self, EntryKind, InvoiceStatus, PersonReason, ReportGroup};
+use billing_types::WallTime;
+use billing_types::limits::PAGE_MAX;
 use jiff::{civil::Date, tz::TimeZone};
 use tonic::Status;
 

@@ -1,9 +1,9 @@
 //! What the form of a split is about: the payment, the invoices that wait for a part of it, and the
 //! parts that fit. Changes nothing.
 
-use billing_core::limits::PAGE_MAX;
 use billing_explain::facts::{EntryFacts, InvoiceFacts};
 use billing_proto::v1::{InvoiceStatus, NextStepKind};
+use billing_types::limits::PAGE_MAX;
 
 use crate::actions::{Action, divisible};
 use crate::error::ActionError;

@@ -1,9 +1,9 @@
-//! Which role may call which method. The table of commands in `billing-core` says it for methods
+//! Which role may call which method. The table of commands in `billing-types` says it for methods
 //! that send a command, and this file for the others. A method that neither names is refused.
 
 use billing_access::Principal;
 use billing_access::Role::{self, Backup, Charger, Clerk, Gate, Node, Operator, Reader, Worker};
-use billing_core::{Action, Command, EntryKind, Resolution, Sender};
+use billing_types::{Action, Command, EntryKind, Resolution, Sender};
 use tonic::Status;
 
 /// The methods that a clerk may call, besides the role that their command needs. They record money

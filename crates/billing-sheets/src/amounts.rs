@@ -1,6 +1,6 @@
 //! Reads amounts as spreadsheets write them: `1.234,50 €`, `$1,234.50`. Never rounds.
 
-use billing_core::{Currency, Money};
+use billing_types::{Currency, Money};
 
 use crate::{
     currencies::{codes_of_sign, of_code_or_sign},

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::fmt;
 
-use billing_core::{Currency, Money, money::grouped};
+use billing_types::{Currency, Money, money::grouped};
 use jiff::civil::Date;
 
 use crate::text::customer_name;

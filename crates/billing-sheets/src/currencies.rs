@@ -1,6 +1,6 @@
 //! Reads a currency as exports write it: `EUR`, `€`, `Euro` or `United States Dollar - USD`.
 
-use billing_core::Currency;
+use billing_types::Currency;
 
 use crate::text::folded;
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 
-use billing_core::CustomerId;
+use billing_types::CustomerId;
 
 use crate::columns::{CUSTOMER_ID, Column};
 use crate::options::{Options, Unreadable};

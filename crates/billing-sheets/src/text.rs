@@ -3,7 +3,7 @@
 
 use std::fmt::Display;
 
-use billing_core::{Currency, CustomerId};
+use billing_types::{Currency, CustomerId};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use unicode_normalization::UnicodeNormalization;
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use billing_core::{Currency, Money, money::grouped};
+use billing_types::{Currency, Money, money::grouped};
 
 /// The invoices of one currency. Prints as
 /// `81,220.50 EUR in 1,204 invoices, largest 990.00 EUR (inv-7)`.

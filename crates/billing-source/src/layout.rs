@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use billing_core::FencingToken;
+use billing_types::FencingToken;
 
 use crate::database::{Cells, Database, Origin, Sql};
 use crate::doubts::DoubtColumns;

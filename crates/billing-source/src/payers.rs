@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use billing_core::CustomerId;
 use billing_sheets::{ListedPayer, Options, open_file, read_payers};
+use billing_types::CustomerId;
 
 use crate::error::{Error, setup_error};
 use crate::row::{Debt, Row};

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_core::money::grouped;
 use billing_env::{Clock, MonoTime};
+use billing_types::money::grouped;
 
 use crate::config::Config;
 use crate::error::Error;

@@ -1,7 +1,7 @@
 //! An invoice's result with its payments, as the worker hands it to the database.
 
-use billing_core::Money;
 use billing_sheets::customer_name;
+use billing_types::Money;
 
 use crate::row::{Debt, Row};
 

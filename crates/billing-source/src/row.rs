@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use billing_core::{AmountMinor, Bill, Currency, CustomerId, FencingToken, InvoiceId, Money};
 use billing_sheets::{customer_id, customer_name};
+use billing_types::{AmountMinor, Bill, Currency, CustomerId, FencingToken, InvoiceId, Money};
 use serde::{Deserialize, Serialize};
 
 use crate::database::{Cells, Dialect, IdType};

@@ -3,8 +3,8 @@
 
 use std::fmt;
 
-use billing_core::Money;
 use billing_sheets::{customer_name, quoted};
+use billing_types::Money;
 use jiff::civil::Date;
 
 use crate::config::Config;

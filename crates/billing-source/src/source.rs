@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use billing_core::{AmountMinor, Currency, FencingToken};
+use billing_types::{AmountMinor, Currency, FencingToken};
 
 use crate::columns::ResultColumns;
 use crate::config::{Config, Location};

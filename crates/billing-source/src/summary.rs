@@ -5,9 +5,9 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use billing_core::{CustomerId, money::grouped};
 use billing_env::Clock;
 use billing_sheets::{Anomalies, InvoiceTerms, Totals, customer_name};
+use billing_types::{CustomerId, money::grouped};
 use jiff::civil::Date;
 
 use crate::database::{Database, Sql};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::Currency;
+use billing_types::Currency;
 
 use crate::database::Cells;
 use crate::row::{Row, Unit, exact_amount, wrong};

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use billing_core::{Currency, Money, money::grouped};
 use billing_env::Clock;
+use billing_types::{Currency, Money, money::grouped};
 
 use crate::config::Config;
 use crate::database::IdType;

@@ -5,7 +5,7 @@
 //! [`create`] and [`open`] (`folder/`) return a [`Disk`], which has all three. How the files work
 //! together: docs/internals/storage.md.
 
-/// `billing_core::rule!`, without a dependency on billing-core in the builds that are shipped.
+/// `billing_types::rule!`, without a dependency on billing-types in the builds that are shipped.
 #[cfg(not(feature = "sabotage"))]
 macro_rules! rule {
     ($rule:ident) => {
@@ -15,7 +15,7 @@ macro_rules! rule {
 #[cfg(feature = "sabotage")]
 macro_rules! rule {
     ($rule:ident) => {
-        billing_core::rule!($rule)
+        billing_types::rule!($rule)
     };
 }
 

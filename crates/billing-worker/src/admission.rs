@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use billing_client::{Client, Failure, Rejection, is_denied};
-use billing_core::release::BALANCES;
-use billing_core::{LedgerId, rule};
+use billing_types::release::BALANCES;
+use billing_types::{LedgerId, rule};
 
 const ASK_EVERY: Duration = Duration::from_millis(500);
 /// A new cluster needs a moment to agree on its cluster version and to allow charges.

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_client::{Client, LeaseGuard, v1};
-use billing_core::{Bill, InvoiceId};
 use billing_gate::{
     Attempt, ChargeOutcome, Gate, PayerChoice, RefusalKind, bill_of, is_customer_attempt,
     refusal_kind, urgently,
 };
+use billing_types::{Bill, InvoiceId};
 
 use crate::check::ChargeCheck;
 use crate::sums::RunSums;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use billing_client::LeaseGuard;
-use billing_core::{Bill, InvoiceId};
 use billing_gate::PayerChoice;
+use billing_types::{Bill, InvoiceId};
 use futures::future::BoxFuture;
 
 /// Compares a claimed invoice with its source, which may have changed since the submission.

@@ -1,15 +1,15 @@
 //! Fits a worker's words into a text of the ledger.
 
-use billing_core::limits::EVIDENCE_BYTES_MAX;
+use billing_types::limits::EVIDENCE_BYTES_MAX;
 
 /// Returns the text as one line, cut to the length that the ledger accepts.
 pub fn fit_detail(text: &str) -> String {
-    billing_core::fit_line(text, EVIDENCE_BYTES_MAX)
+    billing_types::fit_line(text, EVIDENCE_BYTES_MAX)
 }
 
 #[cfg(test)]
 mod tests {
-    use billing_core::Detail;
+    use billing_types::Detail;
 
     use super::*;
 

@@ -6,9 +6,9 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use billing_client::{Client, v1};
-use billing_core::{InvoiceStatus, ObjectId};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{Gate, KeyChangeError};
+use billing_types::{InvoiceStatus, ObjectId};
 use futures::{StreamExt, TryStreamExt};
 
 use crate::reconcile::audit::AuditAnchor;

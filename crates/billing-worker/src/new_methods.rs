@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::v1;
-use billing_core::release::JOURNAL;
-use billing_core::{Bill, InvoiceId};
 use billing_env::MonoTime;
 use billing_gate::{NoDefaultMethod, Payer, PayerChoice, bill_of};
+use billing_types::release::JOURNAL;
+use billing_types::{Bill, InvoiceId};
 use futures::StreamExt;
 use tokio::sync::Mutex;
 

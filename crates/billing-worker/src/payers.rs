@@ -113,8 +113,8 @@ fn parse(from: impl Read, shown: &str, options: &Options) -> Result<Payers> {
 
 #[cfg(test)]
 mod tests {
-    use billing_core::CustomerId;
     use billing_testkit::fuzz::{CountingAllocator, Decoder, Memory};
+    use billing_types::CustomerId;
 
     use super::*;
 

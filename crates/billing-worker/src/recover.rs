@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use billing_client::Client;
-use billing_core::money::grouped;
-use billing_core::release::BALANCES;
 use billing_explain::text::moment;
 use billing_gate::Gate;
 use billing_source::Config;
+use billing_types::money::grouped;
+use billing_types::release::BALANCES;
 use jiff::Timestamp;
 use serde::Serialize;
 

@@ -14,9 +14,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use billing_client::{ClaimedInvoice, Failure, LeaseGuard, Session, SessionOptions, is_denied, v1};
-use billing_core::{InvoiceId, LedgerId, Rejection};
 use billing_env::{Clock, MonoTime, SPANS};
 use billing_gate::{ChargeOutcome, ProviderProblem};
+use billing_types::{InvoiceId, LedgerId, Rejection};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use tokio::task::{JoinError, JoinSet};
@@ -440,7 +440,7 @@ impl Run {
                     .retain(|(since, _)| now.since(*since) < SET_ASIDE_FOR);
                 let max = u32::try_from(wanted)
                     .unwrap_or(u32::MAX)
-                    .min(billing_core::limits::CLAIM_MAX.into());
+                    .min(billing_types::limits::CLAIM_MAX.into());
                 if work.found_nothing && work.holds_no_lease() {
                     session.rest();
                 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use billing_core::money::grouped;
-use billing_core::{Bill, Currency, InvoiceId, InvoiceStatus, Money, Reference};
 use billing_gate::{ChargeOutcome, RefusalKind, refusal_kind};
+use billing_types::money::grouped;
+use billing_types::{Bill, Currency, InvoiceId, InvoiceStatus, Money, Reference};
 use parking_lot::Mutex;
 
 /// The most unpaid invoices that are remembered. Further ones are left out, and their sums then

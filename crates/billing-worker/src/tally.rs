@@ -137,7 +137,7 @@ impl fmt::Display for Totals {
 
 #[cfg(test)]
 mod tests {
-    use billing_core::{DeclineCode, InvoiceStatus, OutOfBounds};
+    use billing_types::{DeclineCode, InvoiceStatus, OutOfBounds};
 
     use super::*;
 

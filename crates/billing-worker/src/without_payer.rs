@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::{CustomerId, InvoiceId};
+use billing_types::{CustomerId, InvoiceId};
 use parking_lot::Mutex;
 
 /// When more are added, the lowest id is forgotten. The ledger still offers that invoice again,

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::{Client, ClientBuilder};
-use billing_core::{InvoiceId, LedgerId};
 use billing_env::{Env, Listener};
 use billing_gate::{
     EventRecorder, Gate, GateConfig, LookSettings, Payers, RowPayers, WebhookSecrets,
 };
+use billing_types::{InvoiceId, LedgerId};
 use tokio::task::JoinSet;
 
 use crate::admission::wait_for_ledger;

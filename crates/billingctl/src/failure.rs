@@ -3,11 +3,11 @@
 
 use std::io;
 
-use billing_core::Rejection;
 use billing_env::MissingPrograms;
 use billing_explain::refusal::in_words;
 use billing_proto::Failure;
 use billing_proto::status::NO_MAJORITY;
+use billing_types::Rejection;
 use tonic::{Code, Status};
 
 use crate::{

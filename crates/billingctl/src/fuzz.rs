@@ -1,9 +1,9 @@
 //! The readers of billingctl as functions of bytes, which panic on a broken guarantee. The tests
 //! below and the fuzzer of billing-testkit call them.
 
-use billing_core::{MarkInvoicePaid, SubmitInvoice};
 use billing_proto::v1;
 use billing_sheets::Options;
+use billing_types::{MarkInvoicePaid, SubmitInvoice};
 
 use crate::args::InvoiceSheet;
 use crate::invoices::{InvoiceLines, Invoices, LineOutcome, due_at, read_payments};

@@ -1,8 +1,8 @@
 //! Refusals of the cluster as text for operators: with spans instead of milliseconds, and with the
 //! next command.
 
-use billing_core::{InvoiceId, InvoiceStatus, MembershipReason, Rejection, limits::ALL_PROVIDERS};
 use billing_explain::refusal::{Currencies, in_words, in_words_with};
+use billing_types::{InvoiceId, InvoiceStatus, MembershipReason, Rejection, limits::ALL_PROVIDERS};
 
 use crate::text::quoted;
 
@@ -175,7 +175,7 @@ fn membership_next(node: u64, reason: MembershipReason) -> String {
 
 #[cfg(test)]
 mod tests {
-    use billing_core::{Evidence, ProviderId};
+    use billing_types::{Evidence, ProviderId};
 
     use super::*;
 

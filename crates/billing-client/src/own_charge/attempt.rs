@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_core::FencingToken;
 use billing_proto::v1::finish_request::Outcome;
 use billing_proto::{Failure, v1};
+use billing_types::FencingToken;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 

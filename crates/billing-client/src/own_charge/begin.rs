@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use billing_core::limits::OWN_TTL_MS;
-use billing_core::{FencingToken, Rejection};
 use billing_proto::v1::{ChargeReason, begin_response};
 use billing_proto::{Failure, v1};
+use billing_types::limits::OWN_TTL_MS;
+use billing_types::{FencingToken, Rejection};
 use tokio::runtime::Handle;
 
 use super::attempt::last_report;

@@ -19,9 +19,9 @@ use std::future::Future;
 use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 
-use billing_core::FencingToken;
 use billing_proto::v1::finish_request::{NotCharged, Outcome};
 use billing_proto::{Failure, v1};
+use billing_types::FencingToken;
 use tokio::time::error::Elapsed;
 
 use crate::balances::needs_upgrade;

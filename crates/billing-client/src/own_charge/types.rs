@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use billing_core::FencingToken;
-use billing_core::limits::RETRY_IN_MS_MIN;
 use billing_env::{BootTime, Clock};
 use billing_proto::v1::finish_request::{Charged, Declined, NotSent, Outcome, Pending, Unknown};
 use billing_proto::{Failure, v1};
+use billing_types::FencingToken;
+use billing_types::limits::RETRY_IN_MS_MIN;
 
 #[cfg(doc)]
 use crate::Client;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use billing_client::{
     AttemptOutcome, Client, Failure, FencingToken, LeaseGuard, Rejection, WatchOptions, v1,
 };
-use billing_core::{Command, DeclineCode, Finality, InvoiceId, RequeueInvoice};
 use billing_testkit::clock::IdleClock;
+use billing_types::{Command, DeclineCode, Finality, InvoiceId, RequeueInvoice};
 use futures::StreamExt;
 
 use crate::fake::{Fake, Fault, assert_matches, both_ways, eventually, invoice, soon};

@@ -11,13 +11,13 @@ use std::{
 
 use anyhow::Context;
 use billing_client::{Client, ClientBuilder, Failure, Session, SessionOptions, v1};
-use billing_core::{CHAIN_START, InvoiceId, LeaseView};
 use billing_env::{BootTime, BoxFuture, Clock, Env, MonoTime};
 pub use billing_testkit::fake::Fault;
 use billing_testkit::{
     clock::IdleClock,
     fake::{Answers, Calls, FakeLedger, FakeServer},
 };
+use billing_types::{CHAIN_START, InvoiceId, LeaseView};
 use futures::{StreamExt, stream};
 use tokio::time::Instant;
 

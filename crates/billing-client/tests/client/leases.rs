@@ -10,8 +10,8 @@ use std::{
 
 use anyhow::Context;
 use billing_client::{AcquireOptions, Failure, Loss, Rejection, SessionOptions};
-use billing_core::{AcquireLease, Command, ForceRelease, Requester, Seq, WaitMs};
 use billing_env::RealClock;
+use billing_types::{AcquireLease, Command, ForceRelease, Requester, Seq, WaitMs};
 
 use crate::fake::{
     Fake, Fault, SECOND, assert_matches, both_ways, eventually, invoice, session_with_ttl, soon,

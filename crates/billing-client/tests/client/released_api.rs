@@ -12,10 +12,10 @@ use billing_client::{
     Failure, FencingToken, LeaseGuard, Loss, Outcome, Rejection, Session, SessionOptions,
     Submitted, WatchOptions, Watched, v1,
 };
-use billing_core::{
+use billing_env::{BootTime, Env};
+use billing_types::{
     AmountMinor, Charged, Currency, DeclineCode, Detail, Finality, ObjectId, SessionId, WallTime,
 };
-use billing_env::{BootTime, Env};
 use futures::{StreamExt, TryStreamExt};
 
 const SECOND: Duration = Duration::from_secs(1);

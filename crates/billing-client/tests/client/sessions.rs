@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use billing_client::{AcquireOptions, Failure, Loss, Rejection, SessionOptions};
-use billing_core::{CloseSession, Command};
+use billing_types::{CloseSession, Command};
 
 use crate::fake::{Fault, SECOND, assert_matches, both_ways, eventually, session_with_ttl, soon};
 

@@ -1,7 +1,7 @@
 //! The actions and checks that several questions share.
 
-use billing_core::Owner;
 use billing_proto::v1::{EntryKind, VoidReason};
+use billing_types::Owner;
 
 use super::vocabulary::{
     Action, Choice, Condition, Confirmation, Receipt, ReceiptName, Statement, Warning,

@@ -1,7 +1,7 @@
 //! The answers about a debt that the ledger lacks, or may have in an outdated form.
 
-use billing_core::LostChangeKind;
 use billing_proto::v1::EntryKind;
+use billing_types::LostChangeKind;
 
 use super::common::{
     cancel_if_given_up, confirm, id, record_if_missing, state_debt, state_debt_if_other, statement,

@@ -1,7 +1,7 @@
 //! The answers about an entry that may not pay this invoice, or not only this one.
 
-use billing_core::{Owner, ReviewReason};
 use billing_proto::v1::EntryKind;
+use billing_types::{Owner, ReviewReason};
 
 use super::common::{
     confirm, id, known_payments, receipt, record_if_missing, strike_if_misplaced, strike_repeats,

@@ -4,8 +4,8 @@
 //! has changed the row, it must wait for a worker. For example, the person books 30 on a row of 80.
 //! "The row has the 30 deducted" would then make billingd charge 80.
 
-use billing_core::InvoiceStatus;
 use billing_proto::balance::row_counting;
+use billing_types::InvoiceStatus;
 
 use super::common::{cancel_if_given_up, id, recorded, strike_if_misplaced};
 use super::refunds::{refund_by_books, refund_or_confirm};

@@ -3,9 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use billing_core::WallTime;
 use billing_proto::convert::timestamp;
 use billing_proto::v1;
+use billing_types::WallTime;
 
 /// Names one action of an invoice for good, such as `3-1796083200000`: its position in the journal
 /// and its time. The position alone can name another action after a restore.

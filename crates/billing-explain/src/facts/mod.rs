@@ -11,12 +11,12 @@ mod tests;
 
 use std::sync::LazyLock;
 
-use billing_core::{
+use billing_proto::v1::{self, EntryKind};
+use billing_types::{
     AttemptNumber, Awaited, Balance, Bill, BooksView, Currency, CustomerId, Day, DeclineCode,
     InvoiceId, InvoiceStatus, LostChange, MethodId, ObjectId, Owner, ProviderAccount, Reference,
     ReviewReason, RowTotal, SourceId, StopReason, SubmitInvoice, WallTime,
 };
-use billing_proto::v1::{self, EntryKind};
 
 pub use action_id::ActionId;
 

@@ -4,12 +4,12 @@
 //! - `closing_object`: a worker must still cancel the invoice's PaymentIntent.
 //! - `attempt_outdated`: a worker must cancel the open attempt, because the amount due has changed.
 
-use billing_core::{
+use billing_proto::convert::{WireEnum, status_from_wire, wall_time};
+use billing_proto::v1;
+use billing_types::{
     Awaited, Balance, Bill, Currency, Day, Owner, Priority, ProviderAccount, Reference,
     ReviewReason, StopReason, WallTime,
 };
-use billing_proto::convert::{WireEnum, status_from_wire, wall_time};
-use billing_proto::v1;
 use prost_types::Timestamp;
 use serde::de::{DeserializeOwned, IntoDeserializer, value};
 
@@ -148,7 +148,7 @@ fn minor(amount: i64) -> u64 {
     u64::try_from(amount).unwrap_or(0)
 }
 
-fn attempt_number(number: u32) -> billing_core::AttemptNumber {
+fn attempt_number(number: u32) -> billing_types::AttemptNumber {
     unchecked(u64::from(number)).expect("a stored attempt number can be any u32")
 }
 

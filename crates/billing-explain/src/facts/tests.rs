@@ -1,7 +1,7 @@
 //! Answers of today's nodes, of older ones and of newer ones, and the facts that each gives.
 
-use billing_core::{Awaited, InvoiceStatus, Owner, Reference, ReviewReason, StopReason};
 use billing_proto::v1::{self, EntryKind};
+use billing_types::{Awaited, InvoiceStatus, Owner, Reference, ReviewReason, StopReason};
 
 use super::InvoiceFacts;
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use billing_core::{AmountMinor, Bill};
+use billing_types::{AmountMinor, Bill};
 
 use super::probe::{ExperimentResult, NotConfirmed, Probe, ProbeReply, TestAttempt, needs};
 use super::race::Race;

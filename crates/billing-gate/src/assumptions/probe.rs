@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use billing_core::{
+use billing_env::Env;
+use billing_types::{
     AmountMinor, Bill, Charged, Currency, IdempotencyKey, ObjectId, OutOfBounds, Priority, WallTime,
 };
-use billing_env::Env;
 use http::StatusCode;
 use http::header::HeaderMap;
 use parking_lot::Mutex;
@@ -174,7 +174,7 @@ impl ProbeReply {
                 ..
             }) => format!(
                 "{id} is paid with {}",
-                billing_core::Money::new(amount.get(), *currency)
+                billing_types::Money::new(amount.get(), *currency)
             ),
             ProviderAnswer::Confirmable { .. } => format!("{id} is unpaid"),
             ProviderAnswer::AwaitsCustomer { .. } => format!("{id} waits for the customer"),

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use billing_core::InvoiceId;
 use billing_env::BootTime;
+use billing_types::InvoiceId;
 use parking_lot::Mutex;
 
 use super::Gate;

@@ -4,9 +4,9 @@
 //!
 //! A *job* is one charge under a lease. A *finding* is what the gate has learned about its attempt.
 
-use billing_core::{AuditEvent, Finality, UnpaidCause, rule};
 use billing_env::BootTime;
 use billing_proto::{convert, v1};
+use billing_types::{AuditEvent, Finality, UnpaidCause, rule};
 
 use super::lists::{NotListed, PaymentKind, first_page};
 use super::method_history::{MethodHistory, Suspect};

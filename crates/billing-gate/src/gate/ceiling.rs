@@ -4,8 +4,8 @@
 //! It guards against a wrong amount due. So it adds up entries and the provider's figures itself,
 //! and must use none of the ledger's sums. See docs/internals/providers.md#the-ceiling.
 
-use billing_core::{Bill, Money};
 use billing_proto::v1::{self, EntryKind, VoidReason};
+use billing_types::{Bill, Money};
 
 use super::entries::FoundPayment;
 use crate::recorded::{counts, debt, entries};
@@ -175,7 +175,7 @@ fn sum<'a>(entries: impl Iterator<Item = &'a v1::Entry>) -> i128 {
 
 #[cfg(test)]
 mod tests {
-    use billing_core::{Currency, ObjectId};
+    use billing_types::{Currency, ObjectId};
 
     use super::*;
     use crate::transactions::{ChargeState, PaidBy, ProviderCharge, ProviderReturn, ReturnKind};

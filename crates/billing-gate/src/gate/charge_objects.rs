@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::ObjectId;
+use billing_types::ObjectId;
 use parking_lot::Mutex;
 
 use super::Gate;

@@ -7,12 +7,12 @@
 //! A *job* is one charge under a lease. A *finding* is what the gate has learned about its attempt.
 //! An attempt is *outdated* if the ledger has withdrawn it because the amount due has changed.
 
-use billing_core::{
+use billing_proto::v1::{self, InvoiceStatus};
+use billing_proto::{Failure, convert};
+use billing_types::{
     AttemptOutcome, Charged, FencingToken, Finality, IdempotencyKey, InvoiceId, ObjectId,
     Rejection, rule,
 };
-use billing_proto::v1::{self, InvoiceStatus};
-use billing_proto::{Failure, convert};
 
 use super::customer::is_customer_attempt;
 use super::entries::OwnPayment;

@@ -5,8 +5,8 @@
 
 use std::fmt;
 
-use billing_core::{Bill, CUSTOMER_FINGERPRINT, Finality, Fingerprint, ObjectId, Terms, rule};
 use billing_proto::v1;
+use billing_types::{Bill, CUSTOMER_FINGERPRINT, Finality, Fingerprint, ObjectId, Terms, rule};
 
 use super::{ChargeJob, Finding, Gate};
 use crate::obstacle::{Obstacle, ObstacleKind};

@@ -12,8 +12,8 @@
 
 use std::time::Duration;
 
-use billing_core::{Bill, Charged, FencingToken, Finality, Money, ObjectId, rule};
 use billing_proto::v1;
+use billing_types::{Bill, Charged, FencingToken, Finality, Money, ObjectId, rule};
 use futures::FutureExt;
 use futures::future::{join, try_join};
 

@@ -3,13 +3,13 @@
 //! use this file. It sends no charge, and each step can be repeated. The ledger decides what the
 //! entries mean.
 
-use billing_core::limits::LISTED_INVOICES_MAX;
-use billing_core::{
+use billing_proto::{Failure, v1};
+use billing_types::limits::LISTED_INVOICES_MAX;
+use billing_types::{
     AmountMinor, AttemptOutcome, Awaited, Charged, EntryKind, FencingToken, IdempotencyKey,
     InvoiceId, InvoiceStatus, LostDispute, ObjectId, PayingCustomer, RecordCustomerPayment,
     RecordEntry, RecordMoney, Reference, Rejection, WallTime,
 };
-use billing_proto::{Failure, v1};
 
 use super::Gate;
 use super::invoice_matching::{PaymentTarget, target_of};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_client::{AcquireOptions, Client};
-use billing_core::{AttemptOutcome, FencingToken, ObjectId, Rejection, rule};
 use billing_proto::Failure;
 use billing_proto::v1::{GetInvoiceResponse, InvoiceBalance, InvoiceStatus};
+use billing_types::{AttemptOutcome, FencingToken, ObjectId, Rejection, rule};
 use futures::TryStreamExt;
 
 use super::entries::IgnoreReason;

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use billing_core::rule;
+use billing_types::rule;
 use http::StatusCode;
 
 use super::{ChargeJob, Gate};

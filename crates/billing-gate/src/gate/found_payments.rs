@@ -3,8 +3,8 @@
 //!
 //! A *job* is one charge under a lease. A [`Finding`] is what the gate has learned about its attempt.
 
-use billing_core::{AmountMinor, Charged, FencingToken, InvoiceId, ObjectId, Reference};
 use billing_proto::v1;
+use billing_types::{AmountMinor, Charged, FencingToken, InvoiceId, ObjectId, Reference};
 
 use super::earlier::{Learned, not_recorded};
 use super::entries::{FoundPayment, IgnoreReason};

@@ -5,8 +5,8 @@
 //! A *job* is one charge under a lease. A *finding* is otherwise what the gate has learned about
 //! its attempt.
 
-use billing_core::{Finality, ObjectId};
 use billing_proto::v1;
+use billing_types::{Finality, ObjectId};
 
 use super::ceiling::why_above_total;
 use super::closing::open_attempt_of;

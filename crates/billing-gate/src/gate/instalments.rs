@@ -2,8 +2,8 @@
 //! invoice. Workers use the whole invoice's id until they get several metadata keys, and for a call
 //! that has only the first key. A worker with other keys gives it a third id. Changes nothing.
 
-use billing_core::{Bill, InvoiceId, ObjectId};
 use billing_proto::{Failure, v1};
+use billing_types::{Bill, InvoiceId, ObjectId};
 
 use super::Gate;
 use crate::id_list::{is_punctuated, listed_ids};

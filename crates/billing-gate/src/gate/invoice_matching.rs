@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::{Bill, CustomerId, InvoiceId};
 use billing_proto::{Failure, v1};
+use billing_types::{Bill, CustomerId, InvoiceId};
 
 use super::Gate;
 use super::instalments::charged_as_whole;

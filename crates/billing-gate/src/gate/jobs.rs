@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use billing_core::limits::RETRY_WAITS_MAX;
-use billing_core::{Bill, InvoiceId, RetryInMs};
 use billing_proto::v1;
+use billing_types::limits::RETRY_WAITS_MAX;
+use billing_types::{Bill, InvoiceId, RetryInMs};
 
 use super::{ChargeJob, Finding, Gate, waits};
 use crate::outcome::ChargeOutcome;

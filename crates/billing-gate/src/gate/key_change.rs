@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_core::ObjectId;
 use billing_env::within;
+use billing_types::ObjectId;
 use http::StatusCode;
 use serde_json::Value;
 

@@ -5,7 +5,7 @@
 //! A *job* is one charge under a lease. A *finding* is what the gate has learned about its attempt.
 //! The *profile* says what the provider guarantees.
 
-use billing_core::{Finality, ObjectId};
+use billing_types::{Finality, ObjectId};
 
 use super::exchange::NotCarriedOut;
 use super::{ChargeJob, Finding, Gate, SENDS_MAX};

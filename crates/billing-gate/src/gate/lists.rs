@@ -1,7 +1,7 @@
 //! Reads the provider's lists of payments, page by page. Remembers and changes nothing.
 
-use billing_core::InvoiceId;
 use billing_proto::Failure;
+use billing_types::InvoiceId;
 
 use super::Gate;
 use crate::obstacle::Obstacle;

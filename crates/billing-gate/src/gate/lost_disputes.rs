@@ -1,8 +1,8 @@
 //! Reads an invoice's lost disputes again before a charge, and asks a person about one whose
 //! figures do not show a plain loss. See docs/internals/providers.md#a-lost-dispute-in-question.
 
-use billing_core::{AuditEvent, AuditRecord, Money, Reference, WallTime};
 use billing_proto::{convert, v1};
+use billing_types::{AuditEvent, AuditRecord, Money, Reference, WallTime};
 
 use super::entries::{FoundPayment, date};
 use super::{ChargeJob, Finding, Gate};
@@ -128,7 +128,7 @@ fn doubt(found: &FoundPayment, dispute: &ProviderReturn) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use billing_core::{Currency, ObjectId};
+    use billing_types::{Currency, ObjectId};
 
     use super::*;
     use crate::transactions::{ChargeState, ProviderCharge, ReturnState};

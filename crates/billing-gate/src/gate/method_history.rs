@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::{InvoiceId, ObjectId};
+use billing_types::{InvoiceId, ObjectId};
 
 use crate::provider::{MethodUse, Payment, UseResult};
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use billing_core::MethodId;
+use billing_types::MethodId;
 use parking_lot::Mutex;
 
 use super::Gate;

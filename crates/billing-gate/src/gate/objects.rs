@@ -5,8 +5,8 @@
 //! A *job* is one charge under a lease. A *finding* is what the gate has learned about its attempt.
 //! An attempt is *taken over* if another lease holder may have used its key.
 
-use billing_core::{AttemptNumber, Charged, Finality, ObjectId, Rejection, rule};
 use billing_proto::Failure;
+use billing_types::{AttemptNumber, Charged, Finality, ObjectId, Rejection, rule};
 
 use super::exchange::NotCarriedOut;
 use super::unanswered::Confirmed;

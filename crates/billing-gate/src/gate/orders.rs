@@ -2,8 +2,8 @@
 //! ledger stores with the invoice: a payment method, and details such as a description. Also
 //! forwards the application's reads to the provider. See docs/internals/orders.md.
 
-use billing_core::{Bill, Fingerprint, ORDER_FINGERPRINT_PREFIX, UnpaidCause};
 use billing_proto::v1;
+use billing_types::{Bill, Fingerprint, ORDER_FINGERPRINT_PREFIX, UnpaidCause};
 use serde_json::Value;
 
 use super::Gate;

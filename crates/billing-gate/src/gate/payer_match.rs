@@ -1,8 +1,8 @@
 //! Compares the customer of a payment with the payer of its invoice. The search before a charge,
 //! webhooks and reconciliation all use it. Changes nothing: the ledger asks the question.
 
-use billing_core::{CustomerId, ObjectId, PayingCustomer};
 use billing_proto::v1;
+use billing_types::{CustomerId, ObjectId, PayingCustomer};
 
 use super::Gate;
 use crate::payers::Payers;

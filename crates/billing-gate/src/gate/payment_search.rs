@@ -8,8 +8,8 @@
 use std::collections::BTreeSet;
 use std::slice;
 
-use billing_core::{Bill, InvoiceId};
 use billing_proto::v1;
+use billing_types::{Bill, InvoiceId};
 use futures::future::{try_join, try_join_all, try_join3};
 
 use super::Gate;

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use billing_core::{Bill, ObjectId};
 use billing_env::BootTime;
+use billing_types::{Bill, ObjectId};
 use parking_lot::Mutex;
 
 use super::lists::PAGE_SIZES;

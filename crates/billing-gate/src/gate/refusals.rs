@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use billing_core::{AttemptNumber, CustomerId, Detail, InvoiceId};
+use billing_types::{AttemptNumber, CustomerId, Detail, InvoiceId};
 use http::StatusCode;
 use parking_lot::Mutex;
 

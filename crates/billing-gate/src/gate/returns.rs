@@ -4,11 +4,11 @@
 //!
 //! A ledger without journals takes only refunds and lost disputes, and a strike for their reversal.
 
-use billing_core::{
+use billing_proto::{Failure, convert, v1};
+use billing_types::{
     AmountMinor, EntryKind, InvoiceId, InvoiceStatus, LowerDispute, PaymentNews, RecordEntry,
     Reference, ReportDisputeStage, ReportOnPayment, WallTime,
 };
-use billing_proto::{Failure, convert, v1};
 use tonic::{Code, Status};
 
 use super::Gate;

@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
-use billing_core::limits::DEBIT_REPEATS_MAX;
-use billing_core::{
+use billing_proto::{Failure, convert};
+use billing_types::limits::DEBIT_REPEATS_MAX;
+use billing_types::{
     AttemptNumber, AttemptOutcome, Charged, Finality, IdempotencyKey, InvoiceStatus, MethodId,
     NotCharged, ObjectId, Rejection, Retry, RetryInMs, RetryWaits, UNKNOWN_CUSTOMER, UnpaidCause,
     WallTime, rule,
 };
-use billing_proto::{Failure, convert};
 
 use super::entries::{FoundPayment, OwnPayment};
 use super::unanswered::report_cancellation;

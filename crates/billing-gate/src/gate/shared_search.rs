@@ -6,8 +6,8 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use billing_core::InvoiceId;
 use billing_env::within;
+use billing_types::InvoiceId;
 use futures::future::{join_all, select};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OnceCell};

@@ -7,8 +7,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use billing_core::{InvoiceId, ObjectId};
 use billing_env::doubled;
+use billing_types::{InvoiceId, ObjectId};
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::Gate;

@@ -6,7 +6,7 @@
 //! share an object, so the gate has to tell this attempt's decline from that of an earlier one.
 //! See docs/internals/providers.md#after-a-server-error.
 
-use billing_core::{AttemptOutcome, AuditEvent, FencingToken, Finality, ObjectId};
+use billing_types::{AttemptOutcome, AuditEvent, FencingToken, Finality, ObjectId};
 
 use super::{ChargeJob, Finding, Gate, waits};
 use crate::obstacle::{Obstacle, ObstacleKind};

@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
-use billing_core::{
+use billing_proto::Failure;
+use billing_types::{
     AttemptOutcome, Bill, FencingToken, IdempotencyKey, MethodId, PostponeInvoice, ReportUnpaid,
     SettleCharge, UnpaidCause, UnpaidStep,
 };
-use billing_proto::Failure;
 
 use super::Gate;
 use super::waits::{self, WAIT_MIN};

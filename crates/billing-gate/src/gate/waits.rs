@@ -4,12 +4,12 @@
 
 use std::time::Duration;
 
-use billing_core::{
+use billing_env::doubled;
+use billing_proto::{convert, v1};
+use billing_types::{
     AuditEvent, AuditRecord, Bill, DeclineCode, ObjectId, RefusalKind, RetryInMs, WallTime,
     refusal_kind,
 };
-use billing_env::doubled;
-use billing_proto::{convert, v1};
 
 use super::{ChargeJob, Gate};
 use crate::port::{Attempt, LedgerPort};

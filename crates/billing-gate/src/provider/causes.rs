@@ -1,7 +1,7 @@
 //! Gives a decline its type, by its codes. The codes are Stripe's, which other providers often
 //! copy. See docs.stripe.com/declines/codes and docs.stripe.com/declines/network-codes.
 
-use billing_core::UnpaidCause;
+use billing_types::UnpaidCause;
 
 /// The card, bank account or wallet is stolen, lost or closed, or its holder has revoked the
 /// consent.

@@ -9,7 +9,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use billing_core::{
+use billing_types::{
     Bill, Charged, DeclineCode, Detail, IdempotencyKey, InvoiceId, MethodId, ObjectId, UnpaidCause,
 };
 use http::StatusCode;
@@ -433,7 +433,7 @@ impl Refusal {
     }
 
     /// Returns the refusal for an amount that exceeds the operator's `amount_max`.
-    pub fn above_maximum(amount: billing_core::Money, max: u64) -> Refusal {
+    pub fn above_maximum(amount: billing_types::Money, max: u64) -> Refusal {
         let what = format!(
             "{amount} is more than amount_max in the provider's profile, which is {max} in the provider's unit"
         );

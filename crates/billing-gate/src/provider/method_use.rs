@@ -1,6 +1,6 @@
 //! What a listed charge shows about its payment method.
 
-use billing_core::{DeclineCode, ObjectId};
+use billing_types::{DeclineCode, ObjectId};
 
 /// One charge of a payment method.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 //! gate that continues an attempt must send the same bytes, so nothing here may depend on the time,
 //! the token or the worker.
 
-use billing_core::{Bill, Fingerprint};
+use billing_types::{Bill, Fingerprint};
 
 /// Begins the fingerprint of `ChargeKind::ByKey`. Ledgers store it, so it must never change.
 const BY_KEY_PREFIX: &[u8] = b"key:";

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use billing_core::{
+use billing_gate::{BegunAttempt, Endpoint, Gate, LedgerPort, LocalLedger, Receipt};
+use billing_proto::Failure;
+use billing_types::{
     AttemptOutcome, Command, Detail, Evidence, FencingToken, IdempotencyKey, InvoiceId,
     InvoiceStatus as Status, ObjectId, Reference, RetryInvoice, StrikePayment, Terms, WallTime,
 };
-use billing_gate::{BegunAttempt, Endpoint, Gate, LedgerPort, LocalLedger, Receipt};
-use billing_proto::Failure;
 
 use crate::earlier::{BY_CARD, invoiced};
 use crate::proxy::{Proxy, Script};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_core::{Command, InvoiceStatus, RetryInvoice, UnpaidCause};
 use billing_gate::{Gate, LookSettings};
 use billing_testkit::http::Request;
+use billing_types::{Command, InvoiceStatus, RetryInvoice, UnpaidCause};
 use serde_json::{Value, json};
 
 use crate::proxy::{Proxy, Script};

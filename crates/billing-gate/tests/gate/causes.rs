@@ -1,9 +1,9 @@
 //! The ledger learns the type of each decline and of each postponement.
 
-use billing_core::InvoiceStatus;
-use billing_core::UnpaidCause::*;
 use billing_gate::PayerChoice;
 use billing_testkit::http::Request;
+use billing_types::InvoiceStatus;
+use billing_types::UnpaidCause::*;
 use serde_json::json;
 
 use crate::proxy::{Proxy, Script};

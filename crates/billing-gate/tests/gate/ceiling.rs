@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use billing_core::{
+use billing_gate::Gate;
+use billing_types::{
     Act, Action, AmountMinor, Command, Currency, CustomerId, EntryKind, InvoiceStatus as Status,
     Priority, RecordEntry, Reference, ReportRow, SourceId, SplitPayment, SubmitInvoice,
 };
-use billing_gate::Gate;
 
 use crate::balances::{collect, lose_dispute, pay, record, refund, retry};
 use crate::earlier::invoiced;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use billing_core::InvoiceStatus;
 use billing_gate::Gate;
 use billing_sandbox::Faults;
+use billing_types::InvoiceStatus;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::sync::Notify;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_core::InvoiceStatus;
 use billing_env::Env;
 use billing_gate::{ChargeOutcome, Endpoint, Gate, GateConfig, Payers, Profile};
 use billing_gate::{SHIPPED, SecretKey};
+use billing_types::InvoiceStatus;
 
 use crate::world::{VISA, World, everyone};
 

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use billing_core::InvoiceStatus as Status;
 use billing_gate::{ChargeOutcome, Closed, Gate};
 use billing_proto::v1;
+use billing_types::InvoiceStatus as Status;
 
 use crate::balances::{collect, lose_dispute, retry};
 use crate::earlier::{BY_CARD, invoiced};

@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use billing_core::InvoiceStatus;
+use billing_types::InvoiceStatus;
 
 use crate::world::{QUIET, VISA, World, summary};
 

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_core::InvoiceStatus;
 use billing_gate::Gate;
+use billing_types::InvoiceStatus;
 use serde_json::json;
 use tokio::sync::Barrier;
 

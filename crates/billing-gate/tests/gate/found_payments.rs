@@ -1,9 +1,9 @@
 //! Payments that a finding of `reconcile` names, or whose text may mean the invoice. `inv-1` is for
 //! 1500.
 
-use billing_core::finding::{ComparedSide, Finding, FindingKey, FindingSubject};
-use billing_core::{Command, Detail, InvoiceStatus as Status, Reference, WallTime};
 use billing_gate::{Gate, LookSettings, Payer, Payers};
+use billing_types::finding::{ComparedSide, Finding, FindingKey, FindingSubject};
+use billing_types::{Command, Detail, InvoiceStatus as Status, Reference, WallTime};
 
 use crate::earlier::{BY_CARD, invoiced};
 use crate::several::{BY_DEBIT, GUEST, pay};

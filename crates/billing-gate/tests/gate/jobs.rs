@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use billing_core::InvoiceStatus::{Paid, Review};
-use billing_core::{Command, Owner, StateDebt, SubmitInvoice};
 use billing_gate::{Gate, LookSettings, Payer, Payers};
+use billing_types::InvoiceStatus::{Paid, Review};
+use billing_types::{Command, Owner, StateDebt, SubmitInvoice};
 use futures::future::join_all;
 use serde_json::json;
 

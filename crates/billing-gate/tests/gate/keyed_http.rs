@@ -1,9 +1,9 @@
 //! Charges through a JSON API that a profile describes.
 
-use billing_core::InvoiceStatus;
 use billing_env::Env;
 use billing_gate::{ChargeOutcome, Endpoint, Gate, GateConfig, Profile, SecretKey};
 use billing_testkit::http::Request;
+use billing_types::InvoiceStatus;
 use serde_json::json;
 
 use crate::proxy::{Proxy, Script};

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use billing_core::InvoiceStatus;
 use billing_gate::{Gate, GateConfig, Payers, Profile, SHIPPED};
+use billing_types::InvoiceStatus;
 
 use crate::charges::check_bank_debits;
 use crate::world::{QUIET, World, summary};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use billing_core::InvoiceStatus as Status;
 use billing_gate::{Gate, Receipt};
+use billing_types::InvoiceStatus as Status;
 
 use crate::balances::{collect, pay, record, refund, retry};
 use crate::earlier::invoiced;

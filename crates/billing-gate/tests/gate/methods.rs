@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use billing_core::InvoiceStatus;
 use billing_gate::{Gate, Payer, Payers};
+use billing_types::InvoiceStatus;
 use serde_json::json;
 
 use crate::proxy::{Proxy, Script};

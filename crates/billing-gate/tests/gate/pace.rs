@@ -6,10 +6,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_core::InvoiceStatus;
 use billing_env::{BootTime, BoxFuture, BoxIo, Clock, Env, Listener, MonoTime, Net, RandomSource};
 use billing_gate::{CONNECTIONS_MAX, Gate, Payer, Payers, urgently};
 use billing_sandbox::{CreatePayers, SandboxHandle, Settings};
+use billing_types::InvoiceStatus;
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use http::{HeaderValue, Request};

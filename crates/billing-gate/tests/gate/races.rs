@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use billing_core::Currency;
 use billing_env::{BootTime, BoxFuture, Clock, Env, MonoTime};
 use billing_gate::{AssumptionVerdict, CheckOptions, Endpoint, check_assumptions};
 use billing_testkit::clock::IdleClock;
+use billing_types::Currency;
 
 use crate::proxy::{Proxy, Script};
 use crate::world::World;

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use billing_core::{CancelInvoice, Command, InvoiceStatus, RequeueInvoice};
 use billing_env::Clock;
 use billing_gate::{ChargeOutcome, ProviderProblem, Slowed};
 use billing_sandbox::Limits;
+use billing_types::{CancelInvoice, Command, InvoiceStatus, RequeueInvoice};
 use serde_json::json;
 
 use crate::proxy::{Proxy, Script};

@@ -1,10 +1,10 @@
 //! Attempts that a worker of 0.2 has opened. The bodies and the fingerprint are built here as
 //! that release built them. Also orders that a later release has stored.
 
-use billing_core::{AccountId, Fingerprint, InFlightMs, ObjectId, ProviderId, Terms, ValidForMs};
 use billing_gate::{HeldLease, LedgerPort};
 use billing_proto::v1;
 use billing_testkit::http::Request;
+use billing_types::{AccountId, Fingerprint, InFlightMs, ObjectId, ProviderId, Terms, ValidForMs};
 
 use crate::world::{Held, VISA, World, id, summary};
 

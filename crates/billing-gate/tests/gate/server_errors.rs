@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use billing_core::{Command, InvoiceStatus, RequeueInvoice, UnpaidCause};
 use billing_env::Clock;
 use billing_gate::Gate;
+use billing_types::{Command, InvoiceStatus, RequeueInvoice, UnpaidCause};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;

@@ -1,7 +1,7 @@
 //! Payments whose metadata is more than a plain id: any text, a list, or one invoice out of two.
 
-use billing_core::InvoiceStatus as Status;
 use billing_gate::{PayerPayments, Receipt};
+use billing_types::InvoiceStatus as Status;
 
 use crate::earlier::{BY_CARD, invoiced};
 use crate::proxy::{Proxy, Script};

@@ -56,7 +56,7 @@ async fn requests_of(profile: &str) -> Vec<Value> {
         &customer,
         "pm_usBankAccount_processing mandate_1",
     );
-    let longest = "i".repeat(billing_core::limits::TEXT_BYTES_MAX);
+    let longest = "i".repeat(billing_types::limits::TEXT_BYTES_MAX);
     world.submit(&longest);
     for _ in 0..2 {
         world.check(&debit, &longest, "pending: WAITING").await;

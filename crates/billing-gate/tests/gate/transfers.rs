@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use billing_core::{Command, InvoiceStatus, OpenCustomerAttempt};
 use billing_gate::Gate;
+use billing_types::{Command, InvoiceStatus, OpenCustomerAttempt};
 
 use crate::earlier::invoiced;
 use crate::world::{World, id, summary};

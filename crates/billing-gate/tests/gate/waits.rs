@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use billing_core::InvoiceStatus::Failed;
 use billing_env::Clock;
+use billing_types::InvoiceStatus::Failed;
 
 use crate::proxy::{Proxy, Script};
 use crate::world::World;

@@ -2,7 +2,6 @@
 //! the invoice as the form shows it.
 
 use axum::response::{IntoResponse, Redirect, Response};
-use billing_core::limits::ALL_PROVIDERS;
 use billing_explain::audience::Audience;
 use billing_explain::balance::{DEFAULT_METHOD, entry_amount, entry_date};
 use billing_explain::facts::EntryFacts;
@@ -11,6 +10,7 @@ use billing_explain::journal::action_name;
 use billing_explain::story;
 use billing_explain::text::{clean, customer_name, span};
 use billing_proto::Failure;
+use billing_types::limits::ALL_PROVIDERS;
 use http::StatusCode;
 use maud::{Markup, html};
 use tonic::Status;

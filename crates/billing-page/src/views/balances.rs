@@ -1,10 +1,10 @@
 //! The part of a form that shows the balance before and after the action.
 
-use billing_core::limits::CORRECTION_GRACE_MS;
 use billing_explain::books::outcome;
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::fields::all_sums;
 use billing_explain::text::{clean, money};
+use billing_types::limits::CORRECTION_GRACE_MS;
 use maud::{Markup, html};
 
 use super::parts::{badge, banner};

@@ -1,8 +1,8 @@
 //! Conditions of the cluster that every view shows. A screen reader announces their changes, so
 //! they contain no figure that changes by the second.
 
-use billing_core::limits::ALL_PROVIDERS;
 use billing_proto::v1::GetStatusResponse;
+use billing_types::limits::ALL_PROVIDERS;
 use maud::{Markup, html};
 
 use super::{buttons::button, parts::banner};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::limits::PAGE_MAX;
 use billing_explain::fields::all_sums;
 use billing_explain::text::{clean, customer_id, customer_name, grouped, money};
 use billing_proto::v1;
+use billing_types::limits::PAGE_MAX;
 use maud::{Markup, html};
 use tonic::Status;
 

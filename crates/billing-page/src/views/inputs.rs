@@ -1,11 +1,11 @@
 //! The fields of an action's form. Those with `data-previewed` change the result, so assets/page.js
 //! asks for a new preview when one changes.
 
-use billing_core::limits::{EVIDENCE_BYTES_MAX, TEXT_BYTES_MAX};
 use billing_explain::advice::debit_warning;
 use billing_explain::balance::entry_amount;
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::text::{clean, money};
+use billing_types::limits::{EVIDENCE_BYTES_MAX, TEXT_BYTES_MAX};
 use maud::{Markup, html};
 
 use super::buttons::{split_url, undo_url};

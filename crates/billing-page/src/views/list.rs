@@ -2,9 +2,9 @@
 //! the invoices behind a sum or a payment, in order of id.
 
 use axum::response::{IntoResponse, Redirect, Response};
-use billing_core::release::JOURNAL;
 use billing_explain::text::{clean, customer_name, grouped};
 use billing_proto::v1::{CollectionGroup, InvoiceStatus, ReportGroup};
+use billing_types::release::JOURNAL;
 use maud::{Markup, html};
 use tonic::{Code, Status};
 

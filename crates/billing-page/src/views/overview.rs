@@ -2,9 +2,9 @@
 //! by age, and the progress of the charge run. Its lists are short, so that it fits two screens.
 
 use axum::response::Response;
-use billing_core::limits::ALL_PROVIDERS;
 use billing_explain::text::grouped;
 use billing_proto::v1::InvoiceStatus;
+use billing_types::limits::ALL_PROVIDERS;
 use maud::{Markup, html};
 use tonic::{Code, Status};
 

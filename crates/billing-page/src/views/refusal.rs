@@ -1,10 +1,10 @@
 //! Tells a clerk why an action was not made, and whether anything has changed.
 
-use billing_core::Rejection;
 use billing_explain::prose::is_technical;
 use billing_explain::refusal::{Currencies, in_words_with};
 use billing_explain::text::clean;
 use billing_proto::Failure;
+use billing_types::Rejection;
 use http::StatusCode;
 use maud::{Markup, html};
 

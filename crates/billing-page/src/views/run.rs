@@ -1,8 +1,8 @@
 //! The overview's card about the charge run: how far it is, and its pace while it moves.
 
-use billing_core::InvoiceStatus::{Charging, Processing};
 use billing_explain::text::{grouped, span};
 use billing_proto::v1::InvoiceStatus;
+use billing_types::InvoiceStatus::{Charging, Processing};
 use maud::{Markup, html};
 use tonic::Status;
 

@@ -2,7 +2,7 @@
 //! matches.
 
 use axum::response::{IntoResponse, Redirect, Response};
-use billing_core::{InvoiceId, Reference};
+use billing_types::{InvoiceId, Reference};
 use jiff::civil::Date;
 use tonic::{Code, Status};
 

@@ -1,7 +1,7 @@
 //! Decides what a result changes in a row's result columns. Never replaces a status or a payment
 //! that the user's application has written. Does no I/O.
 
-use billing_core::FencingToken;
+use billing_types::FencingToken;
 use serde::Serialize;
 
 use crate::layout::Written;

@@ -8,7 +8,7 @@ mod statements;
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use billing_core::FencingToken;
+use billing_types::FencingToken;
 
 use self::change::{RowChange, decide};
 pub(crate) use self::setup::{grants, missing_columns};

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use billing_core::Currency;
+use billing_types::Currency;
 use serde::{Deserialize, Serialize};
 
 use super::location::Location;

@@ -6,8 +6,8 @@ mod queries;
 
 use std::path::{Path, PathBuf};
 
-use billing_core::{AmountMinor, Currency, SourceId};
 use billing_env::Env;
+use billing_types::{AmountMinor, Currency, SourceId};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 

@@ -1,6 +1,6 @@
 //! Finds what a row still owes, its unit, and how a payment changes the amounts of the row.
 
-use billing_core::Currency;
+use billing_types::Currency;
 
 use super::fields::usual_columns;
 use super::hints::{Hint, is_gross, is_quantity};

@@ -5,7 +5,7 @@
 //! its format: 1 maps columns, 2 has SQL statements. `amount_is_open` means that the amount is what
 //! remains after earlier payments.
 
-use billing_core::Currency;
+use billing_types::Currency;
 
 use super::evidence::{Evidence, TableReading};
 use super::hints::{Hint, PAID_FLAGS, is_gross};

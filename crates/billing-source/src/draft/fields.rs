@@ -1,7 +1,7 @@
 //! Finds the table, and its columns by their usual names. To *ask* is to add a question for the
 //! operator to the draft.
 
-use billing_core::money::grouped;
+use billing_types::money::grouped;
 
 use super::hints::{Hint, PayerName, names_invoices};
 use super::inspector::{ROWS_MAX, cell, has_fraction, is_whole};

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use billing_core::money::grouped;
+use billing_types::money::grouped;
 use parking_lot::Mutex;
 
 use super::constraints::{ForeignKey, allowed_values, mentions, split_subqueries};

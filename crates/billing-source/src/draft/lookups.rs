@@ -1,6 +1,6 @@
 //! Finds the currency and the provider's ids, which may be in the invoice or in a linked row.
 
-use billing_core::Currency;
+use billing_types::Currency;
 
 use super::fields::usual_columns;
 use super::hints::{PayerName, has_word, names_currency};

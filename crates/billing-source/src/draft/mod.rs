@@ -42,7 +42,7 @@ mod unread_tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use billing_core::Currency;
+use billing_types::Currency;
 
 use crate::config::{Location, Unit};
 use crate::database::{Database, Dialect};

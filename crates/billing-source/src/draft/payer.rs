@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use billing_core::Currency;
 use billing_sheets::customer_id;
+use billing_types::Currency;
 
 use super::fields::usual_columns;
 use super::hints::{Hint, PayerName, has_word, stem};

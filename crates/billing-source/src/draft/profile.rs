@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use billing_core::{Currency, Money, money::grouped};
+use billing_types::{Currency, Money, money::grouped};
 
 use super::hints::Hint;
 use super::question::{Offer, escaped, shown};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use billing_core::FencingToken;
+use billing_types::FencingToken;
 
 use super::own_tables::{Event, OwnTables, StoredResult};
 use super::statements::{EventKind, Statements};

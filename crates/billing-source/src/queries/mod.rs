@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
-use billing_core::FencingToken;
+use billing_types::FencingToken;
 
 use self::own_tables::Event;
 pub(crate) use self::own_tables::OwnTables;

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::FencingToken;
+use billing_types::FencingToken;
 use parking_lot::Mutex;
 
 use super::statements::EventKind;

@@ -1,6 +1,6 @@
 //! Runs the worker's write-back in a transaction that the caller rolls back. Commits nothing.
 
-use billing_core::FencingToken;
+use billing_types::FencingToken;
 
 use super::Queries;
 use super::write::ResultTransaction;

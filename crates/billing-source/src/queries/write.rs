@@ -7,7 +7,7 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
-use billing_core::FencingToken;
+use billing_types::FencingToken;
 
 pub use self::plan::standing_payments;
 use self::plan::{BookingPhase, EventPlanner, StatementRule};

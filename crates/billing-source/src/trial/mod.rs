@@ -14,7 +14,7 @@ mod values;
 
 use std::path::Path;
 
-use billing_core::Money;
+use billing_types::Money;
 
 use self::changes::{TableChange, WatchedTable};
 use self::comparison::{Comparison, Sample};

@@ -6,10 +6,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use billing_client::{AcquireOptions, Client, Failure, LeaseGuard, Rejection, v1};
-use billing_core::{CustomerId, InvoiceId, InvoiceStatus, MethodId};
 use billing_env::{Clock, MonoTime, doubled, within};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{ChargeOutcome, Gate, NoDefaultMethod, ProviderError};
+use billing_types::{CustomerId, InvoiceId, InvoiceStatus, MethodId};
 use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;

@@ -3,13 +3,13 @@
 //! and this file performs it.
 
 use billing_client::{Failure, Rejection, v1};
-use billing_core::{
-    AttemptNumber, AuditEvent, IdempotencyKey, InvoiceId, InvoiceStatus, LedgerId, MethodId,
-};
 use billing_env::within;
 use billing_explain::facts::{InvoiceFacts, OrderFacts};
 use billing_explain::text::customer_name;
 use billing_gate::{ChargeOutcome, LedgerPort, UNKNOWN_CUSTOMER};
+use billing_types::{
+    AttemptNumber, AuditEvent, IdempotencyKey, InvoiceId, InvoiceStatus, LedgerId, MethodId,
+};
 
 use super::call::{RunningCall, due_invoice};
 use super::charge_call::{ChargeCall, Charged, Debt};

@@ -1,10 +1,10 @@
 //! The arguments and the result of a charge call.
 
 use billing_client::v1;
-use billing_core::{
+use billing_gate::{BadDetail, ChargeDetails};
+use billing_types::{
     AmountMinor, AttemptNumber, Currency, CustomerId, InvoiceId, MethodId, OutOfBounds,
 };
-use billing_gate::{BadDetail, ChargeDetails};
 
 /// What a customer owes under one invoice id, before payments, transfers and credit notes.
 #[derive(Clone, Debug)]

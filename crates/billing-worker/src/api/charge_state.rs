@@ -14,8 +14,8 @@
 mod tests;
 
 use billing_client::v1;
-use billing_core::{InvoiceStatus, MethodId, Owner, release};
 use billing_explain::facts::InvoiceFacts;
+use billing_types::{InvoiceStatus, MethodId, Owner, release};
 
 use super::charge_call::{ChargeCall, Debt};
 use super::error::{ApiError, Reason};

@@ -1,9 +1,9 @@
 //! The refusals that follow from an invoice alone, and that several calls share. Pure.
 
 use billing_client::v1;
-use billing_core::{InvoiceStatus, Money, Owner, StopReason};
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::text::customer_name;
+use billing_types::{InvoiceStatus, Money, Owner, StopReason};
 
 use super::charge_call::Debt;
 use super::error::{ApiError, CallerAdvice, Reason};

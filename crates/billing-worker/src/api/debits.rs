@@ -1,9 +1,9 @@
 //! Ends the wait for a bank debit as soon as a job's call or read shows that the debit is over. The
 //! job can then charge another payment method at once, also without webhooks.
 
-use billing_core::{IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{ATTEMPT_METADATA_KEYS, Attempt, ReadQuery, bill_of};
+use billing_types::{IdempotencyKey, InvoiceId, InvoiceStatus, ObjectId};
 use serde_json::Value;
 
 use super::call::{RunningCall, due_invoice};

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use billing_client::{Failure, Rejection, v1};
-use billing_core::{Bill, InvoiceId, InvoiceStatus, Owner, release};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{ModeConflict, PayerPayments, bill_of};
+use billing_types::{Bill, InvoiceId, InvoiceStatus, Owner, release};
 
 use super::call::RunningCall;
 use super::charge_call::Debt;

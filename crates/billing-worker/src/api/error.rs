@@ -3,10 +3,10 @@
 use std::fmt;
 
 use billing_client::{Failure, Rejection, v1};
-use billing_core::{InvoiceId, OutOfBounds};
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::text::quoted;
 use billing_gate::ProviderError;
+use billing_types::{InvoiceId, OutOfBounds};
 
 /// The kind of an [`ApiError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

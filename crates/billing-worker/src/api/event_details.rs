@@ -3,7 +3,7 @@
 //! An event must be the same at every reading. So these functions read only the records before the
 //! event's own, and a following one that the same command has written. They compute no balance.
 
-use billing_core::{AmountMinor, AuditEvent, AuditRecord, Currency, CustomerId, DeclineCode};
+use billing_types::{AmountMinor, AuditEvent, AuditRecord, Currency, CustomerId, DeclineCode};
 
 use super::events::{EntryAmount, Event, EventKind, time};
 
@@ -164,7 +164,7 @@ fn payment_amount(history: &[AuditRecord], own: usize) -> Option<EntryAmount> {
 #[cfg(test)]
 mod tests {
     use anyhow::Result;
-    use billing_core::{
+    use billing_types::{
         Actor, CHAIN_START, ClusterTime, FencingToken, Reference, ReviewReason, WallTime,
     };
 

@@ -8,8 +8,8 @@ use std::slice;
 use std::time::Duration;
 
 use billing_client::{Failure, Rejection, v1};
-use billing_core::{AuditEvent, AuditRecord, EntryKind, FencingToken, Finality, Reference};
 use billing_gate::{RefusalKind, refusal_kind};
+use billing_types::{AuditEvent, AuditRecord, EntryKind, FencingToken, Finality, Reference};
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 

@@ -4,9 +4,9 @@
 //! asked for as paid, so no other amount may succeed.
 
 use billing_client::v1::EntryKind;
-use billing_core::{AmountMinor, AuditEvent, AuditRecord, InvoiceStatus};
 use billing_explain::facts::{EntryFacts, InvoiceFacts};
 use billing_explain::text::money;
+use billing_types::{AmountMinor, AuditEvent, AuditRecord, InvoiceStatus};
 
 use super::charge_call::Debt;
 use super::checks::check_open_or_awaits_debt;

@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use billing_client::v1;
-use billing_core::limits::REPEAT_KEYS_MAX;
-use billing_core::{InvoiceStatus, Money};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{ReadQuery, amount_from_stripe};
+use billing_types::limits::REPEAT_KEYS_MAX;
+use billing_types::{InvoiceStatus, Money};
 use serde_json::Value;
 
 use super::call::RunningCall;

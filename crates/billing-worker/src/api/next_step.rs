@@ -2,9 +2,9 @@
 //! `charge_state.rs` turns that into the call's next action.
 
 use billing_client::v1;
-use billing_core::{InvoiceStatus, MethodId, Owner, rule};
 use billing_explain::facts::{DeclineFacts, InvoiceFacts};
 use billing_gate::{METHOD_BLOCKED, RefusalKind, UNKNOWN_CUSTOMER, refusal_kind};
+use billing_types::{InvoiceStatus, MethodId, Owner, rule};
 
 use super::charge_call::{Debt, split_mandate};
 use super::checks::{
@@ -219,7 +219,7 @@ fn step_after_attempts(
 #[cfg(test)]
 mod tests {
     use billing_client::v1::{InvoiceStatus, Owner};
-    use billing_core::{AmountMinor, Currency, CustomerId, InvoiceId};
+    use billing_types::{AmountMinor, Currency, CustomerId, InvoiceId};
 
     use super::*;
 

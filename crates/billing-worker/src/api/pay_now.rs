@@ -2,11 +2,11 @@
 //! returns the client secret of the invoice's own PaymentIntent.
 
 use billing_client::{Failure, LeaseGuard, Rejection, v1};
-use billing_core::{Bill, InvoiceId, InvoiceStatus, Owner};
 use billing_env::within;
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::question::question;
 use billing_gate::{Attempt, ChargeOutcome, Closed, PaymentForm, bill_of, is_customer_attempt};
+use billing_types::{Bill, InvoiceId, InvoiceStatus, Owner};
 
 use super::call::{RunningCall, due_invoice};
 use super::checks::{

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_client::v1;
-use billing_core::InvoiceId;
 use billing_env::{Clock, within};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{PaymentForm, ProviderRead, ReadQuery, urgently};
+use billing_types::InvoiceId;
 use futures::future::BoxFuture;
 use serde_json::Value;
 use tokio::sync::{Semaphore, mpsc, oneshot};

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use billing_client::{Client, ClientBuilder};
-use billing_core::LedgerId;
 use billing_env::loopback_or_insecure;
 use billing_gate::{
     Api, Endpoint, GateConfig, LookSettings, MetadataKey, MetadataKeys, Payer, Payers, Profile,
@@ -17,6 +16,7 @@ use billing_gate::{
 };
 use billing_sheets::{Encoding, Mapping, Options};
 use billing_tls::{ClientFlags, ClientVariables};
+use billing_types::LedgerId;
 
 use super::api::ApiArgs;
 use super::http::HttpArgs;

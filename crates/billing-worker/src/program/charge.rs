@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::v1;
-use billing_core::money::grouped;
 use billing_env::{Env, within};
 use billing_explain::collection::{needs, reason_label};
 use billing_explain::text::quoted;
 use billing_observe::HttpServer;
+use billing_types::money::grouped;
 use tokio::task::JoinSet;
 
 use super::announce::Announcer;

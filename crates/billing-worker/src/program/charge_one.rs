@@ -2,12 +2,12 @@
 
 use anyhow::{Context, Result};
 use billing_client::{Failure, Rejection};
-use billing_core::{InvoiceId, InvoiceStatus};
 use billing_env::Env;
 use billing_explain::audience::Audience;
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::story;
 use billing_explain::text::{clean, customer_name};
+use billing_types::{InvoiceId, InvoiceStatus};
 use jiff::tz::TimeZone;
 
 use super::args::Args;

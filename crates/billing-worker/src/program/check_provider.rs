@@ -3,9 +3,9 @@
 use std::cell::Cell;
 
 use anyhow::{Result, bail};
-use billing_core::Currency;
 use billing_env::Env;
 use billing_gate::{AssumptionVerdict, CheckOptions, check_assumptions};
+use billing_types::Currency;
 
 use super::args::Args;
 use super::output::OutputFormat;

@@ -6,10 +6,10 @@ use std::io::{BufWriter, Write};
 
 use anyhow::{Context, Result, bail};
 use billing_client::Client;
-use billing_core::LedgerId;
 use billing_env::Env;
 use billing_gate::Gate;
 use billing_source::Config;
+use billing_types::LedgerId;
 use serde::Serialize;
 
 use super::args::Args;

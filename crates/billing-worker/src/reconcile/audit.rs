@@ -6,9 +6,9 @@ use std::pin::pin;
 
 use anyhow::{Context, ensure};
 use billing_client::{Client, v1};
-use billing_core::limits::TOKEN_MS_SHIFT;
-use billing_core::{Actor, AuditEvent, AuditRecord, CHAIN_START, InvoiceId, Reference};
 use billing_gate::ProviderCharge;
+use billing_types::limits::TOKEN_MS_SHIFT;
+use billing_types::{Actor, AuditEvent, AuditRecord, CHAIN_START, InvoiceId, Reference};
 use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
 

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 
 use billing_client::Client;
-use billing_core::{InvoiceId, ObjectId};
 use billing_gate::{
     Gate, NamedCharge, OpenObject, ProviderAttempt, ProviderCharge, ProviderReturn, ReturnKind,
     listed_ids,
 };
+use billing_types::{InvoiceId, ObjectId};
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 

@@ -4,13 +4,13 @@
 //! A *running debit* is a bank debit that the provider still processes. A `doubtful` entry is one
 //! because of which the invoice is in REVIEW.
 
-use billing_core::{IdempotencyKey, InvoiceId, InvoiceStatus, LostChange, Money};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{
     ChargeState, OpenObject, PaidBy, PayerMatch, ProviderCharge, ProviderReturn, ReturnKind,
     ReturnState,
 };
 use billing_source::Row;
+use billing_types::{IdempotencyKey, InvoiceId, InvoiceStatus, LostChange, Money};
 
 use crate::source::plan::has_booked_payment;
 use jiff::Timestamp;

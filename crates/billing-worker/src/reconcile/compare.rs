@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use billing_client::{Client, Failure, Rejection};
-use billing_core::{InvoiceId, InvoiceStatus, LostChange, ProviderAccount, Reference, rule};
 use billing_env::MonoTime;
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{
     Gate, NamedCharge, OpenObject, PayerMatch, ProviderCharge, ReturnKind, StatedPayer,
 };
 use billing_source::{RowState, Source};
+use billing_types::{InvoiceId, InvoiceStatus, LostChange, ProviderAccount, Reference, rule};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::audit::{RecordedPayments, Restore};

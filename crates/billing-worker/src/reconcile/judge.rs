@@ -10,9 +10,9 @@ mod repairs;
 mod tests;
 
 use billing_client::v1;
-use billing_core::release::{BALANCES, DEBTS, JOURNAL, TOTALS};
-use billing_core::{DisputeStage, InvoiceId, InvoiceStatus, ObjectId, Reference};
 use billing_gate::{ChargeState, ReturnKind};
+use billing_types::release::{BALANCES, DEBTS, JOURNAL, TOTALS};
+use billing_types::{DisputeStage, InvoiceId, InvoiceStatus, ObjectId, Reference};
 
 pub use self::repairs::{HOLD_FOR, RepairAction};
 use super::case::{ChargeWithReturns, InvoiceCase, Unmatched};

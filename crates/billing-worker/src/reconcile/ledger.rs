@@ -2,9 +2,9 @@
 //! Each answer follows from its [`InvoiceFacts`] alone.
 
 use billing_client::v1::{self, EntryKind, NextStepKind, VoidReason};
-use billing_core::{Currency, InvoiceStatus, Money, ObjectId, Reference};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{ProviderCharge, struck_id};
+use billing_types::{Currency, InvoiceStatus, Money, ObjectId, Reference};
 
 use super::next_step::OperatorStep;
 

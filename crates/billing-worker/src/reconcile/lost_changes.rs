@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 
 use billing_client::v1;
-use billing_core::{
+use billing_explain::facts::InvoiceFacts;
+use billing_gate::{AttemptResult, ProviderAttempt};
+use billing_types::{
     AmountMinor, AuditEvent, AuditRecord, CHAIN_START, InvoiceId, InvoiceStatus, LostChange,
     LostChangeKind, Reference,
 };
-use billing_explain::facts::InvoiceFacts;
-use billing_gate::{AttemptResult, ProviderAttempt};
 
 use super::ledger::ComparedInvoice;
 

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use billing_client::v1;
-use billing_core::InvoiceId;
 use billing_explain::json::Json;
 use billing_explain::text::{money, quoted};
+use billing_types::InvoiceId;
 use serde::{Serialize, Serializer};
 
 use crate::source::plan::{VOID_ROW_ADVICE, lowered_row_advice, paid_void_row_advice};

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail, ensure};
 use billing_client::{Client, Failure, Rejection, v1};
-use billing_core::finding::{
-    ComparedSide, Finding as StoredFinding, FindingKey, FindingSubject, OpenFinding,
-};
-use billing_core::limits::{FINDING_PAYMENTS_MAX, FINDINGS_MAX};
-use billing_core::{Detail, Reference, SourceId, WallTime};
 use billing_gate::Gate;
 use billing_source::Source;
+use billing_types::finding::{
+    ComparedSide, Finding as StoredFinding, FindingKey, FindingSubject, OpenFinding,
+};
+use billing_types::limits::{FINDING_PAYMENTS_MAX, FINDINGS_MAX};
+use billing_types::{Detail, Reference, SourceId, WallTime};
 use jiff::Timestamp;
 
 use super::compare::recheck::recheck;

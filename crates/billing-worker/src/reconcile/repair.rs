@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use anyhow::Context;
 use billing_client::{AcquireOptions, Client, Failure, LeaseGuard, Rejection, v1};
-use billing_core::limits::TTL_MS_MIN;
-use billing_core::{
-    AttemptNumber, CustomerId, IdempotencyKey, InvoiceId, LostChange, LostChangeKind, ObjectId,
-    OutOfBounds, Reference,
-};
 use billing_explain::prose::{HOLD_REASON, held_payment};
 use billing_gate::{BooksError, Closed, EventError, Gate};
 use billing_source::{Debt, RowState, Source};
+use billing_types::limits::TTL_MS_MIN;
+use billing_types::{
+    AttemptNumber, CustomerId, IdempotencyKey, InvoiceId, LostChange, LostChangeKind, ObjectId,
+    OutOfBounds, Reference,
+};
 
 use super::case::{ChargeWithReturns, InvoiceCase};
 use super::judge::{HOLD_FOR, InvoiceJudge, RepairAction};

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
 
 use anyhow::ensure;
-use billing_core::money::grouped;
-use billing_core::{Currency, InvoiceId, Money, ObjectId};
 use billing_explain::text::moment;
 use billing_sheets::Totals;
+use billing_types::money::grouped;
+use billing_types::{Currency, InvoiceId, Money, ObjectId};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 

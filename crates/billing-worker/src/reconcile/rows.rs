@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::Client;
-use billing_core::{InvoiceId, InvoiceStatus};
 use billing_gate::Gate;
 use billing_source::{BATCH_ROWS, RowState, Source};
+use billing_types::{InvoiceId, InvoiceStatus};
 use futures::TryStreamExt;
 
 use super::audit::Restore;

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 
-use billing_core::InvoiceId;
-use billing_core::money::grouped;
 use billing_explain::text::moment;
+use billing_types::InvoiceId;
+use billing_types::money::grouped;
 
 use super::Recovery;
 use crate::reconcile::{Finding, FindingKind};

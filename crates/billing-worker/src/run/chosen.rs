@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use billing_client::v1::{self, InvoiceStatus};
 use billing_client::{AcquireOptions, ClaimedInvoice, Failure, Session, is_denied};
-use billing_core::{InvoiceId, Rejection};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::ChargeOutcome;
+use billing_types::{InvoiceId, Rejection};
 
 use super::{Ending, Run, RunAction, RunWork, SessionEnd};
 use crate::admission::barred;

@@ -3,9 +3,9 @@
 
 use billing_client::v1::{self, EntryKind};
 use billing_client::{Client, Failure, Rejection};
-use billing_core::{AmountMinor, Awaited, Bill, InvoiceStatus, Reference, SourceId};
 use billing_explain::facts::{EntryFacts, InvoiceFacts};
 use billing_source::{Debt, Dispute, InvoiceResult, MadeBy, Payment, Row, RowState, Stage};
+use billing_types::{AmountMinor, Awaited, Bill, InvoiceStatus, Reference, SourceId};
 
 /// What the ledger has under an id.
 pub enum InLedger {

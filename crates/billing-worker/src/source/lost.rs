@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use anyhow::anyhow;
 use billing_client::v1;
 use billing_client::{AcquireOptions, Failure, FencingToken};
-use billing_core::StopReason;
 use billing_explain::prose::REPEAT_REASON;
 use billing_source::{BATCH_ROWS, Config, Debt};
+use billing_types::StopReason;
 use futures::TryStreamExt;
 
 use super::Source;

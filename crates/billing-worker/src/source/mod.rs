@@ -37,9 +37,9 @@ use std::time::Duration;
 
 use anyhow::bail;
 use billing_client::{Client, is_denied};
-use billing_core::{InvoiceId, LedgerId, Reference};
 use billing_gate::Gate;
 use billing_source::{Config, Debt, Row, Survey};
+use billing_types::{InvoiceId, LedgerId, Reference};
 use parking_lot::Mutex;
 
 use crate::admission::Barred;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::{Client, Failure, v1};
-use billing_core::{AttemptNumber, IdempotencyKey, ObjectId};
 use billing_gate::{Closed, Gate};
+use billing_types::{AttemptNumber, IdempotencyKey, ObjectId};
 
 use super::Source;
 use super::ledger::{StatedInvoice, history};

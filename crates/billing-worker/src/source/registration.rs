@@ -8,8 +8,8 @@ use std::path::Path;
 use std::pin::pin;
 
 use billing_client::{Client, v1};
-use billing_core::release::DEBTS;
 use billing_source::{RowState, Source};
+use billing_types::release::DEBTS;
 use futures::TryStreamExt;
 use serde::{Deserialize, Serialize};
 

@@ -2,8 +2,8 @@
 //! reasons in audit records.
 
 use billing_client::{Client, Failure};
-use billing_core::{InvoiceStatus, Owner, StopReason};
 use billing_explain::prose;
+use billing_types::{InvoiceStatus, Owner, StopReason};
 
 use super::ledger::{StatedInvoice, history};
 
@@ -84,7 +84,7 @@ fn each_question_about_a_copy_is_recognized_by_its_words() -> anyhow::Result<()>
     use super::plan::RowQuestion;
 
     let id = || "1".to_owned();
-    let money = billing_core::Money::new(3_000, billing_core::Currency::new("EUR")?);
+    let money = billing_types::Money::new(3_000, billing_types::Currency::new("EUR")?);
     for question in [
         RowQuestion::LooksLike(id()),
         RowQuestion::MayBeVoid(id(), "a sign".to_owned()),

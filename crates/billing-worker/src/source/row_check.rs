@@ -11,10 +11,10 @@ use anyhow::Result;
 use billing_client::v1::UnpaidCause;
 use billing_client::v1::report_unpaid_request::Step;
 use billing_client::{AcquireOptions, LeaseGuard, v1};
-use billing_core::ledger::ROW_CLOSED;
-use billing_core::{Bill, InvoiceId};
 use billing_gate::{Payer, PayerChoice, RowPayers};
 use billing_source::{Error, Row, RowState};
+use billing_types::debt::ROW_CLOSED;
+use billing_types::{Bill, InvoiceId};
 use futures::future::BoxFuture;
 
 use super::plan::{RowQuestion, RowStep, follows_readings};

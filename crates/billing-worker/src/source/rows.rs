@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use billing_client::v1;
 use billing_client::{Client, Failure, Rejection};
-use billing_core::ledger::ROW_CLOSED;
-use billing_core::release::{BALANCES, DEBTS, TOTALS};
-use billing_core::{InvoiceId, InvoiceStatus, LedgerId};
 use billing_explain::facts::InvoiceFacts;
 use billing_gate::{BooksError, Gate};
 use billing_source::{BATCH_ROWS, Row, Source};
+use billing_types::debt::ROW_CLOSED;
+use billing_types::release::{BALANCES, DEBTS, TOTALS};
+use billing_types::{InvoiceId, InvoiceStatus, LedgerId};
 use futures::{Stream, StreamExt, TryStreamExt};
 use ring::digest::{SHA256, digest};
 

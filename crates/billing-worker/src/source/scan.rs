@@ -7,13 +7,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use billing_client::v1::PersonReason;
-use billing_core::InvoiceStatus;
-use billing_core::money::grouped;
-use billing_core::release::TOTALS;
-use billing_core::rule;
 use billing_env::MonoTime;
 use billing_gate::EventError;
 use billing_source::{BATCH_ROWS, RowState};
+use billing_types::InvoiceStatus;
+use billing_types::money::grouped;
+use billing_types::release::TOTALS;
+use billing_types::rule;
 use futures::TryStreamExt;
 use futures::future::join;
 

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::{Client, LeaseGuard, v1};
-use billing_core::{Bill, InvoiceId, LedgerId};
 use billing_env::within;
 use billing_gate::{Gate, PayerChoice, RowPayers};
 use billing_source::{Config, Error, Location};
+use billing_types::{Bill, InvoiceId, LedgerId};
 use futures::future::BoxFuture;
 
 use super::error::Unconfirmed;

@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use billing_client::Client;
-use billing_core::finding::{ComparedSide, Finding, FindingKey, FindingSubject, OpenFinding};
-use billing_core::limits::UNCHARGED_ROWS_MAX;
-use billing_core::money::grouped;
-use billing_core::{Detail, InvoiceId, SourceId, WallTime};
+use billing_types::finding::{ComparedSide, Finding, FindingKey, FindingSubject, OpenFinding};
+use billing_types::limits::UNCHARGED_ROWS_MAX;
+use billing_types::money::grouped;
+use billing_types::{Detail, InvoiceId, SourceId, WallTime};
 
 use super::ledger::InLedger;
 use super::plan::{ListedBy, RowQuestion, RowStep};

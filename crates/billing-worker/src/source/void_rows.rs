@@ -16,10 +16,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use billing_client::{Failure, Rejection, v1};
-use billing_core::{Bill, Money};
 use billing_env::MonoTime;
 use billing_explain::facts::{EntryFacts, InvoiceFacts};
 use billing_source::{Row, RowState};
+use billing_types::{Bill, Money};
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 

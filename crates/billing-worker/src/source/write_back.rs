@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use billing_client::{AcquireOptions, FencingToken, v1};
-use billing_core::rule;
 use billing_source::{BATCH_ROWS, InvoiceResult, MadeBy, Row, Stage, Written};
+use billing_types::rule;
 use futures::TryStreamExt;
 
 use super::Source;

@@ -2,7 +2,7 @@
 
 use std::{ffi::OsString, time::Duration};
 
-use billing_core::Currency;
+use billing_types::Currency;
 use clap::{Args, builder::NonEmptyStringValueParser};
 
 use super::shared::timeout;

@@ -4,8 +4,8 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use billing_core::LedgerId;
 use billing_proto::restore::RestoreId;
+use billing_types::LedgerId;
 use clap::{Args, Subcommand};
 
 use super::certificates::{INIT_TLS_EXAMPLES, ISSUE_CERT_EXAMPLES, InitTls, IssueCert};

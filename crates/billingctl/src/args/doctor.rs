@@ -1,7 +1,7 @@
 //! The arguments of `billingctl doctor`.
 
-use billing_core::{Currency, Money};
 use billing_sheets::typed_amount;
+use billing_types::{Currency, Money};
 use clap::Args;
 
 #[derive(Debug, Args)]

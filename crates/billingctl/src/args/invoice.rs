@@ -2,10 +2,10 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use billing_core::Money;
 use billing_explain::facts::ActionId;
 use billing_proto::v1::{InvoiceStatus, PersonReason};
 use billing_sheets::TimeArg;
+use billing_types::Money;
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
 
 use clap::{Args, Subcommand, ValueEnum};

@@ -101,14 +101,14 @@ impl Selection {
 
 /// Reads a reason by its name, such as `no_method`.
 pub fn person_reason() -> impl TypedValueParser<Value = PersonReason> {
-    let names = billing_core::PersonReason::ALL.map(billing_core::PersonReason::as_str);
+    let names = billing_types::PersonReason::ALL.map(billing_types::PersonReason::as_str);
     PossibleValuesParser::new(names)
         .try_map(|name| reason_of_key(&name.to_ascii_lowercase()).ok_or("there is no such reason"))
 }
 
 /// Reads a status by its name, such as `IN_DOUBT`.
 fn status() -> impl TypedValueParser<Value = InvoiceStatus> {
-    let names = billing_core::InvoiceStatus::ALL.map(billing_core::InvoiceStatus::as_str);
+    let names = billing_types::InvoiceStatus::ALL.map(billing_types::InvoiceStatus::as_str);
     PossibleValuesParser::new(names).try_map(|name| {
         let name = format!("INVOICE_STATUS_{}", name.to_ascii_uppercase());
         InvoiceStatus::from_str_name(&name).ok_or("the API has no such status")

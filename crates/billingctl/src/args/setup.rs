@@ -1,6 +1,6 @@
 //! The arguments of `billingctl cluster setup`.
 
-use billing_core::LedgerId;
+use billing_types::LedgerId;
 use clap::{ArgGroup, Args};
 
 use super::certificates::{CertificateOptions, NodeHosts, client_name, host, node_hosts};

@@ -1,7 +1,7 @@
 //! The flags that say how to read a CSV file or a workbook.
 
-use billing_core::Currency;
 use billing_sheets::{Encoding, Mapping, Options};
+use billing_types::Currency;
 use clap::{Args, ValueEnum};
 
 use super::shared::Zone;

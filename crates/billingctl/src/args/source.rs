@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use billing_core::Money;
+use billing_types::Money;
 use clap::Subcommand;
 
 use super::source_init::{FILE_DEFAULT, SourceInit};

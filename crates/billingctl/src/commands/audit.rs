@@ -1,9 +1,7 @@
 //! `billingctl audit ...`: reads the audit log, and recomputes its hash chain.
 
-use billing_core::ledger::audit::{
-    AuditRecord as HashedRecord, CHAIN_START, ChainHash, chain_hash,
-};
 use billing_proto::{convert::wall_time, v1};
+use billing_types::audit::{AuditRecord as HashedRecord, CHAIN_START, ChainHash, chain_hash};
 use futures::{StreamExt, TryStreamExt};
 
 use super::context::Context;

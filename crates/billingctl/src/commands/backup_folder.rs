@@ -6,7 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use billing_core::LedgerId;
+use billing_types::LedgerId;
 use jiff::{SignedDuration, Timestamp, civil::DateTime};
 
 /// The end of the name of an unfinished backup.

@@ -2,7 +2,6 @@
 //! decisions about them. References are checked before they are recorded.
 
 use billing_client::{Failure, PaymentFailure, PaymentNews, Rejection};
-use billing_core::IdempotencyKey;
 use billing_explain::slips::{NewMoney, Slip, slips};
 use billing_explain::{audience::Audience, collection::invoice_step};
 use billing_proto::v1::{
@@ -11,6 +10,7 @@ use billing_proto::v1::{
     act_request::Action,
     resolve_charge_request::{Charged, NotCharged, Word},
 };
+use billing_types::IdempotencyKey;
 use futures::{StreamExt, TryStreamExt};
 
 use super::{

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use billing_client::Client;
-use billing_core::limits::ALL_PROVIDERS;
 use billing_proto::v1::InvoiceStatus;
+use billing_types::limits::ALL_PROVIDERS;
 use futures::{StreamExt, future::join_all};
 
 use super::{

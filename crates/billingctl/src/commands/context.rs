@@ -26,7 +26,7 @@ use crate::{
 /// Calls that a command about many invoices makes at the same time.
 pub const CALLS_AT_ONCE: usize = 32;
 /// Rows of one request. The server has the same limit.
-pub const PAGE_ROWS: u32 = billing_core::limits::PAGE_MAX as u32;
+pub const PAGE_ROWS: u32 = billing_types::limits::PAGE_MAX as u32;
 /// Rows of a list on a terminal, without `--limit`.
 const TERMINAL_ROWS: u64 = 100;
 /// Bytes read as the answer to a question. A longer answer is not a yes.

@@ -1,8 +1,8 @@
 //! `billingctl invoice defer`: keeps an invoice from being charged before a day, or lifts that.
 
-use billing_core::release::TOTALS;
 use billing_explain::{audience::Audience, deferral, story, text::clean};
 use billing_proto::v1::{ActRequest, DeferAction, act_request::Action};
+use billing_types::release::TOTALS;
 
 use super::{act, context::Context};
 use crate::{

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use billing_core::Money;
 use billing_env::{Env, within};
 use billing_explain::collection;
 use billing_proto::v1::{self, InvoiceStatus};
+use billing_types::Money;
 use futures::{
     StreamExt, TryStreamExt,
     future::join_all,
@@ -287,7 +287,7 @@ async fn objects_to_close(cluster: &Cluster, stale_ok: bool, now_ms: u64) -> Obj
     let mut found = ObjectsToClose::default();
     let read = async {
         let client = cluster.client().await?;
-        if client.ledger(stale_ok).await?.release < billing_core::release::BALANCES {
+        if client.ledger(stale_ok).await?.release < billing_types::release::BALANCES {
             return Ok(());
         } else if stale_ok {
             return Err(Problem::failed("no leader answers", ""));

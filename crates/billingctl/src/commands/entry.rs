@@ -2,13 +2,13 @@
 //! and says what happens next.
 
 use billing_client::{Failure, Rejection};
-use billing_core::release::DEBTS;
 use billing_explain::entry::{Mistake, TypedEntry, check_against_balance, minor_or_zero};
 use billing_explain::slips::slips;
 use billing_proto::v1::{
     ActionKind, EntryKind, GetInvoiceResponse, InvoiceStatus, RecordAction, SplitAction,
     act_request::Action,
 };
+use billing_types::release::DEBTS;
 
 use super::{
     act::{self, Proposal, require_journal, say_next},

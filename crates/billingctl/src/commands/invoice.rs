@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use billing_core::{CustomerId, InvoiceId, currency::Currency};
 use billing_sheets::{BadTime, TimeArg};
+use billing_types::{CustomerId, InvoiceId, currency::Currency};
 
 use super::{
     bulk::{self, Action},

@@ -4,10 +4,10 @@
 use std::{cell::Cell, sync::Arc, time::Duration};
 
 use billing_client::Client;
-use billing_core::{Rejection, limits::WAIT_MS_MAX};
 use billing_env::{Clock, Env, MonoTime};
 use billing_proto::Failure;
 use billing_tls::HandshakeError;
+use billing_types::{Rejection, limits::WAIT_MS_MAX};
 use tonic::Code;
 
 use super::context::Context;
@@ -129,8 +129,8 @@ pub fn refused(context: &mut Context<'_, '_>, rejection: Rejection, acquire: &Ac
 mod tests {
     use std::cell::RefCell;
 
-    use billing_core::{HolderId, InvoiceId};
     use billing_proto::status::outcome_unknown;
+    use billing_types::{HolderId, InvoiceId};
     use tonic::Status;
 
     use super::*;

@@ -4,8 +4,8 @@
 //! long list reads the log once instead, into a temporary file.
 
 use billing_client::{Client, Failure, Rejection};
-use billing_core::AuditEvent;
 use billing_proto::v1::{AuditRecord, InvoiceStatus};
+use billing_types::AuditEvent;
 use futures::{StreamExt, TryStreamExt, stream};
 use prost_types::Timestamp;
 use rusqlite::{Connection, OptionalExtension};

@@ -3,9 +3,9 @@
 
 use std::pin::pin;
 
-use billing_core::{LedgerId, release::BALANCES};
 use billing_explain::strike_advice;
 use billing_proto::v1;
+use billing_types::{LedgerId, release::BALANCES};
 use futures::TryStreamExt;
 
 use super::context::{Context, list_request};

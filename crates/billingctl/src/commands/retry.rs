@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use billing_client::{Client, Failure, Rejection};
-use billing_core::InvoiceId;
 use billing_explain::balance::DEFAULT_METHOD;
 use billing_explain::facts::InvoiceFacts;
 use billing_proto::v1::InvoiceStatus;
 use billing_sheets::Totals;
+use billing_types::InvoiceId;
 use futures::StreamExt;
 
 use super::context::{Context, call_each, list_request};

@@ -9,8 +9,8 @@ use std::{
 };
 
 use billing_access::{Identity, Role, TokenFile};
-use billing_core::LedgerId;
 use billing_env::RandomSource;
+use billing_types::LedgerId;
 use time::OffsetDateTime;
 
 use super::{

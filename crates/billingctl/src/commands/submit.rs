@@ -7,10 +7,10 @@ use std::{
 };
 
 use billing_client::{Client, Failure, Rejection};
-use billing_core::{Currency, InvoiceId, Money, release::TOTALS};
 use billing_explain::refusal::Currencies;
 use billing_proto::v1::{self, submit_invoices_response::RefusedInvoice};
 use billing_sheets::{Anomalies, DuplicateGroup, InvoiceTerms, Skipped, Total, Totals};
+use billing_types::{Currency, InvoiceId, Money, release::TOTALS};
 use futures::{StreamExt, TryStreamExt};
 
 use super::{

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use billing_core::Money;
 use billing_proto::v1::{self, ReportGroup};
+use billing_types::Money;
 
 use super::Check;
 use crate::{output::InvoiceFacts, text::money};

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use billing_core::limits::{ALL_PROVIDERS, SESSIONS_OPEN_MAX, WAITERS_PER_INVOICE_MAX};
 use billing_proto::v1::{self, InvoiceStatus};
+use billing_types::limits::{ALL_PROVIDERS, SESSIONS_OPEN_MAX, WAITERS_PER_INVOICE_MAX};
 
 use super::{
     Check, Reviews,

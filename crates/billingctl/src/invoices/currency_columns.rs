@@ -2,10 +2,10 @@
 //! currency of each line to charge. Otherwise `--currency EUR` would turn 90,000 JPY into
 //! 90,000 EUR.
 
-use billing_core::Currency;
 use billing_sheets::{
     Header, amount_currencies, currencies, folded, has_other_meaning, is_one_of, quoted,
 };
+use billing_types::Currency;
 
 use super::{
     columns::{AMOUNT, COLUMNS, CURRENCY, Cells},

@@ -3,11 +3,11 @@
 
 use std::{collections::HashSet, io::Read};
 
-use billing_core::Reference;
 use billing_sheets::{
     Broken, Column, Entry, Header, Options, Row, Table, Unreadable, folded, is_one_of, quoted,
     split_offset, split_time, wrong,
 };
+use billing_types::Reference;
 use jiff::{
     Timestamp, ToSpan,
     civil::{Date, Time},

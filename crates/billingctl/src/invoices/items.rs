@@ -1,7 +1,7 @@
 //! Makes one invoice of all lines with the same id, or says why they are not one.
 
-use billing_core::{AmountMinor, Currency};
 use billing_proto::v1;
+use billing_types::{AmountMinor, Currency};
 use serde::{Deserialize, Serialize};
 
 /// What all lines of an invoice must agree on.

@@ -1,11 +1,11 @@
 //! Reads the amounts and dates in a file of payments. A value with two readings is an error that
 //! names the flag which decides it.
 
-use billing_core::{Currency, Money};
 use billing_sheets::{
     DateOrder, DecimalMark, amount_currencies, currencies, date, decimal_amount, folded, is_one_of,
     is_workbook_number, quoted, split_offset, split_time, thousandths, wrong,
 };
+use billing_types::{Currency, Money};
 use jiff::civil::Date;
 
 use super::headings::{contains_any, currency_in, names_amount, names_currency};

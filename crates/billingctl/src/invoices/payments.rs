@@ -3,10 +3,10 @@
 
 use std::{collections::HashMap, io::Read};
 
-use billing_core::{InvoiceId, Reference};
 use billing_sheets::{
     Broken, Column, Entry, Header, INVOICE_ID, Options, Row, Table, Unreadable, quoted, wrong,
 };
+use billing_types::{InvoiceId, Reference};
 use jiff::civil::Date;
 
 use super::columns::STATUS;
@@ -262,7 +262,7 @@ impl FirstLines {
 
 #[cfg(test)]
 mod tests {
-    use billing_core::Currency;
+    use billing_types::Currency;
 
     use super::*;
 

@@ -6,11 +6,11 @@ use std::{
     iter, slice, vec,
 };
 
-use billing_core::{Currency, CustomerId, InvoiceId, Priority};
 use billing_sheets::{
     Broken, Entry, Row, Skipped, Table, Unreadable, customer_id, is_formula_error, is_one_of,
     is_total, quoted, wrong,
 };
+use billing_types::{Currency, CustomerId, InvoiceId, Priority};
 use serde::{Deserialize, Serialize};
 
 use super::{

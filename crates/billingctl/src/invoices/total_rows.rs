@@ -4,8 +4,8 @@
 //! A *series* is the ids with the same letters, such as `FV 1` and `FV 2`. A total begins a new
 //! one.
 
-use billing_core::Currency;
 use billing_sheets::quoted;
+use billing_types::Currency;
 
 /// Further series count as one, and their rows raise no question.
 const SERIES_MAX: u8 = 100;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use billing_core::Currency;
 use billing_sheets::{folded, is_one_of, quoted};
+use billing_types::Currency;
 
 use super::{
     items::signed_money,

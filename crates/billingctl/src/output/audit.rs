@@ -1,9 +1,9 @@
 //! How audit records look. Their JSON is as the node sent it, and people see the description from
 //! [`billing_explain::audit`].
 
-use billing_core::Currency;
 use billing_explain::audit::{csv_detail, description, stated_currency};
 use billing_proto::v1;
+use billing_types::Currency;
 
 use super::{
     Json, Row,

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use billing_core::limits::ALL_PROVIDERS;
 use billing_proto::status::NO_MAJORITY;
 use billing_proto::v1::{self, GetStatusResponse, InvoiceStatus};
+use billing_types::limits::ALL_PROVIDERS;
 
 use super::{
     Json, Row,

@@ -6,7 +6,7 @@
 mod fields;
 mod units;
 
-use billing_core::{AmountMinor, Bill, Charged, Currency, ObjectId, Reference, UnpaidCause};
+use billing_types::{AmountMinor, Bill, Charged, Currency, ObjectId, Reference, UnpaidCause};
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
@@ -279,7 +279,7 @@ impl Provider for KeyedHttp {
         let currency = bill.currency;
         let amount = self.units.to_provider(minor, currency).ok_or_else(|| {
             let decimals = self.units.decimals(currency);
-            let amount = billing_core::Money::new(minor, currency);
+            let amount = billing_types::Money::new(minor, currency);
             Refusal::not_chargeable(&format!(
                 "{amount} cannot be written with the provider's {decimals} decimals"
             ))
@@ -397,7 +397,7 @@ impl Provider for KeyedHttp {
 pub(crate) mod tests {
     use super::*;
     use crate::fuzz::charge;
-    use billing_core::IdempotencyKey;
+    use billing_types::IdempotencyKey;
 
     /// An example profile for a JSON API.
     pub const ACME: &str = r#"

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::Currency;
+use billing_types::Currency;
 
 /// Adyen, Checkout.com or Stripe count these with other decimals than ISO 4217. The gate charges
 /// them only if the profile states their decimals.

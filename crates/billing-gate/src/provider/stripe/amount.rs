@@ -1,7 +1,7 @@
 //! Converts amounts between ISO 4217's minor unit and Stripe's unit, which differ for a few
 //! currencies. Never rounds: an amount that Stripe cannot express exactly is not charged.
 
-use billing_core::{Currency, Money};
+use billing_types::{Currency, Money};
 
 /// Stripe uses two decimals, ISO 4217 none: 5 UGX are sent as 500. See "Special cases" in
 /// <https://docs.stripe.com/currencies>.

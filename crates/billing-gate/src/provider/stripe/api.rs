@@ -1,7 +1,7 @@
 //! Builds the requests and parses the responses that Stripe's PaymentIntents, charges, lists and
 //! events have in common.
 
-use billing_core::{
+use billing_types::{
     AmountMinor, Charged, Currency, IdempotencyKey, ObjectId, Reference, UnpaidCause,
 };
 use bytes::Bytes;

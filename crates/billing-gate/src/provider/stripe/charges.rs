@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::{Bill, IdempotencyKey, UnpaidCause};
+use billing_types::{Bill, IdempotencyKey, UnpaidCause};
 use form_urlencoded::Serializer;
 use http::StatusCode;
 use serde::Deserialize;
@@ -237,7 +237,7 @@ fn interpret_search(
 mod tests {
     use super::*;
     use crate::provider::interface::RetryAdvice;
-    use billing_core::AmountMinor;
+    use billing_types::AmountMinor;
 
     const KEY: &str = "main.1.inv-1";
 

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use billing_core::{RefusalKind, UnpaidCause, refusal_kind};
+use billing_types::{RefusalKind, UnpaidCause, refusal_kind};
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use billing_core::InvoiceId;
-use billing_core::limits::DETAILS_BYTES_MAX;
+use billing_types::InvoiceId;
+use billing_types::limits::DETAILS_BYTES_MAX;
 use form_urlencoded::Serializer;
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 //! `lost` with its whole amount, and only they show the rest. See
 //! docs.stripe.com/disputes/best-practices#partial-refund-bp.
 
-use billing_core::{Currency, Money};
+use billing_types::{Currency, Money};
 use serde::Deserialize;
 
 use super::amount::from_stripe;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::IdempotencyKey;
+use billing_types::IdempotencyKey;
 use serde_json::Value;
 
 use super::api::id_of;

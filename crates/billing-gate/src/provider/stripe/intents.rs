@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::{Bill, MethodId, ObjectId};
+use billing_types::{Bill, MethodId, ObjectId};
 use form_urlencoded::Serializer;
 use http::StatusCode;
 use serde::Deserialize;
@@ -245,7 +245,7 @@ mod tests {
     use super::*;
     use crate::provider::interface::RetryAdvice;
     use crate::provider::stripe::api::interpret_payments;
-    use billing_core::AmountMinor;
+    use billing_types::AmountMinor;
 
     /// What the response to the confirmation of `pi_1` for 15.00 USD proves.
     fn answer(status: u16, body: &str) -> Result<ProviderAnswer, String> {

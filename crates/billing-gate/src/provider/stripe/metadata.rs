@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
-use billing_core::{IdempotencyKey, InvoiceId};
+use billing_types::{IdempotencyKey, InvoiceId};
 use form_urlencoded::Serializer;
 
 use super::api::{KEY_IN_METADATA, object_id, search_path};

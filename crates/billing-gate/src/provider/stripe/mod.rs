@@ -28,7 +28,7 @@ mod signature;
 pub mod test_mode;
 mod transactions;
 
-use billing_core::{Bill, ObjectId};
+use billing_types::{Bill, ObjectId};
 use http::header::HeaderMap;
 
 use self::api::{KEY_IN_METADATA, form, interpret_payments, payments_path, post, search_path};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use billing_core::{Currency, InvoiceId};
+use billing_types::{Currency, InvoiceId};
 use http::StatusCode;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

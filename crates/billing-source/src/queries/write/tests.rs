@@ -1,6 +1,6 @@
 //! Runs the stories in `cases.txt`, with statements that always succeed.
 
-use billing_core::{AmountMinor, Currency, CustomerId};
+use billing_types::{AmountMinor, Currency, CustomerId};
 
 use super::*;
 use crate::queries::own_tables::StoredResult;

@@ -1,7 +1,7 @@
 //! The transitions of a charge call, as a table.
 
 use anyhow::{Result, bail};
-use billing_core::{AmountMinor, Currency, CustomerId, InvoiceId};
+use billing_types::{AmountMinor, Currency, CustomerId, InvoiceId};
 
 use super::*;
 

@@ -3,8 +3,8 @@
 
 use std::fmt::Display;
 
-use billing_core::{AmountMinor, Currency, CustomerId, InvoiceId, MethodId, OutOfBounds};
 use billing_gate::{ChargeDetails, MetadataKey, amount_from_stripe};
+use billing_types::{AmountMinor, Currency, CustomerId, InvoiceId, MethodId, OutOfBounds};
 
 use super::problem::Problem;
 use crate::api::{ChargeCall, Mandate};

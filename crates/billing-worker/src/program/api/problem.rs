@@ -4,9 +4,9 @@
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use billing_core::OutOfBounds;
 use billing_explain::text::moment;
 use billing_gate::BadDetail;
+use billing_types::OutOfBounds;
 use serde::Serialize;
 use utoipa::ToSchema;
 

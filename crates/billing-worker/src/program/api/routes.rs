@@ -11,12 +11,12 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use axum::routing::get;
 use billing_client::v1;
-use billing_core::{
+use billing_env::VERSION;
+use billing_explain::{deferral, facts::InvoiceFacts};
+use billing_types::{
     AmountMinor, AttemptNumber, Currency, CustomerId, Day, InvoiceId, MethodId, OutOfBounds,
     Reference,
 };
-use billing_env::VERSION;
-use billing_explain::{deferral, facts::InvoiceFacts};
 use jiff::{Timestamp, tz::TimeZone};
 use serde::de::DeserializeOwned;
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};

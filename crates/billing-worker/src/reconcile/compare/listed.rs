@@ -1,8 +1,8 @@
 //! Carries the finding about an unrecorded payment to the other invoices that its metadata lists.
 //! A gate reads only the findings of the invoice that it charges.
 
-use billing_core::{InvoiceId, InvoiceStatus, Reference};
 use billing_gate::listed_ids;
+use billing_types::{InvoiceId, InvoiceStatus, Reference};
 
 use super::Comparison;
 use crate::reconcile::books::invoice_of;

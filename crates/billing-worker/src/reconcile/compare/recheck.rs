@@ -4,10 +4,10 @@
 use std::cell::{Cell, OnceCell, RefCell};
 
 use billing_client::{Client, v1};
-use billing_core::finding::{Finding as StoredFinding, FindingSubject};
-use billing_core::{InvoiceId, ObjectId, Reference};
 use billing_gate::Gate;
 use billing_source::Source;
+use billing_types::finding::{Finding as StoredFinding, FindingSubject};
+use billing_types::{InvoiceId, ObjectId, Reference};
 
 use super::{CompareOptions, Comparison};
 use crate::reconcile::audit::RecordedPayments;

@@ -6,13 +6,13 @@
 use std::time::Duration;
 
 use billing_client::v1::EntryKind;
-use billing_core::release::TOTALS;
-use billing_core::{
-    CustomerId, InvoiceStatus, LostChange, LostChangeKind, ObjectId, Reference, StopReason, rule,
-};
 use billing_explain::prose;
 use billing_gate::{ChargeState, ReturnKind, ReturnState, listed_ids};
 use billing_source::RowState;
+use billing_types::release::TOTALS;
+use billing_types::{
+    CustomerId, InvoiceStatus, LostChange, LostChangeKind, ObjectId, Reference, StopReason, rule,
+};
 
 use super::InvoiceJudge;
 use crate::reconcile::case::{ChargeWithReturns, InvoiceCase, is_result_of};
@@ -21,7 +21,7 @@ use crate::reconcile::report::{Finding, FindingKind};
 
 /// The longest wait that the ledger accepts. `--fix` renews a hold when half of this time has
 /// passed.
-pub const HOLD_FOR: Duration = Duration::from_millis(billing_core::limits::RETRY_IN_MS_MAX);
+pub const HOLD_FOR: Duration = Duration::from_millis(billing_types::limits::RETRY_IN_MS_MAX);
 
 /// One step of `--fix`.
 pub enum RepairAction<'a> {

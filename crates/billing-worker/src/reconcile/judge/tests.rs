@@ -4,8 +4,8 @@
 //! unpaid objects. A word after an entry or a charge describes it.
 
 use anyhow::{Context, Result};
-use billing_core::Currency;
 use billing_gate::{OpenObject, PaidBy, PayerMatch, ProviderCharge, ProviderReturn, ReturnState};
+use billing_types::Currency;
 
 use super::*;
 

@@ -5,9 +5,9 @@
 //! and the row can only forbid the charge.
 
 use billing_client::v1::{self, NextStepKind};
-use billing_core::{BooksView, InvoiceStatus, Reference, RowReading, StopReason, rule};
 use billing_explain::facts::EntryFacts;
 use billing_source::{Debt, Row, RowState, RowSums};
+use billing_types::{BooksView, InvoiceStatus, Reference, RowReading, StopReason, rule};
 
 use super::{
     InvoiceAndRow, PlanSetup, RowQuestion, RowStep, counted_ids, has_id, is_listed,
@@ -88,7 +88,7 @@ fn references(ids: Vec<String>) -> Vec<Reference> {
 ///
 /// A line without an amount counts as the whole payment, even after a loss. That can only make the
 /// other money too low, and the row then asks for less than is due, which stops the charge.
-fn with_other_money(sums: &RowSums, entries: &[EntryFacts]) -> billing_core::RowSums {
+fn with_other_money(sums: &RowSums, entries: &[EntryFacts]) -> billing_types::RowSums {
     let receipts = || entries.iter().filter(|entry| entry.is_receipt());
     let known: i64 = receipts()
         .filter_map(|receipt| amount_in_row(sums, receipt, entries))
@@ -96,7 +96,7 @@ fn with_other_money(sums: &RowSums, entries: &[EntryFacts]) -> billing_core::Row
     let in_row: i64 = receipts()
         .map(|receipt| most_in_row(sums, receipt, entries))
         .sum();
-    billing_core::RowSums {
+    billing_types::RowSums {
         total: sums.total,
         paid: sums.paid,
         other: sums.paid.saturating_sub(in_row.max(0).cast_unsigned()),
@@ -284,10 +284,10 @@ impl InvoiceAndRow<'_> {
     /// Returns the row's sums with the least other money that it may have. If the debt is covered
     /// anyway, and the row is overpaid once it has the payments that it lacks, that would hide an
     /// excess. So it gets the most instead. Those sums then stand while a person is asked.
-    fn sums_to_report(self, books: &BooksView, sums: &RowSums) -> billing_core::RowSums {
+    fn sums_to_report(self, books: &BooksView, sums: &RowSums) -> billing_types::RowSums {
         let facts = &self.invoice.facts;
         let least = with_other_money(sums, &facts.entries);
-        let most = billing_core::RowSums {
+        let most = billing_types::RowSums {
             other: most_other_money(self.row, sums, &facts.entries),
             ..least
         };
@@ -312,7 +312,7 @@ impl InvoiceAndRow<'_> {
     /// An application may empty the row that it voids. So its total does not fall, and its other
     /// money stays until an operator has decided about it. Sums that a person has stated since the
     /// void stay out of the reading, because a changed reading would replace them.
-    fn keep_sums_of_void_row(self, books: &BooksView, sums: &mut billing_core::RowSums) {
+    fn keep_sums_of_void_row(self, books: &BooksView, sums: &mut billing_types::RowSums) {
         let facts = &self.invoice.facts;
         let last_read = books.reading.as_ref().and_then(|reading| reading.sums);
         let (total, other) = match (&books.total, last_read) {

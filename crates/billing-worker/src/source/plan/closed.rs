@@ -2,9 +2,9 @@
 //! `owed` omits it although its state is open or failed.
 
 use billing_client::v1::{self, EntryKind, NextStepKind};
-use billing_core::{InvoiceStatus, Money};
 use billing_explain::facts::EntryFacts;
 use billing_source::RowState;
+use billing_types::{InvoiceStatus, Money};
 
 use super::{InvoiceAndRow, RowQuestion, RowStep, has_booked_payment, has_id, is_listed};
 use crate::source::ledger::{total, unix_second};

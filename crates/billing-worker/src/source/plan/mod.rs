@@ -25,13 +25,13 @@ mod rise;
 mod tests;
 
 use billing_client::v1::{self, EntryKind};
-use billing_core::limits::ENTRIES_MAX;
-use billing_core::{
-    AmountMinor, Awaited, Currency, CustomerId, InvoiceStatus, Money, Owner, Reference,
-};
 use billing_explain::facts::EntryFacts;
 use billing_gate::ModeConflict;
 use billing_source::{Debt, Row, RowState};
+use billing_types::limits::ENTRIES_MAX;
+use billing_types::{
+    AmountMinor, Awaited, Currency, CustomerId, InvoiceStatus, Money, Owner, Reference,
+};
 use jiff::Timestamp;
 
 pub use self::question::{

@@ -1,9 +1,9 @@
 //! Decides the step for a row that asks for money.
 
 use billing_client::v1::{EntryKind, NextStepKind};
-use billing_core::{InvoiceStatus, Reference, StopReason};
 use billing_explain::facts::EntryFacts;
 use billing_source::{Debt, RowState};
+use billing_types::{InvoiceStatus, Reference, StopReason};
 
 use super::{InvoiceAndRow, RowQuestion, RowStep, has_id, is_listed, open_row_report, usable_debt};
 

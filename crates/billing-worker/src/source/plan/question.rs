@@ -1,8 +1,8 @@
 //! The problems with a row that only an operator can decide, each with its fact and its advice.
 
-use billing_core::Money;
 use billing_explain::text::{moment, quoted};
 use billing_source::Debt;
+use billing_types::Money;
 use jiff::Timestamp;
 
 /// What to do about a void row whose invoice was paid. `reconcile` gives the same advice. The

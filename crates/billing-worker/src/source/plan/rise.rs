@@ -2,8 +2,8 @@
 //! late fee. The worker reports the amount, and the ledger accepts it or asks an operator.
 
 use billing_client::v1;
-use billing_core::InvoiceStatus;
 use billing_source::{Debt, RowState};
+use billing_types::InvoiceStatus;
 
 use super::{InvoiceAndRow, RowQuestion, RowStep, has_booked_payment};
 

@@ -3,8 +3,8 @@
 //! dispute of the entry before it. Unless a row says otherwise, it has a fence, and its source is
 //! the only one and has a file of version 2 without `payments`.
 
-use billing_core::FencingToken;
 use billing_explain::facts::InvoiceFacts;
+use billing_types::FencingToken;
 
 use super::*;
 
@@ -395,7 +395,7 @@ fn ledger(text: &'static str) -> InLedger {
 
 #[test]
 fn the_advice_on_a_lowered_transfer_names_the_rest() {
-    let due = billing_core::Money::new(5000, billing_core::Currency::new("EUR").unwrap());
+    let due = billing_types::Money::new(5000, billing_types::Currency::new("EUR").unwrap());
     let advice = RowQuestion::CorrectionNotInRow("wire".to_owned(), due).with_advice();
     assert!(advice.contains("ask for only 50.00 EUR"), "{advice}");
 }

@@ -8,9 +8,9 @@ pub mod report;
 use std::time::Duration;
 
 use billing_client::{Client, Failure};
-use billing_core::{Evidence, Reference};
 use billing_explain::advice_for;
 use billing_proto::v1::{self, EntryKind, InvoiceStatus, act_request};
+use billing_types::{Evidence, Reference};
 
 use super::{
     act, cancellation,

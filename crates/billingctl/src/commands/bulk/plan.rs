@@ -1,8 +1,8 @@
 //! Finds the invoices of a bulk change, and predicts from their state what happens to each. Changes
 //! nothing. The cluster checks each change again when it is made.
 
-use billing_core::{ActionKind, AuditEvent, AuditRecord, CHAIN_START};
 use billing_proto::v1::{self, InvoiceStatus};
+use billing_types::{ActionKind, AuditEvent, AuditRecord, CHAIN_START};
 use futures::TryStreamExt;
 
 use super::{Action, Change, ChangeOutcome, INVOICES_MAX, PAYS_A_PART};

@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use billing_core::{
+use billing_explain::facts::EntryFacts;
+use billing_proto::v1::{self, EntryKind, InvoiceStatus, VoidReason};
+use billing_types::{
     AttemptNumber, IdempotencyKey, InvoiceId, LedgerId,
     limits::{REFERENCE_LENGTH, REFERENCES_TRIED},
 };
-use billing_explain::facts::EntryFacts;
-use billing_proto::v1::{self, EntryKind, InvoiceStatus, VoidReason};
 use futures::TryStreamExt;
 use jiff::Timestamp;
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use billing_core::IdempotencyKey;
+use billing_types::IdempotencyKey;
 use jiff::tz::TimeZone;
 
 use super::ledger::{Known, attempts, began_at, is_reference, unknown_attempt};

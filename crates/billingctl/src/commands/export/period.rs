@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use billing_core::{Currency, limits::REFERENCE_LENGTH};
 use billing_sheets::{currencies, folded};
+use billing_types::{Currency, limits::REFERENCE_LENGTH};
 use jiff::{Timestamp, ToSpan, civil::Date, tz::TimeZone};
 
 use super::ledger::{Known, Period, attempts, began_at, pending, timestamp, unknown_attempt};

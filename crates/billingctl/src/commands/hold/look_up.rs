@@ -3,7 +3,7 @@
 use std::{ffi::OsString, path::Path, time::Duration};
 
 use billing_client::{LookUp, LookUpOutcome};
-use billing_core::limits::OWN_SEND_WINDOW_MS;
+use billing_types::limits::OWN_SEND_WINDOW_MS;
 
 use super::{
     outcome,

@@ -6,7 +6,7 @@
 use std::{path::Path, time::Duration};
 
 use billing_client::{ChargeOutcome, Permission};
-use billing_core::limits::OWN_IN_FLIGHT_MS;
+use billing_types::limits::OWN_IN_FLIGHT_MS;
 
 use super::{
     outcome,

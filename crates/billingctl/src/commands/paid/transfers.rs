@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use billing_core::Currency;
 use billing_explain::entry::{TypedEntry, check_against_balance, typed_date};
 use billing_explain::facts::EntryFacts;
 use billing_explain::slips::slips;
 use billing_proto::v1::{EntryKind, RecordAction, RecordEntryRequest};
 use billing_sheets::{TimeArg, Totals};
+use billing_types::Currency;
 use jiff::ZonedDateTime;
 
 use crate::{

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use billing_core::{CustomerId, Money};
 use billing_source::{
     Charge, Config, Debt, Error, MissingIndex, Named, PayerCheck, Row, Sample, SampleRow, Source,
     Summary, Survey, TotalCheck, Unread,
 };
+use billing_types::{CustomerId, Money};
 
 use super::print;
 use crate::{
