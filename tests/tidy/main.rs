@@ -22,7 +22,7 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const FILE_LINES_MAX: usize = 900;
 
 /// For each crate, the workspace crates that it may have in `[dependencies]`.
-const DEPENDENCIES: [(&str, &[&str]); 25] = [
+const DEPENDENCIES: [(&str, &[&str]); 26] = [
     ("billing-access", &["billing-env"]),
     ("billing-tls", &["billing-access", "billing-env"]),
     ("billing-observe", &["billing-access", "billing-env"]),
@@ -42,7 +42,8 @@ const DEPENDENCIES: [(&str, &[&str]); 25] = [
     ),
     ("billing-settings", &["billing-env"]),
     ("billing-types", &[]),
-    ("billing-core", &["billing-types"]),
+    ("billing-leases", &["billing-types"]),
+    ("billing-core", &["billing-leases", "billing-types"]),
     ("billing-env", &[]),
     // billing-types is an optional dependency, for builds that can switch safety rules off.
     ("billing-store", &["billing-types", "billing-env"]),
@@ -269,7 +270,7 @@ const RESTRICTED_WORDS: [(&[&str], &[&str], &str); 8] = [
 ];
 
 /// The crates whose code runs in `apply`.
-const LEDGER_CRATES: [&str; 2] = ["billing-types", "billing-core"];
+const LEDGER_CRATES: [&str; 3] = ["billing-types", "billing-leases", "billing-core"];
 
 /// The other dependencies of those crates. None reads a clock, does I/O or uses randomness.
 const LEDGER_DEPENDENCIES: [&str; 5] = [

@@ -2,8 +2,6 @@
 //! outcome proves. Reads no clock, does no I/O and uses no randomness, so the same log gives the
 //! same state on every replica, byte for byte. See docs/internals/ledger.md.
 
-mod cow;
-mod digest;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod key_set;
@@ -11,8 +9,8 @@ pub mod ledger;
 pub mod payment_check;
 mod recent;
 pub mod reply;
-mod table;
 
+use billing_leases::storage::{cow, digest, table};
 pub use billing_types::*;
 pub use ledger::{
     Archived, Config, Group, InvoiceFilter, Ledger, ListPlace, Listing, SearchKey, SumKind, Sums,

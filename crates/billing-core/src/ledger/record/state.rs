@@ -69,16 +69,6 @@ impl Keyed for Session {
     }
 }
 
-impl Keyed for InvoiceId {
-    type Key = Self;
-    fn key(&self) -> &Self {
-        self
-    }
-    fn hash(key: &Self) -> u64 {
-        hash_bytes(key.as_str().as_bytes())
-    }
-}
-
 impl Keyed for Invoice {
     type Key = InvoiceId;
     fn key(&self) -> &InvoiceId {

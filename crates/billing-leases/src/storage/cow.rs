@@ -20,12 +20,12 @@ const LEAF_MAX: usize = 48;
 const BRANCH_MAX: usize = 128; // A clone increments one counter per branch.
 
 #[derive(Clone)]
-pub(crate) enum CowMap<K, V> {
+pub enum CowMap<K, V> {
     Few(Vec<(K, V)>),
     Many(Box<Tree<K, V>>),
 }
 
-pub(crate) struct Tree<K, V> {
+pub struct Tree<K, V> {
     branches: Vec<Branch<K, V>>,
     len: usize,
     /// Position of the last search, since one command reads the same record several times. It may

@@ -3,12 +3,24 @@
 
 use std::sync::Arc;
 
+use billing_types::InvoiceId;
+
 /// A record that contains its own key.
-pub(crate) trait Keyed {
+pub trait Keyed {
     type Key: Ord;
     fn key(&self) -> &Self::Key;
     /// The lowest bits select the bucket.
     fn hash(key: &Self::Key) -> u64;
+}
+
+impl Keyed for InvoiceId {
+    type Key = Self;
+    fn key(&self) -> &Self {
+        self
+    }
+    fn hash(key: &Self) -> u64 {
+        hash_bytes(key.as_str().as_bytes())
+    }
 }
 
 impl<T: Keyed> Keyed for Arc<T> {
@@ -24,7 +36,7 @@ impl<T: Keyed> Keyed for Arc<T> {
 /// Linear hashing: the table grows by one bucket at a time, so no single insertion has to move all
 /// records.
 #[derive(Clone)]
-pub(crate) struct Table<T> {
+pub struct Table<T> {
     pages: Vec<Arc<Page<T>>>,
     buckets: usize,
     len: usize,
@@ -55,6 +67,10 @@ impl<T> Default for Table<T> {
 impl<T: Keyed + Clone> Table<T> {
     pub fn len(&self) -> usize {
         self.len
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
     }
 
     /// Page and index of the hash's bucket. A bucket that does not exist yet is still part of the
@@ -164,7 +180,7 @@ impl<T: Keyed + Clone> Table<T> {
 
 /// Hashes eight bytes at a time: multiply to 128 bits and fold the halves, as wyhash does. The last
 /// eight bytes may overlap earlier bytes, so only shorter inputs are read byte by byte.
-pub(crate) fn hash_bytes(bytes: &[u8]) -> u64 {
+pub fn hash_bytes(bytes: &[u8]) -> u64 {
     const ODD: u64 = 0x9e37_79b9_7f4a_7c15; // 2^64 divided by the golden ratio.
     let fold = |word: u64| {
         let wide = u128::from(word) * u128::from(ODD);

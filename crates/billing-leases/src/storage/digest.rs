@@ -1,13 +1,13 @@
 //! Hashes records for the state hash, by which replicas are compared. serde turns a record into
 //! canonical bytes (fixed-width little-endian numbers, lengths before contents, variants by
 //! number), so every stored field is hashed. Audit records are hashed in another form, see
-//! audit.rs.
+//! billing-types' `audit.rs`.
 
 use serde::ser::{self, Serialize};
 use std::fmt;
 
 /// Appends the canonical bytes of `value` to `into`.
-pub(crate) fn write_canonical<T: Serialize + ?Sized>(value: &T, into: &mut Vec<u8>) {
+pub fn write_canonical<T: Serialize + ?Sized>(value: &T, into: &mut Vec<u8>) {
     // Fails only for a sequence of unknown length, which no record has.
     value
         .serialize(&mut Canonical { bytes: into })
@@ -17,7 +17,7 @@ pub(crate) fn write_canonical<T: Serialize + ?Sized>(value: &T, into: &mut Vec<u
 /// Returns the first 128 bits of the BLAKE3 hash of `tag` and the record. Overwrites `scratch`. The
 /// state hash adds the digests of all records, so one record can be replaced without hashing the
 /// others.
-pub(crate) fn digest<T: Serialize + ?Sized>(tag: Tag, value: &T, scratch: &mut Vec<u8>) -> u128 {
+pub fn digest<T: Serialize + ?Sized>(tag: Tag, value: &T, scratch: &mut Vec<u8>) -> u128 {
     scratch.clear();
     scratch.push(tag as u8);
     write_canonical(value, scratch);
@@ -30,7 +30,7 @@ pub(crate) fn digest<T: Serialize + ?Sized>(tag: Tag, value: &T, scratch: &mut V
 /// Goes into the hash, so that records of different kinds never have the same digest.
 #[derive(Clone, Copy)]
 #[repr(u8)]
-pub(crate) enum Tag {
+pub enum Tag {
     Invoice = 1,
     Session = 2,
     Request = 3,
@@ -53,7 +53,7 @@ impl Canonical<'_> {
 
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Unhashable(String);
+struct Unhashable(String);
 
 impl ser::Error for Unhashable {
     fn custom<T: fmt::Display>(message: T) -> Self {

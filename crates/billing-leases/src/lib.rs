@@ -1,0 +1,3 @@
+//! Keeps one lease and one open attempt for each invoice.
+
+pub mod storage;
