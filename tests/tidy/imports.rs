@@ -1,4 +1,4 @@
-//! Finds circles and forbidden imports among a crate's files, by reading their text.
+//! Finds circles among a crate's files, by reading their text.
 //!
 //! A name counts for the file that defines it, not for one that re-exports it. A file may import
 //! from the modules that contain it, because that is how one type is split over several files.
@@ -56,30 +56,6 @@ impl Modules {
             }
         }
         circles.into_values().collect()
-    }
-
-    /// Describes each import by a module within `from` of a module within `to`. Both are paths from
-    /// the crate's root, such as `ledger::lease`.
-    ///
-    /// # Panics
-    /// If one of the two does not exist, because a rule about it would check nothing.
-    pub fn imports_between(&self, from: &str, to: &str) -> Vec<String> {
-        let [from, to] = [from, to].map(|name| {
-            let module: ItemPath = name.split("::").map(str::to_owned).collect();
-            assert!(self.0.contains_key(&module), "there is no module {name}");
-            module
-        });
-        let mut found = Vec::new();
-        for module in self.0.keys().filter(|module| module.starts_with(&from)) {
-            for (owner, names) in self.imports(module) {
-                if owner.starts_with(&to) {
-                    let module = module.join("::");
-                    let owner = owner.join("::");
-                    found.push(format!("{module} takes {names:?} from {owner}"));
-                }
-            }
-        }
-        found
     }
 
     /// The modules that `module` imports from, with the names that it takes.
@@ -227,21 +203,6 @@ fn a_circle_is_found_through_groups_and_re_exports() {
         r#"b takes {"A"} from a::inner"#,
     ];
     assert_eq!(circles("fn f() { crate::A::new() }"), [expected]);
-}
-
-#[test]
-fn an_import_between_two_folders_is_found_through_re_exports() {
-    let files = [
-        ("lib.rs", "mod a; mod b; pub use b::inner::B;"),
-        ("a/mod.rs", "mod inner;"),
-        ("a/inner.rs", "use crate::B;"),
-        ("b/mod.rs", "pub mod inner;"),
-        ("b/inner.rs", "pub struct B;"),
-    ];
-    let modules = Modules::new(files.map(|(file, text)| (file.to_owned(), text.to_owned())));
-    let expected = [r#"a::inner takes {"B"} from b::inner"#];
-    assert_eq!(modules.imports_between("a", "b"), expected);
-    assert_eq!(modules.imports_between("b", "a").len(), 0);
 }
 
 #[test]

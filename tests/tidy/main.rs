@@ -411,13 +411,6 @@ fn only_tests_import_everything_from_their_parent() -> anyhow::Result<()> {
     report(&wrong)
 }
 
-/// A reader must be able to understand the lease rules without the rules for balances.
-#[test]
-fn the_lease_rules_do_not_import_the_money_rules() -> anyhow::Result<()> {
-    let modules = modules("crates/billing-core/src")?;
-    report(&modules.imports_between("ledger::lease", "ledger::money"))
-}
-
 /// Today's rules about money begin with release 5. `legacy/` has a copy for the earlier ones.
 #[test]
 fn the_money_rules_never_ask_for_a_release() -> anyhow::Result<()> {

@@ -2,6 +2,8 @@
 //! its position, in the log, in snapshots and between nodes. So a struct never changes, and an enum
 //! only grows at its end. `billing-types/src/extension.rs` takes new fields.
 
+use anyhow::Context;
+
 use crate::ledger_sources;
 
 /// One line for each type, and for each field of an extension. A release adds its new ones.
@@ -46,6 +48,15 @@ fn released_types_are_stored_as_before() -> anyhow::Result<()> {
         let extension_fields = text.lines().filter(|line| line.contains(", since "));
         types.extend(extension_fields.map(|line| line.trim().to_owned()));
     }
+    // postcard writes no byte for a struct, so an invoice stores the slot's fields in its place.
+    let slot = types
+        .iter()
+        .find_map(|now| now.strip_prefix("struct Slot { ")?.strip_suffix(" }"))
+        .context("the struct Slot")?;
+    let types: Vec<String> = types
+        .iter()
+        .map(|now| now.replace("slot: Slot", slot))
+        .collect();
     let changed = |released: &&str| !types.iter().any(|now| keeps(released, now));
     let changed: Vec<&str> = RELEASED.lines().filter(changed).collect();
     assert!(

@@ -27,6 +27,7 @@ pub(crate) mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use billing_leases::SessionTable;
 use serde::{Deserialize, Serialize};
 
 use crate::audit::{AuditEvent, RecordFields};
@@ -36,7 +37,7 @@ use crate::debt::Owner;
 use crate::extension::LedgerExtension;
 use crate::ids::{
     Actor, AttemptNumber, ClusterTime, Detail, Evidence, FencingToken, IdempotencyKey, InvoiceId,
-    LedgerId, ProviderId, Reference, Seq, SessionId, Stamp, TtlMs, WallTime,
+    LedgerId, ProviderId, Reference, SessionId, Stamp, TtlMs, WallTime,
 };
 use crate::journal::Origin;
 use crate::limits::{
@@ -47,17 +48,15 @@ use crate::limits::{
 };
 use crate::rejection::Rejection;
 use crate::release::{Formats, JOURNAL};
-use crate::reply::{Alarm, Applied, ArchivedAudit, ArchivedInvoice, Reply, WaiterAnswer};
+use crate::reply::{Alarm, Applied, ArchivedAudit, ArchivedInvoice, Reply};
 use crate::rule;
 use crate::table::Table;
 use legacy::Addition;
 use record::archive::Archive;
 use record::audit_log::AuditLog;
-use record::ended::EndedSessions;
-use record::hashes::StaleDigests;
 use record::index::Index;
 use record::snapshot::FORMAT_OLDEST;
-use record::state::{IndexEntries, Invoice, Request, Session};
+use record::state::{IndexEntries, Invoice};
 
 pub use crate::audit;
 pub use crate::audit::PersonNeeded;
@@ -120,10 +119,7 @@ impl Default for Config {
 pub struct Ledger {
     config: Config,
     scalars: Scalars,
-    /// The open sessions.
-    sessions: Table<Arc<Session>>,
-    /// The ended sessions whose ids are still refused.
-    ended: EndedSessions,
+    sessions: SessionTable,
     /// The invoices in memory, and the ids that are only leased.
     invoices: Table<Arc<Invoice>>,
     /// The paused providers, each with the operator's reason.
@@ -139,10 +135,11 @@ pub struct Ledger {
     audit: AuditLog,
     archive: Archive,
     index: Index,
-    /// The sum of the digests of all records, except for changes in `stale`. The state hash, by
+    /// The sum of the digests of all invoices, except for changes in `stale`. The state hash, by
     /// which replicas are compared, is computed from it.
     digests: u128,
-    stale: StaleDigests,
+    /// The invoices that have changed since `digests` was updated. Some may be removed by now.
+    stale: Vec<InvoiceId>,
     context: ApplyContext,
 }
 
@@ -184,11 +181,9 @@ struct ApplyContext {
     act: ActContext,
     /// For the audit log: why the current change of money voids a payment.
     evidence: Option<Evidence>,
-    answers: Vec<WaiterAnswer>,
     alarms: Vec<Alarm>,
     /// Changed records, whose invariants are checked in debug builds.
     invoices: Vec<InvoiceId>,
-    sessions: Vec<SessionId>,
     /// Invoices whose lease has ended, for `serve_freed_invoices`.
     freed: Vec<InvoiceId>,
     /// For `follow_shared_payments`: the new transfers, and the new payments of other programs.
@@ -224,10 +219,8 @@ impl ApplyContext {
             origin: Origin::Program,
             act: ActContext::default(),
             evidence: None,
-            answers: Vec::new(),
             alarms: Vec::new(),
             invoices: Vec::new(),
-            sessions: Vec::new(),
             freed: Vec::new(),
             money_in: Vec::new(),
             newly_due: Vec::new(),
@@ -249,8 +242,7 @@ impl Ledger {
         Self {
             config,
             scalars: Scalars::default(),
-            sessions: Table::default(),
-            ended: EndedSessions::default(),
+            sessions: SessionTable::default(),
             invoices: Table::default(),
             paused: BTreeMap::new(),
             charges_paused: None,
@@ -261,7 +253,7 @@ impl Ledger {
             archive: Archive::default(),
             index: Index::default(),
             digests: 0,
-            stale: StaleDigests::default(),
+            stale: Vec::new(),
             context: ApplyContext::new(),
         }
     }
@@ -315,7 +307,7 @@ impl Ledger {
             self.advance(proposed);
         }
         for (nth, session) in kept {
-            results[nth] = Some(Ok(self.extend_session(session)));
+            results[nth] = Some(billing_leases::keep_alive(self, session));
         }
         if !rule!(TimeAdvancesBeforeKeepAlives) {
             self.advance(proposed);
@@ -347,7 +339,7 @@ impl Ledger {
             results,
             archived: std::mem::take(&mut self.context.archived),
             archived_audit: std::mem::take(&mut self.context.archived_audit),
-            answers: std::mem::take(&mut self.context.answers),
+            answers: self.sessions.finish_entry(),
             alarms: std::mem::take(&mut self.context.alarms),
             failed_self_checks,
         }
@@ -380,13 +372,15 @@ impl Ledger {
             Command::BootstrapWithin(within) => self.bootstrap_within(within),
             Command::BootstrapNamed(named) => self.bootstrap_named(named),
             Command::Restore(restore) => self.restore(restore),
-            Command::OpenSession(open) => self.open_session(open),
-            Command::KeepAlive(keep) => self.keep_alive(keep),
-            Command::CloseSession(close) => Ok(self.close_session(close)),
-            Command::AcquireLease(acquire) => self.acquire(acquire),
-            Command::WithdrawWaiter(withdraw) => Ok(self.withdraw_waiter(withdraw)),
-            Command::RenewLease(renew) => self.renew(renew),
-            Command::ReleaseLease(release) => self.release_lease(release),
+            Command::OpenSession(open) => billing_leases::open_session(self, open),
+            Command::KeepAlive(keep) => billing_leases::keep_alive(self, keep.session),
+            Command::CloseSession(close) => Ok(billing_leases::close_session(self, close.session)),
+            Command::AcquireLease(acquire) => billing_leases::acquire(self, acquire),
+            Command::WithdrawWaiter(withdraw) => {
+                Ok(billing_leases::withdraw_waiter(self, withdraw))
+            }
+            Command::RenewLease(renew) => billing_leases::renew(self, renew),
+            Command::ReleaseLease(release) => billing_leases::release(self, release),
             Command::ClaimInvoices(claim) => self.claim(claim, None, false),
             Command::ClaimWork(work) => self.claim(&work.claim, Some(work), false),
             Command::ClaimRows(work) => self.claim(&work.claim, Some(work), true),
@@ -495,9 +489,9 @@ impl Ledger {
             Command::StopAsReplaced(other) => Ok(self.stop_as_replaced(other)),
             Command::LiftStop(evidence) => self.lift_stop(evidence),
             Command::Tick => Ok(Reply::Done),
-            Command::AcquireLeases(items) => Ok(self.run_items(items, Self::acquire)),
-            Command::RenewLeases(items) => Ok(self.run_items(items, Self::renew)),
-            Command::ReleaseLeases(items) => Ok(self.run_items(items, Self::release_lease)),
+            Command::AcquireLeases(items) => Ok(self.run_items(items, billing_leases::acquire)),
+            Command::RenewLeases(items) => Ok(self.run_items(items, billing_leases::renew)),
+            Command::ReleaseLeases(items) => Ok(self.run_items(items, billing_leases::release)),
         }
     }
 
@@ -541,7 +535,6 @@ impl Ledger {
         }
         self.context.changed_debts.clear();
         self.context.invoices.clear();
-        self.context.sessions.clear();
     }
 
     /// Appends an audit record that is not about an invoice.
@@ -594,32 +587,8 @@ impl Ledger {
         }
     }
 
-    /// Returns an open session for a change, and marks it for the state hash. Change its deadline
-    /// only with `set_deadline`.
-    fn session_mut(&mut self, id: SessionId) -> Option<&mut Session> {
-        let session = Arc::make_mut(self.sessions.get_mut(&id)?);
-        if !session.stale {
-            session.stale = true;
-            self.stale.sessions.push(id);
-        }
-        if cfg!(debug_assertions) && session.touched != self.scalars.applies {
-            session.touched = self.scalars.applies;
-            self.context.sessions.push(id);
-        }
-        Some(session)
-    }
-
     fn invoice(&self, id: &InvoiceId) -> Option<&Invoice> {
         self.invoices.get(id).map(Arc::as_ref)
-    }
-
-    fn session(&self, id: SessionId) -> Option<&Session> {
-        self.sessions.get(&id).map(Arc::as_ref)
-    }
-
-    /// Returns the request that an open session keeps under this sequence number.
-    fn request(&self, session: SessionId, seq: Seq) -> Option<&Request> {
-        self.session(session)?.request(seq)
     }
 
     /// Removes the record of an id that was only leased, once it has no lease and no waiter.

@@ -3,15 +3,16 @@
 //!
 //! The *lost log* is the part of the Raft log after a backup, which a restore of that backup lacks.
 
+use billing_leases::LeaseEnd;
+
 use super::Ledger;
-use super::lease::leases::LeaseEnd;
 use super::record::invoice_handle::InvoiceHandle;
 use crate::audit::AuditEvent;
 use crate::command::{
     AllowCharges, Bootstrap, BootstrapNamed, BootstrapWithin, Command, FinishUpgrade, ForceRelease,
     PauseProvider, Restore,
 };
-use crate::ids::{ClusterTime, FencingToken, SessionId, TtlMs};
+use crate::ids::{ClusterTime, FencingToken};
 use crate::limits::{OLD_KEYS_MS, PROVIDERS_PAUSED_MAX, TOKEN_JUMP, TOKEN_MS_SHIFT};
 use crate::rejection::{Bound, Rejection, invalid};
 use crate::release::TOTALS;
@@ -83,19 +84,6 @@ impl Ledger {
         Ok(reply)
     }
 
-    /// Refuses a TTL above the cluster's limit. After a restore the ledger grants no lease for that
-    /// long, and a longer lease of the lost cluster could outlast the pause.
-    pub(crate) fn check_ttl(&self, ttl: Option<TtlMs>) -> Result<(), Rejection> {
-        let max = self.config.ttl_max;
-        match ttl {
-            Some(ttl) if ttl > max => Err(Rejection::InvalidArgument {
-                field: "ttl_ms".into(),
-                bound: format!("at most {max}, the --ttl-max of this cluster").into(),
-            }),
-            Some(_) | None => Ok(()),
-        }
-    }
-
     /// Gives a new ledger its id, and starts its fencing tokens above those of any earlier ledger.
     /// Refuses a second bootstrap. Unless the operator confirms that nothing was charged under this
     /// id, leases and charges wait as after a restore.
@@ -148,21 +136,8 @@ impl Ledger {
         self.scalars.charges_allowed = false;
         self.scalars.grants_from = self.scalars.now.plus(self.config.ttl_max.get());
         self.scalars.old_keys_until = FOREVER;
-        self.end_all_sessions();
+        billing_leases::end_all_sessions(self);
         Ok(Reply::Restored { ledger_id })
-    }
-
-    /// Ends all waits, and then all sessions with their leases. Their holders are not told, so the
-    /// caller must hold new grants back for the longest TTL.
-    pub(super) fn end_all_sessions(&mut self) {
-        let mut sessions: Vec<SessionId> = self.sessions.values().map(|open| open.id).collect();
-        sessions.sort_unstable(); // The order is visible in the audit log.
-        for session in &sessions {
-            self.leave_queues(*session);
-        }
-        for session in sessions {
-            self.end_session(session, &LeaseEnd::SessionClosed);
-        }
     }
 
     /// Raises the newest fencing token above every token that a lost log can have granted. See
@@ -256,7 +231,7 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         force: &ForceRelease,
     ) -> Result<Reply, Rejection> {
-        let was_leased = invoice.lease.is_some();
+        let was_leased = invoice.is_leased();
         if was_leased {
             self.end_lease(invoice, &LeaseEnd::Forced(force.reason.clone()));
         }

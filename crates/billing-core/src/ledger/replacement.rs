@@ -41,7 +41,7 @@ impl Ledger {
             );
             self.scalars.charges_allowed = false;
             self.extension.replaced_by = Some(Box::new(other.clone()));
-            self.end_all_sessions();
+            billing_leases::end_all_sessions(self);
         }
         Reply::Done
     }

@@ -3,4 +3,6 @@
 
 pub mod cow;
 pub mod digest;
+pub(crate) mod ended;
+pub mod load;
 pub mod table;

@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use billing_leases::{Attempt, Host};
+
 use crate::audit::AuditEvent;
 use crate::command::{AttachProviderObject, BeginCharge, ProviderAccount, Terms};
 use crate::extension::LedgerExtension;
@@ -10,7 +12,7 @@ use crate::ids::{AmountMinor, AttemptNumber, FencingToken, IdempotencyKey, Invoi
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Invoice, Phase, ProviderObject};
+use crate::ledger::record::state::{Invoice, Phase, ProviderObject};
 use crate::rejection::Rejection;
 use crate::reply::{AttemptState, ChargeAttempt, InvoiceStatus, Reply};
 use crate::rule;
@@ -136,10 +138,7 @@ impl Ledger {
             }),
             Some(_) if next_try_in_ms > 0 => Err(not_due(next_try_in_ms)),
             Some(_) if !rule!(TakeOverKeepsKey) => {
-                invoice
-                    .change()
-                    .attempts
-                    .retain(|attempt| !attempt.is_unresolved());
+                invoice.change().slot.sabotage_attempt();
                 self.open_attempt(invoice, begin, amount)
             }
             Some(attempt) => {
@@ -212,7 +211,7 @@ impl Ledger {
             return Err(refused);
         }
         if rule!(TokenCheckedAtBegin) {
-            self.check_token(invoice, token)?;
+            invoice.check_token(token)?;
         }
         Ok(())
     }
@@ -225,15 +224,15 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         begin: &BeginCharge,
     ) -> Result<Reply, Rejection> {
-        let attempt = invoice.change_attempt();
-        attempt.taken_over |= rule!(RepeatedBeginIsTakeOver) || attempt.token != begin.token;
-        attempt.token = begin.token;
-        let number = Some(attempt.number);
+        let number = invoice
+            .change()
+            .slot
+            .take_over(&begin.invoice, begin.token)?;
         self.append_audit(
             AuditEvent::TakenOver,
             Some(&begin.invoice),
             begin.token,
-            number,
+            Some(number),
         );
         self.begun_reply(invoice)
     }
@@ -277,28 +276,19 @@ impl Ledger {
         begin: &BeginCharge,
         amount: AmountMinor,
     ) -> Result<AttemptNumber, Rejection> {
-        let now = self.scalars.now;
-        let wall = self.wall_earliest();
-        let number = invoice.next_number()?;
-        let valid_for_ms = begin.terms.valid_for.get();
-        let mut attempt = Attempt {
-            number,
-            state: AttemptState::Open,
-            opened_by: begin.token,
-            token: begin.token,
-            taken_over: false,
-            terms: Some(self.trusted_terms(&begin.terms)),
-            not_after: now.plus(valid_for_ms),
-            not_after_wall: wall.plus(valid_for_ms),
-            decline: None,
-            proof: None,
-            extension: Default::default(),
-        };
+        // A refusal must not mark the record as changed.
+        invoice.next_number()?;
+        let terms = self.trusted_terms(&begin.terms);
+        let number = invoice
+            .change()
+            .slot
+            .open(&begin.invoice, begin.token, terms, self.time())?;
         let submitted = invoice
             .submission
             .as_ref()
             .map(|submission| submission.amount);
-        attempt.extension.amount = Some(amount).filter(|amount| Some(*amount) != submitted);
+        invoice.attempt_extension().amount =
+            Some(amount).filter(|amount| Some(*amount) != submitted);
         note_mode(&mut self.extension, &begin.terms);
         let changed = invoice.change();
         if changed.uncancelled_object().is_some() && changed.payable_object().is_none() {
@@ -308,7 +298,6 @@ impl Ledger {
         changed.doubts = 0;
         changed.extension.suspended = None;
         changed.end_hold();
-        changed.add_attempt(attempt);
         Ok(number)
     }
 

@@ -2,12 +2,14 @@
 //! forget a lost provider object. Also what a withdrawal or a strike does to the attempts.
 //! None opens an attempt that can charge, or ends one without evidence.
 
+use billing_leases::Proof;
+
 use crate::audit::AuditEvent;
 use crate::command::{ForgetObject, PostponeInvoice, RequeueInvoice, RetryInvoice};
 use crate::ids::{AttemptNumber, Evidence, FencingToken, Reference};
 use crate::ledger::Ledger;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Invoice, Phase, Proof};
+use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::STRUCK_KEPT_MAX;
 use crate::order::BeforeCustomer;
 use crate::rejection::Rejection;
@@ -26,7 +28,7 @@ impl Ledger {
     ) -> Result<Reply, Rejection> {
         let id = &postpone.invoice;
         let now = self.scalars.now;
-        self.check_token(invoice, postpone.token)?;
+        invoice.check_token(postpone.token)?;
         Self::check_not_charged(invoice)?;
         let changed = invoice.change();
         changed.next_try = now.plus(postpone.retry_in.get());
@@ -95,7 +97,7 @@ impl Ledger {
             invoice.change().extension.grace_until = None;
         }
         let waits = invoice.next_try > now || invoice.waiting_until.is_some() || ends_grace;
-        if waits && invoice.lease.is_none() {
+        if waits && !invoice.is_leased() {
             let changed = invoice.change();
             changed.next_try = now;
             changed.waiting_until = None;
@@ -107,39 +109,6 @@ impl Ledger {
             self.review_if_unanswered(invoice);
         }
         invoice.status_reply()
-    }
-
-    /// Returns a new, withdrawn attempt under which a worker cancels the invoice's provider object,
-    /// or None if there is no such object. The customer could otherwise still complete the payment
-    /// of an earlier attempt in the browser.
-    pub(crate) fn new_withdrawal(&self, invoice: &Invoice) -> Result<Option<Attempt>, Rejection> {
-        let last = invoice
-            .attempts
-            .iter()
-            .rfind(|attempt| attempt.terms.is_some());
-        let terms = invoice.last_terms();
-        let unpaid =
-            matches!(invoice.phase, Phase::Ready | Phase::Failed) && invoice.charges.is_empty();
-        if terms.is_none() || !unpaid || invoice.uncancelled_object().is_none() {
-            return Ok(None);
-        }
-        let mut extension = last
-            .map(|attempt| attempt.extension.clone())
-            .unwrap_or_default();
-        extension.was_pending = None;
-        Ok(Some(Attempt {
-            number: invoice.next_number()?,
-            state: AttemptState::Withdrawn,
-            opened_by: FencingToken::NONE,
-            token: FencingToken::NONE,
-            taken_over: true,
-            terms,
-            not_after: self.scalars.now,
-            not_after_wall: self.wall_earliest(),
-            decline: None,
-            proof: None,
-            extension,
-        }))
     }
 
     /// Marks the recorded provider object as cancelled, because an operator has found that it does
@@ -167,7 +136,7 @@ impl Ledger {
         if object.cancelled {
             return invoice.status_reply();
         }
-        if invoice.lease.is_some() {
+        if invoice.is_leased() {
             return Err(self.held_by_other(invoice));
         }
         let is_payable = invoice.has_balance() && invoice.payable_object().is_some();
@@ -189,9 +158,8 @@ impl Ledger {
         let withdrawn = unresolved.is_some_and(|attempt| attempt.state == AttemptState::Withdrawn);
         let changed = invoice.change();
         changed.cancel_object();
-        if let Some(attempt) = changed.unresolved_attempt_mut() {
-            attempt.state = AttemptState::Cancelled;
-            attempt.proof = Some(Proof::Person {
+        if number.is_some() {
+            changed.slot.end(Proof::Person {
                 at: now,
                 evidence: forget.evidence.clone(),
             });
@@ -215,17 +183,33 @@ impl Ledger {
 }
 
 impl Invoice {
+    /// Whether a cancellation needs a withdrawn attempt, because the provider object of an ended
+    /// attempt can still be paid, as in the customer's browser. Refuses if the numbers are used up.
+    pub(crate) fn needs_withdrawal(&self) -> Result<bool, Rejection> {
+        let is_needed = self.unresolved_attempt().is_none()
+            && self.last_terms().is_some()
+            && matches!(self.phase, Phase::Ready | Phase::Failed)
+            && self.charges.is_empty()
+            && self.uncancelled_object().is_some();
+        if is_needed {
+            self.next_number()?;
+        }
+        Ok(is_needed)
+    }
+
     /// Returns the number of the invoice's next attempt. Refuses if the numbers are used up.
-    pub fn next_number(&self) -> Result<AttemptNumber, Rejection> {
-        AttemptNumber::new(u64::from(self.number_last) + 1).map_err(|_| Rejection::AttemptsUsedUp {
-            invoice: self.id.clone(),
-        })
+    pub(crate) fn next_number(&self) -> Result<AttemptNumber, Rejection> {
+        self.slot.next_number(&self.id)
     }
 
     /// Voids a recorded payment, and marks the attempt and the provider object that made it as
     /// cancelled. Returns the attempt's number, or None if there is no such payment. Remembers the
     /// reference as struck. The caller updates the entries of the balance and the status.
-    pub fn strike(&mut self, reference: &Reference, evidence: &Evidence) -> Option<AttemptNumber> {
+    pub(crate) fn strike(
+        &mut self,
+        reference: &Reference,
+        evidence: &Evidence,
+    ) -> Option<AttemptNumber> {
         let number = self
             .charges
             .iter()
@@ -234,16 +218,8 @@ impl Invoice {
         self.strike_from_own_attempt(reference, evidence);
         self.charges.retain(|charge| charge.reference != *reference);
         let made_another = self.charges.iter().any(|charge| charge.number == number);
-        let attempt = self
-            .attempts
-            .iter_mut()
-            .find(|attempt| attempt.number == number && !made_another);
-        if let Some(attempt) = attempt {
-            attempt.state = AttemptState::Cancelled;
-            attempt.proof = Some(Proof::Struck {
-                reference: reference.clone(),
-                evidence: evidence.clone(),
-            });
+        if !made_another {
+            self.slot.strike(number, reference, evidence);
         }
         if let Some(object) = &mut self.object
             && object.id.as_str() == reference.as_str()

@@ -1,6 +1,8 @@
 //! Ties a reported payment to the attempt and the provider object that have made it, and marks the
 //! objects that workers must cancel. Decides nothing about the balance.
 
+use billing_leases::Attempt;
+
 use crate::command::RecordEntry;
 use crate::debt::StopReason;
 use crate::entry::EntryKind;
@@ -8,7 +10,7 @@ use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Invoice, ProviderObject};
+use crate::ledger::record::state::{Invoice, ProviderObject};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::AttemptState;
 use crate::rule;
@@ -96,24 +98,24 @@ impl Invoice {
         })
     }
 
-    pub fn has_withdrawn_attempt(&self) -> bool {
+    pub(crate) fn has_withdrawn_attempt(&self) -> bool {
         let attempt = self.unresolved_attempt();
         attempt.is_some_and(|attempt| attempt.state == AttemptState::Withdrawn)
     }
 
-    pub fn amount_of_attempt(&self, attempt: &Attempt) -> Option<AmountMinor> {
+    pub(crate) fn amount_of_attempt(&self, attempt: &Attempt) -> Option<AmountMinor> {
         let invoiced = self.submission.as_ref().map(|submission| submission.amount);
         attempt.extension.amount.or(invoiced)
     }
 
     /// Whether this payment was made through the recorded object.
-    pub fn is_object(&self, payment: &Reference) -> bool {
+    pub(crate) fn is_object(&self, payment: &Reference) -> bool {
         let object = self.object.as_ref();
         object.is_some_and(|object| object.id.as_str() == payment.as_str())
     }
 
     /// The recorded object, if it can still be paid.
-    pub fn payable_object(&self) -> Option<&ProviderObject> {
+    pub(crate) fn payable_object(&self) -> Option<&ProviderObject> {
         let is_paid = self
             .charges
             .iter()
@@ -122,13 +124,13 @@ impl Invoice {
     }
 
     /// The object that a worker must cancel before the invoice is charged again or archived.
-    pub fn object_to_close(&self) -> Option<&ProviderObject> {
+    pub(crate) fn object_to_close(&self) -> Option<&ProviderObject> {
         let marked = self.extension.object_to_close.as_ref()?;
         self.payable_object().filter(|object| object.id == *marked)
     }
 
     /// Forgets that a payment from before a restore was running.
-    pub fn end_hold(&mut self) {
+    pub(crate) fn end_hold(&mut self) {
         self.extension
             .stop_reason
             .take_if(|reason| *reason == StopReason::PaymentRunning);

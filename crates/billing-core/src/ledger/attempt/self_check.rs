@@ -90,7 +90,8 @@ impl Ledger {
 /// unless it is the customer's.
 fn check_attempt(invoice: &Invoice, beginning: &Beginning<'_>) -> Result<(), AttemptViolation> {
     let unresolved = invoice
-        .attempts
+        .slot
+        .attempts()
         .iter()
         .filter(|attempt| attempt.is_unresolved())
         .count();
@@ -112,7 +113,7 @@ fn check_attempt(invoice: &Invoice, beginning: &Beginning<'_>) -> Result<(), Att
         });
     }
 
-    let holder = invoice.lease.as_ref().map(|lease| lease.token);
+    let holder = invoice.slot.lease().map(|lease| lease.token);
     let is_permitted = match beginning.token {
         Some(token) => holder == Some(token) && attempt.token == token,
         None => attempt.is_by_customer(),
@@ -130,7 +131,7 @@ mod tests {
 
     use super::*;
     use crate::command::{BeginCharge, BeginPayment, OpenCustomerAttempt, Terms, WithRecords};
-    use crate::ledger::tests::{busy, text};
+    use crate::ledger::tests::{busy, damage::in_slot, text};
 
     /// The invoice `charging` of 500, whose lease holder has begun an attempt.
     fn charging() -> (Ledger, BeginCharge) {
@@ -178,11 +179,11 @@ mod tests {
     #[test]
     fn a_second_or_a_missing_or_a_withdrawn_attempt_fails() {
         let fails_with = |unresolved| Some(AttemptViolation::NotOneOpenAttempt { unresolved });
-        let second = |invoice: &mut Invoice| invoice.attempts.push(invoice.attempts[0].clone());
+        let second = in_slot(|slot| slot.attempts.push(slot.attempts[0].clone()));
         assert_eq!(check(second, Command::BeginCharge), fails_with(2));
-        let missing = |invoice: &mut Invoice| invoice.attempts.clear();
+        let missing = in_slot(|slot| slot.attempts.clear());
         assert_eq!(check(missing, Command::BeginCharge), fails_with(0));
-        let withdrawn = |invoice: &mut Invoice| invoice.attempts[0].state = AttemptState::Withdrawn;
+        let withdrawn = in_slot(|slot| slot.attempts[0].state = AttemptState::Withdrawn);
         assert_eq!(check(withdrawn, Command::BeginCharge), fails_with(1));
     }
 
@@ -192,9 +193,9 @@ mod tests {
             amount_minor: 501,
             due_minor: 500,
         });
-        let raised = |invoice: &mut Invoice| {
-            invoice.attempts[0].extension.amount = AmountMinor::new(501).ok();
-        };
+        let raised = in_slot(|slot| {
+            slot.attempts[0].extension.amount = AmountMinor::new(501).ok();
+        });
         assert_eq!(check(raised, payment_of(500)), too_much);
         assert_eq!(check(|_| {}, payment_of(501)), too_much);
         let with_records = |begin| {
@@ -210,16 +211,16 @@ mod tests {
     fn only_the_customers_attempt_needs_no_lease() {
         let token = charging().1.token;
         let no_holder = Some(AttemptViolation::NotLeaseHolder { token });
-        let unleased = |invoice: &mut Invoice| invoice.lease = None;
-        assert_eq!(check(unleased, Command::BeginCharge), no_holder);
-        assert_eq!(check(unleased, by_customer), no_holder);
-        let other_holder = |invoice: &mut Invoice| invoice.lease.as_mut().unwrap().token.0 += 1;
+        let unleased = in_slot(|slot| slot.lease = None);
+        assert_eq!(check(&unleased, Command::BeginCharge), no_holder);
+        assert_eq!(check(&unleased, by_customer), no_holder);
+        let other_holder = in_slot(|slot| slot.lease.as_mut().unwrap().token.0 += 1);
         assert_eq!(check(other_holder, Command::BeginCharge), no_holder);
-        let customers = |invoice: &mut Invoice| {
-            invoice.lease = None;
-            invoice.attempts[0].extension.by_customer = Some(());
-        };
-        assert_eq!(check(customers, by_customer), None);
-        assert_eq!(check(customers, Command::BeginCharge), no_holder);
+        let customers = in_slot(|slot| {
+            slot.lease = None;
+            slot.attempts[0].extension.by_customer = Some(());
+        });
+        assert_eq!(check(&customers, by_customer), None);
+        assert_eq!(check(&customers, Command::BeginCharge), no_holder);
     }
 }

@@ -2,22 +2,23 @@
 //! ends an attempt only if no request with the same key has succeeded or still can. Silence and
 //! time-outs never prove that the customer was not charged.
 
+use billing_leases::{Decline, Proof};
+
 use crate::audit::AuditEvent;
 use crate::command::{
     AttemptOutcome, Charged, Finality, NotCharged, Resolution, ResolveCharge, Retry, SettleCharge,
 };
 use crate::digest::{Tag, digest};
 use crate::ids::{
-    AttemptNumber, ClusterTime, FencingToken, IdempotencyKey, InvoiceId, ObjectId, Reference,
-    RetryInMs, WallTime,
+    AttemptNumber, FencingToken, IdempotencyKey, InvoiceId, ObjectId, Reference, RetryInMs,
 };
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
-use crate::ledger::lease::leases::backoff_ms;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Decline, Invoice, LastSettlement, Phase, Proof};
-use crate::limits::{ATTEMPTS_KEPT_MAX, PENDING_MS_MAX};
+use crate::ledger::record::state::backoff_ms;
+use crate::ledger::record::state::{Invoice, LastSettlement, Phase};
+use crate::limits::PENDING_MS_MAX;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::{AttemptState, Reply, ReviewReason};
 use crate::rule;
@@ -131,7 +132,7 @@ impl Ledger {
             settle.outcome,
             AttemptOutcome::Declined { .. } | AttemptOutcome::NotCharged(_)
         );
-        match self.check_token(invoice, settle.token) {
+        match invoice.check_token(settle.token) {
             Err(_) if !rule!(TokenCheckedAtSettle) => {}
             Err(_) if !rule!(StaleDeclineRefused) && decline => {}
             checked => checked?,
@@ -159,13 +160,13 @@ impl Ledger {
                 };
                 self.append_audit(what, Some(id), settle.token, Some(number));
                 if let Some(proof) = proof {
-                    self.end_without_charge(invoice, AttemptState::Declined, proof, None);
+                    self.end_without_charge(invoice, proof, None);
                 }
             }
             AttemptOutcome::LookedUp(_) => {
                 let counts = invoice
-                    .lease
-                    .as_ref()
+                    .slot
+                    .lease()
                     .map(|lease| {
                         if rule!(LookUpDatedByLeaseGrant) {
                             (lease.granted_at, lease.granted_wall)
@@ -187,7 +188,7 @@ impl Ledger {
                         granted_at,
                         granted_wall,
                     };
-                    self.end_without_charge(invoice, AttemptState::Cancelled, proof, None);
+                    self.end_without_charge(invoice, proof, None);
                 }
             }
             AttemptOutcome::Pending { expected_by } => {
@@ -205,16 +206,16 @@ impl Ledger {
                 };
                 self.append_audit(what, Some(id), settle.token, Some(number));
                 if invoice.has_customer_attempt() {
-                    invoice.change_attempt().extension.debit_running = Some(());
+                    invoice.attempt_extension().debit_running = Some(());
                 }
                 if self.has(Addition::LateDeclines) {
-                    invoice.change_attempt().extension.was_pending = Some(());
+                    invoice.attempt_extension().was_pending = Some(());
                 }
                 // A date in the past says nothing, so the attempt is in doubt.
                 invoice.change().waiting_until = (wait_ms > 0).then(|| now.plus(wait_ms));
             }
             AttemptOutcome::Undecided { detail } => {
-                let lease = invoice.lease.as_ref();
+                let lease = invoice.slot.lease();
                 let counts = lease.is_some_and(|lease| {
                     attempt.look_up_counts(lease.granted_at, lease.granted_wall)
                 });
@@ -324,7 +325,7 @@ impl Ledger {
         self.append_audit(what, Some(id), settle.token, Some(settle.key.number));
         let is_kept = is_declined && self.keeps_late_decline(invoice);
         if is_kept {
-            let wait = &mut invoice.change_attempt().extension.wait_after_decline;
+            let wait = &mut invoice.attempt_extension().wait_after_decline;
             if wait.replace(retry_in).is_none() {
                 self.note_decline(invoice, ended, retry_in, counted);
             }
@@ -334,7 +335,7 @@ impl Ledger {
                 self.note_decline(invoice, ended, retry_in, counted);
             }
             let next = NextAttempt { retry_in, counted };
-            self.end_without_charge(invoice, AttemptState::Declined, proof, Some(next));
+            self.end_without_charge(invoice, proof, Some(next));
         }
     }
 
@@ -363,17 +364,15 @@ impl Ledger {
     pub(crate) fn end_without_charge(
         &mut self,
         invoice: &mut InvoiceHandle,
-        state: AttemptState,
         proof: Proof,
         next: Option<NextAttempt>,
     ) {
         let now = self.scalars.now;
         let config = &self.config;
-        let attempt = invoice.change_attempt();
-        let by_customer = attempt.is_by_customer();
-        let withdrawn = attempt.state == AttemptState::Withdrawn;
-        let declined = attempt
-            .extension
+        let by_customer = invoice.has_customer_attempt();
+        let withdrawn = invoice.has_withdrawn_attempt();
+        let declined = invoice
+            .attempt_extension()
             .wait_after_decline
             .take()
             .map(|retry_in| NextAttempt {
@@ -381,12 +380,11 @@ impl Ledger {
                 counted: true,
             });
         let next = declined.or(next);
-        attempt.state = state;
-        attempt.proof = Some(proof);
-        let retryable = attempt
-            .decline
-            .as_ref()
+        let retryable = invoice
+            .unresolved_attempt()
+            .and_then(|attempt| attempt.decline.as_ref())
             .is_none_or(|decline| decline.retryable);
+        invoice.change().slot.end(proof);
         let backoff = backoff_ms(
             config.retry_backoff_ms_min,
             config.retry_backoff_ms_max,
@@ -465,7 +463,7 @@ impl Ledger {
             let proof = Proof::ObjectCancelled {
                 object: object.clone(),
             };
-            self.end_without_charge(invoice, AttemptState::Cancelled, proof, None);
+            self.end_without_charge(invoice, proof, None);
         }
         if by_holder {
             self.end_lease_by_command(invoice);
@@ -523,7 +521,7 @@ impl Ledger {
         if attempt.own().is_some() {
             return self.resolve_own_not_charged(invoice, resolve);
         }
-        if invoice.lease.is_some() {
+        if invoice.is_leased() {
             return Err(self.held_by_other(invoice));
         }
         if waits_for_object(invoice) {
@@ -547,9 +545,7 @@ impl Ledger {
             evidence: resolve.evidence.clone(),
         };
         self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
-        let attempt = invoice.change_attempt();
-        attempt.state = AttemptState::Cancelled;
-        attempt.proof = Some(Proof::Person {
+        invoice.change().slot.end(Proof::Person {
             at: now,
             evidence: resolve.evidence.clone(),
         });
@@ -580,10 +576,7 @@ fn waits_for_object(invoice: &Invoice) -> bool {
 }
 
 /// Stores a decline on the unresolved attempt, and returns the proof if the decline is final.
-/// Otherwise an open attempt becomes `Closing`, and no gate sends its key again.
-///
-/// `decline` is None if the provider did not process the request. The attempt then keeps its state,
-/// and the next holder may send the same key. Nothing is stored while the customer can still pay.
+/// Nothing is stored while the customer can still pay.
 pub(crate) fn record_decline(
     invoice: &mut InvoiceHandle,
     token: FencingToken,
@@ -594,42 +587,10 @@ pub(crate) fn record_decline(
         return None;
     }
     let object = invoice.uncancelled_object().map(|object| object.id.clone());
-    let attempt = invoice.change_attempt();
-    let proven = decline_is_final(attempt, finality, token, object.is_some());
-    if decline.is_some() {
-        attempt.decline = decline;
-        if !proven && attempt.state == AttemptState::Open {
-            attempt.state = AttemptState::Closing;
-        }
-    }
-    proven.then(|| Proof::Declined {
-        finality,
-        object: object.filter(|_| finality == Finality::Object),
-    })
-}
-
-/// Whether the ledger can confirm the gate's reason why the decline is final.
-pub(crate) fn decline_is_final(
-    attempt: &Attempt,
-    finality: Finality,
-    token: FencingToken,
-    object_recorded: bool,
-) -> bool {
-    match finality {
-        Finality::None => false,
-        Finality::Sticky => attempt.keeps_declines(),
-        Finality::SoleSend => {
-            attempt.state != AttemptState::Closing
-                && attempt.opened_by == token
-                && !attempt.taken_over
-                && attempt.own().is_none_or(|own| !own.was_unknown)
-        }
-        // The object can be confirmed again by the next attempt, or by a request that is still in
-        // flight. For a withdrawn invoice only its cancellation ends that.
-        Finality::Object => object_recorded && attempt.state != AttemptState::Withdrawn,
-        Finality::NoObject if !rule!(NoObjectComparedWithLedger) => true,
-        Finality::NoObject => !object_recorded && attempt.state != AttemptState::Closing,
-    }
+    invoice
+        .change()
+        .slot
+        .decline(token, finality, decline, object)
 }
 
 impl Invoice {
@@ -637,13 +598,13 @@ impl Invoice {
     ///
     /// # Panics
     /// If no object is recorded. The rule must have checked that.
-    pub fn cancel_object(&mut self) {
+    pub(crate) fn cancel_object(&mut self) {
         let object = self.object.as_mut();
         object.expect("the rule has found the object").cancelled = true;
     }
 
     /// Whether this payment was recorded before, even if it was struck since.
-    pub fn has_charge(&self, reference: &Reference) -> bool {
+    pub(crate) fn has_charge(&self, reference: &Reference) -> bool {
         self.charges
             .iter()
             .any(|charge| charge.reference == *reference)
@@ -651,57 +612,8 @@ impl Invoice {
     }
 
     /// Whether this payment was struck, which means voided.
-    pub fn struck(&self, reference: &Reference) -> bool {
+    pub(crate) fn struck(&self, reference: &Reference) -> bool {
         let notes = self.notes.as_ref();
         notes.is_some_and(|notes| notes.struck.contains(reference))
-    }
-
-    /// Inserts an attempt in the order of its number, and raises the invoice's highest attempt
-    /// number to it. If the invoice then has too many, removes the oldest one that ended without a
-    /// charge.
-    pub fn add_attempt(&mut self, attempt: Attempt) {
-        self.number_last = self.number_last.max(attempt.number.get());
-        let at = self
-            .attempts
-            .partition_point(|known| known.number < attempt.number);
-        self.attempts.insert(at, attempt);
-        if self.attempts.len() > ATTEMPTS_KEPT_MAX {
-            let uncharged = |attempt: &Attempt| {
-                !attempt.is_unresolved() && attempt.state != AttemptState::Settled
-            };
-            if let Some(oldest) = self.attempts.iter().position(uncharged) {
-                self.attempts.remove(oldest);
-            }
-        }
-    }
-
-    /// Marks attempt `number` as charged by the payment `reference`, even if the attempt had ended
-    /// before. Adds the attempt if the ledger does not know it.
-    pub fn settle_attempt(&mut self, number: AttemptNumber, reference: &Reference) {
-        let proof = Some(Proof::Charged {
-            reference: reference.clone(),
-        });
-        if let Some(known) = self
-            .attempts
-            .iter_mut()
-            .find(|known| known.number == number)
-        {
-            known.state = AttemptState::Settled;
-            known.proof = proof;
-        } else {
-            self.add_attempt(Attempt {
-                number,
-                state: AttemptState::Settled,
-                opened_by: FencingToken::NONE,
-                token: FencingToken::NONE,
-                taken_over: false,
-                terms: None,
-                not_after: ClusterTime::default(),
-                not_after_wall: WallTime::default(),
-                decline: None,
-                proof,
-                extension: Default::default(),
-            });
-        }
     }
 }

@@ -2,6 +2,8 @@
 //! and event about that comes from [`Ledger::collection`]. Changes nothing, and no rule about money
 //! depends on it.
 
+use billing_leases::Attempt;
+
 use super::workers::Workers;
 use crate::collection::{Collection, PersonReason, UnpaidCause};
 use crate::debt::StopReason;
@@ -10,7 +12,7 @@ use crate::ledger::Ledger;
 use crate::ledger::attempt::attempts::MANUAL;
 use crate::ledger::legacy::Addition;
 use crate::ledger::query::ages::attempted_or_due_at;
-use crate::ledger::record::state::{Attempt, Invoice, Phase};
+use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{
     APPLICATION_AWAITED_MS, OTHER_PAYMENT_AWAITED_MS, PENDING_OVERDUE_MS, REQUEST_DECLINES_MAX,
     STALLED_AFTER_MS,
@@ -66,7 +68,7 @@ impl Ledger {
         if let Some(reason) = invoice.obstacle(wall).or(overdue) {
             return Collection::NeedsPerson(reason);
         }
-        if invoice.lease.is_some() || looked_up.is_some() {
+        if invoice.is_leased() || looked_up.is_some() {
             return Collection::Running;
         }
         if let Some(due_at) = self.own_due_at(invoice).filter(|due_at| *due_at > wall) {
@@ -117,7 +119,7 @@ impl Ledger {
         if is_held && workers.lack_for(invoice) == Some(PersonReason::NoWorker) {
             return Collection::NeedsPerson(PersonReason::NoWorker);
         }
-        if invoice.lease.is_some() || attempt.is_some() || invoice.awaits_other_payment() {
+        if invoice.is_leased() || attempt.is_some() || invoice.awaits_other_payment() {
             return running_case(invoice, wall);
         }
         // A worker may keep its session and claim nothing, or give the invoice back without a word.
@@ -270,7 +272,7 @@ impl Invoice {
             held_up_ms >= OTHER_PAYMENT_AWAITED_MS
                 || (is_temporary && unpaid.since.ms_until(wall) >= STALLED_AFTER_MS)
         });
-        let is_kept = (self.lease.as_ref())
+        let is_kept = (self.slot.lease())
             .is_some_and(|lease| lease.granted_wall.ms_until(wall) >= STALLED_AFTER_MS);
         if is_held_up || is_kept {
             return Some(PersonReason::Stalled);

@@ -12,7 +12,7 @@ use crate::ids::{IdempotencyKey, InvoiceId, MethodId};
 use crate::ledger::attempt::invoices::check_same_bill;
 use crate::ledger::legacy::causes::cause_of_code;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Invoice, Phase};
+use crate::ledger::record::state::{Invoice, Phase};
 use crate::ledger::{Ledger, UNCHANGED};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
@@ -177,14 +177,17 @@ impl Ledger {
     /// is due by now, a refusal of that amount is obsolete at once.
     fn note_attempt(&mut self, key: &IdempotencyKey, cause: Option<UnpaidCause>) {
         self.on_open_debt(&key.invoice, |ledger, invoice| {
-            let attempts = &mut invoice.change().attempts;
-            let Some(attempt) = (attempts.iter_mut())
-                .find(|attempt| attempt.number == key.number && attempt.decline.is_some())
-            else {
+            let slot = &mut invoice.change().slot;
+            let declined = slot
+                .attempt(key.number)
+                .filter(|attempt| attempt.decline.is_some());
+            let Some(mut attempt) = declined.cloned() else {
                 return;
             };
             attempt.extension.cause = cause.or(attempt.extension.cause);
-            let attempt = attempt.clone();
+            if let Some(stored) = slot.extension_mut(key.number) {
+                stored.cause = attempt.extension.cause;
+            }
             // An attempt stores only a decline that uses up a retry.
             if let Some(unpaid) = &mut invoice.change().extension.unpaid {
                 unpaid.held_up_since = None;
@@ -255,13 +258,5 @@ impl Invoice {
         self.extension.called_at = None;
         self.extension.recent_declines = None;
         self.extension.lost_attempts = None;
-    }
-}
-
-impl Attempt {
-    /// Returns the type of the attempt's decline, or None if it has none.
-    pub(crate) fn cause(&self) -> Option<UnpaidCause> {
-        let decline = self.decline.as_ref()?;
-        Some((self.extension.cause).unwrap_or_else(|| cause_of_code(&decline.code, true)))
     }
 }

@@ -1,12 +1,14 @@
 //! Restarts a declined invoice when its customer has a payment method that it has not tried.
 
+use billing_leases::Proof;
+
 use crate::audit::AuditEvent;
 use crate::collection::{TriedMethods, UnpaidCause};
 use crate::command::RetryWithNewMethod;
 use crate::ids::{Evidence, FencingToken, MethodId, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase, Proof};
+use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{NEW_METHOD_AWAITED_MS, TRIED_METHODS_MAX};
 use crate::order::{Order, OrderStage};
 use crate::rejection::Rejection;
@@ -56,7 +58,7 @@ impl Invoice {
         let tried = self.extension.tried_methods.as_deref()?;
         let is_declined = (self.extension.unpaid).is_some_and(|last| last.cause.concerns_method());
         let is_idle = matches!(self.phase, Phase::Ready | Phase::Failed)
-            && self.lease.is_none()
+            && !self.is_leased()
             && self.unresolved_attempt().is_none();
         let follows_default = |order: &Order| {
             order.is_default && !order.caller_retries && order.stage == OrderStage::Answered
@@ -74,7 +76,7 @@ impl Invoice {
     /// of the invoice to an operator.
     pub(crate) fn needs_operator_to_restart(&self) -> bool {
         // An outside payment has an attempt number, and no terms.
-        let newest = self.attempts.iter().rfind(|own| own.terms.is_some());
+        let newest = self.slot.attempts().iter().rfind(|own| own.terms.is_some());
         if newest.is_some_and(|attempt| matches!(attempt.proof, Some(Proof::Person { .. }))) {
             return true;
         }

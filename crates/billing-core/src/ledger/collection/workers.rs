@@ -33,7 +33,7 @@ impl Workers<'_> {
         } else if self.groups.iter().any(|(served, _)| served.reads(&lane)) {
             Some(PersonReason::OtherAccount)
         } else {
-            invoice.lease.is_none().then_some(PersonReason::NoWorker)
+            (!invoice.is_leased()).then_some(PersonReason::NoWorker)
         }
     }
 }
@@ -54,7 +54,7 @@ impl Ledger {
     pub(super) fn workers(&self) -> Workers<'_> {
         let is_paused = |provider: &ProviderId| self.paused.contains_key(provider);
         let groups = (self.extension.workers.iter().flatten())
-            .filter(|group| group.sessions.iter().any(|id| self.sessions.contains(id)))
+            .filter(|group| group.sessions.iter().any(|id| self.sessions.is_open(*id)))
             .map(|group| {
                 let account = group.account.as_ref();
                 (
@@ -77,7 +77,7 @@ impl Ledger {
         source: Option<&SourceId>,
     ) -> bool {
         let open_sessions = |group: &WorkerGroup| {
-            let is_open = |id: &&SessionId| self.sessions.contains(*id);
+            let is_open = |id: &&SessionId| self.sessions.is_open(**id);
             group.sessions.iter().filter(is_open).count()
         };
         let mut groups =
@@ -97,7 +97,7 @@ impl Ledger {
         let source = work.and_then(|work| work.source.as_ref());
         let groups = self.extension.workers.get_or_insert_default();
         groups.retain_mut(|group| {
-            group.sessions.retain(|id| self.sessions.contains(id));
+            group.sessions.retain(|id| self.sessions.is_open(*id));
             !group.sessions.is_empty()
         });
         let has_room = groups.len() < WORKER_GROUPS_MAX;

@@ -5,10 +5,12 @@
 //!
 //! `wall_earliest` is the earliest wall time that may be right, given that clocks jump or disagree.
 
+use billing_leases::{Claim, Host};
+
 use crate::command::{ClaimInvoices, ClaimWork, ProviderAccount};
 use crate::ids::{FencingToken, InvoiceId, SourceId};
 use crate::ledger::Ledger;
-use crate::ledger::record::state::{Answer, Lane, RequestBody};
+use crate::ledger::record::state::Lane;
 use crate::query::PeekWork;
 use crate::rejection::Rejection;
 use crate::reply::{Claimed, ClaimedInvoice, Reply};
@@ -58,47 +60,23 @@ impl Ledger {
         work: Option<&ClaimWork>,
         compares_books: bool,
     ) -> Result<Reply, Rejection> {
-        let body = RequestBody::Claim { max: claim.max };
-        if let Some(answered) =
-            self.answer_if_repeated(claim.session, claim.seq, claim.done_below, &body)
-        {
-            return answered;
-        }
-        if let Err(refused) = self
-            .check_grants_allowed()
-            .and_then(|()| self.check_lease_bound(claim.session))
-            .and_then(|()| {
-                if work.is_some() && rule!(WorkerWaitsForAllowCharges) {
-                    self.check_charges_allowed()
-                } else {
-                    Ok(())
-                }
-            })
-        {
-            let kept = Answer::Refused(Box::new(refused.clone()));
-            self.keep_answer(claim.session, claim.seq, body, kept);
-            return Err(refused);
-        }
-        let held = self
-            .session(claim.session)
-            .map_or(0, |session| session.leases.len());
-        let leases_left = self.config.leases_per_session_max.saturating_sub(held);
-        let max = usize::from(claim.max.get()).min(leases_left);
-        let mut leases = Vec::with_capacity(max.min(64));
         let account = work.map(|work| &work.account);
         let served = ServedLanes {
             compares_books,
             ..self.lanes_served_by(account, work.and_then(|work| work.source.as_ref()))
         };
         let serves_lane = |lane: &Lane| served.contains(lane);
-        for id in self.claimable(max, &serves_lane) {
-            let token = self.grant(&id, claim.session, None);
-            leases.push((id, token));
-        }
-        let reply = self.claimed_for(&leases, &serves_lane);
-        if rule!(RepeatedClaimGetsSameReply) {
-            self.keep_answer(claim.session, claim.seq, body, Answer::Claimed { leases });
-        }
+        let claimed = billing_leases::claim(self, claim, |ledger, max| {
+            if work.is_some() && rule!(WorkerWaitsForAllowCharges) {
+                ledger.check_charges_allowed()?;
+            }
+            Ok(ledger.claimable(max, &serves_lane))
+        })?;
+        let reply = match claimed {
+            Claim::Granted(leases) => self.claimed_for(&leases, &serves_lane),
+            // If no lease is left, the time to claim again covers all lanes.
+            Claim::Repeated(leases) => self.claimed_for(&leases, &|_| true),
+        };
         Ok(Reply::Claimed(reply))
     }
 
@@ -109,8 +87,11 @@ impl Ledger {
     pub fn claim_needed_in_ms(&self, peek: &PeekWork) -> Option<u64> {
         let account = Some(&peek.account);
         let source = peek.source.as_ref();
-        let is_refused = self.session(peek.session).is_none()
-            || self.check_grants_allowed().is_err()
+        let is_refused = !self.sessions.is_open(peek.session)
+            || self
+                .settings()
+                .check_grants_allowed(self.scalars.now)
+                .is_err()
             || self.check_charges_allowed().is_err();
         if is_refused || self.would_note_worker(peek.session, account, source) {
             return Some(0);
@@ -155,12 +136,6 @@ impl Ledger {
             .take_while(|((due_at, _, _), _)| *due_at <= wall);
         next.extend(due.map(|(_, id)| id.clone()));
         next
-    }
-
-    /// Builds the reply to a retried claim, from those of its leases that have not ended. If none
-    /// is left, the time to claim again covers all lanes, not only those of the claim.
-    pub(super) fn claimed_view(&self, leases: &[(InvoiceId, FencingToken)]) -> Claimed {
-        self.claimed_for(leases, &|_| true)
     }
 
     /// Builds the reply to a claim. If no lease is left, the reply says when to claim again.

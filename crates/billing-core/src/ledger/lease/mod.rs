@@ -1,20 +1,11 @@
-//! Start here: decides who holds the lease on an invoice.
+//! Joins the ledger to the lease table, whose rules are in the crate `billing-leases`.
 //!
-//! A client opens a session and acquires a lease. Each grant has a higher fencing token than all
-//! before it, and only the token of the current lease lets a client begin a charge. A lease ends
-//! when its holder releases it or reports an outcome, when its TTL is over, when its session ends,
-//! when the invoice is closed or goes to REVIEW, or when an operator forces its end.
-//!
-//! - `leases.rs` grants, renews and ends leases, and checks fencing tokens.
-//! - `sessions.rs` opens and ends sessions, and keeps their answers for retried requests.
-//! - `waiters.rs` queues the requests for an invoice that another client holds.
-//! - `claims.rs` leases the next due invoices to a worker.
+//! - `host.rs` is all that those rules see of the ledger.
+//! - `holders.rs` is how the other rules read and end a lease, and what follows its end.
+//! - `claims.rs` chooses the next due invoices for a worker.
 //! - `time.rs` advances the cluster time, and ends what has expired.
-//!
-//! These rules know nothing of balances: no file here imports `money/`. tests/tidy checks that.
 
 pub(super) mod claims;
-pub(super) mod leases;
-mod sessions;
+mod holders;
+mod host;
 mod time;
-mod waiters;

@@ -1,17 +1,14 @@
 //! Advances cluster time, ends everything whose deadline has passed, and says how often the leader
 //! must tick. No write is safe because of a clock. See docs/internals/time.md.
 
-use super::leases::LeaseEnd;
+use billing_leases::LeaseEnd;
+
 use crate::audit::AuditEvent;
-use crate::digest::{Tag, digest};
-use crate::ids::{ClusterTime, FencingToken, Seq, SessionId};
+use crate::ids::{ClusterTime, FencingToken};
 use crate::ledger::Ledger;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Lease, Session};
-use crate::limits::{IMPLICIT_REMEMBERED_MS, TICK_MS_DISTANT, TICK_MS_IDLE, TICK_MS_MIN};
-use crate::rejection::Rejection;
+use crate::limits::{TICK_MS_DISTANT, TICK_MS_IDLE, TICK_MS_MIN};
 use crate::reply::InvoiceStatus;
-use crate::rule;
 
 impl Ledger {
     /// Advances the cluster time to `proposed`, and never turns it back. The stamp of a new leader
@@ -25,35 +22,10 @@ impl Ledger {
     /// of that. Last, forgets the ids of sessions that ended long ago.
     ///
     /// The other deadlines end a back-off or a wait for the provider, or move an unanswered attempt
-    /// to REVIEW. A waiter without a session of its own only leaves its queue when its TTL is over,
-    /// and a retry returns to the same place.
+    /// to REVIEW.
     pub(crate) fn expire(&mut self) {
         let now = self.scalars.now;
-        while let Some(((deadline, _), (session, seq))) = self.index.waiter_deadlines.first() {
-            let session = *session;
-            let seq = *seq;
-            if *deadline > now {
-                break;
-            }
-            self.time_out_waiter(session, seq);
-        }
-        let due = if rule!(SessionsLastTheirTtl) {
-            now
-        } else {
-            now.plus(1_000)
-        };
-        while let Some(((deadline, session), ())) = self.index.session_deadlines.first() {
-            let session = *session;
-            if *deadline > due {
-                break;
-            }
-            if self.is_implicit_waiter(session) {
-                self.mark_absent(session, Seq::FIRST);
-                continue;
-            }
-            self.append_ledger_audit(AuditEvent::SessionExpired { session });
-            self.end_session(session, &LeaseEnd::SessionExpired);
-        }
+        billing_leases::expire(self);
         while let Some(((at, invoice), ())) = self.index.invoice_deadlines.first() {
             let invoice = invoice.clone();
             if *at > now {
@@ -62,7 +34,7 @@ impl Ledger {
             self.with_existing_invoice(&invoice, Self::end_invoice_deadline);
         }
         self.serve_freed_invoices();
-        self.prune_ended_sessions();
+        billing_leases::prune_ended_sessions(self);
     }
 
     /// Handles an invoice whose `IndexEntries::deadline` has passed. Depending on the status, that
@@ -97,31 +69,6 @@ impl Ledger {
         }
     }
 
-    /// Forgets the ids of implicit sessions, which the ledger opens for a single lease, 10 minutes
-    /// after their end. Also forgets the oldest ids of each kind of session if there are too many.
-    fn prune_ended_sessions(&mut self) {
-        let now = self.scalars.now;
-        let max = self.config.sessions_ended_max;
-        while let Some(oldest) = self.ended.implicit.oldest()
-            && (oldest.at.plus(IMPLICIT_REMEMBERED_MS) <= now || self.ended.implicit.len() > max)
-        {
-            self.forget_ended_session(oldest.id);
-        }
-        while self.ended.opened.len() > max
-            && let Some(oldest) = self.ended.opened.oldest()
-        {
-            self.forget_ended_session(oldest.id);
-        }
-    }
-
-    /// Removes an ended session from its queue and from the state hash.
-    pub(super) fn forget_ended_session(&mut self, session: SessionId) {
-        if let Some(ended) = self.ended.remove(&session) {
-            let old = digest(Tag::Ended, &ended, &mut self.context.scratch);
-            self.digests = self.digests.wrapping_sub(old);
-        }
-    }
-
     /// Returns how many milliseconds after the last log entry the leader must propose a tick, or
     /// None if no deadline is pending. A change of the leader loses the time since that entry, so
     /// this also limits how late a deadline can be.
@@ -137,7 +84,7 @@ impl Ledger {
             .invoice_deadlines
             .first()
             .map(|((at, _), ())| (now.ms_until(*at) / 10).clamp(TICK_MS_IDLE, TICK_MS_DISTANT));
-        let is_awaited = !self.index.waiter_deadlines.is_empty()
+        let is_awaited = self.sessions.waiter_count() > 0
             || self.index.count(InvoiceStatus::InDoubt) > 0
             || self.scalars.grants_from > now;
         let for_waits = is_awaited.then_some(TICK_MS_IDLE);
@@ -153,39 +100,12 @@ impl Ledger {
         let index = &self.index;
         let has_leases = index.count(InvoiceStatus::Processing) > 0
             || index.count(InvoiceStatus::Charging) > 0
-            || !index.waiter_deadlines.is_empty();
+            || self.sessions.waiter_count() > 0;
         let after_ms = if has_leases {
-            let (shortest, _) = index.ttls.first_key_value()?;
-            shortest.get() / 10
+            self.sessions.shortest_ttl()?.get() / 10
         } else {
-            let ((deadline, _), ()) = index.session_deadlines.first()?;
-            self.scalars.now.ms_until(*deadline)
+            self.scalars.now.ms_until(self.sessions.next_deadline()?)
         };
         Some(after_ms.max(TICK_MS_MIN))
-    }
-
-    /// Returns the rejection that names the invoice's holder, or `LeaseEnded` if it has none.
-    pub(crate) fn held_by_other(&self, invoice: &Invoice) -> Rejection {
-        match self.lease_view(invoice) {
-            Some(view) => Rejection::HeldByOther {
-                invoice: view.invoice,
-                holder: view.holder,
-                expires_in_ms: view.expires_in_ms,
-            },
-            None => Rejection::LeaseEnded {
-                invoice: invoice.id.clone(),
-                token: invoice.token_last,
-            },
-        }
-    }
-
-    /// Returns when the lease expires: at its own deadline or its session's, whichever is first.
-    pub(super) fn lease_deadline(&self, lease: &Lease, session: &Session) -> ClusterTime {
-        match (session.deadline, lease.own) {
-            (Some(session), Some(own)) => session.min(own.deadline),
-            (Some(session), None) => session,
-            (None, Some(own)) => own.deadline,
-            (None, None) => self.scalars.now,
-        }
     }
 }

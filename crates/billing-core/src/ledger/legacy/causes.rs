@@ -1,6 +1,8 @@
 //! Guesses the cause of a decline from its code. Gates before version 0.5 name no cause, and nor does
 //! a program that calls `SettleCharge` itself.
 
+use billing_leases::Attempt;
+
 use crate::collection::UnpaidCause;
 use crate::command::UNKNOWN_CUSTOMER;
 use crate::ids::DeclineCode;
@@ -31,4 +33,10 @@ pub(crate) fn cause_of_code(code: &DeclineCode, counted: bool) -> UnpaidCause {
             _ => UnpaidCause::Held,
         },
     }
+}
+
+/// Returns the type of the attempt's decline, or None if it has none.
+pub(crate) fn decline_cause(attempt: &Attempt) -> Option<UnpaidCause> {
+    let decline = attempt.decline.as_ref()?;
+    Some((attempt.extension.cause).unwrap_or_else(|| cause_of_code(&decline.code, true)))
 }

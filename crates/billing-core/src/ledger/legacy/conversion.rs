@@ -90,7 +90,8 @@ impl Invoice {
     fn may_have_failed(&self) -> bool {
         let sharing = self.extension.sharing.as_ref();
         let newest = self
-            .attempts
+            .slot
+            .attempts()
             .iter()
             .rfind(|attempt| attempt.terms.is_some());
         let decline = newest.and_then(|attempt| attempt.decline.as_ref());

@@ -23,11 +23,11 @@ pub(crate) struct MoneyView {
 
 impl Invoice {
     /// Whether the invoice's balance decides its status. Until then its attempts do.
-    pub fn has_balance(&self) -> bool {
+    pub(crate) fn has_balance(&self) -> bool {
         self.has_journal() || self.has_entries_v4()
     }
 
-    pub fn balance(&self) -> Balance {
+    pub(crate) fn balance(&self) -> Balance {
         if self.has_journal() {
             self.account().balance
         } else {
@@ -36,7 +36,7 @@ impl Invoice {
     }
 
     /// Returns the entries as clients see them, the oldest first.
-    pub fn entry_views(&self) -> Vec<EntryView> {
+    pub(crate) fn entry_views(&self) -> Vec<EntryView> {
         if self.has_journal() {
             self.account().entry_views()
         } else {
@@ -44,7 +44,7 @@ impl Invoice {
         }
     }
 
-    pub fn is_cancelled(&self) -> bool {
+    pub(crate) fn is_cancelled(&self) -> bool {
         if self.has_journal() {
             self.account().book.cancellation.is_some()
         } else {
@@ -53,7 +53,7 @@ impl Invoice {
     }
 
     /// Whether the bank has taken money back, or an entry was struck.
-    pub fn has_lost_money(&self) -> bool {
+    pub(crate) fn has_lost_money(&self) -> bool {
         if self.has_journal() {
             self.account().has_lost_money()
         } else {
@@ -62,7 +62,7 @@ impl Invoice {
     }
 
     /// Whether an operator must decide about the money of this invoice.
-    pub fn needs_review(&self) -> bool {
+    pub(crate) fn needs_review(&self) -> bool {
         if self.has_journal() {
             self.review_reason(&self.account()).is_some()
         } else {

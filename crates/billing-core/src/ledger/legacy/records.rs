@@ -1,23 +1,25 @@
 //! Reads the records and commands of earlier releases in today's terms.
 
+use billing_leases::{Attempt, Proof};
+
 use crate::debt::{Owner, Stated};
 use crate::entry::EntryKind;
 use crate::ids::AttemptNumber;
-use crate::ledger::record::state::{Attempt, Charge, Invoice, Phase, Proof};
+use crate::ledger::record::state::{Charge, Invoice, Phase};
 use crate::legacy_entry::{Decision, Entry, Question};
 use crate::reply::ReviewReason;
 
 impl Invoice {
     /// Whether no owner has stated the debt, and no payment was recorded, since the upgrade to
     /// release 4. Until then, the rules of release 3 apply to the invoice's closed row.
-    pub fn is_of_release_3(&self) -> bool {
+    pub(crate) fn is_of_release_3(&self) -> bool {
         self.extension.stated.is_none()
     }
 
     /// Infers the owner of a record that stores none: the table if it has a row, the application if
     /// it has a charge request, and otherwise the operator. The revision is 1. Returns None if the
     /// invoice was never submitted.
-    pub fn stated_by_release_3(&self) -> Option<Stated> {
+    pub(crate) fn stated_by_release_3(&self) -> Option<Stated> {
         let owner = match (&self.extension.row, &self.extension.order) {
             (Some(_), _) => Owner::Source,
             (None, Some(_)) => Owner::Api,
@@ -34,7 +36,7 @@ impl Invoice {
     /// becomes a transfer if billingd has not made it and it names no amount. The entry is marked
     /// for review if the invoice was never submitted, or is in REVIEW for `NotSubmitted`,
     /// `OtherSum` or `AttemptNotOpen`.
-    pub fn as_entry(&self, charge: &Charge) -> Entry {
+    pub(crate) fn as_entry(&self, charge: &Charge) -> Entry {
         let terms = self
             .attempt(charge.number)
             .and_then(|attempt| attempt.terms.as_ref());
@@ -70,11 +72,14 @@ impl Invoice {
 
     /// Returns the attempt number under which a struck payment was recorded, or else that of the
     /// newest attempt that has ended.
-    pub fn number_of_struck(&self, entry: &Entry) -> Option<AttemptNumber> {
+    pub(crate) fn number_of_struck(&self, entry: &Entry) -> Option<AttemptNumber> {
         let has_made_it = |attempt: &&Attempt| matches!(&attempt.proof, Some(Proof::Struck { reference, .. }) if *reference == entry.id);
         let settled = |attempt: &&Attempt| !attempt.is_unresolved();
-        let attempt =
-            (self.attempts.iter().find(has_made_it)).or(self.attempts.iter().rfind(settled));
+        let attempt = (self.slot.attempts().iter().find(has_made_it)).or(self
+            .slot
+            .attempts()
+            .iter()
+            .rfind(settled));
         attempt
             .filter(|_| entry.kind.is_money_in())
             .map(|attempt| attempt.number)
@@ -82,7 +87,7 @@ impl Invoice {
 
     /// Infers from the status of a record that stores no entries whether it was cancelled, or an
     /// operator accepted another sum as its payment.
-    pub fn decision_of_release_2(&self) -> Option<Decision> {
+    pub(crate) fn decision_of_release_2(&self) -> Option<Decision> {
         let cancelled = Some(Decision::Cancelled {
             kept: 0,
             by_row: self.closing_v4().is_some(),

@@ -87,7 +87,7 @@ impl Ledger {
             }
         };
         changed.charges.push(charge);
-        changed.settle_attempt(settled, &charged.reference);
+        changed.slot.settle(settled, &charged.reference);
         let what = AuditEvent::Charged {
             reference: charged.reference.clone(),
         };
@@ -152,7 +152,7 @@ impl Ledger {
             currency: None,
         };
         changed.charges.push(Charge::new(&charged, number));
-        changed.settle_attempt(number, reference);
+        changed.slot.settle(number, reference);
         changed.unstrike_v4(reference);
         let what = AuditEvent::MarkedPaid {
             reference: reference.clone(),

@@ -78,18 +78,18 @@ impl Ledger {
         // A submission without a due date keeps the recorded one.
         let same = check_same_bill(known, submit, submit.due_at.as_ref());
         // The same id for another customer is a mistake: two systems may use the same numbers.
-        let fixed = invoice.number_last > 0
+        let fixed = invoice.slot.number_last() > 0
             || invoice.has_entries_v4()
             || invoice.extension.order.is_some()
             || known.customer != submit.customer;
         match same {
             Err(refused) if fixed => return Err(refused),
-            Ok(()) if fixed || known.priority == submit.priority || invoice.lease.is_some() => {
+            Ok(()) if fixed || known.priority == submit.priority || invoice.is_leased() => {
                 return Ok(Reply::Submitted { unchanged: true });
             }
             Ok(()) | Err(_) => {}
         }
-        if invoice.lease.is_some() {
+        if invoice.is_leased() {
             // The holder is about to charge the recorded amount.
             return Err(self.held_by_other(invoice));
         }

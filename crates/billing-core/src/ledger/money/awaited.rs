@@ -195,7 +195,7 @@ impl Ledger {
 impl Invoice {
     /// Whether an entry, a hold or a cancellation has arrived for this id, and waits for the debt
     /// to be stated.
-    pub fn awaits_debt(&self) -> bool {
+    pub(crate) fn awaits_debt(&self) -> bool {
         self.extension.awaited.is_some()
     }
 

@@ -11,8 +11,9 @@ use crate::debt::{FormerPayer, Owner, Stated};
 use crate::ids::{AmountMinor, CustomerId};
 use crate::journal::FactKind;
 use crate::ledger::attempt::invoices::check_same_bill;
+use crate::ledger::legacy::causes::decline_cause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Invoice, Phase, Submission};
+use crate::ledger::record::state::{Invoice, Phase, Submission};
 use crate::ledger::{Ledger, UNCHANGED};
 use crate::limits::FORMER_PAYERS_MAX;
 use crate::rejection::{Rejection, invalid};
@@ -144,7 +145,7 @@ impl Ledger {
         match check_same_bill(known, submit, submit.due_at.as_ref()) {
             Err(differs) if !(may_correct && has_payer) => return Err(differs),
             Err(differs) => self.check_correctable(invoice, known, debt, differs)?,
-            Ok(()) if !is_free || invoice.lease.is_some() => return Ok(UNCHANGED),
+            Ok(()) if !is_free || invoice.is_leased() => return Ok(UNCHANGED),
             Ok(()) if known.priority == submit.priority => return Ok(UNCHANGED),
             Ok(()) => {}
         }
@@ -219,7 +220,7 @@ impl Ledger {
             });
         }
         // The holder is about to charge the recorded amount. Begin refuses that for an old version.
-        if invoice.lease.is_some() && !is_running && invoice.next_debt().is_none() {
+        if invoice.is_leased() && !is_running && invoice.next_debt().is_none() {
             return Err(self.held_by_other(invoice));
         }
         // An invoice with money keeps its customer and currency. If Ana has paid 30 of 80, Ben's
@@ -303,11 +304,11 @@ impl Ledger {
     /// lacked 80 may pay 40 at once. A stolen card and a returned debit stay refused.
     pub(crate) fn forget_amount_refusals(&mut self, invoice: &mut InvoiceHandle, is_lower: bool) {
         let changed = invoice.change();
-        let attempts = &changed.attempts;
+        let attempts = changed.slot.attempts();
         if let Some(order) = &mut changed.extension.order {
             order.declines.retain(|decline| {
                 let attempt = attempts.iter().find(|own| own.number == decline.attempt);
-                match attempt.and_then(Attempt::cause) {
+                match attempt.and_then(decline_cause) {
                     Some(UnpaidCause::AmountRefused) => false,
                     Some(UnpaidCause::LackOfFunds) => !(is_lower && decline.retry_at.is_some()),
                     _ => true,
@@ -316,7 +317,7 @@ impl Ledger {
         }
         // An outside payment has an attempt number, and no terms.
         let newest = attempts.iter().rfind(|attempt| attempt.terms.is_some());
-        if newest.and_then(Attempt::cause) == Some(UnpaidCause::AmountRefused)
+        if newest.and_then(decline_cause) == Some(UnpaidCause::AmountRefused)
             && changed.phase == Phase::Failed
             && changed.owner() != Some(Owner::Api)
             && !changed.needs_operator_to_restart()
@@ -328,7 +329,7 @@ impl Ledger {
 
 impl InvoiceHandle {
     /// Makes `owner` the owner of a stated debt.
-    pub fn adopt(&mut self, owner: Owner) {
+    pub(crate) fn adopt(&mut self, owner: Owner) {
         let stated = self.stated().map(|stated| Stated { owner, ..stated });
         if self.extension.stated != stated {
             self.change().extension.stated = stated;
@@ -338,7 +339,7 @@ impl InvoiceHandle {
 
 impl Invoice {
     /// Returns the owner and the revision of the debt, or None if it was never submitted.
-    pub fn stated(&self) -> Option<Stated> {
+    pub(crate) fn stated(&self) -> Option<Stated> {
         self.extension.stated.or_else(|| self.stated_by_release_3())
     }
 
@@ -351,13 +352,13 @@ impl Invoice {
     }
 
     /// Returns who may correct the debt, or None if it was never submitted.
-    pub fn owner(&self) -> Option<Owner> {
+    pub(crate) fn owner(&self) -> Option<Owner> {
         self.stated().map(|stated| stated.owner)
     }
 
     /// Whether an application owns the invoice, and has not requested a charge yet. No worker
     /// charges such an invoice.
-    pub fn waits_for_order(&self) -> bool {
+    pub(crate) fn waits_for_order(&self) -> bool {
         self.extension.order.is_none() && self.owner() == Some(Owner::Api)
     }
 
@@ -410,7 +411,7 @@ impl Invoice {
             None => self.has_balance(),
         };
         let extension = &self.extension;
-        self.number_last == 0
+        self.slot.number_last() == 0
             && !has_money
             && !self.has_pending_payment()
             && extension.order.is_none()
@@ -425,12 +426,8 @@ impl Invoice {
     /// Writes `amount` into the attempts that have none, and so stand for the invoice's amount. An
     /// attempt for 80 must stay at 80 when the debt becomes 85.
     fn pin_amounts(&mut self, amount: AmountMinor) {
-        for attempt in self
-            .attempts
-            .iter_mut()
-            .filter(|attempt| attempt.terms.is_some())
-        {
-            attempt.extension.amount.get_or_insert(amount);
+        for extension in self.slot.extensions_mut(|attempt| attempt.terms.is_some()) {
+            extension.amount.get_or_insert(amount);
         }
     }
 }

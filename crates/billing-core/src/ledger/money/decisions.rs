@@ -1,6 +1,8 @@
 //! An operator's decisions about a debt: to cancel it, to collect it again, to keep its payments,
 //! and the answers to the account's questions. Each is a fact, and changes no other fact.
 
+use billing_leases::Host;
+
 use super::account::{Account, Question};
 use super::status::MoneyChangeCause;
 use crate::audit::AuditEvent;
@@ -69,13 +71,10 @@ impl Ledger {
         if invoice.ignores_cancellation(withdraw) {
             return invoice.status_reply();
         }
-        if invoice.unresolved_attempt().is_none()
-            && let Some(withdrawn) = self.new_withdrawal(invoice)?
-        {
-            let number = withdrawn.number;
+        if invoice.needs_withdrawal()? {
             invoice.change().open_journal();
             self.suspend_schedule(invoice);
-            invoice.change().add_attempt(withdrawn);
+            let number = invoice.change().slot.add_withdrawn(id, self.time())?;
             return self.request_withdrawal(invoice, withdraw, number);
         }
         let Some(attempt) = invoice
@@ -104,7 +103,7 @@ impl Ledger {
         }
         invoice.change().open_journal();
         self.suspend_schedule(invoice);
-        invoice.change_attempt().state = AttemptState::Withdrawn;
+        invoice.change().slot.withdraw();
         self.request_withdrawal(invoice, withdraw, number)
     }
 
@@ -385,7 +384,7 @@ impl Ledger {
         self.change_money(invoice, MoneyChangeCause::Payment, |ledger, invoice| {
             ledger.append_fact(invoice, undone);
             if let Some(number) = made_by {
-                invoice.change().settle_attempt(number, id);
+                invoice.change().slot.settle(number, id);
             }
             let reference = id.clone();
             let what = AuditEvent::Charged { reference };
@@ -552,7 +551,7 @@ impl Invoice {
         self.restart_collection(now);
         self.phase = Phase::Ready;
         if !rule!(RequeueWaitsForAttempt) {
-            self.attempts.retain(|attempt| !attempt.is_unresolved());
+            self.slot.sabotage_attempt();
         }
     }
 

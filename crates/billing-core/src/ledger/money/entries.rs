@@ -80,7 +80,8 @@ impl Invoice {
         let as_outcome = keyed.is_some_and(|keyed| keyed.as_outcome);
         let is_outcome = as_outcome || (made_by.is_some() && self.is_held_by(keyed));
         let by_object = self
-            .attempts
+            .slot
+            .attempts()
             .iter()
             .rfind(|attempt| attempt.terms.is_some())
             .filter(|_| self.is_object(&payment.id))
@@ -266,7 +267,7 @@ impl Ledger {
                 amount: payment.amount,
                 currency: payment.currency,
             });
-            changed.settle_attempt(number, &reference);
+            changed.slot.settle(number, &reference);
             if made_by.is_some() {
                 changed.end_waits(ledger.scalars.now);
                 // The holder may name the object's payment by another id.
@@ -341,7 +342,7 @@ impl Ledger {
             self.change_money(invoice, MoneyChangeCause::Payment, |ledger, invoice| {
                 ledger.count_again(invoice, &proven);
                 if let Some(number) = made_by {
-                    invoice.change().settle_attempt(number, id);
+                    invoice.change().slot.settle(number, id);
                 }
             });
         } else if invoice.struck(id) {
@@ -360,7 +361,7 @@ impl Ledger {
                 let payment = id.clone();
                 ledger.append_fact(invoice, FactKind::Claimed { payment });
                 let changed = invoice.change();
-                changed.settle_attempt(number, id);
+                changed.slot.settle(number, id);
                 changed.end_waits(ledger.scalars.now);
                 let reference = id.clone();
                 let what = AuditEvent::Charged { reference };

@@ -4,6 +4,8 @@
 //! An *order* is what the ledger stores of an invoice's charge requests: the provider account, the
 //! payment method and its declines. It is not an order in a shop. See docs/internals/orders.md.
 
+use billing_leases::{Attempt, Proof};
+
 use crate::audit::AuditEvent;
 use crate::collection::UnpaidCause;
 use crate::command::{
@@ -16,7 +18,7 @@ use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, FencingToken, Priority
 use crate::ledger::attempt::attempts::{CLOSING_OBJECT_MS, check_same_account};
 use crate::ledger::attempt::invoices::check_same_bill;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Invoice, Phase, Proof};
+use crate::ledger::record::state::{Invoice, Phase};
 use crate::ledger::{Ledger, UNCHANGED};
 use crate::limits::{
     CUSTOMER_ATTEMPT_MS, CUSTOMER_ATTEMPTS_A_DAY_MAX, DAY_MS, DEBIT_REPEATS_MAX,
@@ -131,14 +133,14 @@ impl Ledger {
     fn job_may_lower_debt(&self, invoice: &Invoice) -> bool {
         let extension = &invoice.extension;
         let is_idle = invoice.is_open()
-            && invoice.lease.is_none()
+            && !invoice.is_leased()
             && invoice.unresolved_attempt().is_none()
             && !invoice.is_requested();
         let is_declined = |attempt: &Attempt| attempt.decline.is_some();
         extension.stated_by_request.is_some()
             && extension.only_amount.is_some()
             && is_idle
-            && invoice.attempts.iter().any(is_declined)
+            && invoice.slot.attempts().iter().any(is_declined)
             && invoice.entry_views().iter().all(|entry| entry.struck)
             && !invoice.has_lost_money()
             && self.check_no_running_payment(invoice).is_ok()
@@ -182,10 +184,7 @@ impl Ledger {
         invoice.check_no_own_charges()?;
         self.check_no_running_payment(invoice)?;
         invoice.check_order_account(&request.account)?;
-        if invoice.lease.is_some()
-            || invoice.unresolved_attempt().is_some()
-            || invoice.is_requested()
-        {
+        if invoice.is_leased() || invoice.unresolved_attempt().is_some() || invoice.is_requested() {
             return Ok(false);
         }
         let order = invoice.extension.order.as_deref();
@@ -218,7 +217,8 @@ impl Ledger {
             .iter()
             .flat_map(|order| &order.declines)
             .filter(|decline| decline.method == request.method && decline.counted);
-        let skips_wait = request.after_attempt.map(AttemptNumber::get) == Some(invoice.number_last)
+        let skips_wait = request.after_attempt.map(AttemptNumber::get)
+            == Some(invoice.slot.number_last())
             && invoice
                 .extension
                 .early_attempts
@@ -292,7 +292,7 @@ impl Ledger {
         changed.submission = None;
         changed.notes = None;
         changed.extension = InvoiceExtension::default();
-        changed.attempts.clear();
+        changed.slot.forget_ended();
         changed.phase = Phase::Ready;
         changed.restart_schedule(self.scalars.now);
         let id = Some(&invoice.id);
@@ -312,7 +312,7 @@ impl Ledger {
         retry: &RetryInvoice,
     ) -> Result<Reply, Rejection> {
         Self::check_not_charged(invoice)?;
-        if invoice.lease.is_some() {
+        if invoice.is_leased() {
             return Err(self.held_by_other(invoice));
         }
         if invoice.extension.order.is_none() || invoice.is_requested() {
@@ -366,7 +366,7 @@ impl Ledger {
         self.check_no_running_payment(invoice)?;
         invoice.check_order_account(&account)?;
         invoice.check_object_account(&open.terms)?;
-        if invoice.lease.is_some() {
+        if invoice.is_leased() {
             return Err(self.held_by_other(invoice));
         }
         let until = now.plus(CUSTOMER_ATTEMPT_MS);
@@ -378,7 +378,7 @@ impl Ledger {
                 return Err(Rejection::AttemptOpen { invoice, number });
             }
             // The caller looks at the object next. A debit may have failed.
-            invoice.change_attempt().extension.debit_running = None;
+            invoice.attempt_extension().debit_running = None;
             let changed = invoice.change();
             changed.waiting_until = changed.waiting_until.max(Some(until));
             changed.next_try = now;
@@ -395,9 +395,10 @@ impl Ledger {
             return Err(Rejection::NotDue { invoice, due_in_ms });
         }
         let today = invoice
-            .attempts
+            .slot
+            .attempts()
             .iter()
-            .filter(|attempt| attempt.is_recent_cancelled_customer_attempt(now));
+            .filter(|attempt| is_recent_cancelled_customer_attempt(attempt, now));
         if today.count() >= CUSTOMER_ATTEMPTS_A_DAY_MAX {
             let invoice = id.clone();
             return Err(Rejection::AttemptsUsedUp { invoice });
@@ -408,7 +409,7 @@ impl Ledger {
             terms: open.terms.clone(),
         };
         let number = self.add_open_attempt(invoice, &begin, due)?;
-        invoice.change_attempt().extension.by_customer = Some(());
+        invoice.attempt_extension().by_customer = Some(());
         let changed = invoice.change();
         changed.extension.before_customer = Some(BeforeCustomer {
             was_failed: changed.phase == Phase::Failed,
@@ -462,7 +463,7 @@ impl Ledger {
     ) -> bool {
         let Some(attempt) = invoice
             .unresolved_attempt()
-            .filter(|attempt| attempt.follows_order())
+            .filter(|attempt| follows_order(attempt))
             .map(|attempt| attempt.number)
         else {
             return false;
@@ -621,20 +622,20 @@ impl Invoice {
     }
 
     /// Whether a charge request waits for its attempt to begin.
-    pub fn is_requested(&self) -> bool {
+    pub(crate) fn is_requested(&self) -> bool {
         let order = self.extension.order.as_ref();
         self.phase == Phase::Ready
             && order.is_some_and(|order| order.stage == OrderStage::Requested)
     }
 
     /// Whether the invoice is FAILED, or will be again if its customer attempt ends unpaid.
-    pub fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         let before = self.extension.before_customer;
         self.phase == Phase::Failed || before.is_some_and(|before| before.was_failed)
     }
 
     /// Whether the invoice has an unresolved attempt in which the customer confirms the payment.
-    pub fn has_customer_attempt(&self) -> bool {
+    pub(crate) fn has_customer_attempt(&self) -> bool {
         self.unresolved_attempt()
             .is_some_and(Attempt::is_by_customer)
     }
@@ -659,7 +660,8 @@ impl Invoice {
             return false;
         };
         let ended = self
-            .attempts
+            .slot
+            .attempts()
             .iter()
             .rfind(|attempt| !attempt.is_unresolved());
         // A later postponement has set another time. The cause is then that postponement's, and
@@ -741,24 +743,21 @@ impl Invoice {
     }
 }
 
-impl Attempt {
-    /// Whether the customer confirms this attempt's payment, and no worker does.
-    pub fn is_by_customer(&self) -> bool {
-        self.extension.by_customer.is_some()
-    }
+fn follows_order(attempt: &Attempt) -> bool {
+    attempt
+        .terms
+        .as_ref()
+        .is_some_and(|terms| terms.follows_order())
+}
 
-    fn follows_order(&self) -> bool {
-        self.terms
-            .as_ref()
-            .is_some_and(|terms| terms.follows_order())
-    }
-
-    /// Whether this is a customer attempt that was opened in the last 24 hours, and ended with the
-    /// cancellation of its provider object.
-    fn is_recent_cancelled_customer_attempt(&self, now: ClusterTime) -> bool {
-        let valid_for_ms = self.terms.as_ref().map_or(0, |terms| terms.valid_for.get());
-        self.is_by_customer()
-            && matches!(self.proof, Some(Proof::ObjectCancelled { .. }))
-            && self.not_after.plus(DAY_MS) > now.plus(valid_for_ms)
-    }
+/// Whether this is a customer attempt that was opened in the last 24 hours, and ended with the
+/// cancellation of its provider object.
+fn is_recent_cancelled_customer_attempt(attempt: &Attempt, now: ClusterTime) -> bool {
+    let valid_for_ms = attempt
+        .terms
+        .as_ref()
+        .map_or(0, |terms| terms.valid_for.get());
+    attempt.is_by_customer()
+        && matches!(attempt.proof, Some(Proof::ObjectCancelled { .. }))
+        && attempt.not_after.plus(DAY_MS) > now.plus(valid_for_ms)
 }

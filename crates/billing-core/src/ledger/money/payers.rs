@@ -72,7 +72,7 @@ impl Ledger {
         let number = invoice.next_number()?;
         payment.number = Some(number);
         self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
-            invoice.change().number_last = number.get();
+            invoice.change().slot.use_up_number(number);
             ledger.append_other_customer(invoice, report);
             ledger.append_fact(invoice, FactKind::Entry(Box::new(payment)));
             if let Some(doubt) = doubt {

@@ -210,7 +210,7 @@ impl Ledger {
 
 impl Invoice {
     /// Returns the last open amount of the invoice's row, or None if it has no row.
-    pub fn row_open(&self) -> Option<AmountMinor> {
+    pub(crate) fn row_open(&self) -> Option<AmountMinor> {
         let submitted = self.submission.as_ref().map(|submission| submission.amount);
         self.extension.row.as_ref()?.open.or(submitted)
     }

@@ -345,7 +345,7 @@ impl Ledger {
 impl Invoice {
     /// Returns the first payment that an operator must split before this invoice is charged: the
     /// invoice on which it is recorded, and its id.
-    pub fn share_question(&self) -> Option<&RecordedPayment> {
+    pub(crate) fn share_question(&self) -> Option<&RecordedPayment> {
         self.extension.sharing.as_ref()?.questions.first()
     }
 

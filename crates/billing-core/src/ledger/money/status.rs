@@ -87,7 +87,7 @@ impl Invoice {
 
     /// Whether the newest attempt was declined for good.
     fn is_declined_for_good(&self) -> bool {
-        let newest = (self.attempts.iter()).rfind(|attempt| attempt.terms.is_some());
+        let newest = (self.slot.attempts().iter()).rfind(|attempt| attempt.terms.is_some());
         let decline = newest.and_then(|attempt| attempt.decline.as_ref());
         decline.is_some_and(|decline| !decline.retryable && self.retries > 0)
     }
@@ -136,7 +136,7 @@ impl Invoice {
                     amount: line.posting.amount,
                     currency: line.posting.currency,
                 });
-                self.settle_attempt(number, line.id());
+                self.slot.settle(number, line.id());
                 self.return_to_own_attempt(line.id());
             }
         }
@@ -333,7 +333,7 @@ impl Ledger {
             return;
         };
         let number = Some(attempt.number);
-        invoice.change_attempt().state = AttemptState::Withdrawn;
+        invoice.change().slot.withdraw();
         invoice.change().end_waits(self.scalars.now);
         let id = Some(&invoice.id);
         self.append_audit(AuditEvent::AttemptOutdated, id, FencingToken::NONE, number);

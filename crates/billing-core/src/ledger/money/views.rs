@@ -20,12 +20,12 @@ use crate::ledger::Ledger;
 use crate::ledger::record::state::Invoice;
 
 impl Invoice {
-    pub fn has_journal(&self) -> bool {
+    pub(crate) fn has_journal(&self) -> bool {
         self.extension.journal.is_some()
     }
 
     /// Returns the stored journal, or else the record's conversion to a journal.
-    pub fn journal(&self) -> Cow<'_, [Fact]> {
+    pub(crate) fn journal(&self) -> Cow<'_, [Fact]> {
         match &self.extension.journal {
             Some(journal) => Cow::Borrowed(journal),
             None => Cow::Owned(self.first_journal()),
@@ -65,7 +65,7 @@ impl Invoice {
     }
 
     /// Returns the currency of the debt, or None if it was never submitted.
-    pub fn currency(&self) -> Option<Currency> {
+    pub(crate) fn currency(&self) -> Option<Currency> {
         let submission = self.submission.as_ref();
         submission.map(|submission| submission.currency)
     }
@@ -81,7 +81,7 @@ impl Invoice {
     }
 
     /// The amount of the unresolved attempt, or else of the next one. None: nothing is due.
-    pub fn amount_to_charge(&self) -> Option<AmountMinor> {
+    pub(crate) fn amount_to_charge(&self) -> Option<AmountMinor> {
         match self.unresolved_attempt() {
             Some(attempt) => self.amount_of_attempt(attempt),
             None => AmountMinor::new(self.balance().due).ok(),
@@ -89,13 +89,13 @@ impl Invoice {
     }
 
     /// Whether the last report has said that the row owes nothing.
-    pub fn has_closed_row(&self) -> bool {
+    pub(crate) fn has_closed_row(&self) -> bool {
         let row = self.extension.row.as_ref();
         row.is_some_and(|row| row.closed_by.is_some())
     }
 
     /// Returns the money that has come and gone, in the order in which the ledger heard of it.
-    pub fn movements(&self) -> Vec<Movement> {
+    pub(crate) fn movements(&self) -> Vec<Movement> {
         // Every change of an invoice asks this for its listing, and most come before any money.
         if !self.has_balance() && self.charges.is_empty() {
             return Vec::new();

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use billing_leases::{Attempt, Host};
+
+use super::holders::add_running_holder;
 use super::versions::Standing;
 use crate::command::{
     AcquireLease, BeginCharge, BeginOwnCharge, OwnCaller, OwnLease, OwnTimes, Requester, StateDebt,
@@ -14,7 +17,7 @@ use crate::ids::{
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Invoice};
+use crate::ledger::record::state::Invoice;
 use crate::own_charge::{OwnAttempt, OwnChargeState, OwnPermission, RunningHolder};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::{AttemptState, InvoiceStatus, Reply, ReviewReason};
@@ -81,11 +84,14 @@ impl Ledger {
                 holder: holder.clone(),
                 ttl: ttl.unwrap_or(TtlMs::OWN_CHARGE.min(self.config.ttl_max)),
             };
-            self.acquire(&AcquireLease {
-                invoice: id.clone(),
-                requester,
-                wait: WaitMs::new(0)?,
-            })?;
+            billing_leases::acquire(
+                self,
+                &AcquireLease {
+                    invoice: id.clone(),
+                    requester,
+                    wait: WaitMs::new(0)?,
+                },
+            )?;
         }
         self.with_existing_invoice(id, |ledger, invoice| ledger.permit(invoice, begin, caller))
     }
@@ -97,14 +103,14 @@ impl Ledger {
     fn check_own_lease(&self, begin: &BeginOwnCharge) -> Result<(), Rejection> {
         let invoice = &begin.invoice;
         let session = begin.request.session();
-        let is_used_up = self.ended.contains(&session);
+        let is_used_up = self.sessions.has_ended(session);
         match &begin.lease {
             OwnLease::Held(token) => match self.invoice(invoice) {
                 Some(known) if is_used_up && self.has(Addition::OwnPayments) => {
-                    self.check_token(known, *token)?;
+                    known.check_token(*token)?;
                     Err(invalid("request_id", "drawn at random for each Begin"))
                 }
-                Some(known) => self.check_token(known, *token),
+                Some(known) => known.check_token(*token),
                 None => Err(Rejection::LeaseEnded {
                     invoice: invoice.clone(),
                     token: *token,
@@ -117,11 +123,11 @@ impl Ledger {
                         token: FencingToken::NONE,
                     });
                 }
-                if self.session(session).is_some() {
+                if self.sessions.is_open(session) {
                     return Err(invalid("request_id", "drawn at random for each Begin"));
                 }
-                self.check_ttl(*ttl)?;
-                self.check_session_bound()
+                self.settings().check_ttl(*ttl)?;
+                self.settings().check_session_bound(&self.sessions)
             }
         }
     }
@@ -219,28 +225,29 @@ impl Ledger {
         };
         if invoice.unresolved_attempt().is_some() {
             self.take_over(invoice, &charge)?;
-            self.start_send_window(invoice.change_attempt());
+            invoice.change().slot.start_send_window(self.time());
         } else if let Some(number) = self.kept_key(invoice, begin, caller) {
-            self.resume_unsent(invoice, number, lease.token);
-            self.start_send_window(invoice.change_attempt());
+            self.resume_unsent(invoice, number, lease.token)?;
+            invoice.change().slot.start_send_window(self.time());
             self.take_callers_terms(invoice, begin, caller);
         } else {
             self.open_attempt(invoice, &charge, begin.amount)?;
             invoice.give_to_application();
             if self.has(Addition::OwnPayments) {
-                let extension = &mut invoice.change_attempt().extension;
+                let extension = invoice.attempt_extension();
                 extension.running_holders = Some(Vec::new());
                 extension.sends_reference = caller.sends_reference.then_some(());
                 extension.has_look_up = caller.has_look_up.then_some(());
                 extension.began_at = Some(self.wall_earliest());
             }
         }
-        invoice.change_attempt().add_running_holder(RunningHolder {
+        let holder = RunningHolder {
             token: lease.token,
             name: lease.holder.clone(),
             request: begin.request,
-        });
-        let extension = &mut invoice.change_attempt().extension;
+        };
+        let extension = invoice.attempt_extension();
+        add_running_holder(extension, holder);
         let own = extension.own.get_or_insert_with(|| {
             Box::new(OwnAttempt {
                 continued_until: self.continued_until(&begin.times),
@@ -256,12 +263,6 @@ impl Ledger {
         permission
             .map(|permission| Reply::Permitted(Box::new(permission)))
             .ok_or_else(|| self.held_by_other(invoice))
-    }
-
-    fn start_send_window(&self, attempt: &mut Attempt) {
-        let window_ms = attempt.send_window_ms();
-        attempt.not_after = self.scalars.now.plus(window_ms);
-        attempt.not_after_wall = self.wall_earliest().plus(window_ms);
     }
 
     /// Returns until when a further holder may be permitted: its send window and the time in flight

@@ -1,5 +1,8 @@
 //! Records the outcome of an own attempt, and ends the attempt if it has not charged. Opens none.
 
+use billing_leases::{Attempt, Decline, Proof};
+
+use super::holders::{forget_newest_holder, keep_wait};
 use super::tracked::{Report, Source};
 use crate::audit::AuditEvent;
 use crate::command::{Finality, FinishOwnCharge, OwnOutcome, OwnRetry, Resolution, ResolveCharge};
@@ -8,11 +11,11 @@ use crate::ids::{
     DeclineCode, Detail, Evidence, FencingToken, IdempotencyKey, Reference, RetryInMs,
 };
 use crate::ledger::Ledger;
-use crate::ledger::attempt::settle::{NextAttempt, decline_is_final, record_decline};
-use crate::ledger::lease::leases::backoff_ms;
+use crate::ledger::attempt::settle::{NextAttempt, record_decline};
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Decline, Invoice, LastSettlement, Phase, Proof};
+use crate::ledger::record::state::backoff_ms;
+use crate::ledger::record::state::{Invoice, LastSettlement, Phase};
 use crate::limits::NOT_SENT;
 use crate::own_charge::OwnAttempt;
 use crate::rejection::{Rejection, invalid};
@@ -72,7 +75,7 @@ impl Ledger {
         }
         let attempt = invoice.attempt(finish.key.number);
         let is_holder = attempt.is_some_and(|attempt| attempt.token == finish.token);
-        if is_holder && invoice.lease.is_some() && invoice.lease_token() == finish.token {
+        if is_holder && invoice.is_leased() && invoice.lease_token() == finish.token {
             self.end_lease_by_command(invoice);
         }
         Ok(self.own_reply(invoice))
@@ -147,7 +150,7 @@ impl Ledger {
         let attempt = invoice.attempt_of_holder(finish)?;
         if !attempt.is_unresolved() {
             // A look-up has found a payment, and the only holder denies it.
-            if decline_is_final(attempt, Finality::SoleSend, token, false)
+            if attempt.decline_is_final(Finality::SoleSend, token, false)
                 && let Some(payment) = invoice.payment_of_attempt(attempt.number).cloned()
             {
                 self.question_payment(invoice, payment);
@@ -162,12 +165,13 @@ impl Ledger {
             Some(_) => Finality::None,
             None => Finality::SoleSend,
         };
+        let is_newest_holder = attempt.token == token;
         let proof = record_decline(invoice, token, finality, decline);
-        let attempt = invoice.change_attempt();
+        let extension = invoice.attempt_extension();
         if next.counted {
-            attempt.keep_wait(next.retry_in);
-        } else if attempt.token == token {
-            attempt.forget_newest_holder();
+            keep_wait(extension, next.retry_in);
+        } else if is_newest_holder {
+            forget_newest_holder(extension);
         }
         if reason.is_some() || invoice.notes.is_some() {
             invoice.change().notes_mut().reason = reason.clone();
@@ -182,7 +186,7 @@ impl Ledger {
         };
         self.append_audit(what, Some(&invoice.id), token, Some(finish.key.number));
         if let Some(proof) = proof {
-            self.end_own_attempt(invoice, AttemptState::Declined, proof, next);
+            self.end_own_attempt(invoice, proof, next);
         }
         Ok(())
     }
@@ -204,13 +208,14 @@ impl Ledger {
             return Ok(());
         }
         if attempt.is_unresolved() {
-            let attempt = invoice.change_attempt();
-            attempt.note_holder_ran_until(self.scalars.now);
-            attempt
-                .extension
-                .has_new_holder
-                .take_if(|()| attempt.token == finish.token);
-            if let Some(own) = &mut attempt.extension.own {
+            let is_newest_holder = attempt.token == finish.token;
+            invoice
+                .change()
+                .slot
+                .note_holder_ran_until(self.scalars.now);
+            let extension = invoice.attempt_extension();
+            extension.has_new_holder.take_if(|()| is_newest_holder);
+            if let Some(own) = &mut extension.own {
                 own.was_unknown = true;
             }
         }
@@ -279,7 +284,7 @@ impl Ledger {
     fn check_no_request_runs(&self, invoice: &Invoice) -> Result<u64, Rejection> {
         let attempt = invoice.require_unresolved_attempt()?;
         invoice.check_nothing_pending()?;
-        if invoice.lease.is_some() {
+        if invoice.is_leased() {
             return Err(self.held_by_other(invoice));
         }
         let in_ms = self.own_look_up_in_ms(invoice, attempt);
@@ -306,7 +311,7 @@ impl Ledger {
             retry_in: Some(RetryInMs::NOW),
             counted: false,
         };
-        self.end_own_attempt(invoice, AttemptState::Cancelled, proof, next);
+        self.end_own_attempt(invoice, proof, next);
     }
 
     /// Ends the unresolved attempt without a charge, and the review that has only asked for its
@@ -314,17 +319,19 @@ impl Ledger {
     pub(super) fn end_own_attempt(
         &mut self,
         invoice: &mut InvoiceHandle,
-        state: AttemptState,
         proof: Proof,
         next: NextAttempt,
     ) {
         if invoice.phase == Phase::Review(ReviewReason::Unanswered) {
             self.close_invoice(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
         }
-        if invoice.change_attempt().decline.is_some() {
+        if invoice
+            .unresolved_attempt()
+            .is_some_and(|attempt| attempt.decline.is_some())
+        {
             invoice.change().extension.lost_attempts = None;
         }
-        self.end_without_charge(invoice, state, proof, Some(next));
+        self.end_without_charge(invoice, proof, Some(next));
         self.await_next_call(invoice);
     }
 
@@ -334,16 +341,6 @@ impl Ledger {
             let wait_ms = self.scalars.now.ms_until(invoice.chargeable_from());
             invoice.change().extension.called_at = Some(self.wall_earliest().plus(wait_ms));
         }
-    }
-}
-
-impl Attempt {
-    /// Stores the wait after a decline. It also holds if a look-up ends the attempt, or its amount
-    /// has changed. No later decline shortens it.
-    pub(super) fn keep_wait(&mut self, retry_in: Option<RetryInMs>) {
-        let wait = &mut self.extension.wait_after_decline;
-        let both = wait.unwrap_or(retry_in).zip(retry_in);
-        *wait = Some(both.map(|(earlier, new)| earlier.max(new)));
     }
 }
 

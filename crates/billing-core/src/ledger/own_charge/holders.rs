@@ -2,13 +2,13 @@
 //! reached its caller.
 
 use crate::command::{FinishOwnCharge, GiveBack, OwnOutcome};
+use crate::extension::AttemptExtension;
 use crate::ids::{AttemptNumber, Detail, FencingToken, RequestId, RetryInMs};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, EndedKind};
 use crate::limits::{OWN_HOLDERS_MAX, RETRY_IN_MS_MIN};
-use crate::own_charge::{OwnAttempt, RunningHolder};
+use crate::own_charge::RunningHolder;
 use crate::rejection::Rejection;
 use crate::reply::Reply;
 use crate::rule;
@@ -38,14 +38,8 @@ impl Ledger {
     /// Keeps a late copy of this Begin from opening an attempt that no client waits for. A request
     /// that holds a lease is used up when that lease ends.
     pub(super) fn use_up_request(&mut self, request: RequestId) {
-        let session = request.session();
-        if self.has(Addition::OwnPayments)
-            && self.session(session).is_none()
-            && !self.ended.contains(&session)
-            && rule!(RefusalUsesUpRequest)
-        {
-            let token = FencingToken::NONE;
-            self.remember_ended(session, EndedKind::Leased { token });
+        if self.has(Addition::OwnPayments) && rule!(RefusalUsesUpRequest) {
+            self.sessions.use_up(request.session(), self.scalars.now);
         }
     }
 
@@ -62,82 +56,47 @@ impl Ledger {
             .and_then(|attempt| attempt.is_running(token))
             == Some(true)
             && rule!(EndedHolderNeedsNoPerson)
-            && let Some(attempt) = invoice.change().attempt_mut(number)
-            && let Some(running) = &mut attempt.extension.running_holders
+            && let Some(extension) = invoice.change().slot.extension_mut(number)
+            && let Some(running) = &mut extension.running_holders
         {
             running.retain(|holder| holder.token != token);
             running.shrink_to_fit();
-            if attempt.is_unresolved() {
-                attempt.note_holder_ran_until(self.scalars.now);
+            if invoice.is_unresolved(Some(number)) {
+                invoice
+                    .change()
+                    .slot
+                    .note_holder_ran_until(self.scalars.now);
             }
         }
     }
 }
 
-impl Attempt {
-    /// Notes a further holder. With too many that run, the ledger stops to follow them, and only a
-    /// person can then say that all have stopped.
-    pub(super) fn add_running_holder(&mut self, holder: RunningHolder) {
-        let running = &mut self.extension.running_holders;
-        running.take_if(|running| running.len() >= OWN_HOLDERS_MAX);
-        if let Some(running) = running {
-            running.reserve_exact(1);
-            running.push(holder);
-        }
-        self.extension.was_looked_up = None;
+/// Notes a further holder. With too many that run, the ledger stops to follow them, and only a
+/// person can then say that all have stopped.
+pub(super) fn add_running_holder(attempt: &mut AttemptExtension, holder: RunningHolder) {
+    let running = &mut attempt.running_holders;
+    running.take_if(|running| running.len() >= OWN_HOLDERS_MAX);
+    if let Some(running) = running {
+        running.reserve_exact(1);
+        running.push(holder);
     }
+    attempt.was_looked_up = None;
+}
 
-    /// Forgets the name of the newest holder, which has sent nothing. It then does not count
-    /// towards the limit on holders.
-    pub(super) fn forget_newest_holder(&mut self) {
-        if self.extension.has_new_holder.take().is_some()
-            && let Some(own) = &mut self.extension.own
-        {
-            own.holders.pop();
-        }
+/// Forgets the name of the newest holder, which has sent nothing. It then does not count
+/// towards the limit on holders.
+pub(super) fn forget_newest_holder(attempt: &mut AttemptExtension) {
+    if attempt.has_new_holder.take().is_some()
+        && let Some(own) = &mut attempt.own
+    {
+        own.holders.pop();
     }
+}
 
-    /// Whether this holder has yet to report its end. None: the ledger does not follow the holders.
-    pub(super) fn is_running(&self, token: FencingToken) -> Option<bool> {
-        let running = self.extension.running_holders.as_ref()?;
-        Some(running.iter().any(|holder| holder.token == token))
-    }
-
-    /// Whether each holder has itself reported that its function has ended.
-    pub(crate) fn have_holders_ended(&self) -> bool {
-        let running = self.extension.running_holders.as_ref();
-        running.is_some_and(Vec::is_empty)
-    }
-
-    /// Whether all holders had ended while a request could still reach the provider within the
-    /// life of the key.
-    pub(super) fn has_ended_within_key_life(&self) -> bool {
-        let until = self.own().and_then(|own| own.continued_until);
-        let last_send = until.map(|(cluster, _)| cluster.plus(self.send_window_ms()));
-        self.have_holders_ended() && last_send.is_some_and(|at| self.not_after <= at)
-    }
-
-    /// Names the processes that may still send, separated by commas.
-    pub(super) fn running_holder_names(&self) -> String {
-        let Some(running) = &self.extension.running_holders else {
-            return self.own().map(OwnAttempt::holder_names).unwrap_or_default();
-        };
-        let mut names: Vec<&str> = Vec::new();
-        for name in running.iter().map(|holder| holder.name.as_str()) {
-            if !names.contains(&name) {
-                names.push(name);
-            }
-        }
-        names.join(", ")
-    }
-
-    /// Returns the token of the permission that this request has got, unless its holder has ended.
-    fn token_of(&self, request: RequestId) -> Option<FencingToken> {
-        match &self.extension.running_holders {
-            Some(running) => (running.iter())
-                .find(|holder| holder.request == request)
-                .map(|holder| holder.token),
-            None => (self.own()?.request == request).then_some(self.token),
-        }
-    }
+/// Stores the wait after a decline. It also holds if a look-up ends the attempt, or its amount
+/// has changed. No later decline shortens it.
+pub(super) fn keep_wait(attempt: &mut AttemptExtension, retry_in: Option<RetryInMs>) {
+    let wait = &mut attempt.wait_after_decline;
+    let both = wait.unwrap_or(retry_in).zip(retry_in);
+    *wait = Some(both.map(|(earlier, new)| earlier.max(new)));
 }

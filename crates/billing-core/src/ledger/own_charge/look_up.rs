@@ -1,23 +1,21 @@
 //! Asks a caller to look an own attempt up, and decides what its answer or a complete export proves.
 
-use std::sync::Arc;
+use billing_leases::{Attempt, Proof};
 
 use super::tracked::{Report, Source};
 use crate::audit::AuditEvent;
-use crate::command::{
-    AnswerLookUp, BeginOwnCharge, LookUpAnswer, OwnCaller, ResolveByExport, Terms,
-};
+use crate::command::{AnswerLookUp, BeginOwnCharge, LookUpAnswer, OwnCaller, ResolveByExport};
 use crate::digest::{Tag, digest};
 use crate::ids::{ClusterTime, Detail, FencingToken, RetryInMs, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::attempt::settle::NextAttempt;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Invoice, Phase, Proof};
-use crate::limits::{LOST_ATTEMPTS_MAX, STALLED_AFTER_MS};
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::limits::LOST_ATTEMPTS_MAX;
 use crate::own_charge::{LookUpTicket, OwnChargeState};
 use crate::rejection::{Rejection, invalid};
-use crate::reply::{AttemptState, Reply, ReviewReason};
+use crate::reply::{Reply, ReviewReason};
 use crate::rule;
 
 impl Ledger {
@@ -42,13 +40,11 @@ impl Ledger {
             return;
         }
         let changed = invoice.change();
-        if let Some(attempt) = changed.attempt_mut(number) {
-            if brings_look_up {
-                attempt.extension.has_look_up = Some(());
-            }
-            if is_longer && attempt.is_unresolved() {
-                attempt.raise_in_flight(begin);
-            }
+        if brings_look_up && let Some(extension) = changed.slot.extension_mut(number) {
+            extension.has_look_up = Some(());
+        }
+        if is_longer && changed.is_unresolved(Some(number)) {
+            changed.slot.raise_in_flight(begin.times.in_flight);
         }
         // The proof of an ended attempt rests on its time, so its payment keeps the longer one.
         let payments = changed.extension.payments.iter_mut().flatten();
@@ -174,10 +170,10 @@ impl Ledger {
             self.end_lost_attempt(invoice, asked_at);
             return Ok(());
         }
-        let is_free = invoice.phase == Phase::Ready && invoice.lease.is_none();
+        let is_free = invoice.phase == Phase::Ready && !invoice.is_leased();
         let needs_person = is_late_enough && is_free && !self.may_continue(attempt);
         if attempt.extension.was_looked_up.is_none() {
-            invoice.change_attempt().extension.was_looked_up = Some(());
+            invoice.attempt_extension().was_looked_up = Some(());
             let what = AuditEvent::LookedUpNone { counts: false };
             self.append_audit(what, Some(&invoice.id), FencingToken::NONE, number);
         }
@@ -190,10 +186,11 @@ impl Ledger {
     /// Ends the unresolved attempt because a look-up has found no payment. The third such attempt
     /// in a row is the last: a look-up that searches in the wrong place finds no payment either.
     fn end_lost_attempt(&mut self, invoice: &mut InvoiceHandle, asked_at: ClusterTime) {
-        let attempt = invoice.change_attempt();
-        let number = Some(attempt.number);
-        let was_lost =
-            attempt.decline.is_none() && attempt.own().is_some_and(|own| own.was_unknown);
+        let attempt = invoice.unresolved_attempt();
+        let number = attempt.map(|attempt| attempt.number);
+        let was_lost = attempt.is_some_and(|attempt| {
+            attempt.decline.is_none() && attempt.own().is_some_and(|own| own.was_unknown)
+        });
         let changed = invoice.change();
         if was_lost {
             *changed.extension.lost_attempts.get_or_insert(0) += 1;
@@ -215,12 +212,7 @@ impl Ledger {
             retry_in: (!is_last).then_some(RetryInMs::NOW),
             counted: false,
         };
-        self.end_own_attempt(
-            invoice,
-            AttemptState::Cancelled,
-            Proof::NoPayment { asked_at },
-            next,
-        );
+        self.end_own_attempt(invoice, Proof::NoPayment { asked_at }, next);
     }
 
     /// Ends an attempt that a complete export lacks, and replies with what Begin would answer now.
@@ -250,7 +242,7 @@ impl Ledger {
         export: &ResolveByExport,
     ) -> Result<(), Rejection> {
         invoice.check_nothing_pending()?;
-        if invoice.lease.is_some() {
+        if invoice.is_leased() {
             return Err(self.held_by_other(invoice));
         }
         if export.to > self.wall_earliest() {
@@ -301,55 +293,6 @@ impl Invoice {
         LookUpTicket {
             asked_at,
             state: digest(Tag::Ticket, &state, &mut Vec::new()) as u64,
-        }
-    }
-}
-
-impl Attempt {
-    /// Whether the attempt has had a payment, even if that no longer counts.
-    fn has_had_payment(&self) -> bool {
-        matches!(
-            self.proof,
-            Some(Proof::Charged { .. } | Proof::Struck { .. })
-        )
-    }
-
-    /// Whether its application looks the attempt up, so that it needs no person for a while.
-    pub(crate) fn has_look_up(&self) -> bool {
-        self.extension.has_look_up.is_some()
-    }
-
-    /// Returns when the attempt has waited too long for its look-up.
-    pub(crate) fn look_up_overdue_at(&self) -> ClusterTime {
-        self.in_flight_until().plus(STALLED_AFTER_MS)
-    }
-
-    pub(super) fn can_be_looked_up_by(&self, caller: OwnCaller) -> bool {
-        caller.has_look_up && self.has_setting_of(caller)
-    }
-
-    /// Takes the caller's longer time in flight. The last permission must then come earlier, so
-    /// that its request still arrives while the provider honours the key.
-    pub(super) fn raise_in_flight(&mut self, begin: &BeginOwnCharge) {
-        let added_ms = begin
-            .times
-            .in_flight
-            .get()
-            .saturating_sub(self.in_flight_ms());
-        if added_ms == 0 {
-            return;
-        }
-        if let Some(terms) = &mut self.terms {
-            *terms = Arc::new(Terms {
-                in_flight_max: begin.times.in_flight,
-                ..Terms::clone(terms)
-            });
-        }
-        if let Some(own) = &mut self.extension.own
-            && let Some((cluster, wall)) = &mut own.continued_until
-        {
-            cluster.0 = cluster.0.saturating_sub(added_ms);
-            wall.0 = wall.0.saturating_sub(added_ms);
         }
     }
 }

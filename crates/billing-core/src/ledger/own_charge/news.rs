@@ -1,6 +1,8 @@
 //! Takes later news about an own payment: finds its attempt, and passes it to the rule for its
 //! status.
 
+use billing_leases::Attempt;
+
 use super::tracked::{Report, Source};
 use crate::audit::AuditEvent;
 use crate::command::{Charged, PaymentStatus, QuestionPayment, ReportPayment, Resolution};
@@ -8,7 +10,7 @@ use crate::entry::EntryKind;
 use crate::ids::{AttemptNumber, Detail, Evidence, FencingToken, IdempotencyKey};
 use crate::ledger::Ledger;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Invoice};
+use crate::ledger::record::state::Invoice;
 use crate::limits::{DAY_MS, REFERENCES_TRIED};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
@@ -25,7 +27,7 @@ impl Ledger {
         if let Some(invoice) = known {
             invoice.check_not_for_workers()?;
             let is_by_gate = |attempt: &Attempt| attempt.terms.is_some() && attempt.own().is_none();
-            if !invoice.has_own_charges() && invoice.attempts.iter().any(is_by_gate) {
+            if !invoice.has_own_charges() && invoice.slot.attempts().iter().any(is_by_gate) {
                 let bound = "that of an invoice which no worker has charged";
                 return Err(invalid("invoice_id", bound));
             }
@@ -67,7 +69,7 @@ impl Ledger {
         };
         // The news may be about a payment that was reported without its id, or about another one.
         let is_new = attempt.is_none() && !invoice.has_charge(&invoice.entry_of(payment));
-        let unnamed = (invoice.attempts.iter())
+        let unnamed = (invoice.slot.attempts().iter())
             .filter(|_| is_new && !matches!(news.status, PaymentStatus::Pending { .. }))
             .find_map(|attempt| invoice.unnamed_payment_of(Some(attempt.number)));
         let next_record = self.audit.last_index() + 1;
@@ -102,8 +104,8 @@ impl Ledger {
             self.audit_check(invoice, news, evidence, attempt);
         }
         // A restore has lost this attempt, and the provider knows its key.
-        if let Some(number) = named.filter(|number| number.get() > invoice.number_last) {
-            invoice.change().number_last = number.get();
+        if let Some(number) = named.filter(|number| number.get() > invoice.slot.number_last()) {
+            invoice.change().slot.use_up_number(number);
         }
         Ok(self.own_reply(invoice))
     }
@@ -145,7 +147,7 @@ impl Ledger {
     /// Returns the number of the attempt with this reference or key. It may be one that the invoice
     /// has dropped, or that a restore has lost.
     fn number_of(&self, invoice: &Invoice, text: &Detail) -> Option<AttemptNumber> {
-        let last = u64::from(invoice.number_last);
+        let last = u64::from(invoice.slot.number_last());
         let earlier = (last.saturating_sub(REFERENCES_TRIED)..=last).rev();
         let key = IdempotencyKey::parse(text.as_str()).ok();
         earlier

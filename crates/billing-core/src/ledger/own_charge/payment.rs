@@ -3,6 +3,8 @@
 
 use std::borrow::Cow;
 
+use billing_leases::{Attempt, Proof};
+
 use super::tracked::{Report, Source, usable_id};
 use crate::command::{Charged, FinishOwnCharge, OwnPayment, RecordEntry};
 use crate::entry::EntryKind;
@@ -15,7 +17,7 @@ use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::legacy::Addition;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Charge, Invoice, Proof};
+use crate::ledger::record::state::{Charge, Invoice};
 use crate::own_charge::{OwnAttempt, PaymentAlias};
 use crate::rejection::Rejection;
 use crate::reply::AttemptState;
@@ -243,8 +245,8 @@ impl Invoice {
     /// Makes an own attempt of one that only its payment has shown, because a restore has lost it.
     /// Further reports with its key then join that payment.
     fn adopt_lost_attempt(&mut self, number: AttemptNumber) {
-        if let Some(attempt) = (self.attempts.iter_mut()).find(|known| known.number == number) {
-            attempt.extension.own = Some(Box::new(OwnAttempt::new(RequestId::new([0; 16]))));
+        if let Some(extension) = self.slot.extension_mut(number) {
+            extension.own = Some(Box::new(OwnAttempt::new(RequestId::new([0; 16]))));
         }
     }
 
@@ -252,7 +254,7 @@ impl Invoice {
     /// provider.
     pub(super) fn recorded_id_of(&self, named: &Reference) -> Option<&Reference> {
         let mut aliases =
-            (self.attempts.iter()).filter_map(|attempt| attempt.own()?.alias.as_ref());
+            (self.slot.attempts().iter()).filter_map(|attempt| attempt.own()?.alias.as_ref());
         let alias = aliases.find(|alias| alias.provider_id == *named)?;
         Some(&alias.recorded_id)
     }
@@ -260,20 +262,15 @@ impl Invoice {
     /// Ends the own attempt whose only payment is about to be struck, also if that payment has
     /// another number.
     pub(crate) fn strike_from_own_attempt(&mut self, reference: &Reference, evidence: &Evidence) {
-        let Some(at) = self.attempts.iter().position(|attempt| {
+        let Some(attempt) = self.slot.attempts().iter().find(|attempt| {
             attempt.own().is_some() && self.payment_of_attempt(attempt.number) == Some(reference)
         }) else {
             return;
         };
-        let attempt = &mut self.attempts[at];
         let is_another =
             |charge: &Charge| charge.number == attempt.number && charge.reference != *reference;
         if !self.charges.iter().any(is_another) {
-            attempt.state = AttemptState::Cancelled;
-            attempt.proof = Some(Proof::Struck {
-                reference: reference.clone(),
-                evidence: evidence.clone(),
-            });
+            self.slot.strike(attempt.number, reference, evidence);
         }
     }
 
@@ -283,8 +280,8 @@ impl Invoice {
             attempt.own().is_some()
                 && matches!(&attempt.proof, Some(Proof::Struck { reference, .. }) if reference == payment)
         };
-        if let Some(attempt) = self.attempts.iter().find(has_lost_it) {
-            self.settle_attempt(attempt.number, payment);
+        if let Some(attempt) = self.slot.attempts().iter().find(has_lost_it) {
+            self.slot.settle(attempt.number, payment);
         }
     }
 

@@ -1,5 +1,8 @@
 //! Records that an own payment is pending or has failed, and ends the attempt of a failed one.
 
+use billing_leases::{Attempt, Decline, Proof};
+
+use super::holders::keep_wait;
 use super::tracked::{Order, Report, Source};
 use crate::audit::AuditEvent;
 use crate::collection::{Unpaid, UnpaidCause};
@@ -9,11 +12,10 @@ use crate::ledger::Ledger;
 use crate::ledger::attempt::settle::{NextAttempt, record_decline};
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Decline, Invoice, Phase, Proof};
+use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::OTHER_PAYMENT_AWAITED_MS;
 use crate::own_payment::{Pending, TrackedPayment};
 use crate::rejection::Rejection;
-use crate::reply::AttemptState;
 use crate::rule;
 
 impl Ledger {
@@ -195,15 +197,18 @@ impl Ledger {
             retryable: next.retry_in.is_some(),
         };
         record_decline(invoice, FencingToken::NONE, Finality::None, Some(decline));
-        let attempt = invoice.change_attempt();
-        attempt.keep_wait(next.retry_in);
-        attempt.extension.cause = Some(UnpaidCause::Declined);
-        let is_final = self.is_only_payment(attempt) && invoice.awaited_payment().is_none();
+        let extension = invoice.attempt_extension();
+        keep_wait(extension, next.retry_in);
+        extension.cause = Some(UnpaidCause::Declined);
+        let is_final = invoice
+            .unresolved_attempt()
+            .is_some_and(|attempt| self.is_only_payment(attempt))
+            && invoice.awaited_payment().is_none();
         self.note_failure(invoice, payment, failure, next, is_final);
         if is_final {
             let payment = payment.clone();
             let proof = Proof::PaymentFailed { payment };
-            self.end_own_attempt(invoice, AttemptState::Declined, proof, next);
+            self.end_own_attempt(invoice, proof, next);
         }
     }
 

@@ -1,11 +1,13 @@
 //! Opens an own attempt again that a person has ended without a charge, because a holder's late
 //! report shows that it may have charged after all.
 
+use billing_leases::{Attempt, Proof};
+
 use crate::ids::{AttemptNumber, RetryInMs};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Phase, Proof};
+use crate::ledger::record::state::Phase;
 use crate::reply::{AttemptState, ReviewReason};
 
 impl Ledger {
@@ -36,11 +38,16 @@ impl Ledger {
             attempt.state == AttemptState::Cancelled
                 && attempt.own().is_some_and(|own| own.is_contradicted)
         };
-        let Some(at) = invoice.attempts.iter().position(is_contradicted) else {
+        let contradicted = invoice
+            .slot
+            .attempts()
+            .iter()
+            .find(|attempt| is_contradicted(attempt));
+        let Some(number) = contradicted.map(|attempt| attempt.number) else {
             return;
         };
         if invoice.unresolved_attempt().is_some() {
-            if let Some(newer) = &mut invoice.change_attempt().extension.own {
+            if let Some(newer) = &mut invoice.attempt_extension().own {
                 newer.continued_until = None;
             }
             return;
@@ -54,12 +61,11 @@ impl Ledger {
         let changed = invoice.change();
         // The journal lets the invoice return to PAID or CANCELLED after the answer.
         changed.open_journal();
-        let attempt = &mut changed.attempts[at];
-        attempt.state = AttemptState::Open;
-        attempt.proof = None;
-        attempt.note_holder_ran_until(self.scalars.now);
-        attempt.extension.wait_after_decline = wait;
-        if let Some(own) = &mut attempt.extension.own {
+        changed.slot.reopen(number, AttemptState::Open);
+        changed.slot.note_holder_ran_until(self.scalars.now);
+        let extension = invoice.attempt_extension();
+        extension.wait_after_decline = wait;
+        if let Some(own) = &mut extension.own {
             own.continued_until = None;
             own.was_unknown = true;
             own.is_contradicted = false;

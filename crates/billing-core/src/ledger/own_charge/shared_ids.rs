@@ -95,7 +95,7 @@ impl Invoice {
     /// Returns the provider's ids of the payments that were first recorded without one. Leaves out
     /// the attempts of release 6, because their archived records are indexed already.
     pub(crate) fn later_payment_ids(&self) -> impl Iterator<Item = &Reference> {
-        (self.attempts.iter())
+        (self.slot.attempts().iter())
             .filter(|attempt| attempt.extension.began_at.is_some())
             .filter_map(|attempt| attempt.own()?.alias.as_ref())
             .map(|alias| &alias.provider_id)

@@ -1,20 +1,19 @@
 //! Says why an application may not charge an invoice now, and which invoices and attempts are its
 //! own.
 
+use billing_leases::{Attempt, Host};
+
 use crate::audit::AuditEvent;
-use crate::command::OwnCaller;
 use crate::debt::Owner;
-use crate::ids::{AttemptNumber, ClusterTime, FencingToken, IdempotencyKey, ProviderId, WallTime};
+use crate::ids::{AttemptNumber, FencingToken, IdempotencyKey, ProviderId, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::attempts::MANUAL;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Invoice, Phase};
-use crate::limits::OWN_HOLDERS_MAX;
+use crate::ledger::record::state::{Invoice, Phase};
 use crate::own_charge::{OwnAttempt, OwnChargeState};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::{AttemptState, Reply, ReviewReason};
-use crate::rule;
 
 impl Ledger {
     /// Ends a report: brings the review in line with the attempt, and replies with what Begin would
@@ -131,7 +130,7 @@ impl Ledger {
     /// Refuses own charges during a pause, and after a restore until they are allowed.
     pub(crate) fn check_own_charges_allowed(&self) -> Result<(), Rejection> {
         self.check_charges_allowed()?;
-        self.check_grants_allowed()?;
+        self.settings().check_grants_allowed(self.scalars.now)?;
         self.check_not_paused(&ProviderId::new(MANUAL)?)
     }
 
@@ -181,7 +180,7 @@ impl Ledger {
 
 impl Invoice {
     /// Whether the invoice's application charges it itself, and no worker may.
-    pub fn has_own_charges(&self) -> bool {
+    pub(crate) fn has_own_charges(&self) -> bool {
         self.extension.own_charges.is_some()
     }
 
@@ -205,7 +204,7 @@ impl Invoice {
 
     /// Returns the fields of the own attempt `number` for a change.
     pub(super) fn own_attempt_mut(&mut self, number: AttemptNumber) -> Option<&mut OwnAttempt> {
-        self.attempt_mut(number)?.extension.own.as_deref_mut()
+        self.slot.extension_mut(number)?.own.as_deref_mut()
     }
 
     /// Names the first payment, by the provider's id if a later report has brought that.
@@ -226,72 +225,5 @@ impl InvoiceHandle {
     pub(super) fn give_to_application(&mut self) {
         self.adopt(Owner::Api);
         self.change().extension.own_charges = Some(());
-    }
-}
-
-impl Attempt {
-    /// Returns the fields of an own attempt, or None if Begin has not opened this one.
-    pub fn own(&self) -> Option<&OwnAttempt> {
-        self.extension.own.as_deref()
-    }
-
-    /// Whether this token can be that of one of the attempt's holders.
-    pub(super) fn was_permitted_to(&self, token: FencingToken) -> bool {
-        token != FencingToken::NONE && (self.first_token()..=self.token).contains(&token)
-    }
-
-    /// Returns the token of the attempt's first permission.
-    pub(super) fn first_token(&self) -> FencingToken {
-        self.extension.first_token.unwrap_or(self.opened_by)
-    }
-
-    /// Whether the attempt had a holder before its newest one, even one that reported "not sent".
-    pub(super) fn has_had_other_holders(&self) -> bool {
-        self.taken_over || self.extension.first_token.is_some()
-    }
-
-    /// Returns the time of the first permission. Release 6 has kept it only for a sole holder.
-    pub(super) fn began_at(&self) -> Option<WallTime> {
-        let is_sole = !self.has_had_other_holders() && self.terms.is_some();
-        let permitted_at = WallTime(self.not_after_wall.0.saturating_sub(self.send_window_ms()));
-        self.extension.began_at.or(is_sole.then_some(permitted_at))
-    }
-
-    pub(super) fn send_window_ms(&self) -> u64 {
-        self.terms.as_ref().map_or(0, |terms| terms.valid_for.get())
-    }
-
-    pub(super) fn sends_reference(&self) -> bool {
-        self.extension.sends_reference.is_some()
-    }
-
-    /// Whether the caller gives the provider the same text as the attempt's holders: the key, or the
-    /// reference. The provider would take the other one for a new payment, and find nothing by it.
-    pub(super) fn has_setting_of(&self, caller: OwnCaller) -> bool {
-        self.sends_reference() == caller.sends_reference || !rule!(SameSettingContinues)
-    }
-
-    /// Returns when this own attempt needs a person unless a lease stands: as soon as no holder can
-    /// continue it, and any look-up is overdue. Returns None if it is no own attempt.
-    pub(crate) fn own_review_at(&self) -> Option<ClusterTime> {
-        self.own()?;
-        let (until, _) = self.continued_until().unwrap_or_default();
-        let overdue_at = self.has_look_up().then(|| self.look_up_overdue_at());
-        Some(until.max(overdue_at.unwrap_or_default()))
-    }
-
-    /// Notes that a holder of this own attempt has run until now. It may have sent its request
-    /// after the send window, so the time in flight starts again.
-    pub(crate) fn note_holder_ran_until(&mut self, now: ClusterTime) {
-        if self.own().is_some() {
-            self.not_after = self.not_after.max(now);
-        }
-    }
-
-    /// Returns until when a further holder may continue this own attempt, or None if none may.
-    fn continued_until(&self) -> Option<(ClusterTime, WallTime)> {
-        let own = self.own()?;
-        let has_room = self.state == AttemptState::Open && own.holders.len() < OWN_HOLDERS_MAX;
-        own.continued_until.filter(|_| has_room)
     }
 }

@@ -1,5 +1,7 @@
 //! Records the money of news and look-ups: a payment that has succeeded, a return and a refund.
 
+use billing_leases::Attempt;
+
 use super::tracked::{Order, Report, Source, repeated_id};
 use crate::audit::AuditEvent;
 use crate::command::{Charged, MoneyBack, OwnPayment, RecordEntry};
@@ -12,7 +14,7 @@ use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::legacy::Addition;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Invoice, Phase};
+use crate::ledger::record::state::{Invoice, Phase};
 use crate::rejection::{Rejection, invalid};
 use crate::rule;
 
@@ -111,7 +113,7 @@ impl Ledger {
     ) {
         self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
             let changed = invoice.change();
-            changed.settle_attempt(number, entry);
+            changed.slot.settle(number, entry);
             changed.end_waits(ledger.scalars.now);
             let reference = entry.clone();
             let what = AuditEvent::Charged { reference };
@@ -295,7 +297,7 @@ impl Invoice {
     /// a guess if other money or a credit note has lowered it. With versions, an attempt that a
     /// restore has lost may have asked for another total.
     fn amount_asked(&self, attempt: Option<AttemptNumber>) -> (Option<AmountMinor>, bool) {
-        let mut amounts = (self.attempts.iter().rev())
+        let mut amounts = (self.slot.attempts().iter().rev())
             .filter(|own| own.own().is_some() && attempt.is_none_or(|number| own.number == number))
             .filter_map(|own| self.amount_of_attempt(own));
         let newest = amounts.next();
@@ -338,7 +340,7 @@ impl Invoice {
 
     /// Returns a payment that an own attempt has made, other than this entry.
     fn own_payment_beside(&self, entry: &Reference) -> Option<Reference> {
-        (self.attempts.iter())
+        (self.slot.attempts().iter())
             .filter(|attempt| attempt.own().is_some())
             .filter_map(|attempt| self.payment_of_attempt(attempt.number))
             .find(|payment| *payment != entry)

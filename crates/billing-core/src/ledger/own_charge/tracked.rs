@@ -1,9 +1,11 @@
 //! Keeps an invoice's tracked payments, finds a payment's entry and attempt, and puts reports about
 //! a payment in order. Records no money, and ends no attempt.
 
+use billing_leases::{Attempt, Proof};
+
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, Reference, WallTime};
-use crate::ledger::record::state::{Attempt, Invoice, Proof};
+use crate::ledger::record::state::Invoice;
 use crate::limits::TRACKED_PAYMENTS_MAX;
 use crate::own_payment::{Pending, TrackedPayment};
 use crate::rejection::{Bound, Rejection, invalid};
@@ -174,7 +176,7 @@ impl Invoice {
 
     /// Returns the provider's id of the payment that has this journal entry.
     pub(super) fn provider_id_of<'a>(&'a self, entry: &'a Reference) -> &'a Reference {
-        let mut attempts = self.attempts.iter().filter_map(Attempt::own);
+        let mut attempts = self.slot.attempts().iter().filter_map(Attempt::own);
         let named = attempts.find_map(|own| own.provider_id_of(entry));
         named.unwrap_or_else(|| self.repeated_payment(entry))
     }
@@ -191,7 +193,7 @@ impl Invoice {
     /// Whether two entries may be one own payment, and no operator has answered yet. For example, a
     /// holder reports a payment without its id, and a webhook names the id without the reference.
     pub(crate) fn may_count_payment_twice(&self) -> bool {
-        let has_unnamed = self.attempts.iter().any(|attempt| {
+        let has_unnamed = self.slot.attempts().iter().any(|attempt| {
             attempt.own().is_some() && self.unnamed_payment_of(Some(attempt.number)).is_some()
         });
         (self.account().questions.iter())
@@ -253,7 +255,7 @@ impl Invoice {
             _ => false,
         };
         let tracked = self.tracked(id).and_then(|payment| payment.attempt);
-        tracked.or_else(|| Some(self.attempts.iter().find(has_made_it)?.number))
+        tracked.or_else(|| Some(self.slot.attempts().iter().find(has_made_it)?.number))
     }
 
     /// Returns whether the report is earlier or later than the payment's present status. A look-up

@@ -3,13 +3,16 @@
 //! Some libraries retry and raise only their last error, so such a request may have arrived. The
 //! attempt ends all the same, so that its invoice can be cancelled, corrected or deferred.
 
+use billing_leases::{Attempt, Proof};
+
 use crate::audit::AuditEvent;
 use crate::command::{BeginOwnCharge, OwnCaller};
 use crate::ids::{AttemptNumber, ClusterTime, FencingToken};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Attempt, Invoice, Proof};
+use crate::ledger::record::state::Invoice;
+use crate::rejection::Rejection;
 use crate::reply::AttemptState;
 use crate::rule;
 
@@ -21,7 +24,8 @@ impl Ledger {
             return None;
         }
         let newest = invoice
-            .attempts
+            .slot
+            .attempts()
             .iter()
             .rfind(|attempt| attempt.own().is_some())?;
         let is_unsent = matches!(newest.proof, Some(Proof::Declined { .. }))
@@ -54,22 +58,17 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         number: AttemptNumber,
         token: FencingToken,
-    ) {
+    ) -> Result<(), Rejection> {
         let changed = invoice.change();
         changed.extension.suspended = None;
-        if let Some(attempt) = changed.attempt_mut(number) {
-            attempt.open_unsent(AttemptState::Open);
-            attempt
-                .extension
-                .first_token
-                .get_or_insert(attempt.opened_by);
-            attempt.opened_by = token;
-            attempt.token = token;
-            if let Some(own) = &mut attempt.extension.own {
-                own.holders.clear();
-            }
+        changed.slot.resume(&changed.id, number, token)?;
+        let extension = invoice.attempt_extension();
+        extension.running_holders = Some(Vec::new());
+        if let Some(own) = &mut extension.own {
+            own.holders.clear();
         }
         self.append_audit(AuditEvent::Begun, Some(&invoice.id), token, Some(number));
+        Ok(())
     }
 
     /// Makes the outcome of the unsent attempt unknown, if the caller needs a new key and can look
@@ -92,14 +91,17 @@ impl Ledger {
         } else {
             AttemptState::Withdrawn
         };
-        if let Some(attempt) = invoice.change().attempt_mut(number) {
-            attempt.open_unsent(state);
-            attempt.raise_in_flight(begin);
-            attempt.extension.has_look_up = Some(());
-            // The day for the look-up starts now at the earliest.
-            let sent_by = self.scalars.now.0.saturating_sub(attempt.in_flight_ms());
-            attempt.note_holder_ran_until(ClusterTime(sent_by));
-        }
+        let in_flight_ms = attempt.in_flight_ms().max(begin.times.in_flight.get());
+        let slot = &mut invoice.change().slot;
+        slot.reopen(number, state);
+        slot.raise_in_flight(begin.times.in_flight);
+        // The day for the look-up starts now at the earliest.
+        let sent_by = self.scalars.now.0.saturating_sub(in_flight_ms);
+        slot.note_holder_ran_until(ClusterTime(sent_by));
+        let extension = invoice.attempt_extension();
+        // Its holders count as ended, because their "not sent" alone would have allowed a new key.
+        extension.running_holders = Some(Vec::new());
+        extension.has_look_up = Some(());
         let what = AuditEvent::Unknown { detail: None };
         self.append_audit(what, Some(&invoice.id), FencingToken::NONE, Some(number));
         true
@@ -111,10 +113,9 @@ impl Ledger {
         if !self.has(Addition::OwnPayments) || !rule!(NewPayerGetsNewKey) {
             return;
         }
-        for attempt in &mut invoice.change().attempts {
-            if attempt.own().is_some() && !attempt.is_unresolved() {
-                attempt.extension.has_former_payer = Some(());
-            }
+        let has_ended = |attempt: &Attempt| attempt.own().is_some() && !attempt.is_unresolved();
+        for extension in invoice.change().slot.extensions_mut(has_ended) {
+            extension.has_former_payer = Some(());
         }
     }
 }
@@ -123,18 +124,8 @@ impl Invoice {
     /// Whether attempt `number` was for another customer or currency than the invoice has now.
     /// Without a number: whether any attempt was.
     pub(super) fn has_former_payer(&self, number: Option<AttemptNumber>) -> bool {
-        (self.attempts.iter())
+        (self.slot.attempts().iter())
             .filter(|attempt| number.is_none_or(|number| attempt.number == number))
             .any(|attempt| attempt.extension.has_former_payer.is_some())
-    }
-}
-
-impl Attempt {
-    /// Makes an unsent attempt unresolved again. Its holders count as ended, because their "not
-    /// sent" alone would have allowed a new key.
-    fn open_unsent(&mut self, state: AttemptState) {
-        self.state = state;
-        self.proof = None;
-        self.extension.running_holders = Some(Vec::new());
     }
 }

@@ -1,8 +1,10 @@
 //! Builds what clients see of an invoice's own charges. Changes nothing.
 
+use billing_leases::Attempt;
+
 use crate::ids::Reference;
 use crate::ledger::Ledger;
-use crate::ledger::record::state::{Attempt, Invoice};
+use crate::ledger::record::state::Invoice;
 use crate::own_charge::{
     DoubtedPaymentView, LostPaymentView, OwnAttempt, OwnAttemptView, OwnChargeView,
     PendingPaymentView,
@@ -15,7 +17,8 @@ impl Ledger {
             return None;
         }
         let attempts = invoice
-            .attempts
+            .slot
+            .attempts()
             .iter()
             .filter(|attempt| attempt.own().is_some());
         let open = attempts.clone().find(|attempt| attempt.is_unresolved());

@@ -1,8 +1,10 @@
 //! Finds out how long unfinished invoices have waited, for monitoring. Changes nothing.
 
+use billing_leases::Attempt;
+
 use crate::ids::{FencingToken, InvoiceId, WallTime};
 use crate::ledger::Ledger;
-use crate::ledger::record::state::{Attempt, Invoice};
+use crate::ledger::record::state::Invoice;
 use crate::limits::PAGE_MAX;
 use crate::reply::{InvoiceStatus, ScanPage};
 
@@ -40,7 +42,7 @@ impl Ledger {
                     .pop()
                     .map(|(key, _)| key.0),
             ),
-            InvoiceStatus::Processing => page(|invoice| Some(invoice.lease.as_ref()?.granted_wall)),
+            InvoiceStatus::Processing => page(|invoice| Some(invoice.slot.lease()?.granted_wall)),
             InvoiceStatus::InDoubt => page(|invoice| {
                 let awaits_look_up = invoice
                     .unresolved_attempt()
@@ -56,7 +58,7 @@ impl Ledger {
 }
 
 pub(crate) fn attempted_or_due_at(invoice: &Invoice) -> Option<WallTime> {
-    let begun = invoice.attempts.iter().rev().find_map(|attempt| {
+    let begun = invoice.slot.attempts().iter().rev().find_map(|attempt| {
         let valid_for_ms = match attempt.opened_by {
             // An operator opened it to withdraw a payment. Its key was never valid.
             FencingToken::NONE => attempt.terms.as_ref().map(|_| 0)?,

@@ -346,7 +346,8 @@ fn amounts(invoice: &Invoice) -> Option<(Currency, [u64; Group::ALL.len()])> {
     let collected = balance.paid.saturating_sub(balance.refunded);
     // An outside payment has an attempt number, and no terms.
     let newest = invoice
-        .attempts
+        .slot
+        .attempts()
         .iter()
         .rfind(|attempt| attempt.terms.is_some());
     let was_declined = newest.is_some_and(|attempt| attempt.decline.is_some());

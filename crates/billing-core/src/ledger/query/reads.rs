@@ -68,7 +68,11 @@ impl InvoiceFilter {
             .as_ref()
             .map(|submission| &submission.customer);
         let mut references = invoice.charges.iter().map(|charge| &charge.reference);
-        let terms = invoice.attempts.iter().flat_map(|attempt| &attempt.terms);
+        let terms = invoice
+            .slot
+            .attempts()
+            .iter()
+            .flat_map(|attempt| &attempt.terms);
         let mut providers = terms.map(|terms| &terms.provider);
         !invoice.is_hidden()
             && (!self.unpaid || !invoice.is_settled())
@@ -181,12 +185,13 @@ impl Ledger {
                 live: object.live,
             };
             let last = invoice
-                .attempts
+                .slot
+                .attempts()
                 .iter()
                 .rfind(|attempt| attempt.terms.is_some());
             let key = IdempotencyKey {
                 ledger: self.scalars.ledger_id.clone()?,
-                number: last.or(invoice.attempts.last())?.number,
+                number: last.or(invoice.slot.attempts().last())?.number,
                 invoice: invoice.id.clone(),
             };
             account
@@ -247,7 +252,7 @@ impl Ledger {
     /// Returns the token of the invoice's current lease, and when it was granted.
     #[must_use]
     pub fn lease_grant(&self, id: &InvoiceId) -> Option<(FencingToken, WallTime)> {
-        let lease = self.invoice(id)?.lease.as_ref()?;
+        let lease = self.invoice(id)?.slot.lease()?;
         Some((lease.token, lease.granted_wall))
     }
 
@@ -305,13 +310,13 @@ impl Ledger {
     /// single lease.
     #[must_use]
     pub fn sessions_count(&self) -> u64 {
-        self.sessions.len() as u64
+        self.sessions.open_count() as u64
     }
 
     /// Returns the number of requests that wait for a lease.
     #[must_use]
     pub fn waiters_count(&self) -> u64 {
-        self.index.waiter_deadlines.len() as u64
+        self.sessions.waiter_count() as u64
     }
 
     /// Returns a page of the invoices in memory that match the filter. The page is ordered by id,
@@ -513,7 +518,8 @@ impl Ledger {
             Phase::Ready | Phase::Paid | Phase::Failed | Phase::Cancelled => None,
         };
         let declined = invoice
-            .attempts
+            .slot
+            .attempts()
             .iter()
             .rev()
             .find_map(|attempt| attempt.decline.as_ref());
@@ -530,8 +536,8 @@ impl Ledger {
             charge_reference: references.clone().next().cloned(),
             charge_references: references.cloned().collect(),
             struck_references: notes.map_or_else(Vec::new, |notes| notes.struck.clone()),
-            attempts: invoice.number_last,
-            waiters: invoice.queue.len() as u64,
+            attempts: invoice.slot.number_last(),
+            waiters: invoice.slot.waiter_count() as u64,
             next_try_in_ms: self.scalars.now.ms_until(invoice.chargeable_from()),
             review,
             declined: declined.map(|decline| decline.code.clone()),

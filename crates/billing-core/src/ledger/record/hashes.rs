@@ -5,21 +5,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::digest::{Tag, digest, write_canonical};
-use crate::ids::{InvoiceId, Seq, SessionId};
+use crate::digest::write_canonical;
 use crate::ledger::Ledger;
 
 /// Hashing this many records takes about a millisecond.
 const STALE_MAX: usize = 4_096;
-
-/// The records that have changed since `Ledger::digests` was updated. Some may be removed by now.
-#[derive(Clone, Default)]
-pub(crate) struct StaleDigests {
-    pub invoices: Vec<InvoiceId>,
-    pub sessions: Vec<SessionId>,
-    /// Number of answers given by these sessions. Some may be dropped by now.
-    pub requests: usize,
-}
 
 impl Ledger {
     /// Returns a hash of the replicated state. It is equal on every replica that has applied the
@@ -29,20 +19,10 @@ impl Ledger {
         let mut scratch = Vec::new();
         let mut sum = self.digests;
         // A record that was removed and created again may be listed twice.
-        for id in self.stale.invoices.iter().collect::<BTreeSet<_>>() {
+        for id in self.stale.iter().collect::<BTreeSet<_>>() {
             if let Some(invoice) = self.invoice(id).filter(|invoice| invoice.stale) {
                 let fresh = invoice.digest_of(&mut scratch);
                 sum = sum.wrapping_sub(invoice.digest).wrapping_add(fresh);
-            }
-        }
-        for id in self.stale.sessions.iter().collect::<BTreeSet<_>>() {
-            if let Some(session) = self.session(*id).filter(|session| session.stale) {
-                let fresh = digest(Tag::Session, &session.hashed(), &mut scratch);
-                sum = sum.wrapping_sub(session.digest).wrapping_add(fresh);
-                for request in session.unhashed() {
-                    let fresh = digest(Tag::Request, &request.hashed(*id), &mut scratch);
-                    sum = sum.wrapping_add(fresh);
-                }
             }
         }
         self.hash_over(sum)
@@ -55,8 +35,10 @@ impl Ledger {
         self.hash_over(self.digests)
     }
 
-    /// Returns the state hash for this sum of digests. Adds the values that belong to no record.
-    pub(super) fn hash_over(&self, digests: u128) -> [u8; 32] {
+    /// Returns the state hash for this sum of the invoices' digests. Adds the sessions, and the values
+    /// that belong to no record.
+    pub(super) fn hash_over(&self, invoices: u128) -> [u8; 32] {
+        let digests = invoices.wrapping_add(self.sessions.digest_sum());
         let mut bytes = Vec::with_capacity(512);
         let small = (&self.config, &self.scalars, &self.paused);
         write_canonical(
@@ -78,18 +60,17 @@ impl Ledger {
 
     /// Updates `Ledger::digests` if at least [`STALE_MAX`] records have changed.
     pub(crate) fn rehash_if_many(&mut self) {
-        let stale = &self.stale;
-        if stale.invoices.len() + stale.sessions.len() + stale.requests >= STALE_MAX {
+        if self.stale.len() + self.sessions.stale_count() >= STALE_MAX {
             self.rehash_stale();
         }
     }
 
-    /// Hashes all changed records again, and updates `Ledger::digests`, the sum of all digests.
+    /// Hashes all changed records again, and updates `Ledger::digests`.
     pub(crate) fn rehash_stale(&mut self) {
         let mut scratch = std::mem::take(&mut self.context.scratch);
         let stale = std::mem::take(&mut self.stale);
         let mut sum = self.digests;
-        for id in &stale.invoices {
+        for id in &stale {
             if self.invoice(id).is_some_and(|invoice| invoice.stale)
                 && let Some(shared) = self.invoices.get_mut(id)
             {
@@ -100,26 +81,7 @@ impl Ledger {
                 invoice.stale = false;
             }
         }
-        for id in &stale.sessions {
-            if self.session(*id).is_some_and(|session| session.stale)
-                && let Some(shared) = self.sessions.get_mut(id)
-            {
-                let session = Arc::make_mut(shared);
-                let fresh = digest(Tag::Session, &session.hashed(), &mut scratch);
-                sum = sum.wrapping_sub(session.digest).wrapping_add(fresh);
-                session.digest = fresh;
-                session.stale = false;
-                let unhashed: Vec<Seq> = session.unhashed().map(|request| request.seq).collect();
-                for request in unhashed {
-                    if let Some(request) = session.request_mut(request) {
-                        let fresh = digest(Tag::Request, &request.hashed(*id), &mut scratch);
-                        sum = sum.wrapping_add(fresh);
-                        request.digest = Some(fresh);
-                    }
-                }
-                session.unhashed_from = u64::MAX;
-            }
-        }
+        self.sessions.rehash();
         self.digests = sum;
         self.context.scratch = scratch;
     }

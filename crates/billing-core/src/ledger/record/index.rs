@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use super::state::{Attempt, DueKey, IndexEntries, Invoice, Lane};
+use billing_leases::Attempt;
+
+use super::state::{DueKey, IndexEntries, Invoice, Lane};
 use crate::cow::CowMap;
-use crate::ids::{
-    AccountId, ClusterTime, FencingToken, InvoiceId, ProviderId, Seq, SessionId, SourceId, TtlMs,
-};
+use crate::ids::{AccountId, ClusterTime, FencingToken, InvoiceId, ProviderId, SourceId};
 use crate::journal::Fact;
 use crate::ledger::query::listing::Listings;
 use crate::limits::{ARCHIVED_ATTEMPTS_MAX, ARCHIVED_FACTS_MAX};
@@ -44,10 +44,6 @@ pub(crate) struct Index {
     /// Invoices whose provider object a worker must cancel.
     pub closing: CowMap<InvoiceId, ()>,
     pub invoice_deadlines: CowMap<(ClusterTime, InvoiceId), ()>,
-    pub session_deadlines: CowMap<(ClusterTime, SessionId), ()>,
-    pub waiter_deadlines: CowMap<(ClusterTime, u64), (SessionId, Seq)>,
-    /// How many sessions and leases have each TTL.
-    pub ttls: BTreeMap<TtlMs, usize>,
     /// The search keys and sums. Not changed by `update`, because records do not keep a copy of
     /// their listing.
     pub listings: Listings,
@@ -119,21 +115,6 @@ impl Index {
         let doubt = |entries: IndexEntries| Some((entries.lane, (entries.in_doubt?, id.clone())));
         self.in_doubt.update(id, doubt(old), doubt(new));
         move_in_time(&mut self.invoice_deadlines, id, old.deadline, new.deadline);
-    }
-
-    /// Counts one more session or lease with this TTL. The shortest TTL sets the tick interval.
-    pub fn count_ttl(&mut self, ttl: TtlMs) {
-        *self.ttls.entry(ttl).or_insert(0) += 1;
-    }
-
-    /// Counts one session or lease with this TTL less.
-    pub fn discount_ttl(&mut self, ttl: TtlMs) {
-        if let Some(count) = self.ttls.get_mut(&ttl) {
-            *count -= 1;
-            if *count == 0 {
-                self.ttls.remove(&ttl);
-            }
-        }
     }
 }
 
@@ -253,10 +234,10 @@ impl Invoice {
         let declines =
             (self.extension.suspended.as_ref()).map_or(0, |before| before.declines.len());
         // The holders' names can double the size of an own attempt.
-        let continued = (self.attempts.iter())
+        let continued = (self.slot.attempts().iter())
             .filter(|attempt| attempt.own().is_some() && attempt.taken_over)
             .count();
-        let running = (self.attempts.iter())
+        let running = (self.slot.attempts().iter())
             .filter(|attempt| {
                 attempt
                     .extension
@@ -269,7 +250,7 @@ impl Invoice {
         let changes = self.extension.version.is_some() || self.extension.retry_ids.is_some();
         let payments = self.tracked_payments().len() / PAYMENTS_PER_ATTEMPT;
         let own = continued + running + payments + usize::from(changes);
-        self.attempts.len() + own + declines + facts / FACTS_PER_ATTEMPT <= ARCHIVED_ATTEMPTS_MAX
+        self.slot.attempts().len() + own + declines + facts / FACTS_PER_ATTEMPT <= ARCHIVED_ATTEMPTS_MAX
             && facts <= ARCHIVED_FACTS_MAX
             && entries + counted + raised + listed + payers + kept <= ARCHIVED_ATTEMPTS_MAX
             && self.charges.len() + struck <= ARCHIVED_ATTEMPTS_MAX
@@ -280,7 +261,7 @@ impl Invoice {
     }
 
     /// Returns what a worker needs to charge the invoice.
-    pub fn lane(&self) -> Lane {
+    pub(crate) fn lane(&self) -> Lane {
         let terms = self
             .unresolved_attempt()
             .and_then(|attempt| attempt.terms.as_ref());
@@ -323,11 +304,11 @@ impl Invoice {
     /// Returns the index entries that this record should have at the time `now`: its status, its
     /// place in a queue for claims or for the archive, its next deadline, and whether a worker must
     /// cancel its provider object.
-    pub fn index_entries(&self, now: ClusterTime) -> IndexEntries {
+    pub(crate) fn index_entries(&self, now: ClusterTime) -> IndexEntries {
         let status = self.status();
         let mut entries = IndexEntries {
             status: Some(status).filter(|_| !self.is_hidden()),
-            lasting: !self.is_lease_only() || self.number_last > 0,
+            lasting: !self.is_lease_only() || self.slot.number_last() > 0,
             closing: self.object_to_close().is_some(),
             ..IndexEntries::default()
         };
@@ -354,11 +335,7 @@ impl Invoice {
                 }
             }
             InvoiceStatus::Processing | InvoiceStatus::Charging => {
-                entries.deadline = self
-                    .lease
-                    .as_ref()
-                    .and_then(|lease| lease.own)
-                    .map(|own| own.deadline);
+                entries.deadline = self.slot.own_deadline();
             }
             InvoiceStatus::InDoubt => {
                 entries.in_doubt = self
@@ -378,7 +355,7 @@ impl Invoice {
             }
             InvoiceStatus::Paid | InvoiceStatus::Cancelled => {
                 entries.settled =
-                    (self.fits_archive() && !entries.closing).then_some(self.token_last);
+                    (self.fits_archive() && !entries.closing).then_some(self.slot.token_last());
             }
             // An operator may retry it.
             InvoiceStatus::Failed => {}

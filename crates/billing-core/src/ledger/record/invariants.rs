@@ -3,28 +3,16 @@
 
 use std::collections::BTreeSet;
 
+use billing_leases::{invariants, must};
+
 use super::index::Index;
-use super::state::{Attempt, IndexEntries, Invoice, Phase, Proof, Request, Session};
-use crate::command::Finality;
-use crate::digest::{Tag, digest};
-use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, InvoiceId, Priority};
+use super::state::{IndexEntries, Invoice, Phase};
+use crate::ids::{AmountMinor, ClusterTime, Priority};
 use crate::ledger::Ledger;
 use crate::ledger::query::listing::Listing;
 use crate::limits::{AUDIT_CHUNK_RECORDS, AUDIT_RECORDS_MAX};
 use crate::reply::AttemptState;
 use crate::snapshot::Broken;
-
-fn broken(rule: &'static str, what: String) -> Result<(), Broken> {
-    Err(Broken { rule, what })
-}
-
-macro_rules! must {
-    ($holds:expr, $rule:literal, $($what:tt)+) => {
-        if !$holds {
-            return broken($rule, format!($($what)+));
-        }
-    };
-}
 
 impl Ledger {
     /// Checks the records that the last apply changed. Also checks that the time has not gone back,
@@ -41,23 +29,16 @@ impl Ledger {
                 self.check_invoice(invoice)?;
             }
         }
-        for id in &self.context.sessions {
-            if let Some(session) = self.session(*id) {
-                self.check_session(session)?;
-            }
-        }
+        invariants::check_changed_sessions(self)?;
         self.check_deadlines()
     }
 
     /// Checks all records, compares all indexes with them, and computes the state hash from
     /// scratch.
     pub fn check_invariants(&self) -> Result<(), Broken> {
-        let mut tokens = BTreeSet::new();
+        let slots = || self.invoices.values().map(|invoice| &invoice.slot);
+        invariants::check_tokens(slots())?;
         let mut wanted = Index::default();
-        for lease in self.invoices.values().filter_map(|one| one.lease.as_ref()) {
-            let fresh = tokens.insert(lease.token);
-            must!(fresh, "I3", "token {} belongs to two leases", lease.token);
-        }
         for invoice in self.invoices.values() {
             self.check_invoice(invoice)?;
             must!(
@@ -66,44 +47,11 @@ impl Ledger {
                 "{} is both in memory and archived",
                 invoice.id
             );
-            if let Some(own) = invoice.lease.as_ref().and_then(|lease| lease.own) {
-                wanted.count_ttl(own.ttl);
-            }
             wanted.update(&invoice.id, IndexEntries::default(), invoice.indexed);
             wanted.listings.add(&invoice.id, &Listing::of(invoice));
-            for (ticket, waiter) in invoice.queue.iter() {
-                wanted
-                    .waiter_deadlines
-                    .insert((waiter.deadline, *ticket), (waiter.session, waiter.seq));
-            }
         }
-        let mut waiting = 0;
-        for session in self.sessions.values() {
-            self.check_session(session)?;
-            waiting += session.waiting.len();
-            if let Some(deadline) = session.deadline {
-                wanted.session_deadlines.insert((deadline, session.id), ());
-                wanted.count_ttl(session.ttl);
-            }
-        }
-        must!(
-            waiting == wanted.waiter_deadlines.len(),
-            "I2",
-            "sessions have {waiting} waiting requests, the queues have another number"
-        );
-        for ended in self.ended.values() {
-            must!(
-                !self.sessions.contains(&ended.id),
-                "I2",
-                "session {} is both open and ended",
-                ended.id
-            );
-        }
-        must!(
-            self.ended.opened.is_consistent() && self.ended.implicit.is_consistent(),
-            "I2",
-            "the order or the index of ended sessions differs from the records"
-        );
+        invariants::check_sessions(self)?;
+        invariants::check_table(&self.sessions, slots())?;
         self.check_deadlines()?;
         self.index.check_equal(&wanted)?;
         self.check_hash()
@@ -119,27 +67,13 @@ impl Ledger {
         for invoice in self.invoices.values() {
             self.check_invoice(invoice)?;
         }
-        for session in self.sessions.values() {
-            self.check_session(session)?;
-            must!(
-                !self.ended.contains(&session.id),
-                "I2",
-                "session {} is both open and ended",
-                session.id
-            );
-        }
+        invariants::check_sessions(self)?;
         self.check_deadlines()
     }
 
     fn check_deadlines(&self) -> Result<(), Broken> {
         let index = &self.index;
         let now = self.scalars.now;
-        let first = index.session_deadlines.first();
-        let missed = first.is_some_and(|((at, _), ())| *at <= now);
-        must!(!missed, "I4", "a session is open after its deadline");
-        let first = index.waiter_deadlines.first();
-        let missed = first.is_some_and(|((at, _), _)| *at <= now);
-        must!(!missed, "I4", "a request waits after its deadline");
         let first = index.invoice_deadlines.first();
         let missed = first.filter(|((at, _), ())| *at <= now);
         must!(
@@ -150,73 +84,12 @@ impl Ledger {
         Ok(())
     }
 
-    fn check_session(&self, session: &Session) -> Result<(), Broken> {
-        let id = session.id;
-        match session.deadline {
-            Some(deadline) => {
-                must!(
-                    deadline > self.scalars.now,
-                    "I4",
-                    "session {id} is open after its deadline"
-                );
-                let listed = self.index.session_deadlines.contains(&(deadline, id));
-                must!(
-                    listed,
-                    "I4",
-                    "the deadline of session {id} is not in the index"
-                );
-            }
-            None => {
-                must!(
-                    session.implicit && session.waiting.len() == 1,
-                    "I4",
-                    "session {id} has no deadline"
-                );
-            }
-        }
-        must!(
-            !session.implicit || session.leases.len() + session.waiting.len() == 1,
-            "I2",
-            "implicit session {id} needs exactly one lease or waiting request"
-        );
-        let sorted = session.waiting.values().all(Request::is_queued)
-            && !session.answered.values().any(Request::is_queued);
-        must!(
-            sorted,
-            "I2",
-            "session {id} mixes up waiting and answered requests"
-        );
-        let answered = session.answered.len();
-        must!(
-            answered <= self.config.answers_kept_max,
-            "I2",
-            "session {id} keeps too many answers: {answered}"
-        );
-        for (token, invoice) in session.leases.iter() {
-            let held = self.invoice(invoice).and_then(|held| held.lease.as_ref());
-            must!(
-                held.is_some_and(|lease| lease.session == id && lease.token == *token),
-                "I2",
-                "session {id} lists a lease on {invoice} that it does not hold"
-            );
-        }
-        Ok(())
-    }
-
     fn check_invoice(&self, invoice: &Invoice) -> Result<(), Broken> {
         let id = &invoice.id;
-        let unresolved = invoice
-            .attempts
-            .iter()
-            .filter(|attempt| attempt.is_unresolved())
-            .count();
-        must!(
-            unresolved <= 1,
-            "I1",
-            "{id} has {unresolved} unresolved attempts"
-        );
+        invariants::check_slot(self, id, &invoice.slot, self.scalars.token_last)?;
         let settled = invoice
-            .attempts
+            .slot
+            .attempts()
             .iter()
             .filter(|attempt| attempt.state == AttemptState::Settled)
             .count();
@@ -229,7 +102,7 @@ impl Ledger {
                 "{id} is PAID with {settled} settled attempts"
             );
             must!(
-                unresolved == 0,
+                invoice.unresolved_attempt().is_none(),
                 "I1",
                 "{id} is PAID with an unresolved attempt"
             );
@@ -245,7 +118,6 @@ impl Ledger {
             "I2",
             "the record of {id} is not needed any more"
         );
-        self.check_lease(invoice)?;
         check_order(invoice)?;
         must!(
             invoice.extensions_release() <= Some(self.release),
@@ -253,26 +125,6 @@ impl Ledger {
             "{id} has a field that release {} cannot read",
             self.release
         );
-        must!(
-            invoice.token_last <= self.scalars.token_last,
-            "I3",
-            "the newest token of {id} was never granted"
-        );
-        let mut numbers = invoice.attempts.iter().map(|attempt| attempt.number);
-        must!(
-            numbers.clone().is_sorted_by(|one, next| one < next),
-            "I6",
-            "the attempts of {id} are out of order"
-        );
-        let highest = numbers.next_back().map_or(0, AttemptNumber::get);
-        must!(
-            highest <= invoice.number_last,
-            "I6",
-            "{id} may use an attempt number again"
-        );
-        for attempt in &invoice.attempts {
-            check_proof(id, attempt)?;
-        }
         must!(
             invoice.indexed == invoice.index_entries(self.scalars.now),
             "I2",
@@ -282,69 +134,12 @@ impl Ledger {
         Ok(())
     }
 
-    fn check_lease(&self, invoice: &Invoice) -> Result<(), Broken> {
-        let id = &invoice.id;
-        match &invoice.lease {
-            Some(lease) => {
-                must!(
-                    invoice.phase == Phase::Ready,
-                    "I2",
-                    "{id} is leased although it is {}",
-                    invoice.status()
-                );
-                must!(
-                    lease.token == invoice.token_last,
-                    "I3",
-                    "the lease on {id} does not have its newest token"
-                );
-                let session = self.session(lease.session);
-                let listed =
-                    session.is_some_and(|session| session.leases.get(&lease.token) == Some(id));
-                must!(
-                    listed,
-                    "I2",
-                    "{id} is leased by a session that does not list it"
-                );
-                must!(
-                    lease.granted_at <= self.scalars.now,
-                    "I4",
-                    "the lease on {id} was granted in the future"
-                );
-            }
-            None => must!(
-                invoice.queue.is_empty(),
-                "I2",
-                "{id} is free, but {} requests wait for it",
-                invoice.queue.len()
-            ),
-        }
-        for waiter in invoice.queue.values() {
-            let request = self.request(waiter.session, waiter.seq);
-            must!(
-                request.is_some_and(Request::is_queued),
-                "I2",
-                "a waiter for {id} has no open session or no waiting request"
-            );
-        }
-        Ok(())
-    }
-
     /// I7: the maintained state hash equals the hash of the contents.
     fn check_hash(&self) -> Result<(), Broken> {
         let mut scratch = Vec::new();
         let mut sum = 0_u128;
         for invoice in self.invoices.values() {
             sum = sum.wrapping_add(invoice.digest_of(&mut scratch));
-        }
-        for session in self.sessions.values() {
-            sum = sum.wrapping_add(digest(Tag::Session, &session.hashed(), &mut scratch));
-            for request in session.requests() {
-                let hashed = request.hashed(session.id);
-                sum = sum.wrapping_add(digest(Tag::Request, &hashed, &mut scratch));
-            }
-        }
-        for ended in self.ended.values() {
-            sum = sum.wrapping_add(digest(Tag::Ended, &ended, &mut scratch));
         }
         must!(
             self.hash_over(sum) == self.state_hash(),
@@ -431,51 +226,6 @@ fn check_order(invoice: &Invoice) -> Result<(), Broken> {
     Ok(())
 }
 
-/// I5: an ended attempt has evidence, and the evidence is sufficient.
-fn check_proof(id: &InvoiceId, attempt: &Attempt) -> Result<(), Broken> {
-    let number = attempt.number;
-    let good = match (&attempt.proof, attempt.state) {
-        (None, _) => attempt.is_unresolved() && attempt.terms.is_some(),
-        (Some(_), _) if attempt.is_unresolved() => false,
-        (Some(Proof::Charged { .. }), state) => state == AttemptState::Settled,
-        (Some(Proof::Declined { finality, object }), state) => {
-            let held = match finality {
-                Finality::None => false,
-                Finality::Sticky => attempt.keeps_declines(),
-                Finality::SoleSend => !attempt.taken_over,
-                Finality::Object => object.is_some(),
-                Finality::NoObject => object.is_none(),
-            };
-            state == AttemptState::Declined && held
-        }
-        (
-            Some(Proof::LookedUp {
-                granted_at,
-                granted_wall,
-            }),
-            state,
-        ) => state == AttemptState::Cancelled && attempt.look_up_counts(*granted_at, *granted_wall),
-        (Some(Proof::ObjectCancelled { .. }), state) => state == AttemptState::Cancelled,
-        (Some(Proof::Person { at, .. }), state) => {
-            state == AttemptState::Cancelled && *at >= attempt.in_flight_until()
-        }
-        (Some(Proof::Struck { .. }), state) => state == AttemptState::Cancelled,
-        (Some(Proof::PaymentFailed { .. }), state) => state == AttemptState::Declined,
-        (Some(Proof::NoPayment { asked_at }), state) => {
-            state == AttemptState::Cancelled
-                && *asked_at >= attempt.in_flight_until()
-                && attempt.have_holders_ended()
-        }
-    };
-    must!(
-        good,
-        "I5",
-        "attempt {number} of {id} is {:?} without sufficient evidence",
-        attempt.state
-    );
-    Ok(())
-}
-
 impl Index {
     fn check_equal(&self, wanted: &Self) -> Result<(), Broken> {
         macro_rules! same {
@@ -512,13 +262,6 @@ impl Index {
         same!(settled, "I8", "of settled invoices");
         same!(in_doubt, "I2", "of invoices in doubt");
         same!(invoice_deadlines, "I4", "of invoice deadlines");
-        same!(session_deadlines, "I4", "of session deadlines");
-        same!(waiter_deadlines, "I4", "of waiters");
-        must!(
-            self.ttls == wanted.ttls,
-            "I4",
-            "the counts of TTLs differ from the records"
-        );
         Ok(())
     }
 }

@@ -8,7 +8,8 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use super::state::{Attempt, Invoice, Phase};
+use super::state::{Invoice, Phase};
+use crate::extension::AttemptExtension;
 use crate::ids::InvoiceId;
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
@@ -17,8 +18,8 @@ use crate::rejection::Rejection;
 use crate::reply::Reply;
 
 /// A rule's access to one invoice. The record is out of the ledger's table while the rule runs, so
-/// the rule must not look it up by its id.
-pub(crate) struct InvoiceHandle {
+/// the rule must not look it up by its id. It is public only because `Host` names it.
+pub struct InvoiceHandle {
     invoice: Arc<Invoice>,
     /// Set at the first change, to the search keys and sums that the invoice had before.
     changed: Option<Listing>,
@@ -36,23 +37,26 @@ impl InvoiceHandle {
     /// Returns the record for a change, and marks it as changed. The call itself affects the
     /// replicated state: an archived invoice gets a new record number after it, even if no field
     /// changed.
-    pub fn change(&mut self) -> &mut Invoice {
+    pub(crate) fn change(&mut self) -> &mut Invoice {
         let invoice = &self.invoice;
         self.changed.get_or_insert_with(|| Listing::of(invoice));
         Arc::make_mut(&mut self.invoice)
     }
 
-    /// Returns the unresolved attempt for a change.
+    /// Returns the extension of the unresolved attempt for a change.
     ///
     /// # Panics
     /// If there is none. The rule must have checked that.
-    pub fn change_attempt(&mut self) -> &mut Attempt {
-        let attempt = self.change().unresolved_attempt_mut();
-        attempt.expect("the rule has found an unresolved attempt")
+    pub(crate) fn attempt_extension(&mut self) -> &mut AttemptExtension {
+        let slot = &mut self.change().slot;
+        let number = slot.unresolved_attempt().map(|attempt| attempt.number);
+        number
+            .and_then(|number| slot.extension_mut(number))
+            .expect("the rule has found an unresolved attempt")
     }
 
     /// Returns the successful reply with the invoice's current status.
-    pub fn status_reply(&self) -> Result<Reply, Rejection> {
+    pub(crate) fn status_reply(&self) -> Result<Reply, Rejection> {
         let status = self.status();
         Ok(Reply::Status { status })
     }
@@ -114,7 +118,7 @@ impl Ledger {
     ) -> Option<T> {
         let invoice = self.invoices.remove(id)?;
         let changed = None;
-        Some(self.lend(InvoiceHandle { invoice, changed }, rule))
+        Some(self.run_on(InvoiceHandle { invoice, changed }, rule))
     }
 
     /// Runs `rule` on a record that must exist, because its id comes from a session, a queue or an
@@ -141,10 +145,10 @@ impl Ledger {
         let known = self.invoices.remove(id);
         let changed = known.is_none().then(Listing::default);
         let invoice = known.unwrap_or_else(|| Arc::new(Invoice::new(id.clone())));
-        self.lend(InvoiceHandle { invoice, changed }, rule)
+        self.run_on(InvoiceHandle { invoice, changed }, rule)
     }
 
-    fn lend<T>(
+    fn run_on<T>(
         &mut self,
         mut taken: InvoiceHandle,
         rule: impl FnOnce(&mut Self, &mut InvoiceHandle) -> T,
@@ -173,7 +177,7 @@ impl Ledger {
             }
             if taken.changed.is_some() && !invoice.stale {
                 invoice.stale = true;
-                self.stale.invoices.push(invoice.id.clone());
+                self.stale.push(invoice.id.clone());
             }
             if cfg!(debug_assertions) && invoice.touched != self.scalars.applies {
                 invoice.touched = self.scalars.applies;

@@ -12,22 +12,19 @@ use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
+use billing_leases::storage::load::SessionLoader;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::archive::{Archive, Totals};
 use super::audit_log::AuditLog;
-use super::ended::EndedSessions;
 use super::index::LaneQueues;
-use super::state::{
-    Answer, DueKey, EndedSession, IndexEntries, Invoice, Lane, RequestBody, Session, Waiter,
-};
+use super::state::{DueKey, IndexEntries, Invoice, Lane};
 use crate::audit::ChainHash;
 use crate::cow::CowMap;
-use crate::digest::{Tag, digest};
-use crate::ids::{Evidence, FencingToken, InvoiceId, LedgerId, ProviderId, SessionId};
+use crate::ids::{Evidence, InvoiceId, LedgerId, ProviderId};
 use crate::ledger::query::listing::Listing;
-use crate::ledger::{ApplyContext, Config, Ledger, Scalars};
+use crate::ledger::{Config, Ledger, Scalars};
 use crate::limits::AUDIT_CHUNK_RECORDS;
 use crate::release::Formats;
 use crate::reply::{ArchivedAudit, ArchivedInvoice};
@@ -227,11 +224,9 @@ impl Ledger {
         to: &mut W,
         archived: impl IntoIterator<Item = io::Result<Archived>>,
     ) -> io::Result<()> {
-        if !rule!(SnapshotKeepsWaiters) && !self.index.waiter_deadlines.is_empty() {
+        if !rule!(SnapshotKeepsWaiters) && self.sessions.waiter_count() > 0 {
             let mut lossy = self.clone();
-            for (session, seq) in self.index.waiter_deadlines.values() {
-                lossy.withdraw(*session, *seq);
-            }
+            billing_leases::withdraw_all_waiters(&mut lossy);
             return lossy.write_with(to, archived);
         }
         to.write_all(&self.format.to_le_bytes())?;
@@ -254,7 +249,7 @@ impl Ledger {
         let extension = self.extension.min_release().map(|_| &self.extension);
         parts.add(PartKind::LedgerExtension, extension)?;
         parts.add(PartKind::ChargesPaused, &self.charges_paused)?;
-        for packed in self.ended.packed() {
+        for packed in self.sessions.packed_ended() {
             parts.push_packed(PartKind::Ended, &packed)?;
         }
         parts.close(PartKind::Ended)?;
@@ -266,7 +261,7 @@ impl Ledger {
         parts.add(PartKind::Notes, noted)?;
         let extended = invoices().filter_map(|invoice| Some((&invoice.id, invoice.extensions()?)));
         parts.add(PartKind::Extensions, extended)?;
-        parts.add(PartKind::Sessions, self.sessions.values().map(Arc::as_ref))?;
+        parts.add(PartKind::Sessions, self.sessions.open_sessions())?;
         if self.release > 1 {
             parts.add(PartKind::Archive, [&self.archive.totals])?;
             parts.add(PartKind::ArchiveKeys, self.archive.keys().map(fixed_width))?;
@@ -386,7 +381,7 @@ fn read_parts(
             }
             PartKind::Ended => {
                 while !body.is_empty() {
-                    loader.ended(read_record(&mut body)?);
+                    loader.sessions.ended(read_record(&mut body)?);
                 }
             }
             PartKind::Invoices => {
@@ -408,7 +403,7 @@ fn read_parts(
             }
             PartKind::Sessions => {
                 while !body.is_empty() {
-                    loader.session(read_record(&mut body)?)?;
+                    loader.sessions.session(read_record(&mut body)?)?;
                 }
             }
             PartKind::Archive => loader.archive = only_record(body, "archive")?,
@@ -476,9 +471,7 @@ fn check_format(found: u16) -> Result<(), BadSnapshot> {
 /// take most of the time.
 struct SnapshotLoader {
     ledger: Ledger,
-    ended: Vec<EndedSession>,
-    waiters: BTreeMap<u64, (InvoiceId, Waiter)>,
-    leases: Vec<(SessionId, FencingToken, InvoiceId)>,
+    sessions: SessionLoader,
     invoices: Vec<InvoiceId>,
     scratch: Vec<u8>,
     archive: Totals,
@@ -520,9 +513,7 @@ impl SnapshotLoader {
         ledger.audit = AuditLog::starting_at(head.audit_first, head.audit_anchor);
         Ok(Self {
             ledger,
-            ended: Vec::new(),
-            waiters: BTreeMap::new(),
-            leases: Vec::new(),
+            sessions: SessionLoader::default(),
             invoices: Vec::new(),
             scratch: Vec::new(),
             archive: Totals::default(),
@@ -557,25 +548,13 @@ impl SnapshotLoader {
         Ok(())
     }
 
-    fn ended(&mut self, ended: EndedSession) {
-        let digest = digest(Tag::Ended, &ended, &mut self.scratch);
-        self.ledger.digests = self.ledger.digests.wrapping_add(digest);
-        self.ended.push(ended);
-    }
-
     fn invoice(&mut self, mut invoice: Invoice) -> Result<(), BadSnapshot> {
         let id = invoice.id.clone();
         let ledger = &mut self.ledger;
-        if invoice.token_last > ledger.scalars.token_last {
+        if invoice.slot.token_last() > ledger.scalars.token_last {
             return Err(damaged(format!(
                 "the token of {id} is above the newest one"
             )));
-        }
-        if let Some(lease) = &invoice.lease {
-            if let Some(own) = lease.own {
-                ledger.index.count_ttl(own.ttl);
-            }
-            self.leases.push((lease.session, lease.token, id.clone()));
         }
         invoice.digest = invoice.digest_of(&mut self.scratch);
         ledger.digests = ledger.digests.wrapping_add(invoice.digest);
@@ -598,6 +577,7 @@ impl SnapshotLoader {
                 .get_mut(&id)
                 .map(Arc::make_mut)
                 .ok_or_else(|| damaged(format!("it has lost {id}")))?;
+            self.sessions.slot(&id, &mut invoice.slot)?;
             let entries = invoice.index_entries(ledger.scalars.now);
             invoice.indexed = entries;
             let others = IndexEntries {
@@ -643,81 +623,11 @@ impl SnapshotLoader {
         Ok(())
     }
 
-    fn session(&mut self, session: Session) -> Result<(), BadSnapshot> {
-        let id = session.id;
-        let answered = session.answered.iter().map(|entry| (entry, false));
-        let waiting = session.waiting.iter().map(|entry| (entry, true));
-        for ((seq, request), queued) in answered.chain(waiting) {
-            if request.seq.get() != *seq || request.is_queued() != queued {
-                return Err(damaged(format!(
-                    "a request of session {id} has another seq than its key"
-                )));
-            }
-            let (Answer::Queued { deadline, ticket }, RequestBody::Acquire { invoice, ttl, .. }) =
-                (&request.answer, &request.body)
-            else {
-                continue;
-            };
-            let waiter = Waiter {
-                session: id,
-                seq: request.seq,
-                ttl: *ttl,
-                deadline: *deadline,
-            };
-            let before = self.waiters.insert(*ticket, (invoice.clone(), waiter));
-            if before.is_some() {
-                return Err(damaged(format!(
-                    "two waiting requests have the ticket {ticket}"
-                )));
-            }
-        }
-        let ledger = &mut self.ledger;
-        if let Some(deadline) = session.deadline {
-            ledger.index.session_deadlines.insert((deadline, id), ());
-            ledger.index.count_ttl(session.ttl);
-        }
-        if ledger.sessions.insert(Arc::new(session)).is_some() {
-            return Err(damaged(format!("it contains session {id} twice")));
-        }
-        Ok(())
-    }
-
     /// Builds the derived data and checks the result.
     fn finish(mut self, state_hash: &[u8]) -> Result<Ledger, BadSnapshot> {
         self.index_invoices()?;
         let mut ledger = self.ledger;
-        ledger.ended = EndedSessions::load(self.ended)
-            .map_err(|id| damaged(format!("session {id} ended twice")))?;
-        for (ticket, (id, waiter)) in self.waiters {
-            let key = (waiter.deadline, ticket);
-            ledger
-                .index
-                .waiter_deadlines
-                .insert(key, (waiter.session, waiter.seq));
-            let shared = ledger.invoices.get_mut(&id).ok_or_else(|| {
-                damaged(format!(
-                    "a request waits for {id}, which it does not contain"
-                ))
-            })?;
-            Arc::make_mut(shared).queue.insert(ticket, waiter);
-        }
-
-        for (session, token, id) in self.leases {
-            let shared = ledger
-                .sessions
-                .get_mut(&session)
-                .ok_or_else(|| damaged(format!("{id} is leased by a session that is not open")))?;
-            Arc::make_mut(shared).leases.insert(token, id);
-        }
-        let ids: Vec<SessionId> = ledger.sessions.values().map(|open| open.id).collect();
-        for id in ids {
-            ledger.session_mut(id);
-            let requests = ledger.session(id).map_or(0, |open| open.requests().count());
-            ledger.stale.requests += requests;
-            ledger.rehash_if_many();
-        }
-        ledger.rehash_stale();
-        ledger.context = ApplyContext::new();
+        ledger.sessions = self.sessions.finish()?;
         ledger.check_after_load()?;
         if ledger.state_hash().as_slice() != state_hash {
             return Err(BadSnapshot::Hash);

@@ -2,6 +2,7 @@
 //! and clones do not change.
 
 pub(crate) mod audit_records;
+pub(crate) mod damage;
 mod older_forms;
 
 use std::collections::BTreeSet;
@@ -9,12 +10,14 @@ use std::fmt::Debug;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use billing_leases::Proof;
+
+use self::damage::in_slot;
 use super::query::reads::InvoiceFilter;
-use super::record::state::{Invoice, Phase, Proof};
+use super::record::state::{Invoice, Phase};
 use super::*;
 use crate::audit::{CHAIN_START, chain_hash, verify_chain};
 use crate::command::{Command, *};
-use crate::cow::CowMap;
 use crate::currency::Currency;
 use crate::entry::EntryKind;
 use crate::ids::{
@@ -240,26 +243,26 @@ fn detects_in(invoice: &str, rule: &str, break_it: impl FnOnce(&mut Invoice)) {
 
 #[test]
 fn i1_detects_two_open_attempts_and_a_paid_invoice_without_exactly_one_charge() {
-    detects_in("charging", "I1", |invoice| {
-        let mut second = invoice.attempts[0].clone();
-        second.number = AttemptNumber::new(2).unwrap();
-        invoice.number_last = 2;
-        invoice.attempts.push(second);
-    });
-    detects_in("paid", "I1", |invoice| invoice.attempts.clear());
+    detects_in(
+        "charging",
+        "I1",
+        in_slot(|slot| {
+            let mut second = slot.attempts[0].clone();
+            second.number = AttemptNumber::new(2).unwrap();
+            slot.number_last = 2;
+            slot.attempts.push(second);
+        }),
+    );
+    detects_in("paid", "I1", in_slot(|slot| slot.attempts.clear()));
     detects_in("pending", "I1", |invoice| invoice.phase = Phase::Paid);
 }
 
 #[test]
 fn i2_detects_leases_sessions_queues_and_indexes_that_disagree() {
-    detects_in("leased", "I2", |invoice| invoice.lease = None);
+    detects_in("charging", "I2", in_slot(|slot| slot.lease = None));
     detects_in("leased", "I2", |invoice| invoice.phase = Phase::Failed);
-    detects_in("leased", "I2", |invoice| invoice.queue = CowMap::default());
-    detects("I2", |ledger| {
-        Arc::make_mut(ledger.sessions.get_mut(&ANA).unwrap())
-            .leases
-            .insert(FencingToken(1), id("pending"));
-    });
+    let without_queue = in_slot(|_| {});
+    detects_in("leased", "I2", without_queue);
     detects("I2", |ledger| {
         assert!(ledger.index.due.len() > 0);
         ledger.index.due = Default::default();
@@ -271,25 +274,30 @@ fn i2_detects_leases_sessions_queues_and_indexes_that_disagree() {
 
 #[test]
 fn i3_detects_a_token_that_was_never_granted_or_belongs_to_two_leases() {
-    detects_in("pending", "I3", |invoice| {
-        invoice.token_last = FencingToken(u64::MAX)
-    });
+    detects_in(
+        "pending",
+        "I3",
+        in_slot(|slot| slot.token_last = FencingToken(u64::MAX)),
+    );
     let token = busy().invoice(&id("plain")).unwrap().lease_token();
-    detects_in("leased", "I3", |invoice| {
-        invoice.token_last = token;
-        invoice.lease.as_mut().unwrap().token = token;
-    });
-    detects_in("leased", "I3", |invoice| {
-        invoice.lease.as_mut().unwrap().token.0 -= 1
-    });
+    detects_in(
+        "charging",
+        "I3",
+        in_slot(|slot| {
+            slot.token_last = token;
+            slot.lease.as_mut().unwrap().token = token;
+        }),
+    );
+    detects_in(
+        "charging",
+        "I3",
+        in_slot(|slot| slot.lease.as_mut().unwrap().token.0 -= 1),
+    );
 }
 
 #[test]
 fn i4_detects_a_missed_deadline_and_a_time_that_went_back() {
     detects("I4", |ledger| ledger.scalars.now = ClusterTime(400_000));
-    detects("I4", |ledger| {
-        Arc::make_mut(ledger.sessions.get_mut(&ANA).unwrap()).deadline = Some(ClusterTime(299_999));
-    });
     let ledger = busy();
     assert_eq!(
         ledger
@@ -301,28 +309,40 @@ fn i4_detects_a_missed_deadline_and_a_time_that_went_back() {
 
 #[test]
 fn i5_detects_an_attempt_that_ended_without_sufficient_evidence() {
-    detects_in("failed", "I5", |invoice| invoice.attempts[0].proof = None);
-    detects_in("doubtful", "I5", |invoice| {
-        // Much too early for a look-up to count.
-        let at = ClusterTime(5);
-        let wall = WallTime(1_790_000_000_005);
-        invoice.attempts[0].state = AttemptState::Cancelled;
-        invoice.attempts[0].proof = Some(Proof::LookedUp {
-            granted_at: at,
-            granted_wall: wall,
-        });
-    });
-    detects_in("failed", "I5", |invoice| {
-        invoice.attempts[0].proof = Some(Proof::Declined {
-            finality: Finality::Object,
-            object: None,
-        });
-    });
+    detects_in(
+        "failed",
+        "I5",
+        in_slot(|slot| slot.attempts[0].proof = None),
+    );
+    detects_in(
+        "doubtful",
+        "I5",
+        in_slot(|slot| {
+            // Much too early for a look-up to count.
+            let at = ClusterTime(5);
+            let wall = WallTime(1_790_000_000_005);
+            slot.attempts[0].state = AttemptState::Cancelled;
+            slot.attempts[0].proof = Some(Proof::LookedUp {
+                granted_at: at,
+                granted_wall: wall,
+            });
+        }),
+    );
+    detects_in(
+        "failed",
+        "I5",
+        in_slot(|slot| {
+            slot.attempts[0].proof = Some(Proof::Declined {
+                finality: Finality::Object,
+                object: None,
+            });
+        }),
+    );
 }
 
 #[test]
 fn i6_detects_an_attempt_number_that_could_be_reused() {
-    detects_in("charging", "I6", |invoice| invoice.number_last = 0);
+    detects_in("charging", "I6", in_slot(|slot| slot.number_last = 0));
 }
 
 #[test]
@@ -347,9 +367,11 @@ fn i9_detects_a_field_that_another_node_may_not_know() {
     detects_in("paid", "I9", |invoice| {
         invoice.extension.copy = Some(id("other"))
     });
-    detects_in("paid", "I9", |invoice| {
-        invoice.attempts[0].extension.began_at = Some(WallTime(7))
-    });
+    detects_in(
+        "paid",
+        "I9",
+        in_slot(|slot| slot.attempts[0].extension.began_at = Some(WallTime(7))),
+    );
 }
 
 #[test]
@@ -366,7 +388,7 @@ fn extensions_are_hashed_and_survive_a_snapshot_and_the_archive() {
     let changes: [fn(&mut Invoice); 3] = [
         |invoice| invoice.extension.copy = Some(id("other")),
         |invoice| invoice.extension.rises_asked = Some(0),
-        |invoice| invoice.attempts[0].extension.began_at = Some(WallTime(7)),
+        |record| in_slot(|slot| slot.attempts[0].extension.began_at = Some(WallTime(7)))(record),
     ];
     for change in changes {
         ledger.with_existing_invoice(&paid, |_, invoice| change(invoice.change()));
@@ -376,7 +398,10 @@ fn extensions_are_hashed_and_survive_a_snapshot_and_the_archive() {
         let invoice = ledger.invoice(&paid).unwrap();
         assert_eq!(invoice.extension.copy, Some(id("other")));
         assert_eq!(invoice.extension.rises_asked, Some(0));
-        assert_eq!(invoice.attempts[0].extension.began_at, Some(WallTime(7)));
+        assert_eq!(
+            invoice.slot.attempts()[0].extension.began_at,
+            Some(WallTime(7))
+        );
     };
 
     let mut snapshot = Vec::new();
@@ -419,18 +444,14 @@ fn i10_detects_a_status_or_an_attempt_that_contradicts_the_balance() {
     };
     detects_in("pending", |invoice| invoice.phase = Phase::Paid);
     detects_in("pending", |invoice| invoice.open_journal().truncate(1));
-    detects_in("charging", |invoice| {
-        invoice.attempts[0].state = AttemptState::Open
+    detects_in("charging", |record| {
+        in_slot(|slot| slot.attempts[0].state = AttemptState::Open)(record)
     });
 }
 
 #[test]
 fn i7_detects_a_record_that_changed_without_the_hash() {
     detects_in("pending", "I7", |invoice| invoice.retries = 3);
-    detects("I7", |ledger| {
-        let session = Arc::make_mut(ledger.sessions.get_mut(&ANA).unwrap());
-        session.answered.remove(&1);
-    });
 }
 
 pub(crate) fn bytes(ledger: &Ledger) -> Vec<u8> {

@@ -30,12 +30,12 @@ impl BalanceSums {
 impl Invoice {
     /// Whether the rules of balances have changed this record. Until then its entries and its
     /// decision follow from the fields of release 2.
-    pub fn has_entries_v4(&self) -> bool {
+    pub(crate) fn has_entries_v4(&self) -> bool {
         self.extension.entries.is_some()
     }
 
     /// The oldest first. The payments and transfers that are not struck are those of `charges`.
-    pub fn entries_v4(&self) -> Cow<'_, [Entry]> {
+    pub(crate) fn entries_v4(&self) -> Cow<'_, [Entry]> {
         match &self.extension.entries {
             Some(entries) => Cow::Borrowed(entries),
             None => self
@@ -46,7 +46,7 @@ impl Invoice {
         }
     }
 
-    pub fn decision_v4(&self) -> Option<Decision> {
+    pub(crate) fn decision_v4(&self) -> Option<Decision> {
         if self.has_entries_v4() {
             return self.extension.decision;
         }
@@ -54,12 +54,12 @@ impl Invoice {
     }
 
     /// Whether an operator or the table has given up the unpaid rest.
-    pub fn is_given_up_v4(&self) -> bool {
+    pub(crate) fn is_given_up_v4(&self) -> bool {
         self.is_cancelled_v4() || self.closed_by_v4().is_some()
     }
 
     /// Whether the last report has said that the row owes nothing.
-    pub fn has_closed_row_v4(&self) -> bool {
+    pub(crate) fn has_closed_row_v4(&self) -> bool {
         let row = self.extension.row.as_ref();
         row.is_some_and(|row| row.closed_by.is_some())
     }
@@ -118,7 +118,7 @@ impl Invoice {
     }
 
     /// Whether the table counts this payment.
-    pub fn is_counted_v4(&self, payment: &Reference) -> bool {
+    pub(crate) fn is_counted_v4(&self, payment: &Reference) -> bool {
         let row = self.extension.row.as_ref();
         row.is_some_and(|row| {
             row.closed_by
@@ -129,13 +129,13 @@ impl Invoice {
     }
 
     /// In the entry's own currency.
-    pub fn amount_of_v4(&self, entry: &Entry) -> u64 {
+    pub(crate) fn amount_of_v4(&self, entry: &Entry) -> u64 {
         let invoiced = self.submission.as_ref().map(|submission| submission.amount);
         entry.amount.or(invoiced).map_or(0, AmountMinor::get)
     }
 
     /// What refunds and what disputes have taken from this payment.
-    pub fn taken_from_v4(&self, entries: &[Entry], payment: &Entry) -> (u64, u64) {
+    pub(crate) fn taken_from_v4(&self, entries: &[Entry], payment: &Entry) -> (u64, u64) {
         let mut refunded = 0;
         let mut disputed = 0;
         for entry in entries.iter().filter(|entry| !entry.struck) {
@@ -163,7 +163,7 @@ impl Invoice {
         (self.amount_of_v4(payment) - disputed).saturating_sub(self.moved_from_v4(&payment.id))
     }
 
-    pub fn balance_v4(&self) -> Balance {
+    pub(crate) fn balance_v4(&self) -> Balance {
         self.sums_v4().balance
     }
 
@@ -294,7 +294,7 @@ impl Invoice {
     }
 
     /// Why an operator must decide about the money of this invoice. None: no need.
-    pub fn review_reason_v4(&self, balance: &Balance) -> Option<ReviewReason> {
+    pub(crate) fn review_reason_v4(&self, balance: &Balance) -> Option<ReviewReason> {
         let entries = self.entries_v4();
         let question = entries
             .iter()
@@ -313,7 +313,7 @@ impl Invoice {
     }
 
     /// Whether all that is unclear is if the row's amount counts a dispute.
-    pub fn questions_only_disputes_v4(&self) -> bool {
+    pub(crate) fn questions_only_disputes_v4(&self) -> bool {
         let entries = self.extension.entries.as_deref().unwrap_or_default();
         let mut in_question = entries
             .iter()
@@ -325,11 +325,11 @@ impl Invoice {
     }
 
     /// Whether the bank has taken money back, or an operator has struck an entry.
-    pub fn has_lost_money_v4(&self) -> bool {
+    pub(crate) fn has_lost_money_v4(&self) -> bool {
         self.balance_v4().disputed > 0 || self.entries_v4().iter().any(|entry| entry.struck)
     }
 
-    pub fn entry_views_v4(&self) -> Vec<EntryView> {
+    pub(crate) fn entry_views_v4(&self) -> Vec<EntryView> {
         let invoiced = self
             .submission
             .as_ref()

@@ -10,13 +10,13 @@ use crate::legacy_entry::{Decision, Entry, KeptPayment};
 use crate::limits::AMOUNT_MINOR_MAX;
 
 impl Invoice {
-    pub fn is_cancelled_v4(&self) -> bool {
+    pub(crate) fn is_cancelled_v4(&self) -> bool {
         matches!(self.decision_v4(), Some(Decision::Cancelled { .. }))
     }
 
     /// Records that the merchant waives the unpaid rest. For a record without entries, the caller
     /// sets the phase or withdraws the attempt instead.
-    pub fn give_up_rest_v4(&mut self, by_row: bool) {
+    pub(crate) fn give_up_rest_v4(&mut self, by_row: bool) {
         if self.has_entries_v4() {
             let sums = self.sums_v4();
             let kept = if self.awaits_debt() {

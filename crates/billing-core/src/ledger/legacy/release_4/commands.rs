@@ -1,6 +1,8 @@
 //! The commands of releases 3 and 4 that cancel, requeue, request or settle an invoice, where they
 //! touch its money.
 
+use billing_leases::Host;
+
 use crate::audit::AuditEvent;
 use crate::command::{
     CancelDebt, Charged, MarkInvoicePaid, RecordEntry, RequestCharge, RequeueInvoice,
@@ -123,7 +125,7 @@ impl Ledger {
         }
         changed.phase = Phase::Ready;
         if !rule!(RequeueWaitsForAttempt) {
-            changed.attempts.retain(|attempt| !attempt.is_unresolved());
+            changed.slot.sabotage_attempt();
         }
         changed.restart_schedule(now);
         self.append_audit(what, Some(&requeue.invoice), FencingToken::NONE, None);
@@ -177,7 +179,7 @@ impl Ledger {
             });
         }
         let waits = invoice.next_try > now || invoice.waiting_until.is_some();
-        if waits && invoice.lease.is_none() {
+        if waits && !invoice.is_leased() {
             let changed = invoice.change();
             changed.next_try = now;
             changed.waiting_until = None;
@@ -204,7 +206,7 @@ impl Ledger {
         retry: &RetryInvoice,
     ) -> Result<Reply, Rejection> {
         Self::check_not_charged(invoice)?;
-        if invoice.lease.is_some() {
+        if invoice.is_leased() {
             return Err(self.held_by_other(invoice));
         }
         if invoice.extension.order.is_none() || invoice.is_requested() {
@@ -266,13 +268,8 @@ impl Ledger {
         withdraw: &CancelDebt,
     ) -> Result<Reply, Rejection> {
         let id = &withdraw.cancel.invoice;
-        if invoice.unresolved_attempt().is_none()
-            && let Some(withdrawn) = self.new_withdrawal(invoice)?
-        {
-            let number = withdrawn.number;
-            let changed = invoice.change();
-            changed.add_attempt(withdrawn);
-
+        if invoice.needs_withdrawal()? {
+            let number = invoice.change().slot.add_withdrawn(id, self.time())?;
             return self.request_withdrawal_v4(invoice, withdraw, number);
         }
         let Some(attempt) = invoice
@@ -298,7 +295,7 @@ impl Ledger {
                 });
             }
         }
-        invoice.change_attempt().state = AttemptState::Withdrawn;
+        invoice.change().slot.withdraw();
         self.request_withdrawal_v4(invoice, withdraw, number)
     }
 
@@ -432,7 +429,7 @@ impl Invoice {
     /// Forgets that the payment was struck (voided), so that it can be recorded again. Removes its
     /// struck entry, with its refunds and disputes. Does nothing for a share of another invoice's
     /// payment.
-    pub fn unstrike_v4(&mut self, reference: &Reference) {
+    pub(crate) fn unstrike_v4(&mut self, reference: &Reference) {
         // The money of a struck share has gone back to the bank, or to the invoice of its payment.
         if self.split_from_v4(reference).is_some() {
             return;

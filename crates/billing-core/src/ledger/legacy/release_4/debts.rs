@@ -101,7 +101,7 @@ impl Ledger {
         match check_same_bill(known, submit, submit.due_at.as_ref()) {
             Err(differs) if !(may_correct && has_payer) => return Err(differs),
             Err(differs) => self.check_correctable_v4(invoice, known, debt, differs)?,
-            Ok(()) if !is_free || invoice.lease.is_some() => return Ok(UNCHANGED),
+            Ok(()) if !is_free || invoice.is_leased() => return Ok(UNCHANGED),
             Ok(()) if known.priority == submit.priority => return Ok(UNCHANGED),
             Ok(()) => {}
         }
@@ -166,7 +166,7 @@ impl Ledger {
                 wanted: "open for a correction".into(),
             });
         }
-        if invoice.lease.is_some() && !is_running {
+        if invoice.is_leased() && !is_running {
             // The holder is about to charge the recorded amount.
             return Err(self.held_by_other(invoice));
         }
@@ -237,7 +237,8 @@ impl Ledger {
             });
         }
         let decline = changed
-            .attempts
+            .slot
+            .attempts()
             .last()
             .and_then(|attempt| attempt.decline.as_ref());
         // An application asks for the next attempt by itself.
@@ -274,18 +275,14 @@ impl Invoice {
 
     /// Whether the invoice has never had an attempt, and has no entry and no charge request.
     pub(super) fn is_untouched_v4(&self) -> bool {
-        self.number_last == 0 && !self.has_entries_v4() && self.extension.order.is_none()
+        self.slot.number_last() == 0 && !self.has_entries_v4() && self.extension.order.is_none()
     }
 
     /// Writes `amount` into the attempts and entries that have none, and so stand for the invoice's
     /// amount. A payment of 80 must stay 80 when the debt becomes 85.
     fn pin_amounts_v4(&mut self, amount: AmountMinor) {
-        for attempt in self
-            .attempts
-            .iter_mut()
-            .filter(|attempt| attempt.terms.is_some())
-        {
-            attempt.extension.amount.get_or_insert(amount);
+        for extension in self.slot.extensions_mut(|attempt| attempt.terms.is_some()) {
+            extension.amount.get_or_insert(amount);
         }
         for entry in self.entries_mut_v4() {
             entry.amount.get_or_insert(amount);

@@ -92,7 +92,8 @@ impl Invoice {
         let as_outcome = keyed.is_some_and(|keyed| keyed.as_outcome);
         let is_outcome = as_outcome || (made_by.is_some() && self.is_held_by(keyed));
         let last = self
-            .attempts
+            .slot
+            .attempts()
             .iter()
             .rfind(|attempt| attempt.terms.is_some());
         let by_object = last
@@ -256,7 +257,7 @@ impl Ledger {
                 amount: entry.amount,
                 currency: entry.currency,
             });
-            changed.settle_attempt(number, &reference);
+            changed.slot.settle(number, &reference);
             if made_by.is_some() {
                 changed.end_waits(ledger.scalars.now);
                 // The holder may name the object's payment by another id.
@@ -315,7 +316,7 @@ impl Ledger {
             // It was recorded without its key, and that has withdrawn its own attempt.
             self.change_money_v4(invoice, MoneyChangeCause::Other, |ledger, invoice| {
                 let changed = invoice.change();
-                changed.settle_attempt(number, id);
+                changed.slot.settle(number, id);
                 changed.end_waits(ledger.scalars.now);
                 for entry in changed
                     .entries_mut_v4()

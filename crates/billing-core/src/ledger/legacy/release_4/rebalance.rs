@@ -27,7 +27,7 @@ pub(crate) enum MoneyChangeCause {
 impl Invoice {
     /// The stored entries. The first call stores what followed from the fields of release 2, so a
     /// rule must make it before it changes a payment, the phase or an attempt.
-    pub fn entries_mut_v4(&mut self) -> &mut Vec<Entry> {
+    pub(crate) fn entries_mut_v4(&mut self) -> &mut Vec<Entry> {
         if !self.has_entries_v4() {
             self.extension.decision = self.decision_v4();
             self.extension.entries = Some(self.entries_v4().into_owned());
@@ -44,7 +44,7 @@ impl Invoice {
     }
 
     /// The whole amount is owed again, after a cancellation or a closed row.
-    pub fn owe_again_v4(&mut self) {
+    pub(crate) fn owe_again_v4(&mut self) {
         // A worker must see that an operator has overruled its suspicion of a repeat.
         self.extension
             .stop_reason
@@ -59,7 +59,7 @@ impl Invoice {
     }
 
     /// Why a worker has cancelled or postponed the invoice.
-    pub fn stop_reason_v4(&self) -> Option<StopReason> {
+    pub(crate) fn stop_reason_v4(&self) -> Option<StopReason> {
         match self.decision_v4() {
             Some(Decision::Cancelled { by_row: true, .. }) => Some(StopReason::RowClosed),
             _ => self.extension.stop_reason,
@@ -67,7 +67,7 @@ impl Invoice {
     }
 
     /// Gives up the rest. [`StopReason::RowClosed`] also closes the row as a report does.
-    pub fn cancel_rest_v4(&mut self, reason: Option<StopReason>, at: WallTime) {
+    pub(crate) fn cancel_rest_v4(&mut self, reason: Option<StopReason>, at: WallTime) {
         let had_failed = self.has_failed();
         let by_row = reason == Some(StopReason::RowClosed) && self.extension.row.is_some();
         self.extension.stop_reason = None;
@@ -201,7 +201,8 @@ impl Invoice {
     /// payment of ours, because it was for all that was due.
     fn needs_operator_v4(&self) -> bool {
         let decline = self
-            .attempts
+            .slot
+            .attempts()
             .iter()
             .rev()
             .find_map(|attempt| attempt.decline.as_ref());
@@ -275,7 +276,7 @@ impl Ledger {
             return;
         };
         let number = Some(attempt.number);
-        invoice.change_attempt().state = AttemptState::Withdrawn;
+        invoice.change().slot.withdraw();
         invoice.change().end_waits(self.scalars.now);
         let id = Some(&invoice.id);
         self.append_audit(AuditEvent::AttemptOutdated, id, FencingToken::NONE, number);

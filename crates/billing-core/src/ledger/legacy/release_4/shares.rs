@@ -520,7 +520,7 @@ impl Invoice {
     }
 
     /// Returns how much of this payment an operator has given to other invoices.
-    pub fn moved_from_v4(&self, id: &Reference) -> u64 {
+    pub(crate) fn moved_from_v4(&self, id: &Reference) -> u64 {
         self.offers_v4()
             .filter(|offer| offer.id == *id)
             .flat_map(|offer| &offer.shares)
@@ -529,7 +529,7 @@ impl Invoice {
     }
 
     /// Returns the invoice that has the whole payment, if the entry `id` is a share of one.
-    pub fn split_from_v4(&self, id: &Reference) -> Option<InvoiceId> {
+    pub(crate) fn split_from_v4(&self, id: &Reference) -> Option<InvoiceId> {
         self.extension
             .sharing
             .iter()

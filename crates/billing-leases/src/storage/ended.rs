@@ -4,10 +4,10 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::state::{EndedKind, EndedSession};
-use crate::cow::CowMap;
-use crate::ids::{ClusterTime, SessionId};
-use crate::table::hash_bytes;
+use super::cow::CowMap;
+use super::table::hash_bytes;
+use crate::session::{EndedKind, EndedSession};
+use billing_types::{ClusterTime, SessionId};
 
 /// About 70 records. A look-up that finds its hash in the index decodes one block.
 const BLOCK_BYTES: usize = 2_048;
@@ -255,9 +255,9 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
-    use crate::ids::FencingToken;
-    use crate::ledger::record::state::QueuePlace;
-    use crate::rejection::Rejection;
+    use crate::session::QueuePlace;
+    use billing_types::FencingToken;
+    use billing_types::Rejection;
 
     /// Ids that are in no order.
     fn id(number: u64) -> SessionId {
