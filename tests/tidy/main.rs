@@ -423,7 +423,11 @@ fn the_money_rules_never_ask_for_a_release() -> anyhow::Result<()> {
         "_v4(",
     ];
     let mut wrong = Vec::new();
-    for (path, text) in sources("crates/billing-core/src/ledger/money")? {
+    let mut files = BTreeMap::new();
+    for folder in ["money", "orders", "rows", "sharing"] {
+        files.extend(sources(format!("crates/billing-core/src/ledger/{folder}"))?);
+    }
+    for (path, text) in files {
         let code = product_code(&text);
         for word in words.into_iter().filter(|word| code.contains(word)) {
             let path = path.display();

@@ -1,15 +1,24 @@
 //! The ledger and its entry point, [`Ledger::apply`], which passes each command of a log entry to
 //! its rule. See docs/internals/ledger.md.
 //!
-//! Start reading at `lease/`, which decides who may work on an invoice. `attempt/` decides when
-//! that holder may charge, and `money/` how much is due. `collection/` says how a debt gets paid, or
-//! why it needs a person. `record/` holds and stores the state, and `query/` answers reads.
-//! `own_charge/` has the commands of an application that calls its provider itself, and
-//! `operator.rs` the operator's commands for the whole ledger.
+//! Read the crate `billing-leases` first, and then these folders in order. An application's own
+//! charge needs the first five.
 //!
-//! A *release* with a number is a version of the cluster's rules and formats: see `release.rs`.
-//! `legacy/` keeps the rules of earlier releases. `rule!(Name)` is `true` in every shipped build:
-//! see `rules.rs`.
+//! 1. `record/` holds, indexes and stores the invoices.
+//! 2. `lease/` joins them to the lease table.
+//! 3. `attempt/` decides when a holder may charge, and what an outcome proves.
+//! 4. `own_charge/` has the commands of an application that calls its provider itself.
+//! 5. `money/` is the account of one invoice: how much is due.
+//! 6. `collection/` says how a debt gets paid, or why it needs a person.
+//! 7. `sharing/` allocates one payment to several invoices.
+//! 8. `rows/` and `orders/` serve the worker: a user's table, and its HTTP API.
+//! 9. `query/` answers reads.
+//! 10. `legacy/` keeps the rules of earlier releases.
+//!
+//! `operator.rs` and `replacement.rs` have the commands for the whole ledger.
+//!
+//! A *release* with a number is a version of the cluster's rules and formats. `rule!(Name)` is
+//! `true` in every shipped build. See `release.rs` and `rules.rs` in `billing-types`.
 
 mod attempt;
 mod collection;
@@ -17,10 +26,13 @@ mod lease;
 mod legacy;
 mod money;
 mod operator;
+mod orders;
 mod own_charge;
 mod query;
 mod record;
 mod replacement;
+mod rows;
+mod sharing;
 #[cfg(test)]
 pub(crate) mod tests;
 

@@ -7,13 +7,13 @@
 use super::balance::{Reading, Sums, least_unpaid_since};
 use super::book::{Book, Line, Returned, standing_facts};
 use super::refunds::Purposes;
-use super::row_debt::RowHistory;
-use super::totals::{Excess, has_money_changed_since};
 use crate::currency::Currency;
 use crate::entry::{Balance, EntryKind, Row, VoidReason};
 use crate::ids::{AmountMinor, InvoiceId, Reference};
 use crate::journal::{Doubt, Fact, FactKind};
 use crate::journal_view::RuleChange;
+use crate::ledger::rows::debt_with_total::{Excess, has_money_changed_since};
+use crate::ledger::rows::debt_without_total::RowHistory;
 use crate::lost_change::LostChange;
 use crate::reply::InvoiceStatus;
 use crate::reply::ReviewReason;

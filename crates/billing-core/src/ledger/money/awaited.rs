@@ -116,7 +116,7 @@ impl Ledger {
 
     /// Ends the invoice's wait for its debt, which has just been stated. If entries have arrived
     /// before, the balance decides the status. Does nothing if the invoice did not wait.
-    pub(super) fn admit_early_entries(&mut self, invoice: &mut InvoiceHandle) {
+    pub(crate) fn admit_early_entries(&mut self, invoice: &mut InvoiceHandle) {
         match (invoice.extension.awaited.is_some(), invoice.has_balance()) {
             (true, true) => self.change_money(invoice, MoneyChangeCause::Answer, |_, _| {}),
             (true, false) => invoice.change().extension.awaited = None,
@@ -128,7 +128,7 @@ impl Ledger {
     /// an entry for the rest, and doubts the entries that do not fit. Notes the outside payments,
     /// whose excess may be meant for other invoices. `change_money` calls it once, after the first
     /// statement.
-    pub(super) fn match_early_entries(&mut self, invoice: &mut InvoiceHandle) {
+    pub(crate) fn match_early_entries(&mut self, invoice: &mut InvoiceHandle) {
         let Some(awaited) = invoice.change().extension.awaited.take() else {
             return;
         };
@@ -170,7 +170,7 @@ impl Ledger {
     /// Counts an early entry that is in review, because an operator says that it belongs to this
     /// debt. A transfer of 30 then leaves 50 of 80 due. Refused unless the debt is stated, and the
     /// entry has an amount in its currency.
-    pub(super) fn confirm_early_entry(
+    pub(crate) fn confirm_early_entry(
         &mut self,
         invoice: &mut InvoiceHandle,
         account: &Account,
@@ -201,7 +201,7 @@ impl Invoice {
 
     /// Notes which owner and customer the debt is expected to have, unless it is stated already.
     /// The first value of each stays.
-    pub(super) fn await_debt(&mut self, awaited: &Awaited) {
+    pub(crate) fn await_debt(&mut self, awaited: &Awaited) {
         if self.submission.is_none() {
             let known = self.extension.awaited.get_or_insert_default();
             known.owner = known.owner.or(awaited.owner);

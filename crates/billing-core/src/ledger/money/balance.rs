@@ -12,11 +12,11 @@
 //! owed. Then the least is charged, and only money above the most is refunded.
 
 use super::book::{Book, Cancellation, Line, Returned, standing_facts};
-use super::row_debt::{RowDebt, RowHistory};
-use super::totals::kept_with_total;
 use crate::currency::Currency;
 use crate::entry::{Balance, EntryKind};
 use crate::journal::{Doubt, Fact};
+use crate::ledger::rows::debt_with_total::kept_with_total;
+use crate::ledger::rows::debt_without_total::{RowDebt, RowHistory};
 use crate::reply::InvoiceStatus;
 use crate::rule;
 
@@ -58,7 +58,7 @@ impl Sums {
 
 impl Reading {
     /// Reads the facts whose position `is_known` selects.
-    pub(super) fn new(
+    pub(crate) fn new(
         journal: &[Fact],
         currency: Option<Currency>,
         is_known: impl Fn(usize) -> bool,
@@ -73,7 +73,7 @@ impl Reading {
     }
 
     /// All sums are 0 until the debt is stated.
-    pub(super) fn sums(&self, returned: &Returned) -> Sums {
+    pub(crate) fn sums(&self, returned: &Returned) -> Sums {
         let book = &self.book;
         let Some(debt) = book.debt() else {
             return Sums::default();
@@ -194,7 +194,7 @@ fn shortfall(book: &Book, returned: &Returned, whole: u64) -> u64 {
 
 /// The least that was unpaid of `whole` at any date from this payment on. So later money lowers it,
 /// and a later dispute does not raise it again.
-pub(super) fn least_unpaid_since(
+pub(crate) fn least_unpaid_since(
     book: &Book,
     returned: &Returned,
     payment: &Line,

@@ -12,10 +12,10 @@ use crate::row_question::VoidRowAnswer;
 use crate::rule;
 
 /// A fact with its position in the journal.
-pub(super) type Numbered<'a> = (usize, &'a Fact);
+pub(crate) type Numbered<'a> = (usize, &'a Fact);
 
 /// Returns the facts that `is_known` selects, except any fact that a selected undo takes back.
-pub(super) fn standing_facts(
+pub(crate) fn standing_facts(
     journal: &[Fact],
     is_known: impl Fn(usize) -> bool,
 ) -> Vec<Numbered<'_>> {
@@ -229,7 +229,7 @@ pub(crate) struct Book {
 }
 
 impl Book {
-    pub(super) fn new(facts: &[Numbered<'_>], currency: Option<Currency>) -> Self {
+    pub(crate) fn new(facts: &[Numbered<'_>], currency: Option<Currency>) -> Self {
         let mut book = Self {
             currency,
             ..Self::default()
@@ -603,7 +603,7 @@ impl Book {
     }
 
     /// Whether this fact makes the whole debt owed again, after a cancellation or a closed row.
-    pub(super) fn lifts_cancellation(&self, position: usize, fact: &Fact) -> bool {
+    pub(crate) fn lifts_cancellation(&self, position: usize, fact: &Fact) -> bool {
         match &fact.kind {
             FactKind::Requeued => true,
             FactKind::Accepted { .. } => self.is_unchanged_since(position),
@@ -612,7 +612,7 @@ impl Book {
     }
 
     /// Whether with this fact an operator vouches for all earlier entries.
-    pub(super) fn confirms_entries(&self, fact: &Fact) -> bool {
+    pub(crate) fn confirms_entries(&self, fact: &Fact) -> bool {
         matches!(fact.kind, FactKind::Accepted { .. } | FactKind::PartWasOwed)
             || self.is_marked_paid_by(fact)
     }
@@ -641,7 +641,7 @@ impl Book {
     }
 
     /// Lets the cancellation keep the payments that it has missed, as if the ledger had known them.
-    pub(super) fn keep_late_payments(&mut self) {
+    pub(crate) fn keep_late_payments(&mut self) {
         if let Some(cancellation) = self.cancellation {
             for line in &mut self.lines {
                 line.is_kept |= line.is_from_outside() && cancellation.has_missed(line);
@@ -650,7 +650,7 @@ impl Book {
     }
 
     /// Whether the ledger has copied this dispute to a share from the invoice of its payment.
-    pub(super) fn is_copied_dispute(&self, line: &Line) -> bool {
+    pub(crate) fn is_copied_dispute(&self, line: &Line) -> bool {
         let payment = line.kind().payment().and_then(|id| self.line(id));
         line.is_dispute()
             && payment.is_some_and(|payment| payment.posting.share_of.is_some())

@@ -400,7 +400,7 @@ impl Invoice {
 
     /// Whether the invoice has never had an attempt, and has no charge request and no fact about
     /// its money other than a cancellation.
-    pub(super) fn is_untouched(&self) -> bool {
+    pub(crate) fn is_untouched(&self) -> bool {
         let is_about_money = |kind: &FactKind| match kind {
             FactKind::Entry(_) => true,
             FactKind::RowReported(row) => row.closed_by.is_some(),

@@ -25,7 +25,7 @@ const SLIP_MS: u64 = 24 * 60 * 60 * 1_000;
 /// Returns the movements in the order in which the ledger heard of them. Together they are the
 /// money that the merchant holds. A split moves no money, so a share is listed with its payment.
 /// The rule about slips holds from the position `slips_from` on.
-pub(super) fn movements(
+pub(crate) fn movements(
     journal: &[Fact],
     currency: Option<Currency>,
     slips_from: Option<u32>,
@@ -65,7 +65,7 @@ pub(super) fn movements(
 }
 
 /// Whether a person takes something back with this fact, or gives it another value.
-pub(super) fn is_correction(fact: &Fact) -> bool {
+pub(crate) fn is_correction(fact: &Fact) -> bool {
     fact.origin == Origin::Operator
         && matches!(
             fact.kind,
@@ -128,7 +128,7 @@ pub(crate) struct OtherMoneyChange {
 /// Other money that becomes an entry is taken back at the time of the last rise. For example, the row
 /// has 30 as `pi_1` on 30 November, and the webhook comes on 1 December. November then has the
 /// movement of 30, and no other money.
-pub(super) fn other_money_changes(
+pub(crate) fn other_money_changes(
     journal: &[Fact],
     currency: Option<Currency>,
 ) -> Vec<OtherMoneyChange> {

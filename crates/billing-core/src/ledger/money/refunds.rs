@@ -48,7 +48,7 @@ const UNDATED_LOSSES_MAX: usize = 3;
 
 impl Purposes {
     /// An operator's explanation replaces what the facts say.
-    pub(super) fn new(journal: &[Fact], book: &Book) -> Self {
+    pub(crate) fn new(journal: &[Fact], book: &Book) -> Self {
         let mut refunds: Vec<&Line> = book.refunds().collect();
         refunds.sort_by(|one, other| order_by_date(one).cmp(&order_by_date(other)));
         let mut purposes = Self::default();

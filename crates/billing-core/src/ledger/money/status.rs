@@ -50,13 +50,13 @@ impl Invoice {
 
     /// Refuses an operator's fact, or the closing of a row, if the journal is nearly full. The last
     /// places are for money that the provider reports.
-    pub(super) fn check_room(&self) -> Result<(), Rejection> {
+    pub(crate) fn check_room(&self) -> Result<(), Rejection> {
         self.check_facts(FACTS_MAX - FACTS_RESERVED)
     }
 
     /// Refuses the report of an open row earlier still. A row that gains a late fee every day must
     /// leave room for its payment or its cancellation.
-    pub(super) fn check_room_for_row(&self) -> Result<(), Rejection> {
+    pub(crate) fn check_room_for_row(&self) -> Result<(), Rejection> {
         self.check_facts(FACTS_MAX - FACTS_RESERVED - FACTS_RESERVED / 2)
     }
 
@@ -70,7 +70,7 @@ impl Invoice {
     }
 
     /// Whether workers or an application may charge the invoice, now or after a retry.
-    pub(super) fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         matches!(self.phase, Phase::Ready | Phase::Failed)
     }
 
@@ -178,7 +178,7 @@ fn struck_ids(account: &Account) -> Vec<Reference> {
 
 impl Ledger {
     /// Builds a fact that the sender of the current command has told.
-    pub(super) fn fact(&self, invoice: &Invoice, kind: FactKind) -> Fact {
+    pub(crate) fn fact(&self, invoice: &Invoice, kind: FactKind) -> Fact {
         Fact {
             kind,
             origin: self.context.origin,
@@ -194,7 +194,7 @@ impl Ledger {
     }
 
     /// Like [`Ledger::append_fact`], with another origin.
-    pub(super) fn append_from(&self, origin: Origin, invoice: &mut InvoiceHandle, kind: FactKind) {
+    pub(crate) fn append_from(&self, origin: Origin, invoice: &mut InvoiceHandle, kind: FactKind) {
         let fact = Fact {
             origin,
             ..self.fact(invoice, kind)
@@ -209,7 +209,7 @@ impl Ledger {
 
     /// Updates the record's copies of its journal, and audits each payment that no longer counts.
     /// Returns the account.
-    pub(super) fn follow_journal(&mut self, invoice: &mut InvoiceHandle) -> Account {
+    pub(crate) fn follow_journal(&mut self, invoice: &mut InvoiceHandle) -> Account {
         let account = invoice.account();
         let evidence = self.context.evidence.take().unwrap_or_else(|| {
             Evidence::new("it no longer counts on the invoice of its payment")
@@ -325,7 +325,7 @@ impl Ledger {
         }
     }
 
-    pub(super) fn withdraw_outdated(&mut self, invoice: &mut InvoiceHandle) {
+    pub(crate) fn withdraw_outdated(&mut self, invoice: &mut InvoiceHandle) {
         let Some(attempt) = invoice
             .unresolved_attempt()
             .filter(|attempt| attempt.state == AttemptState::Open)
@@ -452,7 +452,7 @@ impl Ledger {
 
     /// Remembers how an open invoice is being collected, before money or a cancellation closes it.
     /// Stores nothing if workers could simply charge it.
-    pub(super) fn suspend_schedule(&self, invoice: &mut InvoiceHandle) {
+    pub(crate) fn suspend_schedule(&self, invoice: &mut InvoiceHandle) {
         // The schedule from before a loss is stored already.
         if !invoice.is_open() || invoice.is_stopped_by_loss() {
             return;

@@ -7,7 +7,6 @@
 use super::account::{Account, Question};
 use super::book::{Line, standing_facts};
 use super::status::MoneyChangeCause;
-use super::void_rows::splits_of_answer;
 use crate::audit::AuditEvent;
 use crate::command::{Act, Action, CorrectEntry, RecordMoney, StrikePayment, UndoAction};
 use crate::entry::{EntryKind, VoidReason};
@@ -16,6 +15,7 @@ use crate::journal::{EntryDate, Fact, FactKind, Origin};
 use crate::journal_view::{ActionKind, UndoWarning, UndoableAction};
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
+use crate::ledger::rows::void_rows::splits_of_answer;
 use crate::ledger::{ActContext, Ledger};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
@@ -300,7 +300,7 @@ impl Ledger {
         }
     }
 
-    pub(super) fn audit_correction(
+    pub(crate) fn audit_correction(
         &mut self,
         invoice: &Invoice,
         id: &Reference,
@@ -384,7 +384,7 @@ impl Ledger {
 
     /// Returns the actions that an operator can undo, the oldest first. An action that a later fact
     /// has replaced is not among them, and neither is anything that the provider has reported.
-    pub(super) fn undoable(&self, invoice: &Invoice, account: &Account) -> Vec<UndoableAction> {
+    pub(crate) fn undoable(&self, invoice: &Invoice, account: &Account) -> Vec<UndoableAction> {
         let journal = invoice.journal();
         let facts = standing_facts(&journal, |_| true);
         let describe = |(position, fact): &(usize, &Fact)| {

@@ -5,7 +5,6 @@
 
 use std::borrow::Cow;
 
-use super::accepted::highest_accepted;
 use super::account::Account;
 use super::book::{Line, standing_facts};
 use super::movements::{OtherMoneyChange, movements, other_money_changes};
@@ -18,6 +17,7 @@ use crate::journal::{Fact, FactKind, Origin};
 use crate::journal_view::{JournalView, Movement};
 use crate::ledger::Ledger;
 use crate::ledger::record::state::Invoice;
+use crate::ledger::rows::accepted_amount::highest_accepted;
 
 impl Invoice {
     pub(crate) fn has_journal(&self) -> bool {
@@ -37,7 +37,7 @@ impl Invoice {
     }
 
     /// Returns the account as it would be after these facts.
-    pub(super) fn account_after(&self, facts: impl IntoIterator<Item = Fact>) -> Account {
+    pub(crate) fn account_after(&self, facts: impl IntoIterator<Item = Fact>) -> Account {
         let mut journal = self.journal().into_owned();
         journal.extend(facts);
         self.account_of(&journal)
@@ -71,7 +71,7 @@ impl Invoice {
     }
 
     /// Returns the number that an operator's form names: see [`crate::Act::version`].
-    pub(super) fn version(&self) -> u32 {
+    pub(crate) fn version(&self) -> u32 {
         let revision = self.stated().map_or(0, |stated| stated.revision);
         let repeats = (self.extension.repeats.as_ref()).map_or(0, |repeats| repeats.count);
         revision
@@ -112,13 +112,13 @@ impl Invoice {
 
 impl Line {
     /// Whether it is a transfer, but no share, and no payment that the provider shows.
-    pub(super) fn is_typed_transfer(&self) -> bool {
+    pub(crate) fn is_typed_transfer(&self) -> bool {
         *self.kind() == EntryKind::Transfer && self.posting.share_of.is_none() && !self.is_verified
     }
 
     /// Whether a person has recorded the entry, and the provider does not show it. Only such an
     /// entry can be undone or corrected. A share changes with its split.
-    pub(super) fn is_typed(&self, account: &Account) -> bool {
+    pub(crate) fn is_typed(&self, account: &Account) -> bool {
         let payment = self.kind().payment().and_then(|id| account.book.line(id));
         let is_of_transfer = payment.is_some_and(Line::is_typed_transfer);
         match self.kind() {
@@ -177,7 +177,7 @@ impl Account {
 impl Ledger {
     /// Returns the highest amount that the invoice's row or its journal has shown. The amount owed
     /// counts only while it is no guess, and a total that was undone does not count.
-    pub(super) fn highest_total(&self, invoice: &Invoice, account: &Account) -> u64 {
+    pub(crate) fn highest_total(&self, invoice: &Invoice, account: &Account) -> u64 {
         let journal = invoice.journal();
         let in_journal = standing_facts(&journal, |_| true)
             .into_iter()

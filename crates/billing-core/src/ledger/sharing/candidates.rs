@@ -8,12 +8,12 @@
 //!
 //! In this file, `holder` is the invoice on which a payment is recorded, and not a lease holder.
 
-use super::account::Account;
-use super::status::MoneyChangeCause;
 use crate::command::RecordMoney;
 use crate::debt::{SharedPayment, Sharing};
 use crate::ids::{InvoiceId, Reference};
 use crate::ledger::Ledger;
+use crate::ledger::money::account::Account;
+use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::query::listing::SearchKey;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
@@ -23,7 +23,7 @@ use crate::reply::Reply;
 use crate::rule;
 
 /// The invoice on which a payment is recorded, and the payment's id.
-pub(super) type RecordedPayment = (InvoiceId, Reference);
+pub(crate) type RecordedPayment = (InvoiceId, Reference);
 
 impl Ledger {
     /// Records an entry that may arrive before its debt, or name several invoices. If a payment
@@ -86,7 +86,7 @@ impl Ledger {
 
     /// Notes a transfer or another program's payment for `follow_shared_payments`, because it may
     /// overpay its invoice.
-    pub(super) fn note_money_in(&mut self, invoice: &Invoice, payment: &Reference) {
+    pub(crate) fn note_money_in(&mut self, invoice: &Invoice, payment: &Reference) {
         let payment = (invoice.id.clone(), payment.clone());
         self.context.money_in.push(payment);
     }
@@ -94,7 +94,7 @@ impl Ledger {
     /// Notes for `follow_shared_payments` that the money of an invoice with shared payments or a
     /// void row has changed. Ends its wait for the shares of other invoices once nothing is unpaid:
     /// a transfer of 50 may have paid this invoice of 50 meanwhile.
-    pub(super) fn follow_shared_change(&mut self, invoice: &mut InvoiceHandle, account: &Account) {
+    pub(crate) fn follow_shared_change(&mut self, invoice: &mut InvoiceHandle, account: &Account) {
         if invoice.extension.copy.is_some() {
             self.context.sharing.insert(invoice.id.clone());
         }
@@ -244,7 +244,7 @@ impl Ledger {
 
     /// Returns the invoices that this invoice's payments list, and the customer's other invoices.
     /// Every node has the same ones in memory, and finds them in the same order.
-    pub(super) fn related_invoices<'a>(
+    pub(crate) fn related_invoices<'a>(
         &'a self,
         invoice: &'a Invoice,
     ) -> impl Iterator<Item = &'a Invoice> {
@@ -264,7 +264,7 @@ impl Ledger {
     }
 
     /// Returns the other invoices that wait for an operator to split the payment `id` of `holder`.
-    pub(super) fn invoices_awaiting_split<'a>(
+    pub(crate) fn invoices_awaiting_split<'a>(
         &'a self,
         holder: &'a Invoice,
         id: &Reference,
@@ -274,13 +274,13 @@ impl Ledger {
             .filter(move |invoice| invoice.awaits_split(&payment))
     }
 
-    pub(super) fn offer(&self, holder: &InvoiceId, id: &Reference) -> Option<&SharedPayment> {
+    pub(crate) fn offer(&self, holder: &InvoiceId, id: &Reference) -> Option<&SharedPayment> {
         self.invoice(holder)?.offers().find(|offer| offer.id == *id)
     }
 
     /// Puts an invoice into REVIEW until an operator splits this payment. Returns false, and
     /// changes nothing, if the invoice is unknown or nothing is due on it.
-    pub(super) fn review_for_split(&mut self, id: &InvoiceId, payment: &RecordedPayment) -> bool {
+    pub(crate) fn review_for_split(&mut self, id: &InvoiceId, payment: &RecordedPayment) -> bool {
         if self
             .invoice(id)
             .is_none_or(|invoice| invoice.balance().due == 0)
@@ -300,7 +300,7 @@ impl Ledger {
 
     /// Ends the invoice's wait for the split of this payment. An invoice that is still open goes on
     /// as before the review.
-    pub(super) fn end_split_review(
+    pub(crate) fn end_split_review(
         &mut self,
         invoice: &mut InvoiceHandle,
         payment: &RecordedPayment,
@@ -350,7 +350,7 @@ impl Invoice {
     }
 
     /// Returns this invoice's payments that are, or may be, shared with other invoices.
-    pub(super) fn offers(&self) -> impl Iterator<Item = &SharedPayment> {
+    pub(crate) fn offers(&self) -> impl Iterator<Item = &SharedPayment> {
         self.extension
             .sharing
             .iter()
@@ -363,7 +363,7 @@ impl Invoice {
         offer.is_some_and(|offer| offer.listed.iter().flatten().any(|listed| listed == other))
     }
 
-    pub(super) fn awaits_split(&self, payment: &RecordedPayment) -> bool {
+    pub(crate) fn awaits_split(&self, payment: &RecordedPayment) -> bool {
         self.extension
             .sharing
             .iter()
@@ -382,11 +382,11 @@ impl Invoice {
         line.is_some_and(|line| line.left() > 0 || line.is_payer_asked)
     }
 
-    pub(super) fn stop_awaiting(&mut self, payment: &RecordedPayment) {
+    pub(crate) fn stop_awaiting(&mut self, payment: &RecordedPayment) {
         self.change_sharing(|sharing| sharing.questions.retain(|question| question != payment));
     }
 
-    pub(super) fn offer_mut(&mut self, id: &Reference) -> &mut SharedPayment {
+    pub(crate) fn offer_mut(&mut self, id: &Reference) -> &mut SharedPayment {
         let offered = &mut self.extension.sharing.get_or_insert_default().offered;
         let at = offered
             .iter()
@@ -404,7 +404,7 @@ impl Invoice {
 
     /// Changes the invoice's [`Sharing`], and removes it if it is then empty. An empty one would
     /// keep the invoice out of the archive.
-    pub(super) fn change_sharing(&mut self, change: impl FnOnce(&mut Sharing)) {
+    pub(crate) fn change_sharing(&mut self, change: impl FnOnce(&mut Sharing)) {
         let sharing = self.extension.sharing.get_or_insert_default();
         change(sharing);
         self.extension

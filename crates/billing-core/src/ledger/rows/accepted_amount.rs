@@ -1,10 +1,10 @@
 //! Finds the amount that stands in for the total of a row without one, in the gate's ceiling and
 //! against the row's first total. Reads only facts, and no conclusion of the account.
 
-use super::book::standing_facts;
 use crate::ids::{AmountMinor, Reference};
 use crate::journal::{Fact, FactKind};
 use crate::journal_view::AcceptedAmount;
+use crate::ledger::money::book::standing_facts;
 
 /// An amount that the row has asked for.
 struct Asked<'a> {
@@ -19,7 +19,7 @@ struct Asked<'a> {
 ///
 /// For example, 80 are paid, and a fee of 5 is accepted. The amount is then 5, and the payment is
 /// an earlier entry.
-pub(super) fn highest_accepted(journal: &[Fact]) -> Option<AcceptedAmount> {
+pub(crate) fn highest_accepted(journal: &[Fact]) -> Option<AcceptedAmount> {
     let mut debt = None;
     let mut highest: Option<Asked<'_>> = None;
     for (position, fact) in standing_facts(journal, |_| true) {

@@ -4,9 +4,7 @@
 //! The journal has the total that counts. The newest reading stands beside it. Where that reading
 //! would make more owed, it is a *rise*, and waits for an operator.
 
-use super::accepted::highest_accepted;
-use super::account::Account;
-use super::status::MoneyChangeCause;
+use super::accepted_amount::highest_accepted;
 use crate::audit::AuditEvent;
 use crate::books::{Books, BooksView, RowReading, RowTotal};
 use crate::collection::UnpaidCause;
@@ -16,6 +14,8 @@ use crate::entry::Row;
 use crate::ids::{AmountMinor, FencingToken, SourceId};
 use crate::journal::{Fact, FactKind, Origin};
 use crate::ledger::attempt::invoices::check_same_bill;
+use crate::ledger::money::account::Account;
+use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::ledger::{Ledger, UNCHANGED};
@@ -28,7 +28,7 @@ use crate::rule;
 
 impl Ledger {
     /// Whether every node knows rows with a total.
-    pub(super) fn takes_totals(&self) -> bool {
+    pub(crate) fn takes_totals(&self) -> bool {
         self.extension.totals_since.is_some()
     }
 
@@ -187,7 +187,7 @@ impl Ledger {
     }
 
     /// Records an operator's word that the rise in the newest reading is owed.
-    pub(super) fn accept_reading(&mut self, invoice: &mut InvoiceHandle, open: AmountMinor) {
+    pub(crate) fn accept_reading(&mut self, invoice: &mut InvoiceHandle, open: AmountMinor) {
         let Some(total) = invoice.total_of_reading(&invoice.account()) else {
             return;
         };
@@ -201,7 +201,7 @@ impl Ledger {
 
     /// Records a person's total and other money. Both stand until the row gives other sums. The
     /// invoice goes on as after a correction. A repeat changes nothing.
-    pub(super) fn state_total(
+    pub(crate) fn state_total(
         &mut self,
         invoice: &mut InvoiceHandle,
         total: u64,
@@ -261,7 +261,7 @@ impl Ledger {
     }
 
     /// Returns what readers see of both books, or None if the invoice comes from no table.
-    pub(super) fn books_view(&self, invoice: &Invoice, account: &Account) -> Option<BooksView> {
+    pub(crate) fn books_view(&self, invoice: &Invoice, account: &Account) -> Option<BooksView> {
         if invoice.extension.row.is_none() || !self.takes_totals() {
             return None;
         }
@@ -286,7 +286,7 @@ impl Invoice {
     }
 
     /// Whether a worker has asked for the total, and the ledger has none yet.
-    pub(super) fn lacks_total(&self, account: &Account) -> bool {
+    pub(crate) fn lacks_total(&self, account: &Account) -> bool {
         self.books().is_some() && account.book.total.is_none()
     }
 
@@ -294,7 +294,7 @@ impl Invoice {
     ///
     /// For example, a row of 80 lists a payment of 80 whose loss it has booked. Its remainder alone
     /// would make 160 due.
-    pub(super) fn cap_guessed_debt(&self, account: &mut Account) {
+    pub(crate) fn cap_guessed_debt(&self, account: &mut Account) {
         if self.lacks_total(account)
             && let Some(books) = self.books()
             && let Some(asked) = AmountMinor::new(books.reading.open)
@@ -311,7 +311,7 @@ impl Invoice {
     }
 
     /// Whether the newest reading has the answer of the query `total`.
-    pub(super) fn has_read_sums(&self) -> bool {
+    pub(crate) fn has_read_sums(&self) -> bool {
         self.books()
             .is_some_and(|books| books.reading.sums.is_some())
     }
@@ -328,8 +328,8 @@ impl Invoice {
     /// differed for an hour.
     pub(crate) fn asks_for_total(&self, account: &Account) -> bool {
         self.books().is_some_and(|books| {
-            let is_decided =
-                account.book.total.is_some() || super::totals::keeps_nothing(&account.book);
+            let is_decided = account.book.total.is_some()
+                || super::debt_with_total::keeps_nothing(&account.book);
             !is_decided || (books.has_lasted && self.books_differ(account))
         })
     }
@@ -353,7 +353,7 @@ impl Invoice {
 
     /// Whether the invoice is paid, and each book has got money since a person's total that the other
     /// lacks. For example, a transfer "4711" has closed the row, and a debit has paid the invoice.
-    pub(super) fn may_be_paid_in_both_books(&self, account: &Account) -> bool {
+    pub(crate) fn may_be_paid_in_both_books(&self, account: &Account) -> bool {
         let book = &account.book;
         let is_new_line = |id| book.line(id).is_none() && !book.total_lists(id);
         account.balance.due == 0
@@ -408,7 +408,7 @@ impl Invoice {
     /// Returns the rise in the newest reading: a higher total that makes more owed, or less other
     /// money that makes more due. A first total is a rise if it makes more due than the remainder
     /// did, or than [`highest_accepted`].
-    pub(super) fn rise_of_reading(&self, journal: &[Fact], account: &Account) -> Option<Rise> {
+    pub(crate) fn rise_of_reading(&self, journal: &[Fact], account: &Account) -> Option<Rise> {
         let reading = &self.books()?.reading;
         let total = self.total_of_reading(account)?;
         let standing = account.book.stated_total();

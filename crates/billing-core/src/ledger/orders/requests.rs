@@ -1,32 +1,24 @@
-//! Decides when an application's charge request gets an attempt, and opens the attempts in which
-//! the customer pays in the browser. The attempts then follow the usual rules.
-//!
-//! An *order* is what the ledger stores of an invoice's charge requests: the provider account, the
-//! payment method and its declines. It is not an order in a shop. See docs/internals/orders.md.
+//! Decides when an application's charge request gets an attempt, and answers it after that attempt.
 
-use billing_leases::{Attempt, Proof};
+use billing_leases::Attempt;
 
 use crate::audit::AuditEvent;
 use crate::collection::UnpaidCause;
 use crate::command::{
-    AttemptOutcome, BeginCharge, NotCharged, OpenCustomerAttempt, ProviderAccount, RequestCharge,
-    RetryInvoice, RetryWaits, StateDebt, UNKNOWN_CUSTOMER,
+    AttemptOutcome, ProviderAccount, RequestCharge, RetryInvoice, StateDebt, UNKNOWN_CUSTOMER,
 };
 use crate::debt::{Owner, Stated};
 use crate::extension::InvoiceExtension;
-use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, FencingToken, Priority, RetryInMs};
-use crate::ledger::attempt::attempts::{CLOSING_OBJECT_MS, check_same_account};
+use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Priority};
+use crate::ledger::attempt::attempts::check_same_account;
 use crate::ledger::attempt::invoices::check_same_bill;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::ledger::{Ledger, UNCHANGED};
-use crate::limits::{
-    CUSTOMER_ATTEMPT_MS, CUSTOMER_ATTEMPTS_A_DAY_MAX, DAY_MS, DEBIT_REPEATS_MAX,
-    EARLY_ATTEMPTS_MAX, METHOD_DECLINES_MAX, RETRY_WAITS_MAX,
-};
-use crate::order::{BeforeCustomer, MethodDecline, Order, OrderStage, OrderView};
+use crate::limits::EARLY_ATTEMPTS_MAX;
+use crate::order::{MethodDecline, Order, OrderStage, OrderView};
 use crate::rejection::{Rejection, invalid};
-use crate::reply::{AttemptState, Reply};
+use crate::reply::Reply;
 use crate::rule;
 
 impl Ledger {
@@ -335,94 +327,6 @@ impl Ledger {
         Ok(reply)
     }
 
-    /// Opens an attempt for the amount due in which the customer confirms the payment, or gives the
-    /// open one more time. Needs no lease. The invoice is WAITING meanwhile.
-    ///
-    /// Refuses an invoice that is not open for a payment, is leased, or has another unresolved
-    /// attempt or a waiting charge request. Also refuses an account that may not charge it, and a
-    /// new attempt after [`CUSTOMER_ATTEMPTS_A_DAY_MAX`] cancelled ones in a day.
-    pub(crate) fn open_customer_attempt(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        open: &OpenCustomerAttempt,
-    ) -> Result<Reply, Rejection> {
-        let now = self.scalars.now;
-        let id = &open.invoice;
-        let account = ProviderAccount::from(&*open.terms);
-        if !open.terms.are_for_customer() {
-            return Err(invalid("terms.fingerprint", "`customer`"));
-        }
-        let due = AmountMinor::new(invoice.balance().due).ok();
-        let is_open = matches!(invoice.phase, Phase::Ready | Phase::Failed);
-        let Some(due) = due.filter(|_| is_open && !invoice.has_closed_row()) else {
-            return Err(Rejection::WrongStatus {
-                invoice: id.clone(),
-                status: invoice.status(),
-                wanted: "open for a payment".into(),
-            });
-        };
-        invoice.check_no_own_charges()?;
-        self.check_may_charge(id, &account)?;
-        self.check_no_running_payment(invoice)?;
-        invoice.check_order_account(&account)?;
-        invoice.check_object_account(&open.terms)?;
-        if invoice.is_leased() {
-            return Err(self.held_by_other(invoice));
-        }
-        let until = now.plus(CUSTOMER_ATTEMPT_MS);
-        if let Some(attempt) = invoice.unresolved_attempt() {
-            let is_same = attempt.terms.as_deref().map(ProviderAccount::from) == Some(account);
-            if !(attempt.is_by_customer() && attempt.state == AttemptState::Open && is_same) {
-                let invoice = id.clone();
-                let number = attempt.number;
-                return Err(Rejection::AttemptOpen { invoice, number });
-            }
-            // The caller looks at the object next. A debit may have failed.
-            invoice.attempt_extension().debit_running = None;
-            let changed = invoice.change();
-            changed.waiting_until = changed.waiting_until.max(Some(until));
-            changed.next_try = now;
-            return invoice.status_reply();
-        }
-        if let Some(until) = invoice.extension.grace_until.filter(|until| *until > now) {
-            let invoice = id.clone();
-            let due_in_ms = now.ms_until(until);
-            return Err(Rejection::NotDue { invoice, due_in_ms });
-        }
-        if invoice.object_to_close().is_some() || invoice.is_requested() {
-            let invoice = id.clone();
-            let due_in_ms = CLOSING_OBJECT_MS;
-            return Err(Rejection::NotDue { invoice, due_in_ms });
-        }
-        let today = invoice
-            .slot
-            .attempts()
-            .iter()
-            .filter(|attempt| is_recent_cancelled_customer_attempt(attempt, now));
-        if today.count() >= CUSTOMER_ATTEMPTS_A_DAY_MAX {
-            let invoice = id.clone();
-            return Err(Rejection::AttemptsUsedUp { invoice });
-        }
-        let begin = BeginCharge {
-            invoice: id.clone(),
-            token: FencingToken::NONE,
-            terms: open.terms.clone(),
-        };
-        let number = self.add_open_attempt(invoice, &begin, due)?;
-        invoice.attempt_extension().by_customer = Some(());
-        let changed = invoice.change();
-        changed.extension.before_customer = Some(BeforeCustomer {
-            was_failed: changed.phase == Phase::Failed,
-            next_try: changed.next_try,
-        });
-        changed.phase = Phase::Ready;
-        changed.next_try = now;
-        changed.waiting_until = Some(until);
-        let what = AuditEvent::CustomerAttemptOpened;
-        self.append_audit(what, Some(id), FencingToken::NONE, Some(number));
-        invoice.status_reply()
-    }
-
     /// Updates the charge request and the status once no attempt is unresolved. Every rule that can
     /// end an attempt and leave the invoice open must call it.
     ///
@@ -451,74 +355,6 @@ impl Ledger {
         self.reopen_contradicted_attempt(invoice);
     }
 
-    /// Stores the decline of the unresolved attempt with the requested payment method, so that a
-    /// repeated request gets the decline and no new attempt. Does nothing, and returns false, if the
-    /// attempt did not use that method.
-    pub(crate) fn store_decline(
-        &self,
-        invoice: &mut InvoiceHandle,
-        ended: &NotCharged,
-        retry_in: Option<RetryInMs>,
-        counted: bool,
-    ) -> bool {
-        let Some(attempt) = invoice
-            .unresolved_attempt()
-            .filter(|attempt| follows_order(attempt))
-            .map(|attempt| attempt.number)
-        else {
-            return false;
-        };
-        let extension = &mut invoice.change().extension;
-        let Some(order) = extension
-            .order
-            .as_mut()
-            .filter(|order| order.charges_its_method())
-        else {
-            return false;
-        };
-        let now = self.scalars.now;
-        let retry_at = retry_in.map(|wait| now.plus(wait.get()));
-        if order.declines.len() >= METHOD_DECLINES_MAX {
-            let oldest = order.declines.iter().position(|decline| !decline.counted);
-            order.declines.remove(oldest.unwrap_or(0));
-        }
-        order.declines.push(MethodDecline {
-            method: order.method.clone(),
-            attempt,
-            code: ended.code.clone(),
-            reason: ended.reason.clone(),
-            counted,
-            retry_at,
-        });
-        true
-    }
-
-    /// Counts the decline that `store_decline` has just stored towards the card networks' limits. Its
-    /// wait then lasts until those limits allow another attempt.
-    pub(crate) fn count_decline(&self, invoice: &mut InvoiceHandle) {
-        let extension = &mut invoice.change().extension;
-        let order = extension.order.as_mut();
-        let Some(decline) = order.and_then(|order| order.declines.last_mut()) else {
-            return;
-        };
-        let recent = extension.recent_declines.get_or_insert_default();
-        recent.add(&decline.method, self.scalars.now);
-        let allowed_from = recent.allowed_from(&decline.method);
-        decline.retry_at = decline.retry_at.map(|at| at.max(allowed_from));
-    }
-
-    /// Returns the wait after a decline of the unresolved attempt, or None if no attempt follows.
-    ///
-    /// The end of a schedule does not stop an application that retries by itself: the last wait
-    /// repeats, within the card networks' limits. The short schedule of a bank debit does stop it.
-    pub(crate) fn next_wait(&self, invoice: &Invoice, waits: &RetryWaits) -> Option<RetryInMs> {
-        let order = invoice.extension.order.as_deref();
-        let goes_on = order.is_some_and(|order| order.caller_retries) && !is_for_debit(waits);
-        invoice
-            .scheduled_wait(waits)
-            .or(waits.last().filter(|_| goes_on))
-    }
-
     /// Returns the invoice's charge request as clients see it, or None if it has none.
     pub(crate) fn order_view(&self, invoice: &Invoice) -> Option<OrderView> {
         let order = invoice.extension.order.as_deref()?;
@@ -541,59 +377,7 @@ impl Ledger {
     }
 }
 
-/// Whether the schedule is no longer than the banks allow for a returned debit.
-fn is_for_debit(waits: &RetryWaits) -> bool {
-    waits.after(DEBIT_REPEATS_MAX as u32).is_none()
-}
-
 impl Invoice {
-    /// Returns the schedule's wait after a decline of the unresolved attempt, or None at its end.
-    /// Attempts that an application requested ahead of the schedule use up no scheduled retry.
-    ///
-    /// For example, a card lacks 80, and its owner clicks "try again" seven times in a minute. Each
-    /// click repeats the first wait, so all scheduled retries remain. Such attempts do count after
-    /// 15 declines, which is the card networks' limit, and in a schedule of at most two waits, such
-    /// as a bank debit's.
-    pub(crate) fn scheduled_wait(&self, waits: &RetryWaits) -> Option<RetryInMs> {
-        let early = self.extension.early_attempts.unwrap_or_default();
-        let is_limit = is_for_debit(waits) || self.retries as usize >= RETRY_WAITS_MAX;
-        let spared = if is_limit {
-            0
-        } else {
-            early.declined + u32::from(early.is_pending)
-        };
-        waits.after(self.retries.saturating_sub(spared))
-    }
-
-    /// Counts an attempt that has ended without a charge towards the retry limit. `counted` is
-    /// false for an attempt that uses up no retry, for example because no bank was asked. Also
-    /// notes if it was requested ahead of the schedule, for `scheduled_wait`.
-    pub(crate) fn count_failure(&mut self, counted: bool) {
-        if counted {
-            self.retries += 1;
-        }
-        if let Some(early) = &mut self.extension.early_attempts {
-            if early.is_pending && counted {
-                early.declined += 1;
-            }
-            early.is_pending = false;
-        }
-    }
-
-    /// Restarts the retry schedule: the invoice is due now, has all its attempts again, and forgets
-    /// its declined payment methods.
-    pub(crate) fn restart_schedule(&mut self, now: ClusterTime) {
-        self.retries = 0;
-        self.next_try = now;
-        self.extension.early_attempts = None;
-        self.extension.recent_declines = None;
-        self.extension.lost_attempts = None;
-        self.extension.awaits_retry = None;
-        if let Some(order) = &mut self.extension.order {
-            order.declines.clear();
-        }
-    }
-
     /// Whether the outcome says that the provider does not know the customer, and nothing but the
     /// charge request has created or touched this debt. `take_debt_back` then removes the debt.
     pub(crate) fn is_for_unknown_customer(&self, outcome: &AttemptOutcome) -> bool {
@@ -616,7 +400,7 @@ impl Invoice {
     ///
     /// For example, a job lowers 80 to 50, and a transfer of 30 is recorded later. Only the owner
     /// knows whether the customer owes 80 or 50 in all.
-    pub(super) fn is_lowered_by_job(&self) -> bool {
+    pub(crate) fn is_lowered_by_job(&self) -> bool {
         let is_corrected = |stated: Stated| stated.owner == Owner::Api && stated.revision > 1;
         self.extension.stated_by_request.is_some() && self.stated().is_some_and(is_corrected)
     }
@@ -632,12 +416,6 @@ impl Invoice {
     pub(crate) fn has_failed(&self) -> bool {
         let before = self.extension.before_customer;
         self.phase == Phase::Failed || before.is_some_and(|before| before.was_failed)
-    }
-
-    /// Whether the invoice has an unresolved attempt in which the customer confirms the payment.
-    pub(crate) fn has_customer_attempt(&self) -> bool {
-        self.unresolved_attempt()
-            .is_some_and(Attempt::is_by_customer)
     }
 
     /// Refuses another provider account or mode than that of the invoice's charge request. A
@@ -698,7 +476,7 @@ impl Invoice {
 
     /// Marks the charge request as answered. Returns whether the invoice must become FAILED,
     /// because only its application retries.
-    pub(super) fn answer_order(&mut self) -> bool {
+    pub(crate) fn answer_order(&mut self) -> bool {
         self.extension.order.as_mut().is_some_and(|order| {
             order.stage = OrderStage::Answered;
             order.caller_retries && rule!(CallerRetriesAlone)
@@ -743,21 +521,9 @@ impl Invoice {
     }
 }
 
-fn follows_order(attempt: &Attempt) -> bool {
+pub(super) fn follows_order(attempt: &Attempt) -> bool {
     attempt
         .terms
         .as_ref()
         .is_some_and(|terms| terms.follows_order())
-}
-
-/// Whether this is a customer attempt that was opened in the last 24 hours, and ended with the
-/// cancellation of its provider object.
-fn is_recent_cancelled_customer_attempt(attempt: &Attempt, now: ClusterTime) -> bool {
-    let valid_for_ms = attempt
-        .terms
-        .as_ref()
-        .map_or(0, |terms| terms.valid_for.get());
-    attempt.is_by_customer()
-        && matches!(attempt.proof, Some(Proof::ObjectCancelled { .. }))
-        && attempt.not_after.plus(DAY_MS) > now.plus(valid_for_ms)
 }

@@ -4,10 +4,7 @@
 //! *share* as a transfer with the payment's id. The ledger keeps that transfer in line with the
 //! payment: it shrinks with a correction, and takes its part of a dispute.
 
-use super::account::Account;
-use super::book::Line;
-use super::shares::RecordedPayment;
-use super::status::MoneyChangeCause;
+use super::candidates::RecordedPayment;
 use crate::audit::AuditEvent;
 use crate::command::{RecordEntry, SplitPayment};
 use crate::debt::Awaited;
@@ -15,6 +12,9 @@ use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, FencingToken, InvoiceId, Reference};
 use crate::journal::{FactKind, Origin, Posting};
 use crate::ledger::Ledger;
+use crate::ledger::money::account::Account;
+use crate::ledger::money::book::Line;
+use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::limits::FACTS_MAX;
@@ -129,7 +129,7 @@ impl Ledger {
     }
 
     /// Appends a split that was checked, and gives the other invoice its share.
-    pub(super) fn append_split(
+    pub(crate) fn append_split(
         &mut self,
         payment: &RecordedPayment,
         to: &InvoiceId,
@@ -173,7 +173,7 @@ impl Ledger {
     }
 
     /// Records the first share that an invoice gets of this payment.
-    pub(super) fn record_share(&mut self, payment: &RecordedPayment, to: &InvoiceId, amount: u64) {
+    pub(crate) fn record_share(&mut self, payment: &RecordedPayment, to: &InvoiceId, amount: u64) {
         let (holder, id) = payment;
         let Some(from) = self.invoice(holder) else {
             return;
@@ -209,7 +209,7 @@ impl Ledger {
     ///
     /// For example, the bank takes 100 of 130 back, of which 50 went to another invoice. The first
     /// invoice loses its 80, and the other one 20.
-    pub(super) fn update_shares(
+    pub(crate) fn update_shares(
         &mut self,
         (holder, id): &RecordedPayment,
         cause: MoneyChangeCause,
@@ -365,7 +365,7 @@ impl Ledger {
 
     /// After an undo or a correction, asks again about the invoices that this payment may be meant
     /// for, unless an operator's answer stands.
-    pub(super) fn review_split_again(&mut self, payment: &RecordedPayment) {
+    pub(crate) fn review_split_again(&mut self, payment: &RecordedPayment) {
         let (holder, id) = payment;
         let Some(account) = self.invoice(holder).map(Invoice::account) else {
             return;
@@ -430,7 +430,7 @@ impl WantedShare<'_> {
 impl Line {
     /// Refuses to lower a share below the money that has left it. A refund of the share would stop
     /// counting, and the payment's own invoice would advise it again.
-    pub(super) fn check_keeps_outflows(&self, amount: u64) -> Result<(), Rejection> {
+    pub(crate) fn check_keeps_outflows(&self, amount: u64) -> Result<(), Rejection> {
         if amount < (self.refunded + self.moved).min(self.amount) {
             let bound = "at least what was refunded or split off: undo that first";
             return Err(invalid("amount_minor", bound));
@@ -441,7 +441,7 @@ impl Line {
 
 impl Invoice {
     /// Returns the invoices that have ever had a share of this payment, the earliest first.
-    pub(super) fn recipients_of(&self, id: &Reference) -> Vec<InvoiceId> {
+    pub(crate) fn recipients_of(&self, id: &Reference) -> Vec<InvoiceId> {
         let mut recipients = Vec::new();
         for fact in self.journal().iter() {
             if let FactKind::Split {

@@ -5,12 +5,12 @@
 //! row that a worker is about to charge waits in REVIEW. One answer about the void row ends all
 //! these waits. Until then the void row keeps its status, and has no sum to refund.
 
-use super::account::Account;
-use super::status::MoneyChangeCause;
 use crate::audit::AuditEvent;
 use crate::command::ReportVoidRow;
 use crate::ids::{CustomerId, Detail, FencingToken, InvoiceId, Reference};
 use crate::journal::{Fact, FactKind, Origin};
+use crate::ledger::money::account::Account;
+use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::ledger::{Ledger, UNCHANGED};
@@ -69,7 +69,7 @@ impl Ledger {
     ///
     /// `reconcile` also names a void row without a copy, so the ledger need not have asked. Refused
     /// for an invoice without a row or money, during its attempt, and after another answer.
-    pub(super) fn decide_void_row(
+    pub(crate) fn decide_void_row(
         &mut self,
         id: &InvoiceId,
         answer: &VoidRowAnswer,
@@ -213,7 +213,7 @@ impl Ledger {
     ///
     /// If a loss has taken the last money, they become FAILED instead, because a loss starts no
     /// charge. For example, a clerk may have struck the void row's transfer of 80 by mistake.
-    pub(super) fn follow_void_row(&mut self, id: &InvoiceId) {
+    pub(crate) fn follow_void_row(&mut self, id: &InvoiceId) {
         let Some(void) = (self.invoice(id)).filter(|void| void.extension.copy.is_some()) else {
             return;
         };
@@ -238,7 +238,7 @@ impl Ledger {
     }
 
     /// Returns the invoices that wait for the answer about this void row.
-    pub(super) fn copies_of<'a>(&'a self, void: &'a Invoice) -> impl Iterator<Item = &'a Invoice> {
+    pub(crate) fn copies_of<'a>(&'a self, void: &'a Invoice) -> impl Iterator<Item = &'a Invoice> {
         self.related_invoices(void).filter(|copy| {
             let awaited = copy.extension.awaited_void_row.as_ref();
             awaited.is_some_and(|awaited| awaited.invoice == void.id)
@@ -286,7 +286,7 @@ fn awaited_by(copy: &Invoice, void: &InvoiceId, account: &Account) -> Box<Awaite
 }
 
 /// Returns the positions of the splits that belong to the answer at this position.
-pub(super) fn splits_of_answer(journal: &[Fact], position: usize) -> impl Iterator<Item = usize> {
+pub(crate) fn splits_of_answer(journal: &[Fact], position: usize) -> impl Iterator<Item = usize> {
     (position + 1..journal.len()).take_while(|next| {
         let fact = &journal[*next];
         fact.origin == Origin::Ledger && matches!(fact.kind, FactKind::Split { .. })

@@ -5,14 +5,14 @@
 //! under the same id. So the invoice keeps its sums, and nothing is charged or refunded, until the
 //! rise is accepted or the row is corrected. An unresolved attempt goes on to its end first.
 
-use super::account::Account;
-use super::rows::{check_bounds, counted_ids};
-use super::status::MoneyChangeCause;
+use super::remainders::{check_bounds, counted_ids};
 use crate::audit::AuditEvent;
 use crate::command::ReportRise;
 use crate::entry::Row;
 use crate::ids::{AmountMinor, FencingToken};
 use crate::journal::{Fact, FactKind, Origin};
+use crate::ledger::money::account::Account;
+use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::ledger::{Ledger, UNCHANGED};
@@ -77,7 +77,7 @@ impl Ledger {
 
     /// Records an operator's word that the row's amount `open` is owed. Refused unless the ledger
     /// asks about exactly that amount. A repeat changes nothing.
-    pub(super) fn accept_rise(
+    pub(crate) fn accept_rise(
         &mut self,
         invoice: &mut InvoiceHandle,
         open: AmountMinor,
@@ -116,7 +116,7 @@ impl Ledger {
         self.forget_amount_refusals(invoice, false);
     }
 
-    pub(super) fn audit_rise(&mut self, invoice: &Invoice, open: AmountMinor, by_limit: bool) {
+    pub(crate) fn audit_rise(&mut self, invoice: &Invoice, open: AmountMinor, by_limit: bool) {
         let what = AuditEvent::RiseAccepted { open, by_limit };
         self.append_audit(what, Some(&invoice.id), FencingToken::NONE, None);
     }
@@ -128,7 +128,7 @@ impl Invoice {
     ///
     /// A row of 80 rises to 85, and is then closed. That matters if the customer has paid 85, and
     /// not if the customer has paid 80 or nothing.
-    pub(super) fn changes_debt(&self, rise: &Rise, journal: &[Fact], account: &Account) -> bool {
+    pub(crate) fn changes_debt(&self, rise: &Rise, journal: &[Fact], account: &Account) -> bool {
         let mut journal = journal.to_vec();
         journal.push(Fact {
             kind: FactKind::RiseAccepted(Box::new(rise.clone())),
@@ -140,7 +140,7 @@ impl Invoice {
     }
 
     /// Whether the ledger's row already has the amount and the payments of this rise.
-    pub(super) fn has_taken(&self, rise: &Rise) -> bool {
+    pub(crate) fn has_taken(&self, rise: &Rise) -> bool {
         let row = self.extension.row.as_ref();
         self.row_open() == Some(rise.open) && row.is_some_and(|row| row.counted == rise.counted)
     }
@@ -172,7 +172,7 @@ impl Invoice {
     /// Returns the rise that a requeue accepts. A requeue names no amount, so the operator must have
     /// seen this one: it is the only amount that the ledger has ever asked about. The requeue of a
     /// closed row is a worker's, and accepts nothing.
-    pub(super) fn rise_for_requeue(&self, account: &Account) -> Option<Box<Rise>> {
+    pub(crate) fn rise_for_requeue(&self, account: &Account) -> Option<Box<Rise>> {
         let is_seen = self.extension.rises_asked == Some(1)
             && !self.has_closed_row()
             && account.stop_reason().is_none();

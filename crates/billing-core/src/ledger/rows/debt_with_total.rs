@@ -1,11 +1,11 @@
 //! What a row's total changes in the sums of its invoice: which money a void row keeps, and how much
 //! of an excess is sure. Changes nothing. See docs/internals/totals.md.
 
-use super::book::{Book, Line, TotalLine};
 use crate::books::RowTotal;
 use crate::entry::{Balance, EntryKind};
 use crate::ids::WallTime;
 use crate::journal::{Fact, FactKind};
+use crate::ledger::money::book::{Book, Line, TotalLine};
 use crate::rule;
 
 /// Returns the money that stays owed of a debt that is given up, or None if the whole debt stands.
@@ -14,7 +14,7 @@ use crate::rule;
 /// A void row keeps the payments that it lists, or all up to a person's total. Other money always stays, because the table has taken
 /// it for this debt. For example, a row of 80 is voided with a deposit of 30 while we charge 50.
 /// Then 30 are owed, and our 50 are to be refunded.
-pub(super) fn kept_with_total(book: &Book, total: &RowTotal, kept: Option<u64>) -> Option<u64> {
+pub(crate) fn kept_with_total(book: &Book, total: &RowTotal, kept: Option<u64>) -> Option<u64> {
     if keeps_nothing(book) {
         return Some(total.other);
     }
@@ -26,13 +26,13 @@ pub(super) fn kept_with_total(book: &Book, total: &RowTotal, kept: Option<u64>) 
 }
 
 /// Whether an operator has said that none of a void row's payments was owed.
-pub(super) fn keeps_nothing(book: &Book) -> bool {
+pub(crate) fn keeps_nothing(book: &Book) -> bool {
     book.cancellation
         .is_some_and(|cancelled| cancelled.keeps_nothing)
 }
 
 /// The money above the amount owed.
-pub(super) struct Excess {
+pub(crate) struct Excess {
     /// The part that may be named as a sum to refund.
     pub sure: u64,
     /// A person or a new reading must tell whether the rest really came.
@@ -95,7 +95,7 @@ fn may_be_other_money(total: &TotalLine, payment: &Line) -> bool {
 
 /// Whether money has come or gone since the fact at this position. A refund does not count, because
 /// it only follows the advice.
-pub(super) fn has_money_changed_since(journal: &[Fact], position: usize) -> bool {
+pub(crate) fn has_money_changed_since(journal: &[Fact], position: usize) -> bool {
     journal[position + 1..].iter().any(|fact| match &fact.kind {
         FactKind::Entry(posting) => !matches!(posting.kind, EntryKind::Refund { .. }),
         FactKind::Corrected { .. }

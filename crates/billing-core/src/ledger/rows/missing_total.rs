@@ -1,13 +1,13 @@
 //! Says when a row without a total needs one, and hides what the ledger would have to guess. Only
 //! readers use this file. No rule in `apply` does, so it may change without a new release.
 
-use super::account::{Account, Question};
-use super::book::{Book, Line};
-use super::totals::keeps_nothing;
+use super::debt_with_total::keeps_nothing;
 use crate::debt::{InvoiceNextStep, NextStepKind};
 use crate::entry::{Balance, EntryKind};
 use crate::journal::{Doubt, Fact, FactKind, Origin};
 use crate::ledger::Ledger;
+use crate::ledger::money::account::{Account, Question};
+use crate::ledger::money::book::{Book, Line};
 use crate::ledger::record::state::Invoice;
 use crate::rule;
 
@@ -136,7 +136,7 @@ impl Account {
 impl Ledger {
     /// Whether the invoice's row has no total, and a history that is not plain. An invoice that was
     /// settled before the upgrade needs none until its journal grows.
-    pub(super) fn needs_total(&self, invoice: &Invoice, account: &Account) -> bool {
+    pub(crate) fn needs_total(&self, invoice: &Invoice, account: &Account) -> bool {
         let Some(since) = self.extension.totals_since else {
             return false;
         };

@@ -6,10 +6,10 @@
 //! is *closed* if it owes nothing. The order of arrival matters here, because a report can only
 //! include what happened before it.
 
-use super::book::{Book, Line, Numbered, Returned};
 use crate::entry::Row;
 use crate::ids::{AmountMinor, Reference, WallTime};
 use crate::journal::{Doubt, Fact, FactKind, Origin};
+use crate::ledger::money::book::{Book, Line, Numbered, Returned};
 use crate::reply::InvoiceStatus;
 use crate::row_question::Rise;
 use crate::rule;
@@ -54,7 +54,7 @@ pub(crate) struct RowDebt {
 
 impl RowHistory {
     /// Returns None if the invoice has no row.
-    pub(super) fn new(journal: &[Fact], facts: &[Numbered<'_>], book: &Book) -> Option<Self> {
+    pub(crate) fn new(journal: &[Fact], facts: &[Numbered<'_>], book: &Book) -> Option<Self> {
         let mut history: Option<Self> = None;
         for (position, fact) in facts {
             if let (FactKind::RowReported(row) | FactKind::RowAssumed(row), None) =
@@ -373,7 +373,7 @@ impl RowHistory {
     ///
     /// For example, a row of 50 lists a payment of 30, so 80 are owed. If it does not list that
     /// payment, at least 50 are owed, and at most 80.
-    pub(super) fn debt(
+    pub(crate) fn debt(
         &self,
         book: &Book,
         returned: &Returned,
@@ -515,7 +515,7 @@ impl RowHistory {
 }
 
 /// Returns the payment that this entry disputes, if billingd has not made that payment.
-pub(super) fn disputed_outside_payment<'a>(book: &Book, line: &'a Line) -> Option<&'a Reference> {
+pub(crate) fn disputed_outside_payment<'a>(book: &Book, line: &'a Line) -> Option<&'a Reference> {
     let payment = line.kind().payment().filter(|_| line.is_dispute())?;
     book.line(payment)?.is_from_outside().then_some(payment)
 }

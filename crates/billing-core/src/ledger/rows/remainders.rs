@@ -2,10 +2,9 @@
 //!
 //! A worker reports each row: its open amount, and the payments that it *counts*, which means that
 //! the table has already taken them into account. A report that says something new is a fact of the
-//! journal, and `row_debt.rs` works out its meaning. A row is *closed* if it owes nothing.
+//! journal, and `debt_without_total.rs` works out its meaning. A row is *closed* if it owes nothing.
 
-use super::row_debt::disputed_outside_payment;
-use super::status::MoneyChangeCause;
+use super::debt_without_total::disputed_outside_payment;
 use crate::audit::AuditEvent;
 use crate::command::{RegisterSource, ReportRow, StateDebt, SubmitInvoice};
 use crate::debt::{Owner, RegisteredSource};
@@ -13,6 +12,7 @@ use crate::entry::{Closing, Row};
 use crate::ids::{AmountMinor, FencingToken, Reference, SourceId, WallTime};
 use crate::journal::FactKind;
 use crate::ledger::attempt::invoices::check_same_bill;
+use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::ledger::{Ledger, UNCHANGED};
@@ -22,7 +22,7 @@ use crate::reply::Reply;
 use crate::rule;
 
 /// Refuses a report that lists more than [`ENTRIES_MAX`] payments.
-pub(super) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
+pub(crate) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
     if report.counted.len() > ENTRIES_MAX {
         return Err(invalid("counted_payment_ids", "at most 64 ids"));
     }
@@ -30,7 +30,7 @@ pub(super) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
 }
 
 /// Returns the ids that the report counts, in order and each once.
-pub(super) fn counted_ids(report: &ReportRow) -> Vec<Reference> {
+pub(crate) fn counted_ids(report: &ReportRow) -> Vec<Reference> {
     let mut counted = report.counted.clone();
     counted.sort_unstable();
     counted.dedup();
@@ -81,7 +81,7 @@ impl Ledger {
     ///
     /// Once the invoice has an attempt or an entry, the report's amount is only what remains open,
     /// and does not replace the debt. A table may take over the invoices of its former name.
-    /// Ignores the report for an invoice with a reading: see `books.rs`.
+    /// Ignores the report for an invoice with a reading: see `readings.rs`.
     pub(crate) fn report_row(&mut self, report: &ReportRow) -> Result<Reply, Rejection> {
         check_bounds(report)?;
         if self
@@ -124,7 +124,7 @@ impl Ledger {
     }
 
     /// Whether the invoice was reported under the former name of this source.
-    pub(super) fn has_renamed(&self, source: &SourceId, invoice: &Invoice) -> bool {
+    pub(crate) fn has_renamed(&self, source: &SourceId, invoice: &Invoice) -> bool {
         let reported = invoice.extension.row.as_ref().map(|row| &row.source);
         self.sources().iter().any(|registered| {
             registered.name == *source && registered.former_name.as_ref() == reported
@@ -232,7 +232,7 @@ impl Invoice {
     ///
     /// In that case it refuses another customer or currency, and another amount while the invoice
     /// has credit notes.
-    pub(super) fn follows_row(&self, report: &ReportRow) -> Result<bool, Rejection> {
+    pub(crate) fn follows_row(&self, report: &ReportRow) -> Result<bool, Rejection> {
         let is_fixed = !self.is_untouched() || report.closed;
         let Some(known) = self.submission.as_ref().filter(|_| is_fixed) else {
             return Ok(false);
