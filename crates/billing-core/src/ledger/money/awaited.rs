@@ -128,7 +128,7 @@ impl Ledger {
     /// an entry for the rest, and doubts the entries that do not fit. Notes the outside payments,
     /// whose excess may be meant for other invoices. `change_money` calls it once, after the first
     /// statement.
-    pub(crate) fn match_early_entries(&mut self, invoice: &mut InvoiceHandle) {
+    pub(super) fn match_early_entries(&mut self, invoice: &mut InvoiceHandle) {
         let Some(awaited) = invoice.change().extension.awaited.take() else {
             return;
         };
@@ -170,7 +170,7 @@ impl Ledger {
     /// Counts an early entry that is in review, because an operator says that it belongs to this
     /// debt. A transfer of 30 then leaves 50 of 80 due. Refused unless the debt is stated, and the
     /// entry has an amount in its currency.
-    pub(crate) fn confirm_early_entry(
+    pub(super) fn confirm_early_entry(
         &mut self,
         invoice: &mut InvoiceHandle,
         account: &Account,

@@ -194,7 +194,7 @@ fn shortfall(book: &Book, returned: &Returned, whole: u64) -> u64 {
 
 /// The least that was unpaid of `whole` at any date from this payment on. So later money lowers it,
 /// and a later dispute does not raise it again.
-pub(crate) fn least_unpaid_since(
+pub(super) fn least_unpaid_since(
     book: &Book,
     returned: &Returned,
     payment: &Line,

@@ -641,7 +641,7 @@ impl Book {
     }
 
     /// Lets the cancellation keep the payments that it has missed, as if the ledger had known them.
-    pub(crate) fn keep_late_payments(&mut self) {
+    pub(super) fn keep_late_payments(&mut self) {
         if let Some(cancellation) = self.cancellation {
             for line in &mut self.lines {
                 line.is_kept |= line.is_from_outside() && cancellation.has_missed(line);
@@ -650,7 +650,7 @@ impl Book {
     }
 
     /// Whether the ledger has copied this dispute to a share from the invoice of its payment.
-    pub(crate) fn is_copied_dispute(&self, line: &Line) -> bool {
+    pub(super) fn is_copied_dispute(&self, line: &Line) -> bool {
         let payment = line.kind().payment().and_then(|id| self.line(id));
         line.is_dispute()
             && payment.is_some_and(|payment| payment.posting.share_of.is_some())

@@ -254,7 +254,7 @@ impl Ledger {
     }
 
     /// Appends these facts in one change of money, and replies with the new status.
-    pub(crate) fn append_facts(
+    pub(super) fn append_facts(
         &mut self,
         invoice: &mut InvoiceHandle,
         cause: MoneyChangeCause,
@@ -466,7 +466,7 @@ impl Ledger {
     /// asks. The repeat of the last answer changes nothing.
     ///
     /// The invoice goes on as after a correction, because the question often follows one.
-    pub(crate) fn explain_refund(
+    pub(super) fn explain_refund(
         &mut self,
         invoice: &mut InvoiceHandle,
         refund: &Reference,
@@ -511,7 +511,7 @@ impl Ledger {
 
     /// Lets the invoice go on with the sums of today's rules. If something is due, an operator then
     /// starts the charge. Changes nothing unless the ledger asks.
-    pub(crate) fn accept_new_rules(
+    pub(super) fn accept_new_rules(
         &mut self,
         invoice: &mut InvoiceHandle,
     ) -> Result<Reply, Rejection> {
@@ -532,7 +532,7 @@ impl Ledger {
 impl Invoice {
     /// Whether this is an older worker's word that the row is closed or not due, for an invoice that
     /// follows the readings of its row.
-    pub(crate) fn ignores_cancellation(&self, debt: &CancelDebt) -> bool {
+    pub(super) fn ignores_cancellation(&self, debt: &CancelDebt) -> bool {
         debt.stop_reason == Some(StopReason::RowClosed) && self.books().is_some()
     }
 

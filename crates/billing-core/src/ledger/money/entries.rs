@@ -52,14 +52,14 @@ impl Invoice {
 
     /// Returns the doubt about a new entry from outside, if a job or a file may have subtracted that
     /// entry from the debt already.
-    pub(crate) fn doubt_after_lowering(&self, account: &Account, entry: &Posting) -> Option<Doubt> {
+    pub(super) fn doubt_after_lowering(&self, account: &Account, entry: &Posting) -> Option<Doubt> {
         let may_be_subtracted = self.is_lowered_by_job() || self.predates_open_amount(entry);
         (may_be_subtracted && !account.is_given_up()).then_some(Doubt::MaybeSubtracted)
     }
 
     /// Whether the debt is an open amount, and the entry's money has moved before its statement. A
     /// row that has adopted the invoice says by itself what it counts.
-    pub(crate) fn predates_open_amount(&self, entry: &Posting) -> bool {
+    pub(super) fn predates_open_amount(&self, entry: &Posting) -> bool {
         let dates = entry.date.zip(self.extension.open_amount_at);
         self.owner() != Some(Owner::Source)
             && dates.is_some_and(|(moved, stated_at)| moved.at < stated_at)
@@ -123,7 +123,7 @@ impl Ledger {
         }
     }
 
-    pub(crate) fn record_kind(
+    pub(super) fn record_kind(
         &mut self,
         invoice: &mut InvoiceHandle,
         record: &RecordEntry,
@@ -523,7 +523,7 @@ impl Ledger {
     }
 
     /// Refuses to lower the debt by `amount` more, unless the invoice and the request allow that.
-    pub(crate) fn check_credit(
+    pub(super) fn check_credit(
         &self,
         invoice: &Invoice,
         account: &Account,
@@ -550,7 +550,7 @@ impl Ledger {
 
 impl Invoice {
     /// Whether the entry has had this amount at any time.
-    pub(crate) fn had_amount(&self, id: &Reference, wanted: AmountMinor) -> bool {
+    fn had_amount(&self, id: &Reference, wanted: AmountMinor) -> bool {
         self.journal().iter().any(|fact| match &fact.kind {
             FactKind::Entry(posting) => posting.id == *id && posting.amount == Some(wanted),
             FactKind::Corrected { entry, amount, .. } => entry == id && *amount == wanted,

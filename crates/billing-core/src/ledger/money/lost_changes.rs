@@ -47,7 +47,7 @@ impl Ledger {
     ///
     /// For example, we charged 57, and the debt is stated again with 103. The operator knows that
     /// the 46 are a late fee and no lost transfer, so they become due.
-    pub(crate) fn confirm_due(
+    pub(super) fn confirm_due(
         &mut self,
         invoice: &mut InvoiceHandle,
         amount: AmountMinor,
@@ -90,7 +90,7 @@ impl Ledger {
 
 impl Invoice {
     /// Whether only the question about a lost change keeps the invoice in REVIEW.
-    pub(crate) fn is_in_review_for_lost_change(&self) -> bool {
+    pub(super) fn is_in_review_for_lost_change(&self) -> bool {
         self.phase == Phase::Review(ReviewReason::LostChange)
     }
 
@@ -100,7 +100,7 @@ impl Invoice {
     ///
     /// For example, 50 of 80 were declined after a lost transfer of 30. A new transfer of 30 also
     /// leaves 50 due, but only 20 are owed.
-    pub(crate) fn explains_lost_change(&self, account: &Account) -> bool {
+    pub(super) fn explains_lost_change(&self, account: &Account) -> bool {
         let Some((debt, change)) = self.submission.as_ref().zip(account.lost_change()) else {
             return false;
         };

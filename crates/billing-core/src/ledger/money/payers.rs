@@ -131,7 +131,7 @@ impl Ledger {
     /// Lets each payment in question count if other facts answer the question: the debt names its
     /// customer now, or the merchant has assigned the payment to this invoice. `change_money` calls
     /// it after each change.
-    pub(crate) fn answer_payer_questions(&mut self, invoice: &mut InvoiceHandle) {
+    pub(super) fn answer_payer_questions(&mut self, invoice: &mut InvoiceHandle) {
         if !invoice.has_other_customer() {
             return;
         }
@@ -158,7 +158,7 @@ impl Ledger {
 
     /// Records an operator's word that another customer's payment is for this invoice. It then
     /// counts with its own amount, so 30 leave 50 of 80 due. Refused after its strike.
-    pub(crate) fn accept_other_customer(
+    pub(super) fn accept_other_customer(
         &mut self,
         invoice: &mut InvoiceHandle,
         line: &Line,
@@ -178,7 +178,7 @@ impl Ledger {
 
     /// Records an operator's word that the payment in question is not for this invoice. Unlike any
     /// other strike it is no loss, so the invoice goes on as before the question.
-    pub(crate) fn disown_payment(
+    pub(super) fn disown_payment(
         &mut self,
         invoice: &mut InvoiceHandle,
         strike: &StrikePayment,
@@ -229,7 +229,7 @@ fn paid_by(payment: &Reference, customer: &PayingCustomer, is_payer: bool) -> Fa
 
 impl Invoice {
     /// Whether an operator must say if a payment by another customer counts.
-    pub(crate) fn asks_about_payer(&self) -> bool {
+    pub(super) fn asks_about_payer(&self) -> bool {
         self.has_other_customer() && self.account().book.asked_payments().next().is_some()
     }
 

@@ -106,7 +106,7 @@ impl Ledger {
     ///
     /// A transfer with another amount raises a question instead, once. It may be a slip, or the
     /// operator has typed one payment in parts on several invoices.
-    pub(crate) fn verify(
+    pub(super) fn verify(
         &mut self,
         invoice: &mut InvoiceHandle,
         account: &Account,
@@ -153,7 +153,7 @@ impl Ledger {
     }
 
     /// Lets an entry count as the provider shows it, even if it was void.
-    pub(crate) fn count_again(&mut self, invoice: &mut InvoiceHandle, shown: &Posting) {
+    pub(super) fn count_again(&mut self, invoice: &mut InvoiceHandle, shown: &Posting) {
         let entry = shown.id.clone();
         if let Some(amount) = shown.amount {
             let corrected = FactKind::Corrected {
@@ -366,7 +366,7 @@ impl Ledger {
 
     /// Audits that an entry no longer counts. For a payment, `follow_journal` does that with the
     /// number of its attempt.
-    pub(crate) fn audit_void(&mut self, invoice: &InvoiceHandle, line: &Line, evidence: Evidence) {
+    pub(super) fn audit_void(&mut self, invoice: &InvoiceHandle, line: &Line, evidence: Evidence) {
         if line.is_received() {
             self.context.evidence = Some(evidence);
         } else {
@@ -381,7 +381,7 @@ impl Ledger {
 }
 
 /// Returns the newest stage of a dispute. None: no gate has reported one.
-pub(crate) fn dispute_stage(journal: &[Fact], id: &Reference) -> Option<DisputeStage> {
+pub(super) fn dispute_stage(journal: &[Fact], id: &Reference) -> Option<DisputeStage> {
     journal.iter().rev().find_map(|fact| match &fact.kind {
         FactKind::Inquiry { dispute } if dispute == id => Some(DisputeStage::Inquiry),
         FactKind::Chargeback(taken) if taken.id == *id => Some(DisputeStage::Chargeback),

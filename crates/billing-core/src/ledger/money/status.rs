@@ -209,7 +209,7 @@ impl Ledger {
 
     /// Updates the record's copies of its journal, and audits each payment that no longer counts.
     /// Returns the account.
-    pub(crate) fn follow_journal(&mut self, invoice: &mut InvoiceHandle) -> Account {
+    pub(super) fn follow_journal(&mut self, invoice: &mut InvoiceHandle) -> Account {
         let account = invoice.account();
         let evidence = self.context.evidence.take().unwrap_or_else(|| {
             Evidence::new("it no longer counts on the invoice of its payment")
@@ -452,7 +452,7 @@ impl Ledger {
 
     /// Remembers how an open invoice is being collected, before money or a cancellation closes it.
     /// Stores nothing if workers could simply charge it.
-    pub(crate) fn suspend_schedule(&self, invoice: &mut InvoiceHandle) {
+    pub(super) fn suspend_schedule(&self, invoice: &mut InvoiceHandle) {
         // The schedule from before a loss is stored already.
         if !invoice.is_open() || invoice.is_stopped_by_loss() {
             return;

@@ -384,7 +384,7 @@ impl Ledger {
 
     /// Returns the actions that an operator can undo, the oldest first. An action that a later fact
     /// has replaced is not among them, and neither is anything that the provider has reported.
-    pub(crate) fn undoable(&self, invoice: &Invoice, account: &Account) -> Vec<UndoableAction> {
+    pub(super) fn undoable(&self, invoice: &Invoice, account: &Account) -> Vec<UndoableAction> {
         let journal = invoice.journal();
         let facts = standing_facts(&journal, |_| true);
         let describe = |(position, fact): &(usize, &Fact)| {

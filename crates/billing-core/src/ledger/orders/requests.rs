@@ -476,7 +476,7 @@ impl Invoice {
 
     /// Marks the charge request as answered. Returns whether the invoice must become FAILED,
     /// because only its application retries.
-    pub(crate) fn answer_order(&mut self) -> bool {
+    fn answer_order(&mut self) -> bool {
         self.extension.order.as_mut().is_some_and(|order| {
             order.stage = OrderStage::Answered;
             order.caller_retries && rule!(CallerRetriesAlone)

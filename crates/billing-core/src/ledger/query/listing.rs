@@ -51,7 +51,7 @@ impl Group {
     ];
 
     /// The groups of the amounts that are due.
-    pub(crate) const DUE: [Self; 3] = [Self::Open, Self::Declined, Self::InDoubt];
+    pub(super) const DUE: [Self; 3] = [Self::Open, Self::Declined, Self::InDoubt];
 }
 
 /// What one of the ledger's sums adds up. The archive's index stores it.

@@ -490,7 +490,7 @@ impl Ledger {
 
     /// Returns the invoice's customer, amount and due date as submitted, or None if it was never
     /// submitted.
-    pub(super) fn bill_view(&self, invoice: &Invoice) -> Option<Bill> {
+    fn bill_view(&self, invoice: &Invoice) -> Option<Bill> {
         let submission = invoice.submission.as_ref()?;
         Some(Bill {
             invoice: invoice.id.clone(),

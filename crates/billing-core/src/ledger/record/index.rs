@@ -304,7 +304,7 @@ impl Invoice {
     /// Returns the index entries that this record should have at the time `now`: its status, its
     /// place in a queue for claims or for the archive, its next deadline, and whether a worker must
     /// cancel its provider object.
-    pub(crate) fn index_entries(&self, now: ClusterTime) -> IndexEntries {
+    pub(super) fn index_entries(&self, now: ClusterTime) -> IndexEntries {
         let status = self.status();
         let mut entries = IndexEntries {
             status: Some(status).filter(|_| !self.is_hidden()),

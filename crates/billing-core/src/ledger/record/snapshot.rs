@@ -34,7 +34,7 @@ use crate::snapshot::{BadSnapshot, StoredLedger};
 /// The newest format. A ledger is written in the oldest format that holds its state, so that nodes
 /// of two releases can exchange snapshots until the upgrade is finished. An older binary refuses a
 /// newer format.
-pub(super) const FORMAT: u16 = Formats::NEWEST.ledger;
+const FORMAT: u16 = Formats::NEWEST.ledger;
 pub(crate) const FORMAT_OLDEST: u16 = Formats::OLDEST.ledger;
 
 const PAGE_BYTES: usize = 64 * 1_024; // A part ends after the record that reaches this size.

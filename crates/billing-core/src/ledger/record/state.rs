@@ -239,7 +239,7 @@ impl Invoice {
 
     /// Returns the record's digest for the state hash. It is the same in every release that can
     /// read the record.
-    pub(crate) fn digest_of(&self, scratch: &mut Vec<u8>) -> u128 {
+    pub(super) fn digest_of(&self, scratch: &mut Vec<u8>) -> u128 {
         match (&self.notes, self.extensions()) {
             (None, None) => digest(Tag::Invoice, self, scratch),
             (Some(notes), None) => digest(Tag::Invoice, &(self, notes), scratch),
@@ -248,7 +248,7 @@ impl Invoice {
     }
 
     /// Returns the first release that can read the extensions, or None if no field is set.
-    pub(crate) fn extensions_release(&self) -> Option<u32> {
+    pub(super) fn extensions_release(&self) -> Option<u32> {
         self.slot
             .attempts()
             .iter()
@@ -258,7 +258,7 @@ impl Invoice {
 
     /// Returns the extensions of the invoice and its attempts for storage, or None if no field is
     /// set.
-    pub(crate) fn extensions(&self) -> Option<Extensions> {
+    pub(super) fn extensions(&self) -> Option<Extensions> {
         self.extensions_release()?;
         let extended = self
             .slot

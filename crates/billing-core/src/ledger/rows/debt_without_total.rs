@@ -515,7 +515,7 @@ impl RowHistory {
 }
 
 /// Returns the payment that this entry disputes, if billingd has not made that payment.
-pub(crate) fn disputed_outside_payment<'a>(book: &Book, line: &'a Line) -> Option<&'a Reference> {
+pub(super) fn disputed_outside_payment<'a>(book: &Book, line: &'a Line) -> Option<&'a Reference> {
     let payment = line.kind().payment().filter(|_| line.is_dispute())?;
     book.line(payment)?.is_from_outside().then_some(payment)
 }

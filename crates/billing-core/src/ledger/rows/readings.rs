@@ -187,7 +187,7 @@ impl Ledger {
     }
 
     /// Records an operator's word that the rise in the newest reading is owed.
-    pub(crate) fn accept_reading(&mut self, invoice: &mut InvoiceHandle, open: AmountMinor) {
+    pub(super) fn accept_reading(&mut self, invoice: &mut InvoiceHandle, open: AmountMinor) {
         let Some(total) = invoice.total_of_reading(&invoice.account()) else {
             return;
         };

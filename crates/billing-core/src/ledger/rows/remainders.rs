@@ -30,7 +30,7 @@ pub(crate) fn check_bounds(report: &ReportRow) -> Result<(), Rejection> {
 }
 
 /// Returns the ids that the report counts, in order and each once.
-pub(crate) fn counted_ids(report: &ReportRow) -> Vec<Reference> {
+pub(super) fn counted_ids(report: &ReportRow) -> Vec<Reference> {
     let mut counted = report.counted.clone();
     counted.sort_unstable();
     counted.dedup();
@@ -124,7 +124,7 @@ impl Ledger {
     }
 
     /// Whether the invoice was reported under the former name of this source.
-    pub(crate) fn has_renamed(&self, source: &SourceId, invoice: &Invoice) -> bool {
+    pub(super) fn has_renamed(&self, source: &SourceId, invoice: &Invoice) -> bool {
         let reported = invoice.extension.row.as_ref().map(|row| &row.source);
         self.sources().iter().any(|registered| {
             registered.name == *source && registered.former_name.as_ref() == reported

@@ -280,7 +280,7 @@ impl Ledger {
 
     /// Puts an invoice into REVIEW until an operator splits this payment. Returns false, and
     /// changes nothing, if the invoice is unknown or nothing is due on it.
-    pub(crate) fn review_for_split(&mut self, id: &InvoiceId, payment: &RecordedPayment) -> bool {
+    pub(super) fn review_for_split(&mut self, id: &InvoiceId, payment: &RecordedPayment) -> bool {
         if self
             .invoice(id)
             .is_none_or(|invoice| invoice.balance().due == 0)
@@ -300,7 +300,7 @@ impl Ledger {
 
     /// Ends the invoice's wait for the split of this payment. An invoice that is still open goes on
     /// as before the review.
-    pub(crate) fn end_split_review(
+    pub(super) fn end_split_review(
         &mut self,
         invoice: &mut InvoiceHandle,
         payment: &RecordedPayment,
@@ -404,7 +404,7 @@ impl Invoice {
 
     /// Changes the invoice's [`Sharing`], and removes it if it is then empty. An empty one would
     /// keep the invoice out of the archive.
-    pub(crate) fn change_sharing(&mut self, change: impl FnOnce(&mut Sharing)) {
+    pub(super) fn change_sharing(&mut self, change: impl FnOnce(&mut Sharing)) {
         let sharing = self.extension.sharing.get_or_insert_default();
         change(sharing);
         self.extension

@@ -441,7 +441,7 @@ impl Line {
 
 impl Invoice {
     /// Returns the invoices that have ever had a share of this payment, the earliest first.
-    pub(crate) fn recipients_of(&self, id: &Reference) -> Vec<InvoiceId> {
+    pub(super) fn recipients_of(&self, id: &Reference) -> Vec<InvoiceId> {
         let mut recipients = Vec::new();
         for fact in self.journal().iter() {
             if let FactKind::Split {
