@@ -327,7 +327,7 @@ fn source_folders() -> io::Result<Vec<String>> {
     let folders = crates()?
         .into_iter()
         .map(|name| format!("crates/{name}/src"))
-        .chain(["proto".to_owned()])
+        .chain(["proto/rust".to_owned()])
         .collect();
     Ok(folders)
 }
@@ -538,7 +538,7 @@ fn files_begin_with_their_job_and_stay_short() -> anyhow::Result<()> {
     let mut wrong = Vec::new();
     let mut files = sources("crates")?;
     files.extend(sources("tests")?);
-    files.extend(sources("proto")?);
+    files.extend(sources("proto/rust")?);
     assert!(files.len() > 20, "this test found too few source files");
     for (path, text) in files {
         let mut found = |problem: &str| wrong.push(format!("{} {problem}", path.display()));
