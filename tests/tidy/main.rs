@@ -387,6 +387,15 @@ fn the_wire_depends_on_no_ledger() -> anyhow::Result<()> {
 }
 
 #[test]
+fn a_node_compiles_no_excel_reader() -> anyhow::Result<()> {
+    let mut tree = Command::new(env!("CARGO"));
+    tree.args(["tree", "--frozen", "--edges=normal", "-p", "billing-server"]);
+    let packages = run(tree.current_dir(ROOT))?.expect(0, &["openraft"])?;
+    assert!(!packages.contains("calamine"), "{packages}");
+    Ok(())
+}
+
+#[test]
 fn no_files_import_each_other_in_a_circle() -> anyhow::Result<()> {
     let mut wrong = Vec::new();
     for folder in source_folders()? {

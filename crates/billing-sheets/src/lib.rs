@@ -17,7 +17,9 @@ mod table;
 mod text;
 mod time_arg;
 mod totals;
+#[cfg(feature = "workbooks")]
 mod workbook;
+#[cfg(feature = "workbooks")]
 mod workbook_cells;
 
 pub use amounts::{DecimalMark, amount_currencies, decimal_amount, thousandths, typed_amount};
@@ -37,4 +39,5 @@ pub use text::{
 };
 pub use time_arg::{BadTime, TimeArg, time_zone, zone_name};
 pub use totals::{Total, Totals};
+#[cfg(feature = "workbooks")]
 pub use workbook_cells::is_workbook_number;

@@ -10,7 +10,9 @@ use std::{
 use encoding_rs::{UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 
-use crate::{Options, Unreadable, workbook};
+#[cfg(feature = "workbooks")]
+use crate::workbook::read as read_workbook;
+use crate::{Options, Unreadable};
 
 /// Larger files are refused.
 const FILE_BYTES_MAX: u64 = 1 << 30;
@@ -77,7 +79,7 @@ impl<R: Read> Lines<R> {
         (&mut input).take(SIGNATURE_BYTES).read_to_end(&mut start)?;
         let is_workbook = start.starts_with(b"PK\x03\x04");
         if is_workbook {
-            start = workbook::read(start.chain(&mut input), options)?.into_bytes();
+            start = read_workbook(start.chain(&mut input), options)?.into_bytes();
         } else if let Some(format) = other_format(&start) {
             return Err(Unreadable::Refused(format!(
                 "the file is {format}; save the table as \"CSV UTF-8\""
@@ -170,4 +172,11 @@ fn other_format(start: &[u8]) -> Option<&'static str> {
         [_, _, 0, 0, ..] | [0, 0, ..] => "binary or UTF-32",
         _ => return None,
     })
+}
+
+#[cfg(not(feature = "workbooks"))]
+fn read_workbook(_: impl Read, _: &Options) -> Result<String, Unreadable> {
+    Err(Unreadable::Refused(
+        "this program reads no workbooks".to_owned(),
+    ))
 }
