@@ -1,6 +1,7 @@
-//! The ledger: decides who holds the lease on an invoice, which charge attempt is open, and what an
-//! outcome proves. Reads no clock, does no I/O and uses no randomness, so the same log gives the
-//! same state on every replica, byte for byte. See docs/internals/ledger.md.
+//! The ledger: decides what is owed on an invoice, and what the outcome of a charge proves. It is
+//! the host of `billing-leases`, and re-exports `billing-types`. Reads no clock, does no I/O and
+//! uses no randomness, so the same log gives the same state on every replica, byte for byte. See
+//! docs/internals/ledger.md.
 
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;

@@ -12,7 +12,8 @@ use crate::slot::{Now, Slot};
 ///
 /// When its time advances, the host calls [`crate::expire`], and then [`crate::end_lease`] for each
 /// slot whose [`Slot::own_deadline`] has passed. After that, and after each command, it calls
-/// [`crate::serve_waiters`] for each invoice whose lease has ended.
+/// [`crate::serve_waiters`] for each invoice whose lease has ended. Once in each log entry, it
+/// calls [`crate::prune_ended_sessions`], and last [`SessionTable::finish_entry`].
 pub trait Host: Sized {
     /// An invoice that the host has lent. A rule calls `as_mut` only to change it.
     type Invoice: AsRef<Slot> + AsMut<Slot>;
@@ -42,7 +43,8 @@ pub trait Host: Sized {
         rule: impl FnOnce(&mut Self, &mut Self::Invoice) -> T,
     ) -> T;
 
-    /// Refuses an invoice that no client may lease, such as a paid one. Ignores whether it is leased.
+    /// Refuses an invoice that no client may lease, such as a paid one. Ignores whether it is
+    /// leased.
     fn check_leasable(&self, id: &InvoiceId) -> Result<(), Rejection>;
 
     /// Returns the invoice's unresolved attempt as its next holder sees it.
@@ -61,7 +63,8 @@ pub trait Host: Sized {
     );
 }
 
-/// Two counters of the whole cluster. The host may raise them, as a restore does, and never lowers them.
+/// Two counters of the whole cluster. The host may raise them, as a restore does, and never lowers
+/// them.
 pub struct Counters<'a> {
     /// The newest fencing token.
     pub token_last: &'a mut FencingToken,

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use billing_types::{AttemptNumber, Broken, FencingToken, InvoiceId};
 
 use crate::host::Host;
-use crate::session::{Request, Session};
+use crate::records::{Request, Session};
 use crate::session_table::SessionTable;
 use crate::slot::Slot;
 use crate::storage::digest::{Tag, digest};
@@ -291,7 +291,7 @@ mod tests {
     use billing_types::{ClusterTime, Seq, SessionId, TtlMs};
 
     use super::*;
-    use crate::session::{Answer, RequestBody};
+    use crate::records::{Answer, RequestBody};
 
     /// Damages a session behind the table's back, and returns the invariant that notices.
     fn broken_by(damage: impl FnOnce(&mut Session)) -> Option<&'static str> {

@@ -1,5 +1,5 @@
-//! Grants, renews and ends leases. A client without a session gets an *implicit* one, which ends with
-//! its only lease.
+//! Grants, renews and ends leases. A client without a session gets an *implicit* one, which ends
+//! with its only lease.
 
 use billing_types::{
     AcquireLease, AuditEvent, Bound, ClaimInvoices, Evidence, FencingToken, HolderId, InvoiceId,
@@ -8,15 +8,15 @@ use billing_types::{
 };
 
 use crate::host::Host;
+use crate::records::{Answer, EndedKind, RequestBody};
 use crate::repeats::{implicit_answer, keep_answer, session_answer};
-use crate::session::{Answer, EndedKind, RequestBody};
 use crate::slot::{Lease, OwnTtl};
 use crate::waiters;
 
 /// Grants the lease on an invoice if it is free. If it is held, queues a request that may wait, and
 /// refuses any other. Also refuses an invoice that the host does not let clients lease.
 ///
-/// A repeat of the request gets the first answer, and never a second lease.
+/// A repeat of the request gets the same lease or refusal, or `LeaseEnded`, and no second lease.
 pub fn acquire(host: &mut impl Host, acquire: &AcquireLease) -> Result<Reply, Rejection> {
     let id = &acquire.invoice;
     let now = host.time().cluster;
@@ -160,8 +160,8 @@ fn leases_left(host: &impl Host, session: SessionId) -> Result<usize, Rejection>
     Ok(max - held)
 }
 
-/// Grants the lease on an invoice to a session, and returns the new fencing token. Every lease begins
-/// here.
+/// Grants the lease on an invoice to a session, and returns the new fencing token. Every lease
+/// begins here.
 ///
 /// `ttl` is the lease's own TTL. A lease of an implicit session has none: the session's TTL starts
 /// now. If the session is not open, nothing changes and the result is [`FencingToken::NONE`].
@@ -332,7 +332,8 @@ pub fn release(host: &mut impl Host, release: &ReleaseLease) -> Result<Reply, Re
 }
 
 /// Gives up the grant of the request `seq`: a lease, the leases of a claim, or a place in a queue.
-/// If the request has not arrived yet, it is refused when it does. Returns whether a lease has ended.
+/// If the request has not arrived yet, it is refused when it does. Returns whether a lease has
+/// ended.
 fn release_by_seq(host: &mut impl Host, id: SessionId, seq: Seq) -> Result<bool, Rejection> {
     let now = host.time().cluster;
     let sessions = host.sessions_mut();

@@ -1,13 +1,13 @@
 //! Keeps the answer to each request, and finds it when the client repeats that request.
 //!
-//! A session numbers its requests with `seq`. An implicit session has one request, and the id of that
-//! request is the session's id.
+//! A session numbers its requests with `seq`. An implicit session has one request, and the id of
+//! that request is the session's id.
 
 use billing_types::rejection::invalid;
 use billing_types::{HolderId, InvoiceId, Rejection, Seq, SessionId};
 
 use crate::host::Host;
-use crate::session::{Answer, EndedKind, RequestBody};
+use crate::records::{Answer, EndedKind, RequestBody};
 use crate::session_table::SessionTable;
 
 /// Stores the answer to request `seq`, for a repeat of that request.

@@ -9,7 +9,7 @@ use billing_types::{
     SessionView, TtlMs, WaiterAnswer,
 };
 
-use crate::session::{Answer, EndedKind, EndedSession, Request, RequestBody, Session};
+use crate::records::{Answer, EndedKind, EndedSession, Request, RequestBody, Session};
 use crate::slot::Slot;
 use crate::storage::cow::CowMap;
 use crate::storage::digest::{Tag, digest};
@@ -227,7 +227,8 @@ impl SessionTable {
         }
     }
 
-    /// Removes a session, and remembers its id. The caller must have ended its leases and its waits.
+    /// Removes a session, and remembers its id. The caller must have ended its leases and its
+    /// waits.
     pub(crate) fn end(&mut self, id: SessionId, how: EndedKind, now: ClusterTime) {
         if let Some(session) = self.open.remove(&id) {
             if let Some(deadline) = session.deadline {

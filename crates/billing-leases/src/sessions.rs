@@ -1,12 +1,12 @@
-//! Opens, extends and ends sessions. The id of an ended session stays refused, so that a delayed
-//! request cannot start it again.
+//! Opens, extends and ends sessions. The id of an ended session is refused for a time, so that a
+//! delayed request cannot start it again.
 
 use billing_types::rejection::invalid;
 use billing_types::{AuditEvent, FencingToken, OpenSession, Rejection, Reply, SessionId};
 
 use crate::host::Host;
 use crate::leases::{LeaseEnd, end_lease_of_session};
-use crate::session::EndedKind;
+use crate::records::EndedKind;
 use crate::waiters;
 
 /// Opens a session. A repeat with the same holder and TTL extends it. Refuses the id of an ended

@@ -1,5 +1,6 @@
 //! The lease and the attempts of one invoice. The fields are private, and no method lends a
-//! `&mut Lease` or a `&mut Attempt`, so this file has every change of them.
+//! `&mut Lease` or a `&mut Attempt`, so this file has every change of them. The host edits only an
+//! attempt's extension.
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::attempt::{Attempt, Decline, Proof};
 use crate::storage::cow::CowMap;
 
-/// An invoice's lease, its queue, and its attempts. The stored fields are frozen.
+/// An invoice's lease, its queue, and its attempts. The stored layout must not change.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Slot {
     lease: Option<Lease>,
@@ -183,8 +184,8 @@ impl Slot {
 
 /// The four ways to an unresolved attempt. Each needs all other attempts to have ended.
 impl Slot {
-    /// Opens the next attempt, and returns its number. `token` must hold the lease. For an attempt in
-    /// which the customer pays, it is NONE, and the invoice must be free.
+    /// Opens the next attempt, and returns its number. `token` must hold the lease. For an attempt
+    /// in which the customer pays, it is NONE, and the invoice must be free.
     pub fn open(
         &mut self,
         id: &InvoiceId,
@@ -207,8 +208,8 @@ impl Slot {
         Ok(number)
     }
 
-    /// Adds an attempt that no holder may send, and returns its number. It stands for a payment that
-    /// an ended attempt has left at the provider, until the next holder has cancelled that.
+    /// Adds an attempt that no holder may send, and returns its number. It stands for a payment
+    /// that an ended attempt has left at the provider, until the next holder has cancelled that.
     pub fn add_withdrawn(&mut self, id: &InvoiceId, now: Now) -> Result<AttemptNumber, Rejection> {
         self.check_all_ended(id)?;
         let number = self.next_number(id)?;
@@ -233,7 +234,8 @@ impl Slot {
     /// Makes an ended attempt unresolved again, because its proof is in doubt.
     ///
     /// # Panics
-    /// If an attempt is unresolved, `number` is unknown, or `state` is that of an ended attempt.
+    /// If an attempt is unresolved, `number` is unknown or has charged, or `state` is that of an
+    /// ended attempt.
     pub fn reopen(&mut self, number: AttemptNumber, state: AttemptState) {
         assert!(
             self.unresolved_attempt().is_none(),
@@ -242,15 +244,19 @@ impl Slot {
         let attempt = self
             .attempt_mut(number)
             .expect("the caller has found the attempt");
+        assert!(
+            attempt.state != AttemptState::Settled,
+            "a charged attempt stays ended"
+        );
         attempt.state = state;
         attempt.proof = None;
         assert!(attempt.is_unresolved(), "only a proof ends an attempt");
     }
 
-    /// Opens an ended attempt whose request was never sent, with the lease holder as its only one.
+    /// Opens an ended attempt again for the lease holder. The host must know that it was not sent.
     ///
     /// # Panics
-    /// If `number` is unknown.
+    /// If `number` is unknown or has charged.
     pub fn resume(
         &mut self,
         id: &InvoiceId,
@@ -290,8 +296,8 @@ impl Slot {
 
 /// Changes of the unresolved attempt that leave it unresolved. Each panics if there is none.
 impl Slot {
-    /// Lets the lease holder continue the attempt with the same key, and returns its number. Requests
-    /// may have been sent already, even under this token: the holder may have restarted.
+    /// Lets the lease holder continue the attempt with the same key, and returns its number.
+    /// Requests may have been sent already, even under this token: the holder may have restarted.
     pub fn take_over(
         &mut self,
         id: &InvoiceId,
@@ -307,8 +313,8 @@ impl Slot {
     /// Stores a decline, and returns the proof for [`Slot::end`] if the decline is final. Otherwise
     /// an open attempt becomes `Closing`, and no holder sends its key again.
     ///
-    /// `decline` is None if the provider did not process the request, and the attempt then keeps its
-    /// state. `object` is the invoice's single-use object at the provider, if it has one.
+    /// `decline` is None if the provider did not process the request, and the attempt then keeps
+    /// its state. `object` is the invoice's single-use object at the provider, if it has one.
     pub fn decline(
         &mut self,
         token: FencingToken,
@@ -343,8 +349,8 @@ impl Slot {
         attempt.not_after_wall = now.wall.plus(window_ms);
     }
 
-    /// Notes that a holder of an own attempt has run until `now`. It may have sent its request after
-    /// the send window, so the time in flight starts again.
+    /// Notes that an application which calls its provider itself has run until `now`. It may have
+    /// sent its request after the send window, so the wait for that request starts again.
     pub fn note_holder_ran_until(&mut self, now: ClusterTime) {
         let attempt = self.unresolved_mut();
         if attempt.own().is_some() {
@@ -352,8 +358,8 @@ impl Slot {
         }
     }
 
-    /// Takes a caller's time in flight if it is longer. The last permission must then come earlier,
-    /// so that its request still arrives while the provider honours the key.
+    /// Raises the longest time that a request may need to take effect. The last take-over must then
+    /// come as much earlier, so that its request still arrives while the provider honours the key.
     pub fn raise_in_flight(&mut self, in_flight: InFlightMs) {
         let attempt = self.unresolved_mut();
         let added_ms = in_flight.get().saturating_sub(attempt.in_flight_ms());
@@ -417,7 +423,8 @@ fn end_with(attempt: &mut Attempt, proof: Proof) {
 
 /// Bookkeeping, which opens and ends no attempt.
 impl Slot {
-    /// Lends the host's notes on an attempt, such as its amount and the names of its holders.
+    /// Lends the fields of an attempt that the host keeps, such as its amount and its running
+    /// holders.
     pub fn extension_mut(&mut self, number: AttemptNumber) -> Option<&mut AttemptExtension> {
         Some(&mut self.attempt_mut(number)?.extension)
     }

@@ -10,8 +10,8 @@ use billing_types::{
 };
 
 use crate::host::Host;
+use crate::records::{Answer, EndedKind, QueuePlace, Request, RequestBody};
 use crate::repeats::keep_answer;
-use crate::session::{Answer, EndedKind, QueuePlace, Request, RequestBody};
 use crate::session_table::SessionTable;
 use crate::slot::{Slot, Waiter};
 
@@ -178,7 +178,8 @@ pub fn withdraw_all_waiters(host: &mut impl Host) {
     }
 }
 
-/// Removes the requests of an ending session from their queues, and answers each with `SessionEnded`.
+/// Removes the requests of an ending session from their queues, and answers each with
+/// `SessionEnded`.
 pub(crate) fn leave_queues(host: &mut impl Host, session: SessionId) {
     let Some(waiting) = host
         .sessions()
@@ -220,8 +221,8 @@ pub(crate) fn refuse(host: &mut impl Host, session: SessionId, seq: Seq, refused
         .answer_waiter(session, seq, Err(refused));
 }
 
-/// Keeps the answer to a request that has left its queue without the lease. An implicit session ends
-/// with its request.
+/// Keeps the answer to a request that has left its queue without the lease. An implicit session
+/// ends with its request.
 fn end_wait(host: &mut impl Host, session: SessionId, seq: Seq, answer: Answer) {
     if host
         .sessions()

@@ -1,6 +1,6 @@
 //! The types that say who owns a debt, what arrived before it, and what a person must do next. To
 //! *state* a debt is to create the invoice or to replace its previous version, and each version is
-//! a *statement*. The rules are in `ledger/money/`: `debts.rs`, `awaited.rs` and `shares.rs`.
+//! a *statement*. The rules are in `ledger/money/` and `ledger/sharing/`.
 
 use serde::{Deserialize, Serialize};
 

@@ -10,8 +10,8 @@ use crate::journal::EntryDate;
 use crate::journal_view::Movement;
 use crate::status::InvoiceStatus;
 
-/// A worker's question whether it should send a [`crate::ClaimWork`] with these fields. It is a read, and
-/// never in the log.
+/// A worker's question whether it should send a [`crate::ClaimWork`] with these fields. It is a
+/// read, and never in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeekWork {
     pub session: SessionId,

@@ -554,7 +554,8 @@ impl Ledger {
         self.append_audit(what, None, FencingToken::NONE, None);
     }
 
-    /// Writes the record that [`crate::AuditRecord::decision`] reads. `words` are a clause in lower case.
+    /// Writes the record that [`crate::AuditRecord::decision`] reads. `words` are a clause in lower
+    /// case.
     fn audit_decision(&mut self, id: &InvoiceId, words: &str) {
         let reason = Detail::stored(words);
         self.append_audit(

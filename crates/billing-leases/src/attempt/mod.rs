@@ -23,9 +23,9 @@ pub struct Attempt {
     pub number: AttemptNumber,
     pub state: AttemptState,
     pub opened_by: FencingToken,
-    /// The token of the last BeginCharge.
+    /// The token of its newest holder.
     pub token: FencingToken,
-    /// BeginCharge was called again, so several gates may have sent requests with the key.
+    /// More than one request may have been sent, because a holder has continued the attempt.
     pub taken_over: bool,
     /// None: known only from a reported charge. Such an attempt is never open.
     pub terms: Option<Arc<Terms>>,
@@ -35,7 +35,7 @@ pub struct Attempt {
     pub decline: Option<Decline>,
     /// Why the attempt has ended. None while it is unresolved.
     pub proof: Option<Proof>,
-    /// The newer fields. The host stores them beside the slot.
+    /// Not serialized with the slot: the host must save and restore these fields.
     #[serde(skip)]
     pub extension: AttemptExtension,
 }
@@ -90,7 +90,7 @@ impl Attempt {
         self.terms.as_ref().is_some_and(|terms| terms.can_look_up)
     }
 
-    /// Returns the cluster time after which no request with this key can still take effect.
+    /// Returns the cluster time after which no request that was sent in time can take effect.
     pub fn in_flight_until(&self) -> ClusterTime {
         self.not_after.plus(self.in_flight_ms())
     }

@@ -1,5 +1,5 @@
-//! Reads the holders and times of an *own* attempt: one whose application calls the provider itself.
-//! A *permission* is a holder's right to send it. A first reading can skip this file.
+//! Reads the holders and times of an *own* attempt: one whose application calls the provider
+//! itself. A *permission* is a holder's right to send it. A first reading can skip this file.
 
 use billing_types::limits::{OWN_HOLDERS_MAX, STALLED_AFTER_MS};
 use billing_types::own_charge::OwnAttempt;
@@ -10,7 +10,7 @@ use billing_types::{
 use super::Attempt;
 
 impl Attempt {
-    /// Returns the fields of an own attempt, or None if Begin has not opened this one.
+    /// Returns the fields of an own attempt, or None for any other.
     pub fn own(&self) -> Option<&OwnAttempt> {
         self.extension.own.as_deref()
     }
@@ -42,8 +42,9 @@ impl Attempt {
         self.extension.sends_reference.is_some()
     }
 
-    /// Whether the caller gives the provider the same text as the attempt's holders: the key, or the
-    /// reference. The provider would take the other one for a new payment, and find nothing by it.
+    /// Whether the caller gives the provider the same text as the attempt's holders: the key, or
+    /// the reference. The provider would take the other one for a new payment, and find nothing by
+    /// it.
     pub fn has_setting_of(&self, caller: OwnCaller) -> bool {
         self.sends_reference() == caller.sends_reference || !rule!(SameSettingContinues)
     }

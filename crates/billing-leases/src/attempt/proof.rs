@@ -70,8 +70,8 @@ impl Attempt {
                     && !self.taken_over
                     && self.own().is_none_or(|own| !own.was_unknown)
             }
-            // The object can be confirmed again by the next attempt, or by a request that is still in
-            // flight. For a withdrawn invoice only its cancellation ends that.
+            // The object can be confirmed again by the next attempt, or by a request that is still
+            // in flight. For a withdrawn invoice only its cancellation ends that.
             Finality::Object => object_recorded && self.state != AttemptState::Withdrawn,
             Finality::NoObject if !rule!(NoObjectComparedWithLedger) => true,
             Finality::NoObject => !object_recorded && self.state != AttemptState::Closing,

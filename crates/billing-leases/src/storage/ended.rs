@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::cow::CowMap;
 use super::table::hash_bytes;
-use crate::session::{EndedKind, EndedSession};
+use crate::records::{EndedKind, EndedSession};
 use billing_types::{ClusterTime, SessionId};
 
 /// About 70 records. A look-up that finds its hash in the index decodes one block.
@@ -255,7 +255,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
-    use crate::session::QueuePlace;
+    use crate::records::QueuePlace;
     use billing_types::FencingToken;
     use billing_types::Rejection;
 

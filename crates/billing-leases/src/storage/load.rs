@@ -8,7 +8,7 @@ use billing_types::{BadSnapshot, InvoiceId};
 use super::cow::CowMap;
 use super::digest::{Tag, digest};
 use super::ended::EndedSessions;
-use crate::session::{Answer, EndedSession, RequestBody, Session};
+use crate::records::{Answer, EndedSession, RequestBody, Session};
 use crate::session_table::SessionTable;
 use crate::slot::{Slot, Waiter};
 

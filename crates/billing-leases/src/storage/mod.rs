@@ -1,5 +1,5 @@
-//! Holds, hashes and loads records. Has no rule. The ledger uses the maps and digests for its own
-//! records too.
+//! Holds, hashes and loads records. Answers no request. The ledger uses the maps and digests for
+//! its own records too.
 
 pub mod cow;
 pub mod digest;

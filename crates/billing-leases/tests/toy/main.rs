@@ -91,13 +91,32 @@ fn no_attempt_reopens_beside_an_open_one() {
     let id = &invoice();
     let token = acquire(toy, 1).unwrap();
     let first = open(toy, id, token).unwrap();
-    toy.slots
-        .get_mut(id)
-        .unwrap()
-        .settle(first, &"pay-1".parse().unwrap());
+    toy.slots.get_mut(id).unwrap().end(Proof::PaymentFailed {
+        payment: "pay-1".parse().unwrap(),
+    });
     open(toy, id, token).unwrap();
     toy.slots
         .get_mut(id)
         .unwrap()
         .reopen(first, AttemptState::Open);
+}
+
+#[test]
+#[should_panic(expected = "a charged attempt stays ended")]
+fn a_charged_attempt_never_reopens() {
+    let toy = &mut Toy::default();
+    let token = acquire(toy, 1).unwrap();
+    let first = open(toy, &invoice(), token).unwrap();
+    let slot = toy.slots.get_mut(&invoice()).unwrap();
+    slot.settle(first, &"pay-1".parse().unwrap());
+    slot.reopen(first, AttemptState::Open);
+}
+
+#[test]
+fn the_invariants_notice_a_lost_slot() {
+    let toy = &mut Toy::default();
+    acquire(toy, 1).unwrap();
+    toy.slots.clear();
+    let broken = toy.finish_entry().unwrap_err();
+    assert!(broken.what.contains("that it does not hold"), "{broken}");
 }

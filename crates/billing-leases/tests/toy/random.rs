@@ -1,5 +1,5 @@
-//! Plays seeded histories of careless clients, which repeat old requests and use old tokens. The judge
-//! keeps its own books, from the audit log and the replies.
+//! Plays seeded histories of careless clients, which repeat old requests and use old tokens. The
+//! judge keeps its own books, from the audit log and the replies.
 
 use std::collections::{BTreeMap, BTreeSet};
 

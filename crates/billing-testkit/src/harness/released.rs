@@ -20,7 +20,7 @@ const PROGRAMS: [&str; 3] = ["billingd", "billing-worker", "billingctl"];
 pub struct Release {
     pub version: &'static str,
     pub commit: &'static str,
-    /// The number of its rules and formats in `billing-core/src/release.rs`.
+    /// The number of its rules and formats in `billing-types/src/release.rs`.
     pub number: u32,
 }
 

@@ -9,6 +9,7 @@ use crate::command::{
     AttemptOutcome, Charged, Finality, NotCharged, Resolution, ResolveCharge, Retry, SettleCharge,
 };
 use crate::digest::{Tag, digest};
+use crate::extension::AttemptExtension;
 use crate::ids::{
     AttemptNumber, FencingToken, IdempotencyKey, InvoiceId, ObjectId, Reference, RetryInMs,
 };
@@ -16,8 +17,7 @@ use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::backoff_ms;
-use crate::ledger::record::state::{Invoice, LastSettlement, Phase};
+use crate::ledger::record::state::{Invoice, LastSettlement, Phase, backoff_ms};
 use crate::limits::PENDING_MS_MAX;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::{AttemptState, Reply, ReviewReason};
@@ -616,4 +616,12 @@ impl Invoice {
         let notes = self.notes.as_ref();
         notes.is_some_and(|notes| notes.struck.contains(reference))
     }
+}
+
+/// Stores the wait after a decline. It also holds if a look-up ends the attempt, or its amount
+/// has changed. No later decline shortens it.
+pub(crate) fn keep_wait(extension: &mut AttemptExtension, retry_in: Option<RetryInMs>) {
+    let wait = &mut extension.wait_after_decline;
+    let both = wait.unwrap_or(retry_in).zip(retry_in);
+    *wait = Some(both.map(|(earlier, new)| earlier.max(new)));
 }

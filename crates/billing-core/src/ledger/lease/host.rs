@@ -75,8 +75,8 @@ impl Host for Ledger {
         self.open_attempt_view(self.invoice(id)?)
     }
 
-    /// An invoice with an unresolved attempt is now IN_DOUBT and gets a back-off, unless it waits for
-    /// the provider. `serve_freed_invoices` passes it to its next waiter after the command.
+    /// An invoice with an unresolved attempt is now IN_DOUBT and gets a back-off, unless it waits
+    /// for the provider. `serve_freed_invoices` passes it to its next waiter after the command.
     fn lease_ended(&mut self, invoice: &mut InvoiceHandle) {
         let now = self.scalars.now;
         let invoice = invoice.change();

@@ -75,11 +75,11 @@ impl Invoice {
     pub(crate) fn number_of_struck(&self, entry: &Entry) -> Option<AttemptNumber> {
         let has_made_it = |attempt: &&Attempt| matches!(&attempt.proof, Some(Proof::Struck { reference, .. }) if *reference == entry.id);
         let settled = |attempt: &&Attempt| !attempt.is_unresolved();
-        let attempt = (self.slot.attempts().iter().find(has_made_it)).or(self
-            .slot
-            .attempts()
+        let attempts = self.slot.attempts();
+        let attempt = attempts
             .iter()
-            .rfind(settled));
+            .find(has_made_it)
+            .or(attempts.iter().rfind(settled));
         attempt
             .filter(|_| entry.kind.is_money_in())
             .map(|attempt| attempt.number)

@@ -11,8 +11,8 @@ use crate::order::MethodDecline;
 
 impl Ledger {
     /// Stores the decline of the unresolved attempt with the requested payment method, so that a
-    /// repeated request gets the decline and no new attempt. Does nothing, and returns false, if the
-    /// attempt did not use that method.
+    /// repeated request gets the decline and no new attempt. Does nothing, and returns false, if
+    /// the attempt did not use that method.
     pub(crate) fn store_decline(
         &self,
         invoice: &mut InvoiceHandle,
@@ -52,8 +52,8 @@ impl Ledger {
         true
     }
 
-    /// Counts the decline that `store_decline` has just stored towards the card networks' limits. Its
-    /// wait then lasts until those limits allow another attempt.
+    /// Counts the decline that `store_decline` has just stored towards the card networks' limits.
+    /// Its wait then lasts until those limits allow another attempt.
     pub(crate) fn count_decline(&self, invoice: &mut InvoiceHandle) {
         let extension = &mut invoice.change().extension;
         let order = extension.order.as_mut();

@@ -2,7 +2,7 @@
 
 use billing_leases::{Attempt, Decline, Proof};
 
-use super::holders::{forget_newest_holder, keep_wait};
+use super::holders::forget_newest_holder;
 use super::tracked::{Report, Source};
 use crate::audit::AuditEvent;
 use crate::command::{Finality, FinishOwnCharge, OwnOutcome, OwnRetry, Resolution, ResolveCharge};
@@ -11,11 +11,10 @@ use crate::ids::{
     DeclineCode, Detail, Evidence, FencingToken, IdempotencyKey, Reference, RetryInMs,
 };
 use crate::ledger::Ledger;
-use crate::ledger::attempt::settle::{NextAttempt, record_decline};
+use crate::ledger::attempt::settle::{NextAttempt, keep_wait, record_decline};
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::backoff_ms;
-use crate::ledger::record::state::{Invoice, LastSettlement, Phase};
+use crate::ledger::record::state::{Invoice, LastSettlement, Phase, backoff_ms};
 use crate::limits::NOT_SENT;
 use crate::own_charge::OwnAttempt;
 use crate::rejection::{Rejection, invalid};

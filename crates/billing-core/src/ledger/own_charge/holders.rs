@@ -73,30 +73,22 @@ impl Ledger {
 
 /// Notes a further holder. With too many that run, the ledger stops to follow them, and only a
 /// person can then say that all have stopped.
-pub(super) fn add_running_holder(attempt: &mut AttemptExtension, holder: RunningHolder) {
-    let running = &mut attempt.running_holders;
+pub(super) fn add_running_holder(extension: &mut AttemptExtension, holder: RunningHolder) {
+    let running = &mut extension.running_holders;
     running.take_if(|running| running.len() >= OWN_HOLDERS_MAX);
     if let Some(running) = running {
         running.reserve_exact(1);
         running.push(holder);
     }
-    attempt.was_looked_up = None;
+    extension.was_looked_up = None;
 }
 
 /// Forgets the name of the newest holder, which has sent nothing. It then does not count
 /// towards the limit on holders.
-pub(super) fn forget_newest_holder(attempt: &mut AttemptExtension) {
-    if attempt.has_new_holder.take().is_some()
-        && let Some(own) = &mut attempt.own
+pub(super) fn forget_newest_holder(extension: &mut AttemptExtension) {
+    if extension.has_new_holder.take().is_some()
+        && let Some(own) = &mut extension.own
     {
         own.holders.pop();
     }
-}
-
-/// Stores the wait after a decline. It also holds if a look-up ends the attempt, or its amount
-/// has changed. No later decline shortens it.
-pub(super) fn keep_wait(attempt: &mut AttemptExtension, retry_in: Option<RetryInMs>) {
-    let wait = &mut attempt.wait_after_decline;
-    let both = wait.unwrap_or(retry_in).zip(retry_in);
-    *wait = Some(both.map(|(earlier, new)| earlier.max(new)));
 }

@@ -2,14 +2,13 @@
 
 use billing_leases::{Attempt, Decline, Proof};
 
-use super::holders::keep_wait;
 use super::tracked::{Order, Report, Source};
 use crate::audit::AuditEvent;
 use crate::collection::{Unpaid, UnpaidCause};
 use crate::command::{Finality, OwnRetry, PaymentFailure};
 use crate::ids::{Detail, FencingToken, Reference};
 use crate::ledger::Ledger;
-use crate::ledger::attempt::settle::{NextAttempt, record_decline};
+use crate::ledger::attempt::settle::{NextAttempt, keep_wait, record_decline};
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};

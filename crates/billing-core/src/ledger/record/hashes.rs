@@ -35,8 +35,8 @@ impl Ledger {
         self.hash_over(self.digests)
     }
 
-    /// Returns the state hash for this sum of the invoices' digests. Adds the sessions, and the values
-    /// that belong to no record.
+    /// Returns the state hash for this sum of the invoices' digests. Adds the sessions, and the
+    /// values that belong to no record.
     pub(super) fn hash_over(&self, invoices: u128) -> [u8; 32] {
         let digests = invoices.wrapping_add(self.sessions.digest_sum());
         let mut bytes = Vec::with_capacity(512);

@@ -1,7 +1,7 @@
 //! The records of the ledger, and everything that follows from one record alone, such as its status
 //! or its next deadline. Fields marked "derived" are not stored; they are computed from the others.
 //!
-//! The stored fields are frozen. New ones go into `extension.rs`.
+//! The stored fields are frozen. New ones go into `extension.rs` of `billing-types`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Damages a slot through its stored bytes, because no method of it can break an invariant.
+//! Damages a slot through its stored bytes, because its fields are private.
 
 use billing_leases::{Attempt, Lease};
 use serde::{Deserialize, Serialize};

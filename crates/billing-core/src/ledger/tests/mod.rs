@@ -261,6 +261,10 @@ fn i1_detects_two_open_attempts_and_a_paid_invoice_without_exactly_one_charge() 
 fn i2_detects_leases_sessions_queues_and_indexes_that_disagree() {
     detects_in("charging", "I2", in_slot(|slot| slot.lease = None));
     detects_in("leased", "I2", |invoice| invoice.phase = Phase::Failed);
+    detects("I2", |ledger| {
+        // Its waiters are not served.
+        ledger.with_existing_invoice(&id("leased"), Ledger::end_lease_by_command);
+    });
     let without_queue = in_slot(|_| {});
     detects_in("leased", "I2", without_queue);
     detects("I2", |ledger| {

@@ -1,4 +1,4 @@
-//! The records of a session and of its requests. The stored fields are frozen. Fields marked
+//! The records of a session and of its requests. Their stored layout must not change. Fields marked
 //! "derived" are not stored; they are computed from the others.
 
 use billing_types::{
@@ -32,8 +32,8 @@ pub struct Session {
     /// Derived: the leases that the session holds.
     #[serde(skip)]
     pub(crate) leases: CowMap<FencingToken, InvoiceId>,
-    /// Derived: the digest of this session that `SessionTable::digests` includes. Requests have their
-    /// own.
+    /// Derived: the digest of this session that `SessionTable::digests` includes. Requests have
+    /// their own.
     #[serde(skip)]
     pub(crate) digest: u128,
     /// Derived: the session has changed since that digest.
@@ -168,7 +168,7 @@ pub(crate) struct QueuePlace {
     pub ticket: u64,
 }
 
-/// An ended session, remembered so that its id is never used again.
+/// An ended session, remembered for a time so that its id is refused.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EndedSession {
     pub(crate) id: SessionId,
