@@ -453,7 +453,12 @@ impl<'a> Planner<'a> {
             });
         }
         let Some(other) = self.backs.first() else {
-            let paid = self.entry.map_or(state.sums().due, |entry| entry.amount);
+            // A payment that is not recorded yet may have been for the total, whatever is due now.
+            let total = state
+                .bill
+                .as_ref()
+                .map_or(u64::MAX, |bill| bill.amount.get());
+            let paid = self.entry.map_or(total, |entry| entry.amount);
             return (amount < paid).then(|| {
                 Step::Refuse(Message::new(
                     "this gives back only a part of the payment, and has no id",
