@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use billing_client::v1::ChargeReason;
-use billing_client::{ChargeOutcome, Client, Failure, OwnCharge, OwnEntry};
+use billing_client::{ChargeOutcome, Client, Failure, OwnCharge, OwnEntry, PaymentNews};
 use billing_testkit::harness::{Cluster, TIMEOUT, wait_until};
 
 use crate::common::{billingctl, one_node, run_in, start_cluster};
-use crate::own_advice::{Application, Fate, TOTAL, bill, follow, shell};
+use crate::own_advice::{Application, Fate, TOTAL, advised, bill, follow, shell};
 
 /// Long enough for a node's refusal to arrive.
 const SHORT_DEADLINE: Duration = Duration::from_secs(5);
@@ -83,7 +83,22 @@ async fn the_advice_about_a_fee_after_the_payment_ends_the_listing() -> Result<(
     assert_eq!(billingctl(&cluster, list, 0, &[]).await?.trim(), "inv");
     follow(&cluster, "inv", "under an id of its own; then", "PAID")?;
     assert_eq!(charge(client, &raised).await?, Err(ChargeReason::Paid));
-    assert!(!client.get_own_invoice("inv").await?.needs_person);
+    let read = client.get_own_invoice("inv").await?;
+    assert!(!read.needs_person);
+
+    // The bank returns the payment, and the operator had not billed the fee.
+    let payment = read.state.context("a state")?.payment_id;
+    client
+        .report_payment(PaymentNews::returned("inv", &payment, "ret-1", 4_900))
+        .await?;
+    client.retry_own_invoice("inv", "card-2").await?;
+    assert_eq!(
+        charge(client, &raised).await?,
+        Err(ChargeReason::NeedsPerson)
+    );
+    let line = advised(&cluster, "inv", "state the new total")?;
+    shell(&cluster, &line.replace("TOTAL_MINOR", "5400"))?.expect(0, &[])?;
+    assert_eq!(charge(client, &raised).await?, Ok(5_400));
     Ok(())
 }
 

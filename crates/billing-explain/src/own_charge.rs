@@ -167,6 +167,9 @@ fn changed(state: &InvoiceFacts) -> Option<String> {
         quoted(&next.customer_id),
         money(next.total_minor.unsigned_abs().into(), &next.currency)
     );
+    let is_same_payer = state.bill.as_ref().is_some_and(|bill| {
+        bill.customer.as_str() == next.customer_id && bill.currency.as_str() == next.currency
+    });
     let payment = state.payment_ids().first().map(|payment| quoted(payment));
     Some(match payment {
         Some(payment) if state.api_status() == InvoiceStatus::Paid => format!(
@@ -175,8 +178,15 @@ fn changed(state: &InvoiceFacts) -> Option<String> {
              {payment} --evidence TEXT"
         ),
         _ if state.api_status() == InvoiceStatus::Cancelled => format!(
-            "{stated}, but credit notes have closed the invoice; bill only what they do not cover, \
-             under an id of its own; then: billingctl invoice cancel {id} --reason TEXT"
+            "{stated}, but credit notes have closed the invoice; if anything is still owed, bill \
+             that and any later fee under an id of its own; then: billingctl invoice cancel {id} \
+             --reason TEXT"
+        ),
+        _ if is_same_payer => format!(
+            "{stated}, but money is owed again after a person has dealt with that difference; if it \
+             was billed under another id or refunded, let the application state the recorded total \
+             under a higher version; only if it was not, state the new total: {}",
+            correct_total(state.invoice_id(), &next.customer_id, &next.currency)
         ),
         _ => format!(
             "{stated}, but money has moved under the recorded customer and currency; if those are \

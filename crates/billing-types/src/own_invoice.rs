@@ -12,7 +12,7 @@ pub struct OwnVersion {
     pub number: u64,
     /// The debt of that version, as long as it differs from the recorded one.
     pub next_debt: Option<OwnDebt>,
-    /// A confirmation or a cancellation has said that the invoice stays closed under `next_debt`.
+    /// An operator has confirmed that the recorded payments pay `next_debt` too.
     pub is_accepted: bool,
 }
 

@@ -112,6 +112,22 @@ fn a_debit_that_succeeds_leaves_the_invoice_paid_and_listed() {
 }
 
 #[test]
+fn after_a_return_a_fee_that_may_be_billed_elsewhere_is_a_question() {
+    check_permitted(
+        "
+         0s  ana finishes inv/1 charged id P1 token 1 => paid by P1; total 49
+         1d  ben asks inv of 54 version 2        => paid by P1; total 49
+         1d  op resolves inv/1 charged P1        => PAID
+         2d  web tells inv P1 returned R1 of 49  => needs a person: FAILED; total 49
+         2d  ben changes inv retry card-2        => needs a person: PENDING; 49 due
+         2d  ben asks inv of 54 version 3        => needs a person: PENDING; total 49
+         2d  case of inv                         => invoice_changed
+         2d  ben asks inv of 49 version 4        => L.2.inv of 49 within 60000 ms, token 2
+    ",
+    );
+}
+
+#[test]
 fn after_a_return_the_newest_total_is_charged() {
     check_permitted(
         "
@@ -200,8 +216,8 @@ fn a_fee_on_a_fully_credited_invoice_is_listed_until_it_is_cancelled() {
          2s  case of inv                     => invoice_changed
          3s  op cancels inv                  => CANCELLED
          3s  case of inv                     => finished
-         4s  ben asks inv of 59 version 3    => cancelled; total 49
-         4s  case of inv                     => invoice_changed
+         4s  op strikes C1 of inv            => CANCELLED
+         2h  ben asks inv of 54 version 2    => cancelled; total 49
     ",
     );
 }

@@ -1,5 +1,5 @@
-//! The places at which the money rules of release 6 leave those of release 5. Each is one named
-//! branch, so that the rules themselves ask for no release.
+//! The places at which the money rules of later releases leave those of release 5. Each is one
+//! named branch, so that the rules themselves ask for no release.
 
 use super::Addition;
 use crate::ledger::Ledger;
@@ -10,6 +10,12 @@ impl Ledger {
     /// Release 5 takes that part for the whole debt, and keeps no second payment.
     pub(in crate::ledger) fn keeps_each_late_payment(&self) -> bool {
         self.has(Addition::OwedAfterCancellation)
+    }
+
+    /// Whether to record the cancellation of an own invoice that only credit notes have closed. It
+    /// then also gives up a later version's total. Release 6 drops it.
+    pub(in crate::ledger) fn cancels_credited(&self, invoice: &InvoiceHandle) -> bool {
+        self.has(Addition::OwnPayments) && invoice.has_own_charges() && !invoice.is_cancelled()
     }
 
     /// Notes that the journal's next fact is a correction. Those under release 5 stay in their months.

@@ -28,11 +28,8 @@ impl Ledger {
         invoice: &mut InvoiceHandle,
         debt: &CancelDebt,
     ) -> Result<Reply, Rejection> {
-        if invoice.phase == Phase::Cancelled {
-            invoice.accept_version();
-            return invoice.status_reply();
-        }
-        if invoice.ignores_cancellation(debt) {
+        let is_repeat = invoice.phase == Phase::Cancelled && !self.cancels_credited(invoice);
+        if is_repeat || invoice.ignores_cancellation(debt) {
             return invoice.status_reply();
         }
         if !invoice.is_in_review_for_row_alone() {

@@ -257,7 +257,7 @@ impl Ledger {
             return Ok(false);
         }
         let entry = &charged.reference;
-        if invoice.phase == Phase::Paid && invoice.holds(entry) {
+        if invoice.holds(entry) {
             invoice.accept_version();
         }
         let id = invoice.provider_id_of(entry).clone();

@@ -56,7 +56,10 @@ impl Ledger {
         };
         if *next != recorded {
             let is_open = matches!(invoice.phase, Phase::Ready | Phase::Failed);
-            if !is_open || invoice.may_be_charged() {
+            // After a return, an accepted difference may be billed under another id already.
+            let version = invoice.extension.version.as_deref();
+            let is_accepted = version.is_some_and(|version| version.is_accepted);
+            if !is_open || is_accepted || invoice.may_be_charged() {
                 return;
             }
             let submit = SubmitInvoice {
@@ -222,7 +225,7 @@ impl Invoice {
         match self.phase {
             Phase::Paid => !version.is_accepted && rule!(PaidInvoiceChangeIsListed),
             Phase::Ready | Phase::Failed => !self.may_be_charged(),
-            Phase::Cancelled => !version.is_accepted && !self.is_cancelled(),
+            Phase::Cancelled => !self.is_cancelled(),
             Phase::Review(_) => false,
         }
     }
@@ -250,10 +253,10 @@ impl Invoice {
 }
 
 impl InvoiceHandle {
-    /// Notes the decision that a PAID or CANCELLED invoice stays so under its highest version.
-    pub(crate) fn accept_version(&mut self) {
-        if self.is_settled()
-            && self.asks_about_version()
+    /// Notes an operator's word that the payments of a PAID invoice also pay its highest version.
+    pub(super) fn accept_version(&mut self) {
+        if self.phase == Phase::Paid
+            && self.next_debt().is_some()
             && let Some(version) = &mut self.change().extension.version
         {
             version.is_accepted = true;
