@@ -53,8 +53,13 @@ impl From<&CollectionView> for v1::Collection {
         let tried = view.tried_methods.as_ref();
         let methods = tried.into_iter().flat_map(|tried| &tried.methods);
         Self {
-            case: (view.case).map_or(0, |case| v1::CollectionCase::from(case).into()),
-            reason: (view.case.and_then(Collection::reason)).map_or(0, WireEnum::number),
+            case: view
+                .case
+                .map_or(0, |case| v1::CollectionCase::from(case).into()),
+            reason: view
+                .case
+                .and_then(Collection::reason)
+                .map_or(0, WireEnum::number),
             next_attempt_at: next_attempt_at.map(timestamp),
             cause: view.unpaid.map_or(0, |unpaid| unpaid.cause.number()),
             cause_since: view.unpaid.map(|unpaid| timestamp(unpaid.since)),
@@ -62,7 +67,11 @@ impl From<&CollectionView> for v1::Collection {
             tried_methods: methods.map(ToString::to_string).collect(),
             declined_at: tried.map(|tried| timestamp(tried.declined_at)),
             findings: view.findings.iter().map(ToString::to_string).collect(),
-            found_payment_ids: (view.found_payments.iter().map(ToString::to_string)).collect(),
+            found_payment_ids: view
+                .found_payments
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
             own_charge: view.own_charge.as_ref().map(Into::into),
             deferral: view.deferral.as_ref().map(|deferral| {
                 v1::Deferral::new(

@@ -71,7 +71,9 @@ impl TryFrom<&v1::Finding> for Finding {
         let payments = finding.payment_ids.iter().map(|id| Reference::new(id));
         Ok(Self {
             key: required(finding.key.as_ref(), "key")?.try_into()?,
-            payments: (payments.collect::<Result<_, _>>()).map_err(in_field("payment_ids"))?,
+            payments: payments
+                .collect::<Result<_, _>>()
+                .map_err(in_field("payment_ids"))?,
             detail: Detail::new(&finding.detail)?,
             since: required_time(finding.since.as_ref(), "since")?,
         })

@@ -519,7 +519,10 @@ impl From<&JournalView> for v1::Journal {
         Self {
             version: journal.version,
             undoable: journal.undoable.iter().map(Into::into).collect(),
-            open_disputes: (journal.open_disputes.iter().zip(&journal.dispute_stages))
+            open_disputes: journal
+                .open_disputes
+                .iter()
+                .zip(&journal.dispute_stages)
                 .map(|(dispute, stage)| open_dispute(dispute, *stage))
                 .collect(),
             grace_ms: journal.grace_ms,

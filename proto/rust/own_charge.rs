@@ -71,7 +71,11 @@ impl TryFrom<&v1::BeginRequest> for BeginOwnCharge {
             customer: CustomerId::new(&request.customer_id)?,
             total,
             currency: Currency::new(&request.currency)?,
-            amount: (request.amount_minor.map(amount_from_wire).transpose()?).unwrap_or(total),
+            amount: request
+                .amount_minor
+                .map(amount_from_wire)
+                .transpose()?
+                .unwrap_or(total),
             request: RequestId::from_slice(&request.request_id)?,
             is_repeat: request.repeat,
             lease,
@@ -312,7 +316,10 @@ impl From<&OwnChargeView> for v1::OwnCharge {
         Self {
             holder: view.holder.clone(),
             has_keys: view.has_keys,
-            payment_id: (view.payment_id.as_ref()).map_or_else(String::new, ToString::to_string),
+            payment_id: view
+                .payment_id
+                .as_ref()
+                .map_or_else(String::new, ToString::to_string),
             running_holders: view.running_holders.clone(),
             holders_ended: view.holders_ended,
             has_look_up: view.has_look_up,

@@ -194,7 +194,10 @@ async fn a_reader_gets_the_findings_and_stores_none() -> Result<()> {
     options.flags = vec![format!("--token-hashes={}/hashes", folder.path().display())];
     let mut cluster = Cluster::spawn(options)?;
     let reader = Client::builder().endpoints(cluster.endpoints());
-    cluster.client = (reader.deadline(TIMEOUT).token(Token::read(token)?)).build()?;
+    cluster.client = reader
+        .deadline(TIMEOUT)
+        .token(Token::read(token)?)
+        .build()?;
     cluster.wait_for_agreement().await?;
     let test = TestBed {
         provider: Provider::start(folder.path(), &[]).await?,

@@ -77,10 +77,10 @@ async fn a_restart_does_not_log_an_old_alarm_again() -> Result<()> {
     let (lease, key) = worker.begin("inv-0", None).await?;
     for payment in ["pi_inv-0", "pi_second"] {
         let charged = AttemptOutcome::charged(payment)?;
-        (cluster
+        cluster
             .client
-            .settle_charge("inv-0", lease.token(), &key, &charged))
-        .await?;
+            .settle_charge("inv-0", lease.token(), &key, &charged)
+            .await?;
     }
     cluster.kill(1)?;
     cluster.start_node(1)?;

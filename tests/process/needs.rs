@@ -47,7 +47,8 @@ async fn reported(test: &TestBed) -> Result<BTreeMap<String, String>> {
 
 /// Waits until the report has exactly these needs. Then checks that every tool shows the same.
 async fn check_all_agree(test: &TestBed, needs: &Needs<'_>) -> Result<()> {
-    let expected: BTreeMap<_, _> = (needs.iter())
+    let expected: BTreeMap<_, _> = needs
+        .iter()
         .map(|(reason, ids)| (reason.to_string(), ids.to_string()))
         .collect();
     let is_reported = async || Ok(reported(test).await? == expected);
@@ -93,7 +94,8 @@ async fn check_all_agree(test: &TestBed, needs: &Needs<'_>) -> Result<()> {
             .with_context(|| format!("the overview lacks {reason}"))?;
         let (line, _) = rest.split_once("</li>").context("no end of the line")?;
         let count = format!("\"count\">{}<", ids.len());
-        let oldest = (groups.iter())
+        let oldest = groups
+            .iter()
             .filter_map(|group| group.oldest_invoice_ids.first())
             .find(|id| ids.contains(&id.as_str()))
             .context("no oldest invoice")?;
@@ -297,7 +299,10 @@ async fn a_due_invoice_needs_a_person_while_no_worker_runs() -> Result<()> {
     }
     // Only a slow disk may fail a check.
     let doctor = test.cluster.billingctl(&["doctor"]).await?;
-    let failures = (doctor.stdout.lines()).filter(|line| line.starts_with("FAIL  disk"));
+    let failures = doctor
+        .stdout
+        .lines()
+        .filter(|line| line.starts_with("FAIL  disk"));
     assert_eq!(
         doctor.code,
         Some(failures.count().try_into()?),

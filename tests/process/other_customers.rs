@@ -196,7 +196,10 @@ async fn a_webhook_at_a_worker_without_the_row_leaves_no_question_about_the_paye
             .call("POST /v1/payment_intents", &form)
             .await?;
         let events = billing.provider.call("POST /_config/events", "").await?;
-        let event = (events.as_array().into_iter().flatten())
+        let event = events
+            .as_array()
+            .into_iter()
+            .flatten()
             .rfind(|event| event["data"]["object"]["id"] == paid["id"])
             .context("no event")?;
         let request = delivery(event, &sign(SECRET, event, 0)?);

@@ -60,12 +60,14 @@ impl<'a> Shop<'a> {
 
     async fn charge_card(&self, invoice: &str, payment: &str) -> Result<ChargeReason> {
         let outcome = ChargeOutcome::charged(payment);
-        (self.charge(invoice, payment, Status::Collected, outcome)).await
+        self.charge(invoice, payment, Status::Collected, outcome)
+            .await
     }
 
     async fn debit(&self, invoice: &str, payment: &str) -> Result<ChargeReason> {
         let outcome = ChargeOutcome::pending(payment, THREE_DAYS);
-        (self.charge(invoice, payment, Status::Running, outcome)).await
+        self.charge(invoice, payment, Status::Running, outcome)
+            .await
     }
 
     /// Pays the invoice, and lets the bank take all of it back.
@@ -95,7 +97,8 @@ impl<'a> Shop<'a> {
         let reason = self.charge_card(invoice, &format!("card_{invoice}")).await;
         assert_eq!(reason?, ChargeReason::Paid, "{invoice}");
         let books = self.books.borrow();
-        let standing: Vec<_> = (books.iter())
+        let standing: Vec<_> = books
+            .iter()
             .filter(|(_, (of, status))| of == invoice && *status != Status::Gone)
             .map(|(id, (_, status))| (id.as_str(), *status == Status::Collected))
             .collect();

@@ -80,7 +80,9 @@ async fn an_old_voter_stops_beside_its_restored_standby_and_remembers_that() -> 
     at_old_voter(&old, "lease acquire nightly", 2, &[STOPPED])?;
     let charged = AttemptOutcome::charged("pi_inv-0")?;
     let client = &old.client;
-    (client.settle_charge("inv-0", lease.token(), &key, &charged)).await?;
+    client
+        .settle_charge("inv-0", lease.token(), &key, &charged)
+        .await?;
     let paid = client.get_invoice("inv-0", false).await?;
     assert_eq!(paid.status(), InvoiceStatus::Paid);
 
@@ -107,7 +109,9 @@ async fn a_rehearsed_restore_that_calls_production_does_not_stop_it() -> Result<
     // By mistake, the rehearsal takes production's node for a member of its own.
     let voter = production.view(1).await?.members[0].clone();
     let rehearsal = billing_client::Client::connect([&client]).await?;
-    (rehearsal.add_learner(7, &voter.client_address, &voter.raft_address)).await?;
+    rehearsal
+        .add_learner(7, &voter.client_address, &voter.raft_address)
+        .await?;
     // This call greets each member.
     rehearsal.lift_stop("nothing has stopped").await?;
     assert_eq!(rehearsal.ledger(false).await?.replaced_by, None);

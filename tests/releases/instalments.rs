@@ -67,7 +67,10 @@ async fn a_worker_of_0_4_cancels_an_instalment_that_is_about_to_be_confirmed() -
     let intents = provider
         .call("GET /v1/payment_intents?limit=100", "")
         .await?;
-    let paid = (intents["data"].as_array().context("no list")?.iter())
+    let paid = intents["data"]
+        .as_array()
+        .context("no list")?
+        .iter()
         .filter(|intent| intent["status"] == "succeeded");
     assert_eq!(paid.count(), 1, "{intents}");
     cluster.stop().await

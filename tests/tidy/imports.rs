@@ -16,7 +16,9 @@ impl Modules {
     pub fn new(files: impl IntoIterator<Item = (String, String)>) -> Self {
         let mut modules = BTreeMap::<ItemPath, String>::new();
         for (file, text) in files {
-            let module: ItemPath = (file.trim_end_matches(".rs").split('/'))
+            let module: ItemPath = file
+                .trim_end_matches(".rs")
+                .split('/')
                 .filter(|part| !["mod", "lib", "main"].contains(part))
                 .map(str::to_owned)
                 .collect();
@@ -32,10 +34,14 @@ impl Modules {
 
     /// Each circle, as the imports that form it.
     pub fn circles(&self) -> Vec<Vec<String>> {
-        let imports: BTreeMap<_, _> = (self.0.keys())
+        let imports: BTreeMap<_, _> = self
+            .0
+            .keys()
             .map(|module| (module, self.imports(module)))
             .collect();
-        let reached: BTreeMap<_, _> = (self.0.keys())
+        let reached: BTreeMap<_, _> = self
+            .0
+            .keys()
             .map(|start| {
                 let mut seen = BTreeSet::new();
                 let mut next = vec![start];

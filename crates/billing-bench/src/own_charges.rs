@@ -92,7 +92,8 @@ pub async fn run(common: &CommonArgs, args: &Args) -> Result<Report> {
         common.rounds, common.seconds
     ));
     report.line(&version);
-    let figures: Vec<_> = (cells.iter())
+    let figures: Vec<_> = cells
+        .iter()
         .map(|(callers, rounds)| Figure::of(*callers, rounds))
         .collect();
     report.table(&HEAD, &figures.iter().map(Figure::row).collect::<Vec<_>>());
@@ -119,7 +120,9 @@ fn billingd_callers(
             let id = format!("{holder}-{charges}");
             let invoice = OwnCharge::new(&id, 4_900, "EUR", &format!("cus-{id}"));
             let outcome = ChargeOutcome::charged(&format!("pay-{id}"));
-            let result = (client.charge_once(&invoice, &holder, |_| async { Ok(outcome) })).await?;
+            let result = client
+                .charge_once(&invoice, &holder, |_| async { Ok(outcome) })
+                .await?;
             ensure!(
                 result.outcome.is_some() && result.state.reason() == v1::ChargeReason::Paid,
                 "{id}: {}",

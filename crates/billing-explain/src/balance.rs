@@ -228,7 +228,9 @@ impl InvoiceFacts {
         self.row_closed
             && self.row_total().is_none()
             && self.payments.len() == 1
-            && (self.receipts()).all(|receipt| !receipt.own && receipt.counted_by_source)
+            && self
+                .receipts()
+                .all(|receipt| !receipt.own && receipt.counted_by_source)
     }
 
     /// Returns the newest transfer or credit note that counts. Only such an entry can have a

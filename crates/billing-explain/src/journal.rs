@@ -169,7 +169,9 @@ pub fn refund_reason(state: &InvoiceFacts) -> Option<String> {
             .iter()
             .any(|action| action.kind == ActionKind::Cancellation);
     // A row with a total is also closed once it is paid, which lowers no debt.
-    let is_closed = (state.row_total()).map_or(state.row_closed, |total| total.is_void);
+    let is_closed = state
+        .row_total()
+        .map_or(state.row_closed, |total| total.is_void);
     let cause = if is_closed {
         ", because your database has closed the invoice".to_owned()
     } else if is_cancelled {

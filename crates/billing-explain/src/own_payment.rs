@@ -129,7 +129,9 @@ pub fn why_listed(audience: Audience, state: &InvoiceFacts) -> String {
 /// Says why this entry is in question, in lower case and without a full stop. None: it is none of
 /// [`InvoiceFacts::doubted_payments`].
 pub(crate) fn doubt(state: &InvoiceFacts, entry_id: &str) -> Option<String> {
-    let doubted = (state.doubted_payments()).find(|payment| payment.entry_id == entry_id)?;
+    let doubted = state
+        .doubted_payments()
+        .find(|payment| payment.entry_id == entry_id)?;
     let payment = in_quotes(&doubted.payment_id);
     Some(match doubted.other_invoice_id.as_str() {
         "" => format!(

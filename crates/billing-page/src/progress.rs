@@ -144,7 +144,9 @@ impl History {
         let start = self.before_run.or(self.first).unwrap_or(now);
         let since = |ms: u64| self.samples.iter().filter(move |sample| sample.at_ms >= ms);
         let minute_ago = since(start.at_ms.max(now.at_ms.saturating_sub(MINUTE_MS))).next();
-        let samples_per_bar = (since(start.at_ms).count().saturating_sub(1))
+        let samples_per_bar = since(start.at_ms)
+            .count()
+            .saturating_sub(1)
             .div_ceil(CHART_BARS)
             .max(1);
         let edges = self.samples.iter().rev().step_by(samples_per_bar);

@@ -311,7 +311,9 @@ impl Archivist {
     pub async fn require(&self, ledger: &Ledger) -> Result<(), StoreError> {
         let position = ArchivePosition {
             invoices: ledger.archive_last(),
-            audit: (ledger.audit_first_index()).saturating_sub(AUDIT_CHUNK_RECORDS as u64),
+            audit: ledger
+                .audit_first_index()
+                .saturating_sub(AUDIT_CHUNK_RECORDS as u64),
         };
         if position == ArchivePosition::default() {
             return Ok(());

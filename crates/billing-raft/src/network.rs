@@ -201,7 +201,9 @@ impl PeerClient {
             }
             Err(status) => {
                 free_by_node.did_not_answer(self.target);
-                (self.network.latest_restore).note_refusal(&self.address, &status);
+                self.network
+                    .latest_restore
+                    .note_refusal(&self.address, &status);
                 Err(failure(status))
             }
         }

@@ -44,7 +44,9 @@ impl LatestRestore {
 
     pub fn note(&self, other: RestoredCluster) {
         self.0.send_if_modified(|latest| {
-            let is_later = (latest.iter()).all(|known| known.token_last < other.token_last);
+            let is_later = latest
+                .iter()
+                .all(|known| known.token_last < other.token_last);
             if is_later {
                 *latest = Some(other);
             }

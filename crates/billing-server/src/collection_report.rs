@@ -41,7 +41,8 @@ pub(crate) async fn groups(ledger: &Ledger, now: WallTime) -> Vec<v1::Collection
 impl<'a> Group<'a> {
     fn add(&mut self, found: Unfinished<'a>, now: WallTime) {
         self.count += 1;
-        if (found.awaits_customer_since)
+        if found
+            .awaits_customer_since
             .is_some_and(|since| since.ms_until(now) < CUSTOMER_AWAITED_MS)
         {
             self.awaiting_customer += 1;

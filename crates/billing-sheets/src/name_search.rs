@@ -32,7 +32,9 @@ impl NameSearch {
         }
         let customer = percent_decode_str(customer_id).decode_utf8_lossy();
         let names = [invoice_id, &customer].map(Self::comparable);
-        (self.0.iter()).all(|word| names.iter().any(|name| name.contains(word)))
+        self.0
+            .iter()
+            .all(|word| names.iter().any(|name| name.contains(word)))
     }
 
     /// Drops a name's letter case, accents and punctuation. A name of signs alone stays as it is.

@@ -62,7 +62,9 @@ impl FromStr for TimeArg {
             "today" => Form::Today,
             "yesterday" => Form::Yesterday,
             "last-month" => Form::LastMonth,
-            _ => (text.parse().map(Form::Exact))
+            _ => text
+                .parse()
+                .map(Form::Exact)
                 .or_else(|_| text.parse().map(local))
                 .or_else(|_| format!("{text}-01").parse().map(Form::Month))
                 .or_else(|_| humantime::parse_duration(text).map(Form::Ago))

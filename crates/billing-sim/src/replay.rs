@@ -102,14 +102,19 @@ impl Invoice {
 
     /// Returns the open attempt, and the attempts that have ended with an outcome.
     pub fn attempts(&self) -> impl Iterator<Item = &Attempt> {
-        (self.attempt.iter().chain(&self.contradicted)).chain(&self.ended)
+        self.attempt
+            .iter()
+            .chain(&self.contradicted)
+            .chain(&self.ended)
     }
 
     /// The open attempt, or else the contradicted one that this record names. On an invoice that is
     /// in REVIEW already, that opens again without a record.
     pub fn open_attempt_for(&self, record: &AuditRecord) -> Option<&Attempt> {
         let is_named = |attempt: &&Attempt| Some(&attempt.key) == record.key.as_ref();
-        (self.attempt.as_ref()).or_else(|| self.contradicted.iter().find(is_named))
+        self.attempt
+            .as_ref()
+            .or_else(|| self.contradicted.iter().find(is_named))
     }
 
     fn end_attempt(&mut self) {
@@ -268,7 +273,9 @@ impl Replay {
                 invoice.charges.push(reference.as_str().to_owned())
             }
             AuditEvent::PaymentStruck { reference, .. } => {
-                let gone = (invoice.charges).extract_if(.., |charge| charge == reference.as_str());
+                let gone = invoice
+                    .charges
+                    .extract_if(.., |charge| charge == reference.as_str());
                 invoice.struck.extend(gone);
                 invoice
                     .object

@@ -54,7 +54,9 @@ impl Row {
         let mut sums = RowSums {
             total: sum("total", 0)?,
             paid: sum("paid", 1)?,
-            references: (raw.lines.iter())
+            references: raw
+                .lines
+                .iter()
                 .filter_map(|line| line.first()?.clone())
                 .chain(self.raw.named_payment.clone())
                 .collect(),

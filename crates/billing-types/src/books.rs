@@ -106,7 +106,10 @@ impl BooksView {
     /// due.
     #[must_use]
     pub fn exceeds_row(&self, stated: &RowTotal, held: u64, remainder: u64) -> bool {
-        let open = (self.reading.as_ref()).map_or(remainder, |reading| reading.open);
+        let open = self
+            .reading
+            .as_ref()
+            .map_or(remainder, |reading| reading.open);
         let recorded = held.saturating_sub(self.total.as_ref().map_or(0, |known| known.other));
         open > 0 && stated.total.saturating_sub(stated.other) > recorded + open
     }

@@ -103,8 +103,10 @@ impl RestrictedKey {
     /// Returns the API version that the newest request names.
     fn last_version(&self) -> Option<String> {
         let requests = self.requests.lock().ok()?;
-        let version =
-            (requests.last()?.lines()).find_map(|line| line.strip_prefix("stripe-version:"))?;
+        let version = requests
+            .last()?
+            .lines()
+            .find_map(|line| line.strip_prefix("stripe-version:"))?;
         Some(version.trim().to_owned())
     }
 

@@ -639,8 +639,10 @@ async fn adopt(shop: &Shop, case: &Value) -> Result<()> {
 fn try_each_answer(shop: &Shop, flags: &[&str], said: &str) -> Result<()> {
     for question in questions(said) {
         let mut lines = question.lines();
-        let (_, headline) =
-            (lines.next().and_then(|line| line.split_once(". "))).context("empty")?;
+        let (_, headline) = lines
+            .next()
+            .and_then(|line| line.split_once(". "))
+            .context("empty")?;
         for (_, options) in lines.filter_map(|line| line.split_once(": --")) {
             if options.contains(|c: char| c.is_uppercase() || c == '"')
                 || options.contains("without")
@@ -664,7 +666,8 @@ fn try_each_answer(shop: &Shop, flags: &[&str], said: &str) -> Result<()> {
 
 /// Adds 40 open and 80 paid invoices, whose further `columns` take turns between two values.
 async fn wide_shop(columns: &[(&str, &str, [&str; 2])]) -> Result<Shop> {
-    let types: Vec<_> = (columns.iter())
+    let types: Vec<_> = columns
+        .iter()
         .map(|(name, sql_type, _)| format!("{name} {sql_type}"))
         .collect();
     let rows = (0..120).map(|id| {
@@ -716,7 +719,8 @@ async fn a_ninth_way_of_paying_waits_for_the_next_run_and_unknown_flags_go_to_th
     let debits: Vec<_> = (1..=9).map(|nth| format!("debit_{nth}")).collect();
     let mut names: Vec<_> = debits.iter().map(String::as_str).collect();
     names.push("xyz");
-    let columns: Vec<_> = (names.iter())
+    let columns: Vec<_> = names
+        .iter()
         .map(|name| (*name, "boolean", ["0", "1"]))
         .collect();
     let shop = wide_shop(&columns).await?;

@@ -155,7 +155,9 @@ fn check_no_trace(mended: &Outcome, faultless: &Outcome) -> Result<(), Violation
     let balances = |outcome: &Outcome| outcome.standings.map(|standing| Some(standing?.balance));
     let is_equal = match remedy.kind {
         RemedyKind::Strike => balances(mended) == balances(faultless),
-        RemedyKind::Undo | RemedyKind::Correction => (mended.standings.iter())
+        RemedyKind::Undo | RemedyKind::Correction => mended
+            .standings
+            .iter()
             .zip(&faultless.standings)
             .all(|pair| match pair {
                 (Some(one), Some(other)) if mended.is_strike_replaced && one != other => {

@@ -130,7 +130,10 @@ pub fn check(office: &Office, truth: &Oracle) -> Result<Vec<NextStepKind>, Viola
 
 fn check_invoice(view: &InvoiceView, truth: &Oracle, invoice: usize) -> Result<(), Violation> {
     let due = view.balance.due.cast_signed();
-    let choice = (view.next_step.as_ref()).filter(|step| step.kind == NextStepKind::KeepOrRefund);
+    let choice = view
+        .next_step
+        .as_ref()
+        .filter(|step| step.kind == NextStepKind::KeepOrRefund);
     let to_refund = choice
         .map_or(view.balance.to_refund, |step| step.amount)
         .cast_signed();
@@ -161,7 +164,9 @@ fn check_invoice(view: &InvoiceView, truth: &Oracle, invoice: usize) -> Result<(
     if question(view).is_some() || view.open_attempt.is_some() {
         // An operator may keep or refund a payment that the cancellation has missed. Until then
         // the ledger shows it as a sum to refund.
-        let offered: u64 = (view.entries.iter())
+        let offered: u64 = view
+            .entries
+            .iter()
             .filter(|entry| entry.in_question && entry.kind.is_money_in())
             .filter(|entry| day_of(&entry.id) < truth.invoices[invoice].cancelled_on)
             .map(|entry| entry.amount)

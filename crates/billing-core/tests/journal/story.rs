@@ -205,7 +205,10 @@ impl Author<'_> {
     /// A bank can take back a payment that the merchant has refunded.
     fn dispute(&mut self, invoice: usize) -> Option<Event> {
         let payment = self.pick(&self.payments_of(invoice))?;
-        let disputed: i64 = (self.oracle.disputes.iter())
+        let disputed: i64 = self
+            .oracle
+            .disputes
+            .iter()
             .filter(|dispute| dispute.payment == payment.day && dispute.state != DisputeState::Won)
             .map(|dispute| dispute.amount)
             .sum();

@@ -45,17 +45,21 @@ impl DeclinedJob {
 
     /// Sends the request, and declines its attempt with these waits. Returns the request's answer.
     fn request(&mut self, at_ms: u64, terms: &str, waits: &str) -> String {
-        let answer = (self.play).ask(at_ms, &format!("app requests inv alone {terms}"));
+        let answer = self
+            .play
+            .ask(at_ms, &format!("app requests inv alone {terms}"));
         if answer == "submitted" {
             self.attempts.push(at_ms);
             let nth = self.attempts.len();
             let settle = format!("ana settles inv/{nth} with token {nth} declined poor sole");
             self.play.ask(at_ms, "ana acquires inv for 60s");
-            (self.play).ask(
+            self.play.ask(
                 at_ms,
                 &format!("ana begins inv with token {nth} print order:"),
             );
-            let status = (self.play).ask(at_ms, &format!("{settle} waits {waits} because funds"));
+            let status = self
+                .play
+                .ask(at_ms, &format!("{settle} waits {waits} because funds"));
             assert_eq!(status, "FAILED");
         }
         answer

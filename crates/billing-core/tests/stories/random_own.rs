@@ -89,7 +89,8 @@ impl Story {
             .join(" ")
             .replace('_', " ")
             .replace("/N", &format!("/{number}"));
-        let filled: Vec<String> = (spaced.split_whitespace())
+        let filled: Vec<String> = spaced
+            .split_whitespace()
             .map(|word| match word {
                 "N" => number.clone(),
                 "T" => token.clone(),

@@ -44,7 +44,9 @@ pub(super) fn receipts(state: &InvoiceFacts) -> Vec<Receipt> {
 /// Like [`receipts`], with the payments that a bank has returned. A provider may go on showing
 /// those as succeeded.
 pub(super) fn known_payments(state: &InvoiceFacts) -> Vec<Receipt> {
-    (state.entries.iter())
+    state
+        .entries
+        .iter()
         .filter(|entry| entry.is_receipt())
         .filter(|entry| !entry.struck || entry.void_reason == VoidReason::Unspecified)
         .map(|entry| receipt(state, entry))

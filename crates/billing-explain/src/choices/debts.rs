@@ -19,7 +19,10 @@ pub(super) fn unstated(state: &InvoiceFacts) -> Vec<Choice> {
     }
     // No worker states the debt of a row after another program's payment was taken back.
     let is_left_by_workers = state.entries.iter().all(|entry| !entry.own)
-        && (state.entries.iter()).any(|entry| entry.kind == EntryKind::Dispute);
+        && state
+            .entries
+            .iter()
+            .any(|entry| entry.kind == EntryKind::Dispute);
     let or_open_row = !is_left_by_workers && !state.has_own_charges();
     let leave = Action::LetOwnerState {
         invoice: id(state),

@@ -453,7 +453,9 @@ impl InvoiceFacts {
 
     /// Whether an operator has decided about the money of the invoice's void row.
     pub fn is_void_row_decided(&self) -> bool {
-        (self.journal.as_ref()).is_some_and(|journal| journal.is_void_row_decided)
+        self.journal
+            .as_ref()
+            .is_some_and(|journal| journal.is_void_row_decided)
     }
 
     /// While the next step is about a void row: the id of that row, and of its possible copy.

@@ -537,8 +537,9 @@ impl Probe {
     ) -> ExperimentResult<HttpResponse> {
         request.headers.extend(self.headers.clone());
         let sent = connection.send(request, self.profile().request_timeout);
-        let mut response =
-            (sent.await).map_err(|error| NotConfirmed::Unknown(error.to_string()))?;
+        let mut response = sent
+            .await
+            .map_err(|error| NotConfirmed::Unknown(error.to_string()))?;
         response.body = self.config.key.hidden_in(response.body);
         match response.status {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(self.failed(&response)),
@@ -550,7 +551,12 @@ impl Probe {
     /// Turns the provider's error response into an `Unknown` result.
     pub fn failed(&self, response: &HttpResponse) -> NotConfirmed {
         let mut error = self.provider.error_text(response);
-        error.extend((self.provider.hints(response).message).map(|message| format!(": {message}")));
+        error.extend(
+            self.provider
+                .hints(response)
+                .message
+                .map(|message| format!(": {message}")),
+        );
         NotConfirmed::Unknown(error.replace(char::is_control, " "))
     }
 }

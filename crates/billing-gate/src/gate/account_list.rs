@@ -92,7 +92,9 @@ impl Gate {
         let lists = &self.account_lists;
         let clock = &self.env.clock;
         if let Ok(mut list) = lists.new_direct.try_lock()
-            && (list.read_at).is_none_or(|at| clock.boottime() >= at + READ_EVERY)
+            && list
+                .read_at
+                .is_none_or(|at| clock.boottime() >= at + READ_EVERY)
         {
             let kind = PaymentKind::Direct;
             let pages = PAGES_PER_CHARGE_MAX;
@@ -153,7 +155,12 @@ impl Gate {
         self.read_lists().await?;
         let lists_it =
             |text: &str| text.contains(invoice.as_str()) && listed_ids(text).contains(invoice);
-        let seconds = (self.account_lists.seen_lists.lock().named.iter())
+        let seconds = self
+            .account_lists
+            .seen_lists
+            .lock()
+            .named
+            .iter()
             .filter(|(_, text)| lists_it(text))
             .map(|(created, _)| *created)
             .collect();
@@ -169,7 +176,13 @@ impl Gate {
     async fn read_lists(&self) -> Result<(), NotListed> {
         let lists = &self.account_lists;
         let now = self.env.clock.boottime();
-        let is_within = |age| (lists.seen_lists.lock().read_at).is_some_and(|at| now < at + age);
+        let is_within = |age| {
+            lists
+                .seen_lists
+                .lock()
+                .read_at
+                .is_some_and(|at| now < at + age)
+        };
         let mut list = match lists.with_lists.try_lock() {
             Ok(list) => list,
             Err(_) if is_within(LISTS_AGE_MAX) => return Ok(()),

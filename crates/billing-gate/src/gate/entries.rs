@@ -70,7 +70,9 @@ pub(super) struct FoundPayment {
 impl FoundPayment {
     /// Whether the final refunds or disputes of these kinds have given all of the money back.
     pub fn is_returned_by(&self, kinds: &[ReturnKind]) -> bool {
-        let returned = (self.returns.iter())
+        let returned = self
+            .returns
+            .iter()
             .filter(|back| back.state == ReturnState::Final && kinds.contains(&back.kind))
             .fold(0, |sum: u64, back| sum.saturating_add(back.amount_minor));
         returned >= self.charge.amount_minor
@@ -345,7 +347,9 @@ impl Gate {
             Some(_) => read_or_empty(ledger, invoice).await?,
             None => v1::InvoiceBalance::default(),
         };
-        let other_id = (own.found.zip(recorded.invoice.as_ref()))
+        let other_id = own
+            .found
+            .zip(recorded.invoice.as_ref())
             .and_then(|(found, read)| found.accounted_for_as(read))
             .filter(|id| *id != entry.id.as_str())
             .and_then(|id| Reference::new(id).ok());

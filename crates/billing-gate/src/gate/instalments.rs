@@ -155,8 +155,9 @@ impl Gate {
             .iter()
             .filter(|payment| payment.invoice == id && payment.by_billingd && is_paid(payment));
         // A gate without the keys learns from any earlier attempt that the bill is an instalment.
-        let of_instalment =
-            (listed.iter()).filter(|payment| payment.instalment.as_ref() == Some(&bill.invoice));
+        let of_instalment = listed
+            .iter()
+            .filter(|payment| payment.instalment.as_ref() == Some(&bill.invoice));
         let instalment = self.as_instalment(&bill.invoice).or_else(|| {
             of_object
                 .chain(of_bill)
@@ -306,7 +307,9 @@ fn may_pay_same(payment: &Payment, bill: &str, instalment: Option<&InvoiceId>) -
     };
     match (instalment, payment.whole_invoice()) {
         // Ids from different numbers of keys cannot be compared: `a~1` may be `a~1~2026`.
-        (Some(own), Some(paid)) if paid == whole => (payment.instalment.iter())
+        (Some(own), Some(paid)) if paid == whole => payment
+            .instalment
+            .iter()
             .any(|other| other == own || key_count(other) != key_count(own)),
         (_, Some(paid)) => names_whole(&paid),
         (Some(_), None) => payment.named_ids().any(|id| names_whole(&id)),

@@ -34,7 +34,10 @@ impl Gate {
             .collect();
         let mut has_changed = false;
         for id in disputed {
-            if (shown.iter()).any(|found| found.charge.has_reference(id.as_str())) {
+            if shown
+                .iter()
+                .any(|found| found.charge.has_reference(id.as_str()))
+            {
                 continue;
             }
             let found = match self.look_up_payment(id.as_str()).await {
@@ -64,7 +67,9 @@ impl Gate {
         let Some((opened_at, doubt)) = newest_doubt(recorded, shown) else {
             return Ok(());
         };
-        let retried_at = (recorded.collection.as_ref())
+        let retried_at = recorded
+            .collection
+            .as_ref()
             .and_then(|collection| collection.retried_at.as_ref())
             .and_then(|at| convert::wall_time(at, "retried_at").ok());
         if let Some(retried_at) = retried_at {

@@ -216,7 +216,10 @@ impl<'a, L: LedgerPort> PaymentReporter<'a, L> {
         ) else {
             return Ok(());
         };
-        let open = (journal.open_disputes.iter()).find(|open| open.entry_id == dispute.id.as_str());
+        let open = journal
+            .open_disputes
+            .iter()
+            .find(|open| open.entry_id == dispute.id.as_str());
         let is_known = open.is_some_and(|open| !dispute.is_beyond(open.stage()));
         if is_known || self.entry_of(dispute).is_some() {
             return Ok(());
@@ -229,10 +232,10 @@ impl<'a, L: LedgerPort> PaymentReporter<'a, L> {
             stage,
             amount,
             // A dispute that was open without a withdrawal has taken the money only with its loss.
-            at: (dispute
+            at: dispute
                 .taken_at
-                .or(open.is_none().then_some(dispute.created)))
-            .map(date),
+                .or(open.is_none().then_some(dispute.created))
+                .map(date),
         };
         ignore_refusal(self.ledger.report_dispute_stage(report).await)
     }

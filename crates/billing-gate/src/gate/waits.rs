@@ -79,7 +79,7 @@ fn refused_for(history: &[AuditRecord], refused: &DeclineCode) -> Duration {
         ),
     };
     let since = history.rsplit(|record| interrupts(&record.what)).next();
-    let first = (since.into_iter().flatten()).find(
+    let first = since.into_iter().flatten().find(
         |record| matches!(&record.what, AuditEvent::NotCharged { code, .. } if code == refused),
     );
     let ends = first.zip(history.last());

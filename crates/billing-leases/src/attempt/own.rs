@@ -102,7 +102,8 @@ impl Attempt {
     /// Returns the token of the permission that this request has got, unless its holder has ended.
     pub fn token_of(&self, request: RequestId) -> Option<FencingToken> {
         match &self.extension.running_holders {
-            Some(running) => (running.iter())
+            Some(running) => running
+                .iter()
                 .find(|holder| holder.request == request)
                 .map(|holder| holder.token),
             None => (self.own()?.request == request).then_some(self.token),

@@ -187,7 +187,8 @@ fn table(visit: &Visit<'_>, rows: &[MovementRow]) -> Markup {
 fn table_row(visit: &Visit<'_>, row: &MovementRow) -> Markup {
     let movement = &row.movement;
     let customer = &movement.customer_id;
-    let recorded = (movement.recorded_at)
+    let recorded = movement
+        .recorded_at
         .and_then(|at| Timestamp::from_second(at.seconds).ok())
         .map(|at| visit.zone.to_datetime(at).date());
     html! {

@@ -72,7 +72,8 @@ impl CollectionCounts {
             "billingd_invoices_awaiting_customer",
             "Invoices that need a person, and have waited for their customer for less than a week",
             "reason",
-            (PersonReason::ALL.into_iter())
+            PersonReason::ALL
+                .into_iter()
                 .filter(|reason| reason.awaits_customer())
                 .map(awaiting),
         );
@@ -108,7 +109,9 @@ async fn count(node: &Node) -> Result<Option<Count>, CallError> {
     };
     let groups = collection_report::groups(&ledger, node.wall_now()).await;
     let ended = node.now();
-    let findings_without_invoice = (ledger.findings().iter())
+    let findings_without_invoice = ledger
+        .findings()
+        .iter()
         .filter(|open| !ledger.is_on_invoice(&open.finding))
         .count();
     Ok(Some(Count {

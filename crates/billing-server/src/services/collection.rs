@@ -37,7 +37,10 @@ impl CollectionService for Services {
         let mut response = v1::GetCollectionReportResponse::default();
         response.groups =
             collection_report::groups(&copy.value, self.backend.node.wall_now()).await;
-        response.findings = (copy.value.findings().iter())
+        response.findings = copy
+            .value
+            .findings()
+            .iter()
             .map(|open| v1::OpenFinding::new(open, copy.value.is_on_invoice(&open.finding)))
             .collect();
         response.applied_index = copy.applied_index;

@@ -149,7 +149,10 @@ impl ReportService for Services {
             let node = self.backend.node.status().node;
             format!("the log of node {node} is damaged: {REPLACE_NODE}")
         } else {
-            (damage.obstacle.map(|obstacle| obstacle.to_string())).unwrap_or_default()
+            damage
+                .obstacle
+                .map(|obstacle| obstacle.to_string())
+                .unwrap_or_default()
         };
         Ok(Response::new(response))
     }

@@ -113,7 +113,9 @@ fn all_rules() -> impl Iterator<Item = String> {
 }
 
 fn rule_named(name: &str) -> Result<String> {
-    (all_rules().find(|rule| rule == name)).with_context(|| format!("there is no rule {name}"))
+    all_rules()
+        .find(|rule| rule == name)
+        .with_context(|| format!("there is no rule {name}"))
 }
 
 /// One line of the file: without the rule, this run breaks the property.

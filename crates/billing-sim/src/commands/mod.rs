@@ -207,7 +207,7 @@ fn run_seed(run: &Run) -> anyhow::Result<bool> {
         eprintln!("broken: {property}\n{repeat}");
         match stories {
             Some(FailedStories(stories)) if run.in_sweep => {
-                (stories.iter()).for_each(|story| println!("{story}"));
+                stories.iter().for_each(|story| println!("{story}"));
             }
             Some(FailedStories(stories)) => {
                 let hidden_choice = world.settings.hidden_choice.as_deref();

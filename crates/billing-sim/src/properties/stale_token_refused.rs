@@ -20,7 +20,9 @@ impl Property for StaleTokenRefused {
             .any(|attempt| attempt.withdrawn || attempt.was_pending);
         let token = step.record.token.0;
         let may_report_late = guarantees.own_charges
-            && (step.before.attempts())
+            && step
+                .before
+                .attempts()
                 .filter(|attempt| Some(&attempt.key) == step.record.key.as_ref())
                 .any(|attempt| attempt.token == token || attempt.earlier_tokens.contains(&token));
         let holders_only = match &step.record.what {

@@ -671,7 +671,8 @@ impl World {
     /// Whether a message is on its way between two machines.
     pub fn has_message_in_flight(&self) -> bool {
         let mut has_message = false;
-        (self.sim).links(|links| has_message = links.flatten().next().is_some());
+        self.sim
+            .links(|links| has_message = links.flatten().next().is_some());
         has_message
     }
 

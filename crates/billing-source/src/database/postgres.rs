@@ -74,7 +74,9 @@ impl Server {
             .or(prisma_authority)
             .or_else(|| variable("PGSSLROOTCERT"));
         let schemas = url.take("schema schema_search_path");
-        let mut config: tokio_postgres::Config = (url.join("postgres").parse())
+        let mut config: tokio_postgres::Config = url
+            .join("postgres")
+            .parse()
             .map_err(|error| setup_error!("the database's URL: {}", describe(&error)))?;
         if config.get_hosts().is_empty() && config.get_hostaddrs().is_empty() {
             return Err(setup_error!(

@@ -39,8 +39,10 @@ impl<'a> Drafter<'a> {
     /// the unit.
     pub(super) async fn find_amount(&mut self) -> Result<(), Error> {
         let chosen_balance = self.candidates("amount_open")?;
-        let sum = (self.choices.columns.get("amount"))
-            .filter(|text| text.contains(['.', '*']) && self.inspector.table.column(text).is_err());
+        let sum =
+            self.choices.columns.get("amount").filter(|text| {
+                text.contains(['.', '*']) && self.inspector.table.column(text).is_err()
+            });
         if let Some(text) = sum.filter(|_| chosen_balance.is_empty()) {
             return self.take_computed(text).await;
         }
@@ -176,7 +178,10 @@ impl<'a> Drafter<'a> {
             .count(&format!("{} AND {owed} = 0", self.is_paid()))
             .await?;
         self.findings.amount_is_open |= 2 * cleared > paid
-            || (self.findings.sums.iter())
+            || self
+                .findings
+                .sums
+                .iter()
                 .any(|sum| self.findings.status.is_none() || is_payments_table(sum.reference));
         let owed = null_if_any(&self.findings.lacks_number, &owed);
         // An invoice with an unknown amount stays in `owed`, so that the worker reports it.
@@ -317,7 +322,11 @@ impl<'a> Drafter<'a> {
             misfits = self.count_owed(&format!("({fits}) IS NOT TRUE")).await?;
             is_unused = self.count_owed(&format!("{number} <> 0")).await? == 0
                 && self.count_owed(&format!("{total} > 0")).await? > 0
-                && (self.findings.status.as_ref()).is_some_and(|status| status.is_open.is_some());
+                && self
+                    .findings
+                    .status
+                    .as_ref()
+                    .is_some_and(|status| status.is_open.is_some());
             // A partly paid row also shows that payments reduce the column: 50 beside a total of
             // 200 and a paid amount of 150.
             let is_lower = format!("({fits}) AND {number} < {total}");
@@ -461,7 +470,9 @@ impl<'a> Drafter<'a> {
             let amount = sum.amount;
             self.find_unit(sum.reference.table, amount).await?;
             let value = self.rounded(amount, &sum.value(&self.inspector));
-            let total = (sum.reference).subquery(&self.inspector, &value, sum.condition.as_deref());
+            let total = sum
+                .reference
+                .subquery(&self.inspector, &value, sum.condition.as_deref());
             // `table_sum` has done this for a product.
             if sum.quantity.is_none() {
                 self.require_all_lines(&sum);
@@ -514,7 +525,9 @@ impl<'a> Drafter<'a> {
         let scale = column.sql_type.split([',', ')']).nth(1);
         let has_scale =
             scale.is_some_and(|digits| digits.trim().parse::<u32>().is_ok_and(|places| places > 0));
-        self.findings.unit = (self.choices.amounts)
+        self.findings.unit = self
+            .choices
+            .amounts
             .or(names_minor_units(column).then_some(Unit::Minor))
             .or((has_scale || column.sql_type == "money").then_some(Unit::Decimal));
         if self.findings.unit.is_some() {

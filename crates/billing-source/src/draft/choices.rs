@@ -69,7 +69,9 @@ impl Choices {
             Unit::Minor => "minor".to_owned(),
             Unit::Decimal => "decimal".to_owned(),
         });
-        let columns: Vec<_> = (self.columns.iter())
+        let columns: Vec<_> = self
+            .columns
+            .iter()
             .map(|(field, name)| format!("{field}={name}"))
             .collect();
         let payment_values: Vec<_> = self

@@ -46,7 +46,11 @@ impl<'a> Drafter<'a> {
             let mut dismissed = Vec::new();
             let mut unused = Vec::new();
             let is_seller = |column: &Column| Hint::of(column) == Some(Hint::Seller);
-            let has_seller = (self.inspector.table.columns.iter())
+            let has_seller = self
+                .inspector
+                .table
+                .columns
+                .iter()
                 .any(|column| is_seller(column) && self.is_in_condition(&column.name));
             for (column, profile) in unread {
                 // A condition on a column answers its question, unless the draft overcharges. The
@@ -221,7 +225,10 @@ impl<'a> Drafter<'a> {
                 value("currency"),
             ],
             paid_word: "paid",
-            is_gross: (findings.total.iter().chain(findings.columns.get("amount")))
+            is_gross: findings
+                .total
+                .iter()
+                .chain(findings.columns.get("amount"))
                 .any(|column| is_gross(&column.name)),
             ignore: &self.choices.ignore,
         };
@@ -237,7 +244,9 @@ impl<'a> Drafter<'a> {
                 _ => InvoiceCategory::Other,
             };
             let owed = number(&owed).unwrap_or(0.0);
-            let currency = (Currency::new(code.trim()).ok().zip(unit))
+            let currency = Currency::new(code.trim())
+                .ok()
+                .zip(unit)
                 .map(|(currency, unit)| scale(currency, unit));
             SampledInvoice {
                 total: number(&total).unwrap_or(owed),
@@ -270,9 +279,13 @@ impl<'a> Drafter<'a> {
     pub(super) fn knows_open_rows(&self) -> bool {
         self.expression("amount").is_some()
             && !self.findings.lacks_key
-            && (self.findings.status.as_ref()).map_or(!self.findings.lacks_status, |status| {
-                status.is_open.is_some()
-            })
+            && self
+                .findings
+                .status
+                .as_ref()
+                .map_or(!self.findings.lacks_status, |status| {
+                    status.is_open.is_some()
+                })
     }
 
     /// Returns the question for a table without a known status. It offers each column and table

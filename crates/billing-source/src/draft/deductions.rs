@@ -243,7 +243,9 @@ impl<'a> Drafter<'a> {
             "it raises the amount of some open rows"
         } else if overpaid > 0 && 2 * overpaid >= paid && !terms.is_empty() {
             "paid rows would owe less than nothing, as if it took the same money off twice"
-        } else if (terms.iter().chain(additions))
+        } else if terms
+            .iter()
+            .chain(additions)
             .any(|(_, column)| column.is_integer() != amount.is_integer())
         {
             "the columns may have different units"

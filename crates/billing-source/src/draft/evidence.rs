@@ -78,7 +78,10 @@ impl<'s, 'a> Evidence<'s, 'a> {
     ) -> Result<Self, Error> {
         let table = inspector.table;
         let today = format!("SELECT {}", table.dialect.text("current_date"));
-        let keys = (relations.children.iter().chain(&relations.parents))
+        let keys = relations
+            .children
+            .iter()
+            .chain(&relations.parents)
             .map(|reference| (position(table, reference.key), BTreeMap::new()));
         let mut evidence = Evidence {
             inspector,
@@ -144,7 +147,10 @@ impl<'s, 'a> Evidence<'s, 'a> {
 
     /// Whether `question` is about a column of a related table, and `sql` uses that column.
     pub fn is_about_read_column(&self, question: &Question, sql: &str) -> bool {
-        let parts = (question.subject.as_ref()).and_then(|subject| subject.rsplit_once('.'));
+        let parts = question
+            .subject
+            .as_ref()
+            .and_then(|subject| subject.rsplit_once('.'));
         parts.is_some_and(|(table, column)| {
             column != "*" && mentions(sql, table) && mentions(sql, column)
         })
@@ -303,7 +309,10 @@ async fn mark_sellers<'a>(
     inspector: &TableInspector<'a>,
     columns: &mut [(&'a Column, ColumnProfile)],
 ) -> Result<(), Error> {
-    if (columns.iter()).any(|(column, _)| Hint::of(column) == Some(Hint::Seller)) {
+    if columns
+        .iter()
+        .any(|(column, _)| Hint::of(column) == Some(Hint::Seller))
+    {
         return Ok(());
     }
     for (column, profile) in columns {

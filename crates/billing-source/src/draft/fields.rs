@@ -88,7 +88,8 @@ pub async fn find_table<'a>(
     tables: &'a [TableSchema],
     chosen: Option<&str>,
 ) -> Result<Result<&'a TableSchema, Question>, Error> {
-    let mut tables: Vec<_> = (tables.iter())
+    let mut tables: Vec<_> = tables
+        .iter()
         .filter(|table| !table.name.starts_with("billingd_") && !table.name.starts_with("sqlite_"))
         .collect();
     if tables.is_empty() {
@@ -324,8 +325,11 @@ impl<'a> Drafter<'a> {
         });
         let mut kinds: Vec<_> = table.columns.iter().collect();
         kinds.retain(|column| matches!(Hint::of(column), Some(Hint::Kind | Hint::Seller)));
-        let is_on_kind =
-            |sql: &String| (kinds.iter()).any(|kind| self.inspector.reads_column(sql, &kind.name));
+        let is_on_kind = |sql: &String| {
+            kinds
+                .iter()
+                .any(|kind| self.inspector.reads_column(sql, &kind.name))
+        };
         let (on_kinds, others): (Vec<_>, Vec<_>) = conditions.into_iter().partition(is_on_kind);
         self.inspector.id_scope = on_kinds;
         let mut repeats = self.count_repeats(id).await?;

@@ -419,7 +419,9 @@ pub fn has_word(name: &str, stems: &str) -> bool {
         .split_whitespace()
         .any(|stem| match stem.strip_suffix('*') {
             Some(part) => whole.contains(part),
-            None => (words.iter()).any(|word| word == stem || word.strip_suffix('s') == Some(stem)),
+            None => words
+                .iter()
+                .any(|word| word == stem || word.strip_suffix('s') == Some(stem)),
         })
 }
 

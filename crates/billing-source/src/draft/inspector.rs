@@ -263,7 +263,10 @@ impl<'a> TableInspector<'a> {
             };
             (!values.texts().any(is_placeholder)).then(|| format!("{name} IS NULL"))
         } else if column.is_number() || column.is_boolean() || column.sql_type.is_empty() {
-            (values.texts().all(is_number)).then(|| format!("coalesce({name}, 0) = 0"))
+            values
+                .texts()
+                .all(is_number)
+                .then(|| format!("coalesce({name}, 0) = 0"))
         } else {
             None
         }
@@ -399,7 +402,9 @@ impl<'a> TableInspector<'a> {
     /// Whether `sql` uses this column of the invoice, and not only its namesake in a subquery.
     pub fn reads_column(&self, sql: &str, name: &str) -> bool {
         let [outer, inner] = split_subqueries(sql);
-        let is_shadowed = (self.other_tables().iter())
+        let is_shadowed = self
+            .other_tables()
+            .iter()
             .any(|other| mentions(&inner, &other.name) && other.column(name).is_ok());
         let qualified = format!("{}.{}", self.name(&self.table.name), self.name(name));
         mentions(&outer, name)
@@ -502,7 +507,9 @@ impl<'a> TableInspector<'a> {
     /// customer. They may lead to the customer's terms of payment.
     pub fn customer_links(&self, from: &Column, table: &'a TableSchema) -> Vec<Link<'a>> {
         let is_customer = PayerName::of(&from.name) == Some(PayerName::Clear);
-        (table.columns.iter())
+        table
+            .columns
+            .iter()
             .filter(|column| is_customer && column.readable)
             .filter_map(|column| self.link_from(table, column))
             .filter(|link| link.table.name != table.name)
@@ -534,7 +541,9 @@ impl<'a> TableInspector<'a> {
             let has_name = parts
                 .last()
                 .is_some_and(|word| is_named(word.trim_start_matches("tbl")))
-                || (parts.last_chunk::<2>()).is_some_and(|words| is_named(&words.concat()));
+                || parts
+                    .last_chunk::<2>()
+                    .is_some_and(|words| is_named(&words.concat()));
             let keys = || table.columns.iter().filter(|column| column.unique);
             let namesake = keys().find(|key| key.name == from.name && is_key_name);
             let id = keys().find(|key| is_among(&key.name, "id rowid"));

@@ -69,7 +69,10 @@ impl<'a> Drafter<'a> {
         };
         let amount = used("amount").unwrap_or_default();
         let has_balance = self.findings.amount_is_open
-            && (self.findings.columns.get("amount"))
+            && self
+                .findings
+                .columns
+                .get("amount")
                 .is_some_and(|column| ColumnSign::of(column) == Some(ColumnSign::OpenAmount));
         let is_gross = has_balance || contains_any(&amount, "total gross due");
         match ColumnSign::of(column) {
@@ -103,10 +106,10 @@ impl<'a> Drafter<'a> {
         match sign {
             ColumnSign::Removed | ColumnSign::Settled => self.inspector.is_unset(column, values),
             ColumnSign::DocumentType if !is_flag(column) => allow(&[INVOICE_TYPES], &[OTHER_TYPES]),
-            ColumnSign::Hold | ColumnSign::DocumentType => {
-                (self.inspector.is_unset(column, values))
-                    .filter(|_| !contains_any(&folded(&column.name), UNCLEAR_FLAGS))
-            }
+            ColumnSign::Hold | ColumnSign::DocumentType => self
+                .inspector
+                .is_unset(column, values)
+                .filter(|_| !contains_any(&folded(&column.name), UNCLEAR_FLAGS)),
             ColumnSign::Status if is_main_status(column) && self.findings.status.is_some() => {
                 let partly_paid = if self.findings.amount_is_open {
                     PARTLY_PAID

@@ -69,7 +69,12 @@ impl<'a> TableInspector<'a> {
 }
 
 fn label_column(table: &TableSchema) -> Option<&Column> {
-    let texts = || (table.columns.iter()).filter(|column| column.is_text() && column.readable);
+    let texts = || {
+        table
+            .columns
+            .iter()
+            .filter(|column| column.is_text() && column.readable)
+    };
     let mut names = LABEL_NAMES.split_whitespace();
     let usual = names.find_map(|name| texts().find(|column| is_among(&column.name, name)));
     usual.or_else(|| texts().find(|column| folded(&column.name).ends_with("name")))

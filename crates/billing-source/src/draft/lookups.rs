@@ -280,7 +280,9 @@ impl<'a> Drafter<'a> {
     ) -> Result<bool, Error> {
         let values = self.inspector.values_where(table, column, "1 = 1").await?;
         let is_id = |value: &String| {
-            (value.split_once('_')).is_some_and(|(prefix, _)| is_among(prefix, prefixes))
+            value
+                .split_once('_')
+                .is_some_and(|(prefix, _)| is_among(prefix, prefixes))
         };
         Ok(values.texts().all(String::is_empty) || values.texts().any(is_id))
     }
@@ -346,7 +348,9 @@ impl<'a> Drafter<'a> {
         let value = self.inspector.name(&column.name);
         let privilege = format!("SELECT ({key}, {value})");
         self.findings.reads.push((link.table, privilege));
-        Ok((self.inspector).subquery(&value, link.table, link.key, link.from, None))
+        Ok(self
+            .inspector
+            .subquery(&value, link.table, link.key, link.from, None))
     }
 
     /// Returns a subquery for `TABLE.COLUMN` in a row to which the customer's row points, and
@@ -357,7 +361,9 @@ impl<'a> Drafter<'a> {
     ) -> Result<Option<String>, Error> {
         let found = self.links().into_iter().find_map(|near| {
             let links = self.inspector.customer_links(near.from, near.table);
-            (links.into_iter()).find_map(|far| Some((near, far, column_in(far.table, text)?)))
+            links
+                .into_iter()
+                .find_map(|far| Some((near, far, column_in(far.table, text)?)))
         });
         let Some((near, far, name)) = found else {
             return Ok(None);

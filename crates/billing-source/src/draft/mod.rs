@@ -158,7 +158,9 @@ fn version(table: &TableSchema, choices: &Choices) -> Result<FileVersion, Error>
     let is_mysql = table.dialect == Dialect::MySql;
     let has_results = choices.add_columns
         || table.column("billing_fence").is_ok()
-        || (RESULT_FIELDS.iter()).any(|field| choices.columns.contains_key(*field));
+        || RESULT_FIELDS
+            .iter()
+            .any(|field| choices.columns.contains_key(*field));
     let version = choices.version.unwrap_or(if has_results && !is_mysql {
         FileVersion::Columns
     } else {
@@ -314,7 +316,8 @@ impl<'a> Drafter<'a> {
                 setting.flag == "columns" && (!is_own || field == "status" && name.is_empty())
             };
             if self.version == FileVersion::Columns
-                && (settings.iter())
+                && settings
+                    .iter()
                     .any(|setting| choices::needs_queries(setting) || is_computed(setting))
             {
                 answer.settings.insert(0, Setting::new("file-version", "2"));
@@ -399,7 +402,11 @@ impl<'a> Drafter<'a> {
         let is_new = |column: &&Column| {
             !self.is_ignored(&column.name)
                 && !self.findings.examined.contains(&*column.name)
-                && !(self.findings.columns.values()).any(|used| used.name == column.name)
+                && !self
+                    .findings
+                    .columns
+                    .values()
+                    .any(|used| used.name == column.name)
         };
         self.inspector.table.columns.iter().filter(is_new).collect()
     }
@@ -466,7 +473,12 @@ impl<'a> Drafter<'a> {
             self.findings.table_conditions.push(parenthesized(sql));
         }
         for table in self.inspector.other_tables() {
-            if (self.choices.conditions.iter()).any(|sql| constraints::mentions(sql, &table.name)) {
+            if self
+                .choices
+                .conditions
+                .iter()
+                .any(|sql| constraints::mentions(sql, &table.name))
+            {
                 self.findings.reads.push((table, "SELECT".to_owned()));
             }
         }

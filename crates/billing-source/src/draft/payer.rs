@@ -319,7 +319,12 @@ impl<'a> Drafter<'a> {
 
     /// Returns the SQL for the name in a row of `table`, and the columns that it reads.
     fn name_in(&self, table: &'a TableSchema) -> Option<(String, Vec<&'a Column>)> {
-        let texts = || (table.columns.iter()).filter(|column| column.is_text() && column.readable);
+        let texts = || {
+            table
+                .columns
+                .iter()
+                .filter(|column| column.is_text() && column.readable)
+        };
         let find = |names: &str| {
             let mut names = names.split_whitespace();
             names.find_map(|name| texts().find(|column| is_among(&column.name, name)))
@@ -359,7 +364,8 @@ impl<'a> Drafter<'a> {
         };
         columns.push(key);
         self.inspector.learn_names(table, columns.clone()).await?;
-        let mut names: Vec<_> = (columns.iter())
+        let mut names: Vec<_> = columns
+            .iter()
             .map(|column| self.inspector.name(&column.name))
             .collect();
         names.sort();

@@ -140,7 +140,10 @@ impl Drafter<'_> {
         let name = qualified(amount);
         let subject = qualified(quantity);
         let is_not_one = format!("{} <> 1", self.inspector.number(quantity));
-        let values = (self.inspector.values_where(table, quantity, &is_not_one)).await?;
+        let values = self
+            .inspector
+            .values_where(table, quantity, &is_not_one)
+            .await?;
         if values.0.is_empty() || self.is_ignored(&subject) {
             return Ok(());
         }

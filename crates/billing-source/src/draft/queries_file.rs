@@ -67,7 +67,10 @@ impl<'a> Drafter<'a> {
         let zone = self.choices.time_zone.as_ref();
         parts.extend(zone.map(|zone| format!("time_zone = {}", string(zone))));
         // The notes have escaped every name and value, so none can end its comment.
-        let notes: Vec<_> = (self.findings.notes.iter())
+        let notes: Vec<_> = self
+            .findings
+            .notes
+            .iter()
             .map(|note| format!("# Note: {note}.\n"))
             .collect();
         parts.push(format!(
@@ -164,7 +167,8 @@ impl<'a> Drafter<'a> {
         }
         parts.extend(payer_name.map(|sql| format!("{PAYER_NAME}\npayer_name = {}", string(&sql))));
         let settings = self.choices.settings();
-        let answers: Vec<_> = (settings.iter())
+        let answers: Vec<_> = settings
+            .iter()
             .filter(|setting| setting.flag != "ignore")
             .map(Setting::argument)
             .collect();
@@ -436,9 +440,12 @@ impl<'a> Drafter<'a> {
         let schemas = schemas
             .iter()
             .map(|schema| format!("USAGE ON SCHEMA {}", self.inspector.name(schema)));
-        let tables = (privileges.iter())
+        let tables = privileges
+            .iter()
             .map(|(table, what)| format!("{what} ON {}", self.inspector.table_name(table)));
-        let own = (own_tables.quoted()).map(|name| format!("SELECT, INSERT, UPDATE ON {name}"));
+        let own = own_tables
+            .quoted()
+            .map(|name| format!("SELECT, INSERT, UPDATE ON {name}"));
         let role = table.dialect.quoted(&self.choices.role);
         schemas
             .chain(tables)
@@ -451,7 +458,8 @@ impl<'a> Drafter<'a> {
 
 /// Returns a commented TOML list with one entry in each line, or `None` without an entry.
 fn list(comment: &str, key: &str, entries: &[String]) -> Option<String> {
-    let lines: Vec<_> = (entries.iter())
+    let lines: Vec<_> = entries
+        .iter()
         .map(|entry| format!("  {},\n", string(entry)))
         .collect();
     (!lines.is_empty()).then(|| format!("{comment}\n{key} = [\n{}]", lines.concat()))

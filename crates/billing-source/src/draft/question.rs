@@ -264,7 +264,9 @@ impl fmt::Display for Answer {
         if !self.withdrawn.is_empty() {
             f.write_str(" without")?;
         }
-        (self.withdrawn.iter()).try_for_each(|setting| write!(f, " {setting}"))
+        self.withdrawn
+            .iter()
+            .try_for_each(|setting| write!(f, " {setting}"))
     }
 }
 
@@ -444,7 +446,10 @@ mod tests {
             [QuestionRank::Exclusion; 9].as_slice(),
             &[QuestionRank::Unusual, QuestionRank::Minor],
         ];
-        let questions: Vec<_> = (ranks.concat().into_iter().zip(1..))
+        let questions: Vec<_> = ranks
+            .concat()
+            .into_iter()
+            .zip(1..)
             .map(|(rank, nth)| Question::new(rank, "", "").or_ignore("", &format!("c{nth}")))
             .collect();
         let round = Round::new(&questions, QUESTIONS_MAX);

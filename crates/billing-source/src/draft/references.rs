@@ -142,7 +142,8 @@ impl<'a> TableInspector<'a> {
     pub async fn relations(&self, id: &'a Column) -> Result<Relations<'a>, Error> {
         let children = self.references(id).await?;
         let columns = self.table.columns.iter();
-        let mut parents: Vec<Reference<'a>> = (columns.clone())
+        let mut parents: Vec<Reference<'a>> = columns
+            .clone()
             .filter(|column| column.readable)
             .filter_map(|column| self.link(column))
             .filter(|link| link.is_declared || link.from.name != id.name)

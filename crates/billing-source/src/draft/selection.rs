@@ -269,7 +269,8 @@ impl<'a> Drafter<'a> {
         if spellings.is_empty() {
             return format!("{name} IS NULL");
         }
-        let literals: Vec<_> = (spellings.iter())
+        let literals: Vec<_> = spellings
+            .iter()
             .map(|text| inspector.text_literal(text))
             .collect();
         let text = inspector.table.dialect.text(&name);

@@ -109,7 +109,8 @@ impl<'a> Drafter<'a> {
 
     /// SQL: `column` has one of the `values` of `--open`.
     fn has_status(&self, column: &Column, values: &[String]) -> String {
-        let values: Vec<_> = (values.iter())
+        let values: Vec<_> = values
+            .iter()
             .map(|value| (!self.is_null(value)).then(|| value.clone()))
             .collect();
         self.inspector.has_value(column, &values)
@@ -200,7 +201,9 @@ impl<'a> Drafter<'a> {
         let others = DistinctValues(status.values.0.iter().filter(is_other).cloned().collect());
         let is_clear = |value: &Option<String>| {
             let lists = [NOT_OWED, PAID, FAILED];
-            (value.as_ref()).is_some_and(|text| lists.iter().any(|list| is_among(text, list)))
+            value
+                .as_ref()
+                .is_some_and(|text| lists.iter().any(|list| is_among(text, list)))
         };
         let unclear = DistinctValues(
             others

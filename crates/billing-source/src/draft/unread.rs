@@ -110,7 +110,10 @@ impl Unread {
                     Some(origin) => {
                         origin.table == table.name
                             && origin.column == id.name
-                            && (origin.schema.as_ref().zip(table.schema.as_ref()))
+                            && origin
+                                .schema
+                                .as_ref()
+                                .zip(table.schema.as_ref())
                                 .map_or(table.on_search_path, |(a, b)| a == b)
                     }
                     None => {
@@ -141,7 +144,10 @@ impl Unread {
         let reading = TableReading {
             expressions: Vec::new(),
             paid_word: "closed",
-            is_gross: (total.iter().chain(&first)).any(|column| is_gross(&column.name)),
+            is_gross: total
+                .iter()
+                .chain(&first)
+                .any(|column| is_gross(&column.name)),
             ignore: config.ignored(),
         };
         let closed = SampledInvoice::new(InvoiceCategory::Paid, 0.0, None);
@@ -149,7 +155,7 @@ impl Unread {
         let total_at = total.map(|column| position(table, column));
         // Without a known total, the balance and the paid part add up to it.
         let is_balance = total.is_some_and(|total| Hint::of(total) == Some(Hint::OpenAmount));
-        let paid_at = (table.columns.iter()).position(|column| {
+        let paid_at = table.columns.iter().position(|column| {
             is_balance && ColumnSign::of(column) == Some(ColumnSign::PaidAmount)
         });
         let judge = |cells: &Cells| {
@@ -195,7 +201,8 @@ impl Unread {
                 && total.is_none_or(|total| total.name != column.name)
         });
         questions.extend(
-            (columns.iter())
+            columns
+                .iter()
                 .filter_map(|(column, profile)| evidence.column_question(column, profile)),
         );
         let is_due_at_once = answers.contains(&Setting::new("columns", "due=").argument());

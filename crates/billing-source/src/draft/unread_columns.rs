@@ -285,7 +285,9 @@ impl<'a> Evidence<'_, 'a> {
         let (doubted, finding) = if is_by_value {
             let mut groups: Vec<_> = open_values().map(|(_, group)| group).collect();
             groups.sort_by_key(|group| std::cmp::Reverse((group.paid, group.open)));
-            let rare = (groups.iter().skip(1))
+            let rare = groups
+                .iter()
+                .skip(1)
                 .max_by_key(|group| (group.is_rarely_paid(all), group.weight() as u64));
             let is_ordinary = hint == Some(Hint::Ordinary)
                 || hint.is_none() && (is_key || profile.values.len() > KINDS_MAX);

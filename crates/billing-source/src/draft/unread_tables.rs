@@ -97,8 +97,11 @@ impl<'a> Evidence<'_, 'a> {
         is_same_document: bool,
     ) -> Vec<Question> {
         let inspector = self.inspector;
-        let has_seller =
-            (inspector.table.columns.iter()).any(|column| Hint::of(column) == Some(Hint::Seller));
+        let has_seller = inspector
+            .table
+            .columns
+            .iter()
+            .any(|column| Hint::of(column) == Some(Hint::Seller));
         let question = |(column, profile): &(&Column, ColumnProfile)| {
             let hint = Hint::of(column);
             let is_flag = profile.is_flag() && (column.is_boolean() || column.is_integer());
@@ -149,7 +152,9 @@ impl<'a> Evidence<'_, 'a> {
     ) -> Option<Question> {
         let table = &reference.table.name;
         let subject = |date: &Column| format!("{table}.{}", date.name);
-        let (date, values) = (rows.columns.iter())
+        let (date, values) = rows
+            .columns
+            .iter()
             .find(|(date, profile)| profile.future.open > 0 && !self.is_ignored(&subject(date)))?;
         let (_, sums) = rows
             .sums
@@ -268,7 +273,9 @@ impl<'a> Evidence<'_, 'a> {
         finding += &describe_values(&state_columns);
         let hint = Hint::of_table(&table.name).filter(|_| table.name != self.inspector.table.name);
         let is_payments = sums.is_some_and(|sums| sums.looks_paid()) && hint != Some(Hint::Net);
-        let has_alarm = (state_columns.iter()).any(|(_, profile)| profile.has_alarming_value());
+        let has_alarm = state_columns
+            .iter()
+            .any(|(_, profile)| profile.has_alarming_value());
         let has_money = sums.is_some_and(|sums| sums.nonzero.open + sums.nonzero.covered > 0);
         let is_partial = sums.is_none() && with.open > 0 && without.open > 0;
         // A journal books the debt as well as its payments, so the sum of its links reaches the
@@ -278,7 +285,9 @@ impl<'a> Evidence<'_, 'a> {
                 sums.misfits.rows > 0
                     && 2 * (sums.equals_total.open + sums.misfits.open) > with.open
             });
-        let entries = (self.linked_entries(reference)).filter(|_| is_partial || books_debts);
+        let entries = self
+            .linked_entries(reference)
+            .filter(|_| is_partial || books_debts);
         if let Some(link) = entries {
             finding += &format!(
                 ". Its {:?} leads to amounts in {:?}, which no option can deduct",
@@ -339,7 +348,10 @@ impl<'a> Evidence<'_, 'a> {
         let inspector = self.inspector;
         let is_money =
             |column: &Column| has_word(&column.name, "debit amount* betrag* montant importe");
-        (reference.table.columns.iter())
+        reference
+            .table
+            .columns
+            .iter()
             .filter(|column| {
                 column.name != reference.column.name && PayerName::of(&column.name).is_none()
             })

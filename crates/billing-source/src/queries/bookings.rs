@@ -10,7 +10,9 @@ use crate::error::Error;
 /// any table. A wrong yes costs questions until the file has `state`, and a wrong no may cost
 /// a second charge.
 pub async fn may_be_listed(database: &Database, statements: &Statements) -> Result<bool, Error> {
-    let filled: Vec<_> = (statements.on(EventKind::Paid).iter())
+    let filled: Vec<_> = statements
+        .on(EventKind::Paid)
+        .iter()
         .filter(|statement| statement.parameters().any(|name| name == "reference"))
         .filter_map(Relation::filled_by)
         .collect();
@@ -18,7 +20,10 @@ pub async fn may_be_listed(database: &Database, statements: &Statements) -> Resu
         return Ok(false);
     };
     let read = Relation::read_by(payments);
-    if (filled.iter()).any(|filled| read.iter().any(|read| read.may_be(filled))) {
+    if filled
+        .iter()
+        .any(|filled| read.iter().any(|read| read.may_be(filled)))
+    {
         return Ok(true);
     }
     let sql = match database.dialect() {

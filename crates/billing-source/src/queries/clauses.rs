@@ -241,7 +241,9 @@ impl Relation {
     /// Returns the target of any form of `INSERT`, `REPLACE` or `MERGE`.
     pub fn filled_by(statement: &Template) -> Option<Relation> {
         let tokens = tokens(statement);
-        let into = (tokens.iter()).position(|token| token.text.eq_ignore_ascii_case("into"))?;
+        let into = tokens
+            .iter()
+            .position(|token| token.text.eq_ignore_ascii_case("into"))?;
         let (schema, name, _) = table_name(&tokens[into + 1..])?;
         Some(Relation { schema, name })
     }

@@ -212,7 +212,8 @@ impl Queries {
             // Statements that have run may have left the row closed.
             let stored = self.tables.results(session, &[&row.id]).await?;
             let has_opened = row.owed
-                || (stored.values())
+                || stored
+                    .values()
                     .any(|result| result.state == RowState::Failed && !result.closed);
             let undone = |event: &&Event| (event.reference.clone(), event.applied && has_opened);
             row.returns = returns.iter().map(undone).collect();

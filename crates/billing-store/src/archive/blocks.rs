@@ -85,7 +85,9 @@ impl CheckedBlocks {
 
     fn write_sums(&self, offset: u64, blocks: &[u8]) -> io::Result<()> {
         let sums = blocks.chunks(BLOCK_BYTES).flat_map(|block| self.sum(block));
-        (self.0.sums).write(checksum_offset(offset), &sums.collect::<Vec<_>>())
+        self.0
+            .sums
+            .write(checksum_offset(offset), &sums.collect::<Vec<_>>())
     }
 
     fn header_sum(&self) -> io::Result<[u8; SUM_BYTES]> {

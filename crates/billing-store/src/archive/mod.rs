@@ -388,7 +388,8 @@ impl Archive {
         &self,
         change: impl FnOnce(&WriteTransaction) -> Result<T, redb::Error>,
     ) -> Result<T, StoreError> {
-        (self.database).shared("writing", |database| commit(database, change))
+        self.database
+            .shared("writing", |database| commit(database, change))
     }
 
     /// Runs `read` in a read transaction. Fails while a repair has not reached the stage `needed`.

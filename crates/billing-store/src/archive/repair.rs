@@ -73,7 +73,7 @@ impl Archive {
     }
 
     fn set_stage(&self, stage: ArchiveStage) {
-        (self.database.health).send_modify(|health| {
+        self.database.health.send_modify(|health| {
             health.stage = stage;
             health.obstacle = None;
         });
@@ -96,7 +96,9 @@ impl Archive {
         });
         let error = match lacks {
             Ok(false) => return Ok(()),
-            Ok(true) => (self.database).quarantine(found, "its newest records are missing"),
+            Ok(true) => self
+                .database
+                .quarantine(found, "its newest records are missing"),
             Err(error) => error,
         };
         match error {

@@ -74,7 +74,9 @@ impl SyncTimes {
     /// For how long the current write has been running. A disk that hangs finishes no sync, so the
     /// percentiles do not show it.
     pub(crate) fn running(&self) -> Duration {
-        (self.running_since.lock()).map_or(Duration::ZERO, |since| since.elapsed())
+        self.running_since
+            .lock()
+            .map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Median and 99th percentile, by nearest rank.

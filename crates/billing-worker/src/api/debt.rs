@@ -136,7 +136,10 @@ impl RunningCall {
         if ledger.release < release::TOTALS || conflict == Some(ModeConflict::TestOnLive) {
             return Ok(());
         }
-        let debt = (invoice.bill.clone()).map_or_else(|| asked.to_invoice(), v1::Invoice::from);
+        let debt = invoice
+            .bill
+            .clone()
+            .map_or_else(|| asked.to_invoice(), v1::Invoice::from);
         let mut statement = v1::DebtStatement::new(debt, v1::Owner::Api);
         statement.lacks_payment_method = true;
         match self.client().state_debt(statement).await {

@@ -74,7 +74,10 @@ impl<'a> Recorder<'a> {
         }
         if let Some(earlier) = &mut earlier {
             let is_dismissed = |open: &mut OpenFinding| {
-                (options.dismiss.iter()).any(|name| has_name(&open.finding.key, name))
+                options
+                    .dismiss
+                    .iter()
+                    .any(|name| has_name(&open.finding.key, name))
             };
             let dismissed: Vec<_> = earlier.extract_if(.., is_dismissed).collect();
             for open in &dismissed {
@@ -240,7 +243,12 @@ impl<'a> Recorder<'a> {
             subject: FindingSubject::Unlisted,
         };
         let mut since = wall_time(scope.period.since)?;
-        if let Some(before) = (self.earlier.iter().flatten()).find(|open| open.finding.key == key) {
+        if let Some(before) = self
+            .earlier
+            .iter()
+            .flatten()
+            .find(|open| open.finding.key == key)
+        {
             since = since.min(before.finding.since);
         }
         let detail = format!(
@@ -262,7 +270,9 @@ impl<'a> Recorder<'a> {
         let known = &self.ledger.sources;
         let compared = self.source.map(Source::source_name);
         let is_former = |name: &str| known.iter().any(|other| other.former_name == name);
-        (known.iter().map(|source| source.name.clone()))
+        known
+            .iter()
+            .map(|source| source.name.clone())
             .filter(|name| Some(name.as_str()) != compared && !is_former(name))
             .collect()
     }

@@ -148,7 +148,10 @@ pub async fn notice_restore(
     if is_archived || row.iter().any(|row| row.fence >= Some(FencingToken(token))) {
         return Ok(());
     }
-    let audit_index = (state.borrow().audit_index).max(state.borrow().audit_index_before);
+    let audit_index = state
+        .borrow()
+        .audit_index
+        .max(state.borrow().audit_index_before);
     let (lost, has_paid_rows) = search_backwards(source, audit_index).await?;
     let mut state = state.borrow_mut();
     // Result columns leave the table with their row. billingd's own tables keep theirs.

@@ -154,8 +154,10 @@ impl RowCheck {
         rows.setup.may_change_ledger = !is_barred;
         let mut plans = rows.plan_rows(vec![row]).await?;
         let planned = &mut plans[0];
-        let has_readings =
-            (planned.ledger.stated()).is_some_and(|invoice| follows_readings(&rows.setup, invoice));
+        let has_readings = planned
+            .ledger
+            .stated()
+            .is_some_and(|invoice| follows_readings(&rows.setup, invoice));
         match &planned.step {
             RowStep::Charge(_) if is_barred => return Ok(Some(self.payer(&planned.row, bill))),
             RowStep::Charge(_) => return self.charge_unless_copy(planned, bill, lease).await,

@@ -322,7 +322,8 @@ impl Source {
     /// Compares the customer of each payment in question with its row, once. Its webhook may have
     /// reached a worker without this source, which could not tell who the payer is.
     async fn compare_payers(&self, plans: &[RowPlan]) {
-        let asked: Vec<_> = (plans.iter())
+        let asked: Vec<_> = plans
+            .iter()
             .filter(|planned| planned.row.provider_customer.is_some())
             .filter_map(|planned| planned.ledger.stated())
             .filter(|invoice| invoice.source_name() == self.database.source_name())

@@ -126,7 +126,10 @@ impl VoidRowFinder {
                 && (is_listed || search.listed.len() == INVOICES_MAX)
         };
         if let Some(search) = last.as_ref().filter(holds) {
-            let recent = (search.void_rows.iter()).filter(|row| row.money_at_ms >= since_ms);
+            let recent = search
+                .void_rows
+                .iter()
+                .filter(|row| row.money_at_ms >= since_ms);
             return Ok(recent.cloned().collect());
         }
         let invoices = list(source, customer, INVOICES_MAX).await?;
@@ -341,9 +344,13 @@ fn money_time(facts: &InvoiceFacts, live: bool) -> Option<u64> {
 /// struck them, here or on the invoice that has shared them. A program's strike does not count: that
 /// is how earlier releases record a dispute.
 fn struck_payments(facts: &InvoiceFacts, live: bool) -> impl Iterator<Item = &EntryFacts> {
-    let shares = (facts.entries.iter())
+    let shares = facts
+        .entries
+        .iter()
         .filter(|entry| entry.split_from.is_some() && entry.void_reason == v1::VoidReason::Struck);
-    (facts.journal.iter())
+    facts
+        .journal
+        .iter()
         .flat_map(|journal| &journal.undoable)
         .filter(|action| action.kind == v1::ActionKind::Strike)
         .filter(|action| action.warning != Some(v1::UndoWarning::NotByOperator))
@@ -376,7 +383,10 @@ fn is_running(facts: &InvoiceFacts) -> bool {
 
 /// Whether another customer's payment waits for an operator, who may still say that it counts.
 fn asks_about_payer(facts: &InvoiceFacts) -> bool {
-    (facts.entries.iter()).any(|entry| entry.doubtful && entry.is_of_other_customer())
+    facts
+        .entries
+        .iter()
+        .any(|entry| entry.doubtful && entry.is_of_other_customer())
 }
 
 #[cfg(test)]

@@ -41,7 +41,10 @@ impl<'a> BackupFolder<'a> {
     pub fn create(&self) -> io::Result<()> {
         let dir = std::path::absolute(self.dir)?;
         let missing = dir.ancestors().take_while(|path| !path.exists()).count();
-        (fs::DirBuilder::new().recursive(true).mode(0o700)).create(&dir)?;
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&dir)?;
         dir.ancestors()
             .skip(1)
             .take(missing)

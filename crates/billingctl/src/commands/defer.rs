@@ -15,7 +15,10 @@ use crate::{
 pub async fn run(mut context: Context<'_, '_>, defer: Defer) -> Result<Exit, Problem> {
     let id = &defer.invoice_id;
     let zone = defer.zone.or_utc();
-    let deferral = (defer.until.as_ref().zip(defer.note.as_ref()))
+    let deferral = defer
+        .until
+        .as_ref()
+        .zip(defer.note.as_ref())
         .map(|(day, note)| deferral::parse(day, &zone, note))
         .transpose()
         .map_err(|why| Problem::failed(format!("--until: {why}"), ""))?;
@@ -26,7 +29,10 @@ pub async fn run(mut context: Context<'_, '_>, defer: Defer) -> Result<Exit, Pro
         return Err(Problem::failed(what, "nothing changed"));
     }
     let request = ActRequest::new(Action::Defer(DeferAction::new(id, deferral)));
-    let status = (client.act(request).await).map_err(|failure| act::problem(&state, failure))?;
+    let status = client
+        .act(request)
+        .await
+        .map_err(|failure| act::problem(&state, failure))?;
     // The operator must hear of an open attempt, so this read may not fail unseen.
     let after = context.cluster.invoice(id).await?;
     let format = context.options.output;

@@ -104,7 +104,9 @@ async fn take_survey(cluster: &Cluster, env: &Env) -> Survey {
     let mut survey = Survey::take(cluster, env).await;
     let deadline = env.clock.monotonic() + READY_WAIT_MAX;
     while survey.leader().is_some()
-        && (survey.answers()).any(|(_, answer)| !answer.status.not_ready.is_empty())
+        && survey
+            .answers()
+            .any(|(_, answer)| !answer.status.not_ready.is_empty())
         && env.clock.monotonic() < deadline
     {
         env.clock.sleep(READY_ASK_EVERY).await;
@@ -165,7 +167,8 @@ async fn expiries(context: &Context<'_, '_>, survey: &Survey) -> Option<Expiries
 /// Asks each node which damage it has found in its stored data. Returns the answers by node id, and
 /// leaves out a node whose call fails.
 async fn damage(cluster: &Cluster, survey: &Survey) -> Vec<(u64, v1::GetDamageResponse)> {
-    let answers = (survey.answers())
+    let answers = survey
+        .answers()
         .map(|(asked, answer)| (answer.status.node_id, &asked.address))
         .collect::<BTreeMap<_, _>>()
         .into_iter()
@@ -224,7 +227,8 @@ async fn needs(cluster: &Cluster, stale_ok: bool) -> NeedsRead {
             return Ok(None);
         };
         let groups: Vec<_> = collection::needs(&report).cloned().collect();
-        let ids: Vec<_> = (groups.iter())
+        let ids: Vec<_> = groups
+            .iter()
             .flat_map(|group| &group.oldest_invoice_ids)
             .map(String::as_str)
             .collect();

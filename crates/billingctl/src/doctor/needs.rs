@@ -51,7 +51,11 @@ pub fn checks(status: &GetStatusResponse, read: &NeedsRead) -> Vec<Check> {
     let mut checks = vec![total];
     checks.extend(needs.groups.iter().map(|group| needs.check(group)));
     checks.extend(needs.findings_check());
-    if !(needs.groups.iter()).any(|group| group.reason() == PersonReason::Failed) {
+    if !needs
+        .groups
+        .iter()
+        .any(|group| group.reason() == PersonReason::Failed)
+    {
         checks.push(match failed {
             0 => failed_by_status(0),
             count => Check::ok(
@@ -123,7 +127,9 @@ impl Needs {
     fn step(&self, group: &CollectionGroup) -> String {
         let reason = group.reason();
         // An invoice may have changed since the report.
-        let examples: Vec<_> = (self.examples.iter())
+        let examples: Vec<_> = self
+            .examples
+            .iter()
             .filter(|invoice| invoice.person_reason() == Some(reason))
             .collect();
         let own = examples.iter().find_map(|invoice| {

@@ -41,7 +41,8 @@ pub const NO_MAJORITY: &str = "start the missing nodes, and check the network: f
 /// Checks which nodes answer, the quorum, the leader, the versions, the clocks, the speed of the
 /// disks, and their free space.
 pub fn checks(survey: &Survey, damage: &[(u64, v1::GetDamageResponse)]) -> Vec<Check> {
-    let hung: HungDisks = (damage.iter())
+    let hung: HungDisks = damage
+        .iter()
         .map(|(node, answer)| (*node, answer.sync_running_ms))
         .filter(|(_, running_ms)| *running_ms >= HANGS_AFTER_MS)
         .collect();
@@ -152,7 +153,9 @@ fn votes(survey: &Survey, hung: &HungDisks) -> Check {
 /// Voters that answer, can write, and are in contact with the leader if there is one.
 fn working_voters(survey: &Survey, hung: &HungDisks) -> u64 {
     let leader = survey.leader().map(|leader| leader.status.node_id);
-    (survey.voters().iter())
+    survey
+        .voters()
+        .iter()
         .filter_map(|asked| Some(&asked.answer.ok()?.status))
         .filter(|status| {
             !status.disk_full
@@ -410,7 +413,8 @@ fn space(survey: &Survey) -> Check {
 fn pairs_per_second_max(survey: &Survey) -> Option<u64> {
     let voters = survey.voters();
     let majority = usize::try_from(majority(voters.len() as u64)).ok()?;
-    let mut times: Vec<u64> = (voters.iter())
+    let mut times: Vec<u64> = voters
+        .iter()
         .filter_map(|asked| Some(asked.answer.ok()?.status.fsync_p50_us))
         .filter(|us| *us > 0)
         .collect();

@@ -70,7 +70,9 @@ fn has_unexpected_payment(invoice: &InvoiceFacts) -> bool {
 
 /// Warns of the invoices whose sums an upgrade has changed. Says nothing if there are none.
 pub fn changed_sums(reviews: &Reviews) -> Option<Check> {
-    let invoices: Vec<_> = (reviews.iter().flatten())
+    let invoices: Vec<_> = reviews
+        .iter()
+        .flatten()
         .filter(|invoice| invoice.cause() == Some(Cause::SumsChanged))
         .collect();
     let why = "sums that an upgrade has changed";
@@ -125,8 +127,9 @@ pub fn checks(status: &GetStatusResponse, reviews: &Reviews) -> [Check; 2] {
 
 fn waiting(check: &'static str, level: Level, invoices: &[&InvoiceFacts], why: &str) -> Check {
     let named = invoices.iter().take(NAMED_MAX);
-    let notes =
-        (named.clone()).map(|invoice| format!("{} ({})", invoice.invoice_id(), invoice.note));
+    let notes = named
+        .clone()
+        .map(|invoice| format!("{} ({})", invoice.invoice_id(), invoice.note));
     let mut next: Vec<String> = named
         .map(|invoice| format!("{}: {}", invoice.invoice_id(), advice_for(invoice)))
         .collect();

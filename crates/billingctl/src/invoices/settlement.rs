@@ -458,7 +458,9 @@ impl Settlement {
                 return Err(cell.question("but the row deducts no payment"));
             }
         }
-        let whole = (evidence.total.or(evidence.plain_amount))
+        let whole = evidence
+            .total
+            .or(evidence.plain_amount)
             .or((!self.amount_is_open()).then_some(amount));
         let shows_money = !evidence.deductions.is_empty()
             || evidence.payment.is_some()

@@ -35,7 +35,9 @@ impl Ledger {
             let invoice = self.invoice(id)?;
             let case = self.collection(invoice, &workers, wall);
             // A reason that must wait still ends the one before it.
-            let reason = (case.and_then(Collection::reason)).filter(|reason| is_wanted(*reason));
+            let reason = case
+                .and_then(Collection::reason)
+                .filter(|reason| is_wanted(*reason));
             (invoice.has_news(case) && reason != invoice.extension.announced)
                 .then_some((id, reason))
         };

@@ -123,7 +123,9 @@ impl Ledger {
             return running_case(invoice, wall);
         }
         // A worker may keep its session and claim nothing, or give the invoice back without a word.
-        let ignored_ms = (invoice.chargeable_from().ms_until(self.scalars.now))
+        let ignored_ms = invoice
+            .chargeable_from()
+            .ms_until(self.scalars.now)
             .min(invoice.not_before().ms_until(wall));
         if ignored_ms >= STALLED_AFTER_MS {
             return Collection::NeedsPerson(PersonReason::NoWorker);
@@ -171,7 +173,9 @@ fn pending_case(invoice: &Invoice, wall: WallTime) -> Collection {
             open.is_some() && payment.attempt.is_some() && payment.attempt != open;
         is_beside_attempt
             || pending.since.plus(patience_ms) <= wall
-            || (pending.expected_at).is_some_and(|at| at.plus(PENDING_OVERDUE_MS) <= wall)
+            || pending
+                .expected_at
+                .is_some_and(|at| at.plus(PENDING_OVERDUE_MS) <= wall)
     };
     if invoice.pending_payments().count() > 1 || invoice.pending_payments().any(needs_person) {
         Collection::NeedsPerson(PersonReason::PendingPayment)
@@ -216,8 +220,10 @@ impl Invoice {
     /// comes first, unless it only waits for the dispute.
     pub(crate) fn open_matter(&self) -> Option<PersonReason> {
         let repeats = self.unchecked_repeats();
-        let finding =
-            (self.extension.has_finding).filter(|()| !matches!(self.phase, Phase::Review(_)));
+        let finding = self
+            .extension
+            .has_finding
+            .filter(|()| !matches!(self.phase, Phase::Review(_)));
         let failed_refunds = self.extension.failed_refunds.as_ref();
         let is_one_too_many = self.is_settled() && self.has_pending_payment();
         self.money_matter()
@@ -272,7 +278,9 @@ impl Invoice {
             held_up_ms >= OTHER_PAYMENT_AWAITED_MS
                 || (is_temporary && unpaid.since.ms_until(wall) >= STALLED_AFTER_MS)
         });
-        let is_kept = (self.slot.lease())
+        let is_kept = self
+            .slot
+            .lease()
             .is_some_and(|lease| lease.granted_wall.ms_until(wall) >= STALLED_AFTER_MS);
         if is_held_up || is_kept {
             return Some(PersonReason::Stalled);

@@ -68,7 +68,10 @@ impl Ledger {
             let bound = format!("at most {FINDING_PAYMENTS_MAX}");
             return Err(invalid("payment_ids", bound));
         }
-        let known = (self.findings().iter()).position(|open| open.finding.key == finding.key);
+        let known = self
+            .findings()
+            .iter()
+            .position(|open| open.finding.key == finding.key);
         if known.is_none() && !self.has_room_for(&finding.key) {
             return Err(invalid("finding", "one for which the ledger has room"));
         }
@@ -101,7 +104,9 @@ impl Ledger {
     /// Findings without an invoice get only a part of the room, so that a shop's other sales cannot
     /// hide an invoice that was paid twice. For the same reason, workers have a room of their own.
     fn has_room_for(&self, FindingKey { side, subject }: &FindingKey) -> bool {
-        let (unlisted, listed): (Vec<_>, Vec<_>) = (self.findings().iter())
+        let (unlisted, listed): (Vec<_>, Vec<_>) = self
+            .findings()
+            .iter()
             .map(|open| &open.finding)
             .filter(|finding| finding.key.side.is_by_workers() == side.is_by_workers())
             .partition(|finding| finding.key.subject == FindingSubject::Unlisted);

@@ -56,7 +56,10 @@ impl Invoice {
     /// place of a method that a call has named.
     pub(super) fn awaits_new_method(&self, wall: WallTime) -> Option<&TriedMethods> {
         let tried = self.extension.tried_methods.as_deref()?;
-        let is_declined = (self.extension.unpaid).is_some_and(|last| last.cause.concerns_method());
+        let is_declined = self
+            .extension
+            .unpaid
+            .is_some_and(|last| last.cause.concerns_method());
         let is_idle = matches!(self.phase, Phase::Ready | Phase::Failed)
             && !self.is_leased()
             && self.unresolved_attempt().is_none();

@@ -23,7 +23,10 @@ impl Ledger {
             view.findings = self.finding_details(invoice);
             view.found_payments = self.found_payments(invoice);
             view.own_charge = self.own_charge_view(invoice);
-            view.deferral = (invoice.extension.deferral.as_deref())
+            view.deferral = invoice
+                .extension
+                .deferral
+                .as_deref()
                 .filter(|deferral| deferral.until > self.wall_earliest() && !invoice.is_settled())
                 .cloned();
             view.failed_refunds = invoice.extension.failed_refunds.clone().unwrap_or_default();

@@ -21,7 +21,10 @@ impl Workers<'_> {
     /// holder counts as a worker, unless the invoice belongs to another account.
     pub fn lack_for(&self, invoice: &Invoice) -> Option<PersonReason> {
         let lane = lane_needed(invoice);
-        let mut able = (self.groups.iter()).filter(|(served, _)| served.contains(&lane));
+        let mut able = self
+            .groups
+            .iter()
+            .filter(|(served, _)| served.contains(&lane));
         let is_any_able = able.clone().next().is_some();
         let is_paused = !self.ledger.charges_allowed()
             || self.ledger.charges_paused.is_some()
@@ -53,7 +56,11 @@ fn lane_needed(invoice: &Invoice) -> Lane {
 impl Ledger {
     pub(super) fn workers(&self) -> Workers<'_> {
         let is_paused = |provider: &ProviderId| self.paused.contains_key(provider);
-        let groups = (self.extension.workers.iter().flatten())
+        let groups = self
+            .extension
+            .workers
+            .iter()
+            .flatten()
             .filter(|group| group.sessions.iter().any(|id| self.sessions.is_open(*id)))
             .map(|group| {
                 let account = group.account.as_ref();
@@ -80,8 +87,12 @@ impl Ledger {
             let is_open = |id: &&SessionId| self.sessions.is_open(**id);
             group.sessions.iter().filter(is_open).count()
         };
-        let mut groups =
-            (self.extension.workers.iter().flatten()).filter(|group| open_sessions(group) > 0);
+        let mut groups = self
+            .extension
+            .workers
+            .iter()
+            .flatten()
+            .filter(|group| open_sessions(group) > 0);
         let has_room = groups.clone().count() < WORKER_GROUPS_MAX;
         let own = groups
             .find(|group| group.account.as_ref() == account && group.source.as_ref() == source);
@@ -101,7 +112,8 @@ impl Ledger {
             !group.sessions.is_empty()
         });
         let has_room = groups.len() < WORKER_GROUPS_MAX;
-        let own = (groups.iter_mut())
+        let own = groups
+            .iter_mut()
             .find(|group| group.account.as_ref() == account && group.source.as_ref() == source);
         if let Some(group) = own {
             if group.sessions.len() < WORKER_SESSIONS_MAX && !group.sessions.contains(&session) {

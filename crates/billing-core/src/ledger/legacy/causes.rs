@@ -38,5 +38,10 @@ pub(crate) fn cause_of_code(code: &DeclineCode, counted: bool) -> UnpaidCause {
 /// Returns the type of the attempt's decline, or None if it has none.
 pub(crate) fn decline_cause(attempt: &Attempt) -> Option<UnpaidCause> {
     let decline = attempt.decline.as_ref()?;
-    Some((attempt.extension.cause).unwrap_or_else(|| cause_of_code(&decline.code, true)))
+    Some(
+        attempt
+            .extension
+            .cause
+            .unwrap_or_else(|| cause_of_code(&decline.code, true)),
+    )
 }

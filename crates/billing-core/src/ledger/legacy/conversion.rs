@@ -33,7 +33,9 @@ impl Ledger {
     /// Converts the unsettled invoices that have money or a cancellation, in the order of their ids.
     /// An invoice with a new question goes to REVIEW, and its open attempt is withdrawn.
     pub(super) fn convert_unsettled(&mut self) {
-        let mut ids: Vec<InvoiceId> = (self.invoices.values())
+        let mut ids: Vec<InvoiceId> = self
+            .invoices
+            .values()
             .filter(|invoice| {
                 !invoice.is_settled() && !invoice.has_journal() && invoice.has_money_v4()
             })
@@ -107,7 +109,7 @@ impl Invoice {
 
     /// Returns the journal that says what this record's older fields say.
     pub(crate) fn first_journal(&self) -> Vec<Fact> {
-        let debt = (self.submission.as_ref()).map(|debt| FactKind::Debt {
+        let debt = self.submission.as_ref().map(|debt| FactKind::Debt {
             amount: debt.amount,
         });
         let row = self.extension.row.clone().map(FactKind::RowAssumed);

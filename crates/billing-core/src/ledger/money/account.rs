@@ -99,7 +99,10 @@ impl Account {
         // 3. The questions.
         let mut questions = entry_questions(&reading, &sums, most);
         if (if_gifts.due, if_gifts.to_refund) != (balance.due, balance.to_refund) {
-            let unclear = (reading.book.refunds()).filter(|line| least.by(line) != most.by(line));
+            let unclear = reading
+                .book
+                .refunds()
+                .filter(|line| least.by(line) != most.by(line));
             questions.extend(unclear.map(|line| (line.id().clone(), Question::RefundPurpose)));
         }
 
@@ -123,7 +126,11 @@ impl Account {
         if least != most {
             let by_dates = reading.sums(&purposes.by_dates);
             covered = by_dates.covered;
-            if (reading.book.cancellation).is_some_and(|cancellation| !cancellation.by_row) {
+            if reading
+                .book
+                .cancellation
+                .is_some_and(|cancellation| !cancellation.by_row)
+            {
                 balance.owed = by_dates.balance.owed;
             }
         }
@@ -244,7 +251,9 @@ impl Account {
     /// Whether only an operator or an application has given up the unpaid rest, and no void row.
     pub fn is_cancelled_by_operator(&self) -> bool {
         !self.is_void()
-            && (self.book.cancellation)
+            && self
+                .book
+                .cancellation
                 .is_some_and(|cancelled| !cancelled.by_row && !cancelled.keeps_nothing)
     }
 
@@ -334,7 +343,10 @@ fn is_stopped_by_loss(journal: &[Fact], book: &Book, returned: &Returned) -> boo
         .iter()
         .rposition(|fact| fact.kind == FactKind::Requeued);
     let losses = book.lines.iter().filter(|line| is_loss(line));
-    let rises = (book.statements.windows(2)).filter(|pair| pair[1].amount > pair[0].amount);
+    let rises = book
+        .statements
+        .windows(2)
+        .filter(|pair| pair[1].amount > pair[0].amount);
     // A win does not start the collection that the loss has stopped.
     let stated_at = book.statements.first().map_or(0, |first| first.position);
     let disputes = book.lines.iter().filter(|line| {
@@ -362,12 +374,14 @@ fn was_closed_before(journal: &[Fact], book: &Book, returned: &Returned, positio
     let is_earlier = |id| book.line(id).is_some_and(|line| line.position < position);
     // A new split brings back the line of an earlier share, but corrects nothing.
     let is_new_share = |id| {
-        (book.line(id))
+        book.line(id)
             .is_some_and(|line| line.posting.share_of.is_some() && line.counts_since > position)
     };
     let is_undone = |later: usize| {
         let position = later as u32;
-        (journal[later..].iter()).any(|fact| fact.kind == FactKind::Undone { position })
+        journal[later..]
+            .iter()
+            .any(|fact| fact.kind == FactKind::Undone { position })
     };
     let mends_earlier = |later: usize| match &journal[later].kind {
         FactKind::Undone { position: undone } => (*undone as usize) < position,
@@ -421,7 +435,7 @@ fn entry_questions(
 ) -> Vec<(Reference, Question)> {
     let book = &reading.book;
     let question = |line: &Line| {
-        let is_unclear = (sums.row.iter()).any(|row| row.unclear.contains(line.id()));
+        let is_unclear = sums.row.iter().any(|row| row.unclear.contains(line.id()));
         let is_late_for_cancellation = book.cancellation.is_some_and(|cancellation| {
             line.is_from_outside()
                 && cancellation.has_missed(line)
@@ -447,7 +461,10 @@ fn doubt_that_matters(
 ) -> Option<Question> {
     let book = &reading.book;
     let (doubt, raised_at) = line.doubt?;
-    let is_listed = (reading.row.iter()).any(|row| row.ever_listed.contains(line.id()))
+    let is_listed = reading
+        .row
+        .iter()
+        .any(|row| row.ever_listed.contains(line.id()))
         || book.total_lists(line.id());
     // A payment that has gone back as too much pays no invoice, so its doubt is moot.
     let given_back = if book.has_currency(line) {
@@ -507,7 +524,8 @@ fn is_above_debt(reading: &Reading, sums: &Sums, payment: &Line) -> bool {
             EntryKind::Refund { .. } | EntryKind::Dispute { .. } => 0,
         })
         .sum();
-    let was_cancelled =
-        (book.cancellation).is_some_and(|cancellation| cancellation.position < payment.position);
+    let was_cancelled = book
+        .cancellation
+        .is_some_and(|cancellation| cancellation.position < payment.position);
     was_cancelled || debts.all(|debt| payment.amount != debt && payment.amount + paid_before > debt)
 }

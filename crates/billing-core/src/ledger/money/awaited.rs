@@ -152,7 +152,10 @@ impl Ledger {
     /// of 80 that transfer is 50.
     fn size_entry_for_the_rest(&self, invoice: &Invoice) -> Option<FactKind> {
         let account = invoice.account();
-        let mut rests = (account.book.lines.iter())
+        let mut rests = account
+            .book
+            .lines
+            .iter()
             .filter(|line| line.posting.amount.is_none() && line.counts && !line.posting.own);
         let without = rests.clone().map(|line| {
             let entry = line.id().clone();

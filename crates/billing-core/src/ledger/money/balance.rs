@@ -81,7 +81,8 @@ impl Reading {
         let total = book.stated_total();
         let debt = total.map_or(debt, |total| total.total);
         // A person's total is net of all credit notes.
-        let credited: u64 = (book.credit_notes())
+        let credited: u64 = book
+            .credit_notes()
             .filter(|_| !total.is_some_and(|total| total.is_by_person))
             .map(|note| note.amount)
             .sum();
@@ -95,7 +96,10 @@ impl Reading {
             .map(|cancellation| kept_by(book, cancellation, returned));
         let kept = total.map_or(kept, |total| kept_with_total(book, total, kept));
 
-        let row = (self.row.as_ref()).map(|row| row.debt(book, returned, credited, covered, kept));
+        let row = self
+            .row
+            .as_ref()
+            .map(|row| row.debt(book, returned, credited, covered, kept));
         let (whole, least, most) = match &row {
             Some(row) => (row.whole, row.least, row.most),
             None => {

@@ -564,7 +564,9 @@ impl Book {
     /// A listed payment is other money until the ledger records it. For example, the row has 30 paid
     /// as `pi_1`. After the webhook of `pi_1` those 30 are an entry, and the other money is 0.
     fn read_total(&mut self, position: usize, recorded_at: Option<WallTime>, total: &RowTotal) {
-        let recorded_since: u64 = (self.lines.iter())
+        let recorded_since: u64 = self
+            .lines
+            .iter()
             .filter(|line| line.kind().is_money_in() && line.position > position)
             .filter(|line| total.listed.contains(line.id()))
             .map(|line| line.amount)
@@ -664,7 +666,9 @@ impl Book {
     /// Returns why this id does not count, even if it never had an entry.
     pub fn void_of(&self, id: &Reference) -> Option<Void> {
         let without_entry = self.void_ids.iter().find(|(void, _)| void == id);
-        (self.line(id).and_then(|line| line.void)).or(without_entry.map(|(_, void)| *void))
+        self.line(id)
+            .and_then(|line| line.void)
+            .or(without_entry.map(|(_, void)| *void))
     }
 
     pub fn is_void(&self, id: &Reference) -> bool {

@@ -262,7 +262,11 @@ impl Ledger {
         }
         // The whole debt answers the question about an open amount, and workers go on.
         let is_answer = invoice.extension.open_amount_at.is_some()
-            && (invoice.account().asked(Question::MaybeSubtracted).next()).is_some();
+            && invoice
+                .account()
+                .asked(Question::MaybeSubtracted)
+                .next()
+                .is_some();
         let cause = if is_answer {
             MoneyChangeCause::Answer
         } else {

@@ -128,7 +128,11 @@ impl Ledger {
 
     /// Records the cancellation. [`StopReason::RowClosed`] also closes the invoice's row.
     fn give_up_rest(&mut self, invoice: &mut InvoiceHandle, reason: Option<StopReason>) -> Account {
-        let row = (invoice.extension.row.clone()).filter(|_| reason == Some(StopReason::RowClosed));
+        let row = invoice
+            .extension
+            .row
+            .clone()
+            .filter(|_| reason == Some(StopReason::RowClosed));
         let by_row = row.is_some();
         if let Some(mut row) = row {
             // The row may be closed because the customer has paid its 80 in the shop. Until a
@@ -169,7 +173,9 @@ impl Ledger {
         let is_about_disputes =
             account.questions_only_disputes() && invoice.share_question().is_none();
         Self::check_requeue(invoice, is_about_disputes)?;
-        let mut facts: Vec<FactKind> = (account.questions.iter())
+        let mut facts: Vec<FactKind> = account
+            .questions
+            .iter()
             .filter(|(_, question)| *question != Question::RefundPurpose)
             .map(|(entry, _)| FactKind::Confirmed {
                 entry: entry.clone(),

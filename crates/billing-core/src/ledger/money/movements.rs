@@ -82,7 +82,9 @@ fn standing_movements<'a>(
     book: &'a Book,
     chargebacks: &[&'a OpenDispute],
 ) -> Vec<(&'a Reference, Option<Movement>)> {
-    let mut standing: Vec<_> = (book.lines.iter())
+    let mut standing: Vec<_> = book
+        .lines
+        .iter()
         .map(|line| (line.id(), movement(book, line)))
         .collect();
     for taken in chargebacks {
@@ -184,10 +186,13 @@ impl ListedEntry {
         if old.map(value) == new.as_ref().map(value) {
             return Vec::new();
         }
-        let has_new_day = (new.as_ref())
+        let has_new_day = new
+            .as_ref()
             .is_some_and(|new| Some(new.day()) != self.last.as_ref().map(Movement::day));
         let mends_slip = may_mend_slip
-            && (self.typed_at.zip(fact.recorded_at))
+            && self
+                .typed_at
+                .zip(fact.recorded_at)
                 .is_some_and(|(typed, now)| typed.ms_until(now) <= SLIP_MS);
         let mut listed = Vec::new();
         let mut rows = Vec::new();

@@ -110,7 +110,8 @@ fn step_about_entry(account: &Account) -> Option<InvoiceNextStep> {
     // Payments come first. The answer about a dispute is a requeue, so it comes last.
     let (line, question) = asked.min_by_key(|(line, _)| (line.is_dispute(), line.is_refund()))?;
     let to_refund = account.balance.to_refund;
-    let is_void = (account.row())
+    let is_void = account
+        .row()
         .is_some_and(|row| row.closed_by.is_some() && row.closing.is_some_and(|row| row.is_void));
     let (kind, amount) = match question {
         Question::Short => {
@@ -149,7 +150,11 @@ fn step_about_lost_change(account: &Account) -> Option<InvoiceNextStep> {
 
 fn step_about_overpayment(account: &Account) -> InvoiceNextStep {
     let to_refund = account.balance.to_refund;
-    if let Some(dispute) = (account.book.open_disputes.first()).filter(|_| account.awaits_dispute())
+    if let Some(dispute) = account
+        .book
+        .open_disputes
+        .first()
+        .filter(|_| account.awaits_dispute())
     {
         let excess = account.sums.balance.to_refund;
         return step(NextStepKind::AwaitDispute, Some(&dispute.id), excess);

@@ -68,7 +68,10 @@ impl Purposes {
             purposes.least.0.push((id.clone(), least));
             purposes.most.0.push((id.clone(), most));
             purposes.by_dates.0.push((id.clone(), by_dates));
-            (purposes.below_most.0).push((id.clone(), below_most.unwrap_or(most)));
+            purposes
+                .below_most
+                .0
+                .push((id.clone(), below_most.unwrap_or(most)));
         }
         purposes
     }
@@ -103,7 +106,9 @@ impl<'a> Past<'a> {
             refund,
             undated_losses: Vec::new(),
         };
-        past.undated_losses = (book.lines.iter())
+        past.undated_losses = book
+            .lines
+            .iter()
             .filter(|line| line.is_dispute() && order_by_date(line) < order_by_date(refund))
             .map(|line| line.position)
             .filter(|position| !past.is_recorded_earlier(*position))
@@ -135,7 +140,9 @@ impl<'a> Past<'a> {
         let mut overpayments = Vec::new();
         for selection in &selections {
             let reading = self.read(selection, None);
-            let with_next_row = (selection.next_row).map(|next| self.read(selection, Some(next)));
+            let with_next_row = selection
+                .next_row
+                .map(|next| self.read(selection, Some(next)));
             let overpayment = |returned: &Returned| {
                 let excess = |reading: &Reading| reading.sums(returned).excess();
                 excess(&reading).max(with_next_row.as_ref().map_or(0, excess))
@@ -189,7 +196,11 @@ impl<'a> Past<'a> {
     fn select(&self, vantage: Vantage) -> Selection {
         let journal = self.journal;
         // Money may come before its debt, and is then compared with the first statement and its row.
-        let first_debt = (self.book.statements.first()).map_or(0, |first| first.position);
+        let first_debt = self
+            .book
+            .statements
+            .first()
+            .map_or(0, |first| first.position);
         let is_first_statement = |position: usize| {
             position == first_debt || (position == first_debt + 1 && is_row(&journal[position]))
         };

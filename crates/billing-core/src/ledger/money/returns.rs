@@ -42,7 +42,11 @@ impl Ledger {
             None => {}
         }
         let currency = payment.posting.currency.or(invoice.currency());
-        if (record.currency.zip(currency)).is_some_and(|(presented, paid)| presented != paid) {
+        if record
+            .currency
+            .zip(currency)
+            .is_some_and(|(presented, paid)| presented != paid)
+        {
             return Err(invalid("currency", "that of the payment"));
         }
         if payment.amount == 0 {
@@ -214,7 +218,9 @@ impl Ledger {
         lower: &LowerDispute,
     ) -> Result<Reply, Rejection> {
         let account = invoice.account();
-        let line = (account.book.line(&lower.dispute))
+        let line = account
+            .book
+            .line(&lower.dispute)
             .filter(|line| line.is_dispute() && line.kind().payment() == Some(&lower.payment))
             .filter(|line| !account.book.is_copied_dispute(line))
             .ok_or_else(|| invalid("entry_id", "that of a lost dispute of this payment"))?;

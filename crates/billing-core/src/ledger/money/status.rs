@@ -87,7 +87,11 @@ impl Invoice {
 
     /// Whether the newest attempt was declined for good.
     fn is_declined_for_good(&self) -> bool {
-        let newest = (self.slot.attempts().iter()).rfind(|attempt| attempt.terms.is_some());
+        let newest = self
+            .slot
+            .attempts()
+            .iter()
+            .rfind(|attempt| attempt.terms.is_some());
         let decline = newest.and_then(|attempt| attempt.decline.as_ref());
         decline.is_some_and(|decline| !decline.retryable && self.retries > 0)
     }
@@ -105,7 +109,12 @@ impl Invoice {
         if account.book.total.is_none() {
             self.extension.row = account.row().cloned().map(Box::new);
         }
-        if (self.extension.rise.as_ref()).is_some_and(|rise| self.has_taken(rise)) {
+        if self
+            .extension
+            .rise
+            .as_ref()
+            .is_some_and(|rise| self.has_taken(rise))
+        {
             self.extension.rise = None;
         }
         // If money is due again, a worker looks at the void row before it charges.
@@ -168,7 +177,9 @@ fn struck_ids(account: &Account) -> Vec<Reference> {
         book.void_of(id)
             .is_some_and(|void| void.reason == VoidReason::Reversed)
     };
-    (book.void_ids.iter().map(|(id, _)| id))
+    book.void_ids
+        .iter()
+        .map(|(id, _)| id)
         .chain(gone.into_iter().map(|line| line.id()))
         .filter(|id| !is_reversed(id))
         .take(STRUCK_KEPT_MAX)
@@ -320,7 +331,11 @@ impl Ledger {
         }
         self.after_attempt(invoice);
         // A job has asked for 50, and a deposit of 30 comes first. No worker may charge it 20.
-        if (invoice.extension.only_amount).is_some_and(|amount| amount.get() != due) {
+        if invoice
+            .extension
+            .only_amount
+            .is_some_and(|amount| amount.get() != due)
+        {
             self.end_request(invoice);
         }
     }
@@ -535,7 +550,8 @@ impl Invoice {
         let awaits_void_row = self.extension.awaited_void_row.is_some();
         let has_lost_change =
             account.lost_change().is_some() && account.balance.due > 0 && rule!(LostChangeReviewed);
-        (account.review_reason())
+        account
+            .review_reason()
             .or(awaits_split)
             .or(is_raised.then_some(ReviewReason::RowRaised))
             .or(awaits_void_row.then_some(ReviewReason::VoidRow))
@@ -546,7 +562,9 @@ impl Invoice {
     /// of this invoice is then unexpected.
     fn asks_only_about_others(&self) -> bool {
         let account = self.account();
-        let awaits_share = (self.share_question()).is_some_and(|(holder, _)| *holder != self.id);
+        let awaits_share = self
+            .share_question()
+            .is_some_and(|(holder, _)| *holder != self.id);
         account.questions_only_payers() || (awaits_share && account.review_reason().is_none())
     }
 

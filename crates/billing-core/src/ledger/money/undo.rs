@@ -115,7 +115,7 @@ impl Ledger {
             invoice: record.invoice.clone(),
             entry: record.id.clone(),
             amount: record.amount,
-            date: (record.at).map(|at| EntryDate {
+            date: record.at.map(|at| EntryDate {
                 at,
                 day: self.context.act.day,
             }),
@@ -139,7 +139,12 @@ impl Ledger {
             return Ok(reply);
         };
         let has_more_left = after.sums.excess() > before.sums.excess();
-        for line in (after.book.lines.iter()).filter(|line| line.kind().is_money_in()) {
+        for line in after
+            .book
+            .lines
+            .iter()
+            .filter(|line| line.kind().is_money_in())
+        {
             let payment = (id.clone(), line.id().clone());
             self.update_shares(&payment, MoneyChangeCause::Correction);
             if line.posting.own {
@@ -160,8 +165,10 @@ impl Ledger {
     pub(crate) fn strike(&mut self, strike: &StrikePayment) -> Result<Reply, Rejection> {
         let id = &strike.reference;
         let account = self.invoice(&strike.invoice).map(Invoice::account);
-        let share =
-            (account.as_ref().and_then(|account| account.book.line(id))).filter(|line| line.counts);
+        let share = account
+            .as_ref()
+            .and_then(|account| account.book.line(id))
+            .filter(|line| line.counts);
         let holder = share
             .and_then(|share| self.invoice(share.posting.share_of.as_ref()?))
             .filter(|holder| holder.account().book.share(id, &strike.invoice).is_some());
@@ -217,7 +224,9 @@ impl Ledger {
     ) -> Result<Reply, Rejection> {
         let account = invoice.account();
         let id = &correct.entry;
-        let line = (account.book.line(id))
+        let line = account
+            .book
+            .line(id)
             .filter(|line| line.is_typed(&account) && *line.kind() != EntryKind::Payment)
             .ok_or_else(|| invalid("entry_id", "that of an entry which a person has typed"))?;
         let amount = correct.amount.or(line.posting.amount);
@@ -319,7 +328,8 @@ impl Ledger {
     /// Takes one of the invoice's undoable actions back. A repeat changes nothing.
     fn undo(&mut self, invoice: &mut InvoiceHandle, undo: &UndoAction) -> Result<Reply, Rejection> {
         let journal = invoice.journal();
-        let fact = (journal.get(undo.number as usize))
+        let fact = journal
+            .get(undo.number as usize)
             .filter(|fact| fact.recorded_at == undo.recorded_at)
             .ok_or_else(|| invalid("number", "that of an action on this invoice"))?;
         let undone = match &fact.kind {
@@ -346,7 +356,9 @@ impl Ledger {
             _ => {}
         }
         let account = invoice.account();
-        let action = (self.undoable(invoice, &account).into_iter())
+        let action = self
+            .undoable(invoice, &account)
+            .into_iter()
             .find(|action| action.number == undo.number)
             .ok_or_else(|| invalid("number", "that of an operator's action which still stands"))?;
         match action.warning.filter(|_| !self.context.act.confirmed) {
@@ -394,7 +406,8 @@ impl Ledger {
                 FactKind::VoidRowDecided(answer) => answer.recipient().cloned(),
                 _ => None,
             };
-            let is_share_used = (other_invoice.iter())
+            let is_share_used = other_invoice
+                .iter()
                 .filter_map(|to| self.invoice(to))
                 .any(|to| is_share_used(&to.account(), &invoice.id, line));
             let warning = if kind == ActionKind::Strike && fact.origin != Origin::Operator {

@@ -50,11 +50,16 @@ impl Invoice {
             self.rise_of_reading(journal, &account)
                 .map(|rise| rise.open)
         } else {
-            (self.extension.rise.as_ref())
+            self.extension
+                .rise
+                .as_ref()
                 .filter(|rise| self.changes_debt(rise, journal, &account))
                 .map(|rise| rise.open)
         };
-        account.copy = (self.extension.copy.clone())
+        account.copy = self
+            .extension
+            .copy
+            .clone()
             .filter(|_| account.book.void_row_answer.is_none() && account.held() > 0);
         account.is_money_unsure |= self.may_be_paid_in_both_books(&account);
         if account.asks_about_row() {
@@ -73,7 +78,11 @@ impl Invoice {
     /// Returns the number that an operator's form names: see [`crate::Act::version`].
     pub(crate) fn version(&self) -> u32 {
         let revision = self.stated().map_or(0, |stated| stated.revision);
-        let repeats = (self.extension.repeats.as_ref()).map_or(0, |repeats| repeats.count);
+        let repeats = self
+            .extension
+            .repeats
+            .as_ref()
+            .map_or(0, |repeats| repeats.count);
         revision
             .saturating_add(self.journal().len() as u32)
             .saturating_add(repeats)
@@ -208,7 +217,10 @@ impl Ledger {
         let mut view = JournalView::new(invoice.version());
         view.undoable = self.undoable(invoice, account);
         view.open_disputes = account.book.open_disputes.clone();
-        view.dispute_stages = (account.book.open_disputes.iter())
+        view.dispute_stages = account
+            .book
+            .open_disputes
+            .iter()
             .map(|open| dispute_stage(&invoice.journal(), &open.id))
             .collect();
         view.grace_ms = grace_until.map_or(0, |until| self.scalars.now.ms_until(until));

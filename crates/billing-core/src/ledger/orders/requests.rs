@@ -196,7 +196,10 @@ impl Ledger {
             .as_ref()
             .map(|submission| submission.due_at)
             .map_or(0, |at| self.wall_earliest().ms_until(at));
-        let grace_ms = (invoice.extension.grace_until).map_or(0, |until| now.ms_until(until));
+        let grace_ms = invoice
+            .extension
+            .grace_until
+            .map_or(0, |until| now.ms_until(until));
         let deferred_ms = self.wall_earliest().ms_until(invoice.deferred_until());
         let due_in_ms = grace_ms
             .max(deferred_ms)

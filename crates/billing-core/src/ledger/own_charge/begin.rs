@@ -212,7 +212,9 @@ impl Ledger {
         begin: &BeginOwnCharge,
         caller: OwnCaller,
     ) -> Result<Reply, Rejection> {
-        let lease = (self.lease_view(invoice)).ok_or_else(|| self.held_by_other(invoice))?;
+        let lease = self
+            .lease_view(invoice)
+            .ok_or_else(|| self.held_by_other(invoice))?;
         let charge = BeginCharge {
             invoice: begin.invoice.clone(),
             token: lease.token,

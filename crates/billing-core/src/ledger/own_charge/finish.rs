@@ -33,7 +33,9 @@ impl Ledger {
     ) -> Result<Reply, Rejection> {
         let id = &finish.key.invoice;
         self.check_key(id, &finish.key)?;
-        let attempt = (self.invoice(id)).and_then(|invoice| invoice.attempt(finish.key.number));
+        let attempt = self
+            .invoice(id)
+            .and_then(|invoice| invoice.attempt(finish.key.number));
         if attempt.is_some_and(|attempt| attempt.terms.is_some() && attempt.own().is_none()) {
             return Err(invalid("key", "one that Begin has returned"));
         }

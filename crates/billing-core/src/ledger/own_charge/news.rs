@@ -45,7 +45,10 @@ impl Ledger {
         news: &ReportPayment,
     ) -> Result<Reply, Rejection> {
         let payment = &news.payment;
-        let named = (news.reference.as_ref()).and_then(|text| self.number_of(invoice, text));
+        let named = news
+            .reference
+            .as_ref()
+            .and_then(|text| self.number_of(invoice, text));
         let is_own =
             |number: &AttemptNumber| invoice.attempt(*number).and_then(Attempt::own).is_some();
         let mut attempt = invoice.attempt_of(payment).or(named.filter(is_own));
@@ -69,7 +72,10 @@ impl Ledger {
         };
         // The news may be about a payment that was reported without its id, or about another one.
         let is_new = attempt.is_none() && !invoice.has_charge(&invoice.entry_of(payment));
-        let unnamed = (invoice.slot.attempts().iter())
+        let unnamed = invoice
+            .slot
+            .attempts()
+            .iter()
             .filter(|_| is_new && !matches!(news.status, PaymentStatus::Pending { .. }))
             .find_map(|attempt| invoice.unnamed_payment_of(Some(attempt.number)));
         let next_record = self.audit.last_index() + 1;

@@ -89,7 +89,10 @@ impl Ledger {
         };
         if let Some(payment) = contradicted.or(invoice.payment_contradicted_by(number, &charged)) {
             self.question_payment(invoice, payment);
-        } else if (invoice.attempt(number)).is_some_and(|own| own.was_permitted_to(keyed.token)) {
+        } else if invoice
+            .attempt(number)
+            .is_some_and(|own| own.was_permitted_to(keyed.token))
+        {
             // An operator may have struck this id, so that the report has recorded nothing.
             self.contradict_person(invoice, number);
         }
@@ -253,8 +256,11 @@ impl Invoice {
     /// Returns the derived id of the payment that a later report has named by this id of the
     /// provider.
     pub(super) fn recorded_id_of(&self, named: &Reference) -> Option<&Reference> {
-        let mut aliases =
-            (self.slot.attempts().iter()).filter_map(|attempt| attempt.own()?.alias.as_ref());
+        let mut aliases = self
+            .slot
+            .attempts()
+            .iter()
+            .filter_map(|attempt| attempt.own()?.alias.as_ref());
         let alias = aliases.find(|alias| alias.provider_id == *named)?;
         Some(&alias.recorded_id)
     }
@@ -317,12 +323,18 @@ impl Invoice {
         number: AttemptNumber,
         report: &Charged,
     ) -> Option<Reference> {
-        let named = (self.recorded_id_of(&report.reference)).unwrap_or(&report.reference);
-        let recorded = (self.charges.iter())
+        let named = self
+            .recorded_id_of(&report.reference)
+            .unwrap_or(&report.reference);
+        let recorded = self
+            .charges
+            .iter()
             .find(|charge| charge.reference == *named)
             .or_else(|| {
                 let payment = self.payment_of_attempt(number)?;
-                (self.charges.iter()).find(|charge| charge.reference == *payment)
+                self.charges
+                    .iter()
+                    .find(|charge| charge.reference == *payment)
             })?;
         let is_other_sum = self.has_other_sum(&recorded.reference, report);
         let is_other_attempt = self.attempt(number).is_some_and(|attempt| {

@@ -163,7 +163,8 @@ impl Ledger {
             Some(_) | None => {}
         }
         // A provider may have two ids for one payment, unless both were pending.
-        let of_attempt = (report.attempt)
+        let of_attempt = report
+            .attempt
             .filter(|_| pending.is_none() && !has_failed_before)
             .and_then(|number| invoice.payment_of_attempt(number).cloned());
         let entry = Some(invoice.entry_of(id)).filter(|entry| invoice.holds(entry));

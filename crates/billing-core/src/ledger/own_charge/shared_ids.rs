@@ -32,7 +32,10 @@ impl Ledger {
     /// the leader checks that id. Older workers cannot read a new kind of record, so it is a
     /// correction to the same amount.
     pub(super) fn audit_named_payment(&mut self, invoice: &Invoice, entry: &Reference) {
-        let charge = (invoice.charges.iter()).find(|charge| charge.reference == *entry);
+        let charge = invoice
+            .charges
+            .iter()
+            .find(|charge| charge.reference == *entry);
         if let Some(charge) = charge.filter(|_| self.has(Addition::OwnPayments))
             && let Some(amount) = charge.amount
         {
@@ -95,7 +98,9 @@ impl Invoice {
     /// Returns the provider's ids of the payments that were first recorded without one. Leaves out
     /// the attempts of release 6, because their archived records are indexed already.
     pub(crate) fn later_payment_ids(&self) -> impl Iterator<Item = &Reference> {
-        (self.slot.attempts().iter())
+        self.slot
+            .attempts()
+            .iter()
             .filter(|attempt| attempt.extension.began_at.is_some())
             .filter_map(|attempt| attempt.own()?.alias.as_ref())
             .map(|alias| &alias.provider_id)

@@ -119,8 +119,9 @@ impl Ledger {
     /// Returns the due date, if one was stated. Any other invoice is dated by the leader's clock. If
     /// that was a year ahead, the application would wait a year, and the ledger would not list it.
     pub(crate) fn own_due_at(&self, invoice: &Invoice) -> Option<WallTime> {
-        let is_undated =
-            (invoice.stated()).is_some_and(|stated| stated.has_due_date == Some(false));
+        let is_undated = invoice
+            .stated()
+            .is_some_and(|stated| stated.has_due_date == Some(false));
         if is_undated && self.has(Addition::OwnPayments) {
             return None;
         }
@@ -157,7 +158,9 @@ impl Ledger {
     /// Returns how long a request with the key of this own attempt may still succeed, or a further
     /// holder may still get a permission. An earlier look-up that finds nothing can be outdated.
     pub(crate) fn own_look_up_in_ms(&self, invoice: &Invoice, attempt: &Attempt) -> u64 {
-        let continued = (attempt.continued_until()).filter(|_| invoice.phase == Phase::Ready);
+        let continued = attempt
+            .continued_until()
+            .filter(|_| invoice.phase == Phase::Ready);
         let (continued_until, _) = continued.unwrap_or_default();
         self.scalars
             .now

@@ -147,7 +147,8 @@ impl Ledger {
             Source::Holder | Source::LookUp(_) => false,
         };
         // The request of a newer attempt may have presented the payment again, for its own amount.
-        let keyed = (report.attempt)
+        let keyed = report
+            .attempt
             .filter(|_| invoice.is_unresolved(report.attempt))
             .map(ReportedAttempt::resolved);
         let has_part = invoice.entries_of(id).any(|entry| invoice.holds(&entry));
@@ -297,7 +298,11 @@ impl Invoice {
     /// a guess if other money or a credit note has lowered it. With versions, an attempt that a
     /// restore has lost may have asked for another total.
     fn amount_asked(&self, attempt: Option<AttemptNumber>) -> (Option<AmountMinor>, bool) {
-        let mut amounts = (self.slot.attempts().iter().rev())
+        let mut amounts = self
+            .slot
+            .attempts()
+            .iter()
+            .rev()
             .filter(|own| own.own().is_some() && attempt.is_none_or(|number| own.number == number))
             .filter_map(|own| self.amount_of_attempt(own));
         let newest = amounts.next();
@@ -340,7 +345,9 @@ impl Invoice {
 
     /// Returns a payment that an own attempt has made, other than this entry.
     fn own_payment_beside(&self, entry: &Reference) -> Option<Reference> {
-        (self.slot.attempts().iter())
+        self.slot
+            .attempts()
+            .iter()
             .filter(|attempt| attempt.own().is_some())
             .filter_map(|attempt| self.payment_of_attempt(attempt.number))
             .find(|payment| *payment != entry)

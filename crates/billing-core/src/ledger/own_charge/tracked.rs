@@ -196,7 +196,9 @@ impl Invoice {
         let has_unnamed = self.slot.attempts().iter().any(|attempt| {
             attempt.own().is_some() && self.unnamed_payment_of(Some(attempt.number)).is_some()
         });
-        (self.account().questions.iter())
+        self.account()
+            .questions
+            .iter()
             .any(|(entry, _)| has_unnamed || self.repeated_payment(entry) != entry)
     }
 

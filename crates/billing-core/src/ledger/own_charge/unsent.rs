@@ -124,7 +124,9 @@ impl Invoice {
     /// Whether attempt `number` was for another customer or currency than the invoice has now.
     /// Without a number: whether any attempt was.
     pub(super) fn has_former_payer(&self, number: Option<AttemptNumber>) -> bool {
-        (self.slot.attempts().iter())
+        self.slot
+            .attempts()
+            .iter()
             .filter(|attempt| number.is_none_or(|number| attempt.number == number))
             .any(|attempt| attempt.extension.has_former_payer.is_some())
     }

@@ -20,7 +20,10 @@ impl Ledger {
     pub(super) fn raise_version(&mut self, begin: &BeginOwnCharge, number: u64) {
         self.with_existing_invoice(&begin.invoice, |ledger, invoice| {
             let next_debt = Some(debt_of(begin));
-            let is_accepted = (invoice.extension.version.as_deref())
+            let is_accepted = invoice
+                .extension
+                .version
+                .as_deref()
                 .is_some_and(|known| known.is_accepted && known.next_debt == next_debt);
             invoice.change().extension.version = Some(Box::new(OwnVersion {
                 number,

@@ -24,7 +24,7 @@ impl Ledger {
         let open = attempts.clone().find(|attempt| attempt.is_unresolved());
         let newest = open.or(attempts.clone().next_back());
         let own = newest.and_then(Attempt::own);
-        let paid = (attempts.clone().rev()).find_map(|attempt| {
+        let paid = attempts.clone().rev().find_map(|attempt| {
             attempt
                 .own()
                 .zip(invoice.payment_of_attempt(attempt.number))
@@ -49,10 +49,12 @@ impl Ledger {
 
     fn attempt_view(&self, invoice: &Invoice, attempt: &Attempt) -> OwnAttemptView {
         let number = Some(attempt.number);
-        let pending = (invoice.pending_payments())
+        let pending = invoice
+            .pending_payments()
             .filter(|(payment, _)| payment.attempt == number)
             .map(|(payment, _)| &payment.id);
-        let paid = (invoice.payment_of_attempt(attempt.number))
+        let paid = invoice
+            .payment_of_attempt(attempt.number)
             .filter(|_| invoice.unnamed_payment_of(number).is_none())
             .map(|entry| invoice.provider_id_of(entry));
         let payments: Vec<Reference> = paid.into_iter().chain(pending).cloned().collect();
@@ -98,7 +100,8 @@ impl Ledger {
 
 impl Invoice {
     fn doubted_views(&self) -> Vec<DoubtedPaymentView> {
-        (self.tracked_payments().iter())
+        self.tracked_payments()
+            .iter()
             .filter(|payment| payment.repeats > 0 || payment.other_invoice.is_some())
             .map(|payment| {
                 DoubtedPaymentView::new(

@@ -239,7 +239,10 @@ impl Listing {
                 .submission
                 .as_ref()
                 .map(|submission| submission.customer.clone()),
-            references: (references.chain(invoice.later_payment_ids()).cloned()).collect(),
+            references: references
+                .chain(invoice.later_payment_ids())
+                .cloned()
+                .collect(),
             has_undecided_excess: has_undecided_excess(invoice),
             amounts: amounts(invoice).or_else(|| awaiting(invoice)),
             due_at: invoice
@@ -247,7 +250,9 @@ impl Listing {
                 .as_ref()
                 .map(|submission| submission.due_at),
             movements: invoice.movements().iter().map(DayAmount::of).collect(),
-            other_money_months: (invoice.other_money_changes().iter())
+            other_money_months: invoice
+                .other_money_changes()
+                .iter()
                 .map(|change| Day::of(change.at).month())
                 .collect(),
         }
@@ -276,7 +281,9 @@ impl Listing {
             .groups()
             .map(|(currency, group, _)| SearchKey::Group(currency, group));
         let other_months = self.other_money_months.iter().copied();
-        let months = (self.movements.iter())
+        let months = self
+            .movements
+            .iter()
             .map(DayAmount::key)
             .chain(other_months.map(SearchKey::Month));
         customer.chain(references).chain(groups).chain(months)
@@ -401,11 +408,15 @@ fn collected_in_test(invoice: &Invoice, currency: Currency) -> u64 {
     let mut entries = invoice.entry_views();
     entries.retain(|entry| !entry.struck && entry.currency == Some(currency));
     let left_of = |payment: &EntryView| {
-        let returns = (entries.iter()).filter(|entry| entry.kind.payment() == Some(&payment.id));
+        let returns = entries
+            .iter()
+            .filter(|entry| entry.kind.payment() == Some(&payment.id));
         let gone = payment.moved + returns.map(|entry| entry.amount).sum::<u64>();
         payment.amount.saturating_sub(gone)
     };
-    let payments = (entries.iter()).filter(|entry| entry.test && entry.kind.is_money_in());
+    let payments = entries
+        .iter()
+        .filter(|entry| entry.test && entry.kind.is_money_in());
     payments.map(left_of).sum()
 }
 

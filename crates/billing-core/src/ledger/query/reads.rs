@@ -78,11 +78,17 @@ impl InvoiceFilter {
             && (!self.unpaid || !invoice.is_settled())
             && self.status.is_none_or(|status| invoice.status() == status)
             && (self.customer.is_none() || customer == self.customer.as_ref())
-            && (self.reference.as_ref())
+            && self
+                .reference
+                .as_ref()
                 .is_none_or(|wanted| references.any(|reference| reference == wanted))
-            && (self.provider.as_ref())
+            && self
+                .provider
+                .as_ref()
                 .is_none_or(|wanted| providers.any(|provider| provider == wanted))
-            && (self.group_key()).is_none_or(|key| Listing::of(invoice).has(&key))
+            && self
+                .group_key()
+                .is_none_or(|key| Listing::of(invoice).has(&key))
     }
 }
 

@@ -231,13 +231,22 @@ impl Invoice {
             .flatten()
             .map(Fact::ids)
             .sum::<usize>();
-        let declines =
-            (self.extension.suspended.as_ref()).map_or(0, |before| before.declines.len());
+        let declines = self
+            .extension
+            .suspended
+            .as_ref()
+            .map_or(0, |before| before.declines.len());
         // The holders' names can double the size of an own attempt.
-        let continued = (self.slot.attempts().iter())
+        let continued = self
+            .slot
+            .attempts()
+            .iter()
             .filter(|attempt| attempt.own().is_some() && attempt.taken_over)
             .count();
-        let running = (self.slot.attempts().iter())
+        let running = self
+            .slot
+            .attempts()
+            .iter()
             .filter(|attempt| {
                 attempt
                     .extension

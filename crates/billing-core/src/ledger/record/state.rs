@@ -428,7 +428,8 @@ impl Invoice {
         if self.awaited_payment().is_some() {
             return None;
         }
-        (attempt.own_review_at())
+        attempt
+            .own_review_at()
             .or_else(|| self.may_charge_until().filter(|_| !attempt.can_look_up()))
     }
 }

@@ -69,7 +69,7 @@ impl Excess {
         // While something is due, the comparison with the row finds money that counts twice.
         let may_count_twice = balance.due == 0
             && balance.owed > 0
-            && (book.payments()).any(|line| may_be_other_money(total, line));
+            && book.payments().any(|line| may_be_other_money(total, line));
         Self {
             sure,
             is_unsure: sure < excess || may_count_twice,

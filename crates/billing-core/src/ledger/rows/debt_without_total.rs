@@ -60,8 +60,9 @@ impl RowHistory {
             if let (FactKind::RowReported(row) | FactKind::RowAssumed(row), None) =
                 (&fact.kind, &history)
             {
-                let is_cancelled =
-                    (book.cancellation).is_some_and(|first| first.position < *position);
+                let is_cancelled = book
+                    .cancellation
+                    .is_some_and(|first| first.position < *position);
                 history = Some(Self::before_first(row, is_cancelled));
             }
             if let Some(history) = &mut history {
@@ -310,7 +311,11 @@ impl RowHistory {
     }
 
     fn open(&self, book: &Book) -> u64 {
-        (self.row.open.map(AmountMinor::get).or(book.debt())).unwrap_or(0)
+        self.row
+            .open
+            .map(AmountMinor::get)
+            .or(book.debt())
+            .unwrap_or(0)
     }
 
     /// Whether the newest report lists this payment or dispute.
@@ -383,7 +388,10 @@ impl RowHistory {
     ) -> RowDebt {
         let open = self.open(book);
         let is_closed = self.is_closed(book);
-        if (book.cancellation).is_some_and(|cancellation| cancellation.keeps_nothing) {
+        if book
+            .cancellation
+            .is_some_and(|cancellation| cancellation.keeps_nothing)
+        {
             return RowDebt {
                 whole: open,
                 least: 0,
@@ -394,11 +402,13 @@ impl RowHistory {
         }
         let is_given_up = is_closed || kept.is_some();
         let listed: u64 = self.counted(book).map(Line::worth).sum();
-        let unbooked: u64 = (self.counted(book))
+        let unbooked: u64 = self
+            .counted(book)
             .map(|payment| self.unbooked_disputes(book, payment))
             .sum();
         // The table may have added a refunded overpayment again, or not.
-        let given_back: u64 = (self.counted(book))
+        let given_back: u64 = self
+            .counted(book)
             .map(|payment| payment.worth().min(returned.of_payment(book, payment)))
             .sum();
         let at_closing = if is_closed {

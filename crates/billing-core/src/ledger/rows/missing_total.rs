@@ -104,7 +104,8 @@ fn is_loss_of_our_only_payment(book: &Book, position: usize) -> bool {
         let mut returns = book.returns_of(payment.id());
         payment.is_all_lost() && returns.all(|line| line.is_refund() || line.position <= position)
     };
-    (book.lines.iter())
+    book.lines
+        .iter()
         .filter(|line| line.kind().is_money_in() && line.position < position)
         .filter(|line| !book.is_of_other_customer(line))
         .all(|payment| payment.posting.own && is_lost_by_then(payment))
@@ -128,7 +129,9 @@ impl Account {
                 .is_some_and(|cancelled| cancelled.keeps(line))
         };
         self.fits_cancelled_debt()
-            && (self.book.payments())
+            && self
+                .book
+                .payments()
                 .all(|line| line.is_typed_transfer() || line.left() == 0 || is_kept(line))
     }
 }
@@ -198,7 +201,9 @@ impl Ledger {
             Some(NextStepKind::ListPayment) => {
                 let is_refund_unclear = account.asked(Question::RefundPurpose).next().is_some();
                 // No table lists a payment that has gone back in full.
-                let is_refunded = (step.iter().flat_map(|step| &step.entry))
+                let is_refunded = step
+                    .iter()
+                    .flat_map(|step| &step.entry)
                     .filter_map(|id| account.book.line(id))
                     .any(|payment| payment.refunded == payment.amount);
                 let has_no_answer = is_refunded || (invoice.has_closed_row() && is_refund_unclear);

@@ -95,7 +95,9 @@ impl Ledger {
     ) -> Result<Reply, Rejection> {
         let Some(known) = invoice.submission.as_ref().filter(|_| !is_free) else {
             let mut debt = StateDebt::new(submit.clone(), Owner::Source);
-            debt.former_customer = (invoice.submission.as_ref())
+            debt.former_customer = invoice
+                .submission
+                .as_ref()
                 .filter(|_| invoice.owner() == Some(Owner::Source))
                 .map(|known| known.customer.clone());
             return self.apply_statement(invoice, &debt);
@@ -164,7 +166,8 @@ impl Ledger {
         let books = invoice.change().extension.books.get_or_insert_default();
         let had_differed = books.differs_since.is_some();
         books.differs_since = differs.then(|| books.differs_since.unwrap_or(wall));
-        books.has_lasted = (books.differs_since)
+        books.has_lasted = books
+            .differs_since
             .is_some_and(|since| since.ms_until(wall) >= DIFFERENCE_AWAITED_MS);
         let asks_less = differs && books.reading.open < account.balance.due;
         if asks_less || (account.book.total.is_none() && account.rise.is_none()) {
@@ -253,7 +256,8 @@ impl Ledger {
             && books.reading.sums.is_some()
             && account.book.total.is_some()
             && invoice.total_of_reading(account).is_some();
-        let has_lasted = (books.differs_since)
+        let has_lasted = books
+            .differs_since
             .is_some_and(|since| since.ms_until(self.scalars.wall) >= DIFFERENCE_AWAITED_MS);
         is_stale
             || invoice.books_differ(account) != books.differs_since.is_some()
@@ -366,7 +370,10 @@ impl Invoice {
     /// Whether a person has stated the total, and neither the row nor the money has changed since.
     fn overrides_row(&self, account: &Account) -> bool {
         let is_same_open = |books: &Books| {
-            (books.answered.iter()).any(|answered| answered.open == books.reading.open)
+            books
+                .answered
+                .iter()
+                .any(|answered| answered.open == books.reading.open)
         };
         self.is_reading_answered(account)
             && account.is_total_current
@@ -376,7 +383,10 @@ impl Invoice {
     /// Whether a person has stated the total, and the row still gives the sums of that time.
     fn is_reading_answered(&self, account: &Account) -> bool {
         let has_same_total = |books: &Books| {
-            (books.answered.iter()).any(|answered| answered.has_total_of(&books.reading))
+            books
+                .answered
+                .iter()
+                .any(|answered| answered.has_total_of(&books.reading))
         };
         account
             .book
@@ -448,7 +458,10 @@ impl Invoice {
         let limit = self
             .books()
             .map_or(0, |books| books.reading.accepted_rise_max);
-        let first = (self.submission.as_ref()).map_or(0, |submission| submission.amount.get());
+        let first = self
+            .submission
+            .as_ref()
+            .map_or(0, |submission| submission.amount.get());
         (1..=limit).contains(&total.total.saturating_sub(first))
             && total.other == 0
             && account.book.other_money() == 0
@@ -461,7 +474,11 @@ impl Invoice {
     fn without_early_entries(&self, reading: &RowReading) -> RowReading {
         let mut reading = reading.clone();
         if let Some(sums) = reading.sums.as_mut().filter(|_| self.submission.is_none()) {
-            let early: u64 = (self.account().book.lines.iter())
+            let early: u64 = self
+                .account()
+                .book
+                .lines
+                .iter()
                 .filter(|line| line.kind().is_money_in() && reading.listed.contains(line.id()))
                 .map(|line| line.amount)
                 .sum();
@@ -534,7 +551,10 @@ impl Invoice {
 /// Whether a row without sums may have fallen by other money than the ledger has recorded since a
 /// person's total. For example, it has taken a transfer of 30, and the ledger a payment of 30.
 fn may_agree_by_chance(reading: &RowReading, account: &Account) -> bool {
-    let stated_at = (account.book.total.as_ref())
+    let stated_at = account
+        .book
+        .total
+        .as_ref()
         .filter(|total| total.stated.is_by_person)
         .map(|total| total.position);
     reading.sums.is_none()

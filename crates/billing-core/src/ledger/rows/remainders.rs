@@ -157,7 +157,12 @@ impl Ledger {
             (known.open, &known.closed_by, known.closing) == (row.open, &row.closed_by, row.closing)
         });
         let has_payments = invoice.has_balance()
-            && (invoice.account().book.lines.iter()).any(|line| line.kind().is_money_in());
+            && invoice
+                .account()
+                .book
+                .lines
+                .iter()
+                .any(|line| line.kind().is_money_in());
         if (is_same_debt || !is_fixed) && !has_payments && !ends_rise {
             if invoice.has_journal() {
                 self.append_fact(invoice, FactKind::RowReported(row.clone()));
@@ -203,7 +208,9 @@ impl Ledger {
                 .any(|payment| !after.is_listed(payment.id()));
         let asks_for_loss = row.closed_by.is_none()
             && balance.due > 0
-            && (after.book.counted())
+            && after
+                .book
+                .counted()
                 .any(|line| disputed_outside_payment(&after.book, line).is_some());
         !(is_overpaid || asks_for_loss)
     }

@@ -160,7 +160,10 @@ impl Invoice {
             FactKind::RiseAccepted(earlier) => !earlier.counted.is_empty(),
             _ => false,
         };
-        let first = (self.submission.as_ref()).map_or(0, |submission| submission.amount.get());
+        let first = self
+            .submission
+            .as_ref()
+            .map_or(0, |submission| submission.amount.get());
         rise.accepted_max > 0
             && rise.open.get().saturating_sub(first) <= rise.accepted_max
             && rise.counted.is_empty()

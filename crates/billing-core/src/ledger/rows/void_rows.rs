@@ -41,7 +41,9 @@ impl Ledger {
         let account = void.account();
         let is_running = void.unresolved_attempt().is_some();
         // An operator has said how much of a split payment is for the copy.
-        let has_undecided_money = (account.book.payments())
+        let has_undecided_money = account
+            .book
+            .payments()
             .any(|line| line.left() > 0 && account.book.share(line.id(), &copy.id).is_none());
         if account.book.void_row_answer.is_some() || !(has_undecided_money || is_running) {
             return Ok(UNCHANGED);
@@ -136,8 +138,11 @@ impl Ledger {
         if copy.id == void.id || copy.currency() != void.currency() || other.balance.due == 0 {
             return Err(refused("that of an unpaid invoice in the same currency"));
         }
-        let in_question =
-            (other.sums.row.as_ref()).map_or(0, |row| row.most.saturating_sub(row.least));
+        let in_question = other
+            .sums
+            .row
+            .as_ref()
+            .map_or(0, |row| row.most.saturating_sub(row.least));
         let raised = other.rise.filter(|_| self.takes_totals());
         let mut due = if copy.lacks_total(&other) {
             account.held()
@@ -195,7 +200,8 @@ impl Ledger {
             ledger.change_money(copy, MoneyChangeCause::WaitEnded, |ledger, copy| {
                 copy.change().extension.awaited_void_row = None;
                 for (payment, _) in parts {
-                    (copy.change()).stop_awaiting(&(void.clone(), payment.clone()));
+                    copy.change()
+                        .stop_awaiting(&(void.clone(), payment.clone()));
                     let payment = payment.clone();
                     ledger.append_from(Origin::Ledger, copy, FactKind::NotDeducted { payment });
                 }
@@ -214,7 +220,10 @@ impl Ledger {
     /// If a loss has taken the last money, they become FAILED instead, because a loss starts no
     /// charge. For example, a clerk may have struck the void row's transfer of 80 by mistake.
     pub(crate) fn follow_void_row(&mut self, id: &InvoiceId) {
-        let Some(void) = (self.invoice(id)).filter(|void| void.extension.copy.is_some()) else {
+        let Some(void) = self
+            .invoice(id)
+            .filter(|void| void.extension.copy.is_some())
+        else {
             return;
         };
         let account = void.account();

@@ -182,7 +182,9 @@ impl Ledger {
         let is_covered = open.currency() == paid.currency() && needed <= excess;
         // A share is not offered back to the invoice that has the whole payment.
         let is_decided = account.book.share(id, other).is_some()
-            || (account.book.line(id))
+            || account
+                .book
+                .line(id)
                 .is_some_and(|line| line.posting.share_of.as_ref() == Some(other));
         if is_covered
             && !is_decided

@@ -35,7 +35,9 @@ impl Ledger {
         let payment = (split.invoice.clone(), split.payment.clone());
         let amount = split.amount.map_or(0, AmountMinor::get);
         let given = self.check_split(split, even_if_unknown)?;
-        let is_asked = (self.invoice(&split.to)).is_some_and(|to| to.awaits_split(&payment));
+        let is_asked = self
+            .invoice(&split.to)
+            .is_some_and(|to| to.awaits_split(&payment));
         if amount != given || is_asked {
             let cause = if given > 0 {
                 MoneyChangeCause::Correction
@@ -58,16 +60,24 @@ impl Ledger {
     fn check_split(&self, split: &SplitPayment, even_if_unknown: bool) -> Result<u64, Rejection> {
         let id = &split.payment;
         let invoice = split.invoice.clone();
-        let from = (self.invoice(&split.invoice)).ok_or(Rejection::NotFound { invoice })?;
+        let from = self
+            .invoice(&split.invoice)
+            .ok_or(Rejection::NotFound { invoice })?;
         let account = from.account();
-        let payment =
-            (account.book.line(id).filter(|line| line.is_from_outside())).ok_or_else(|| {
+        let payment = account
+            .book
+            .line(id)
+            .filter(|line| line.is_from_outside())
+            .ok_or_else(|| {
                 let bound = "that of a transfer, or of a payment that billingd has not made";
                 invalid("entry_id", bound)
             })?;
         let to = self.invoice(&split.to);
         let is_stated = to.is_some_and(|to| to.submission.is_some());
-        let given = (account.book.share(id, &split.to)).map_or(0, |share| share.amount);
+        let given = account
+            .book
+            .share(id, &split.to)
+            .map_or(0, |share| share.amount);
         let may_wait = (even_if_unknown || given > 0) && from.submission.is_some();
         if split.to == from.id || !(is_stated || may_wait) {
             return Err(invalid("to_invoice_id", "that of another invoice"));
@@ -200,7 +210,9 @@ impl Ledger {
             invoice.change().await_debt(&awaited);
             // `check_split` has made its checks.
             let _ = ledger.record_money_in(invoice, share, None);
-            (invoice.change()).change_sharing(|sharing| sharing.received.push(payment.clone()));
+            invoice
+                .change()
+                .change_sharing(|sharing| sharing.received.push(payment.clone()));
         });
     }
 
@@ -287,7 +299,10 @@ impl Ledger {
             at,
         };
         let mut facts = Vec::new();
-        let copies: Vec<&Line> = (account.book.lines.iter())
+        let copies: Vec<&Line> = account
+            .book
+            .lines
+            .iter()
             .filter(|line| line.is_dispute() && line.kind().payment() == Some(id))
             .filter(|line| line.void.is_none() && wanted.holder.book.line(line.id()).is_some())
             .collect();
@@ -296,7 +311,10 @@ impl Ledger {
             .filter_map(|line| line.posting.amount)
             .map(AmountMinor::get)
             .sum();
-        let newest = (wanted.holder.book.returns_of(id))
+        let newest = wanted
+            .holder
+            .book
+            .returns_of(id)
             .filter(|line| line.is_dispute())
             .last();
         let lost = newest.zip(AmountMinor::new(wanted.lost).ok());
@@ -399,7 +417,8 @@ impl WantedShare<'_> {
     fn undo_of_removal(&self, share: &Line, cause: MoneyChangeCause) -> Option<FactKind> {
         let is_undo = cause == MoneyChangeCause::Correction
             && self.payment.counts_since == self.payment.position;
-        let removal = (share.void)
+        let removal = share
+            .void
             .filter(|void| matches!(void.reason, VoidReason::Struck | VoidReason::Undone))?;
         (is_undo && self.amount > 0).then_some(FactKind::Undone {
             position: removal.position as u32,

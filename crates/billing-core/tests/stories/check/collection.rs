@@ -87,7 +87,8 @@ impl Play {
     /// Returns the needs for a person that the audit log has recorded.
     pub(super) fn needs(&self, id: &str) -> String {
         let (records, _) = self.ledger.audit(0, limits::PAGE_MAX);
-        let reasons: Vec<_> = (records.iter())
+        let reasons: Vec<_> = records
+            .iter()
             .filter_map(AuditRecord::person_needed)
             .filter(|need| need.invoice == invoice(id))
             .map(|need| need.reason.as_str())

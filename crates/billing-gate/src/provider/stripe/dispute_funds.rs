@@ -93,7 +93,8 @@ impl<'a> DisputeFunds<'a> {
         let minor = from_stripe(amount, &code);
         // Unlike `Currency::new`, this accepts a code that ISO 4217 has withdrawn.
         let currency: Option<Currency> = serde_json::from_value(code.into()).ok();
-        (minor.zip(currency))
+        minor
+            .zip(currency)
             .map(|(minor, currency)| Money::new(minor, currency))
             .ok_or_else(|| format!("a dispute has moved {amount}, which is not a valid amount"))
     }

@@ -135,7 +135,10 @@ async fn fetch(copies: &PeerArchives, found: u64, rest: &mut Duration) -> Steppe
     let all_answered = fetcher.others.len() == asked;
     // The first release archived nothing, so the oldest chunks may never have existed. Then no node
     // has them or their filters. Only the answers of all members confirm that.
-    let never_existed = (chunks.iter().zip(&audit).zip(&filters))
+    let never_existed = chunks
+        .iter()
+        .zip(&audit)
+        .zip(&filters)
         .take_while(|((first, audit), filter)| first == audit && first == filter)
         .filter(|_| all_answered)
         .count();

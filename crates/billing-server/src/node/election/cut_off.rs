@@ -47,7 +47,8 @@ pub(crate) async fn run(node: Arc<RaftNode>) {
             Some(ago) if ago <= patience => Duration::ZERO,
             Some(_) | None => overdue + step,
         };
-        (node.lacks_majority).store(!overdue.is_zero(), Ordering::Relaxed);
+        node.lacks_majority
+            .store(!overdue.is_zero(), Ordering::Relaxed);
         if overdue >= patience && rule!(CutOffNodeEndsCalls) {
             node.cut_off.notify_waiters();
         }

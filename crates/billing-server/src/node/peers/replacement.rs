@@ -24,7 +24,10 @@ impl RaftNode {
     pub fn replaced_by(&self) -> Option<RestoredCluster> {
         let found = self.latest_restore.get();
         let ledger = &self.replica.state().ledger;
-        (ledger.replaced_by().cloned()).or(found.filter(|other| ledger.must_stop_for(other)))
+        ledger
+            .replaced_by()
+            .cloned()
+            .or(found.filter(|other| ledger.must_stop_for(other)))
     }
 }
 

@@ -61,7 +61,9 @@ pub(crate) async fn run(commands: Arc<Commands>) {
         if cluster_wide_since.is_some_and(|since| now.since(since) >= CLUSTER_WIDE_AFTER) {
             found.ready.append(&mut found.cluster_wide);
         }
-        let announcements = (found.ready.chunks(COMMAND_INVOICES_MAX))
+        let announcements = found
+            .ready
+            .chunks(COMMAND_INVOICES_MAX)
             .map(|ids| Command::AnnounceNeeds(ids.to_vec()));
         let tick = found.is_ledger_behind.then_some(Command::Tick);
         for command in announcements.chain(tick) {

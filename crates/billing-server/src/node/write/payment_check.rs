@@ -249,8 +249,12 @@ impl PaymentCheck<'_> {
     ) -> Result<(Vec<InvoiceId>, Option<String>), StoreError> {
         let key = SearchKey::Reference(id.clone());
         let archivist = &self.archive.archivist;
-        let names = (archivist.names(Some(&key), after, None, INVOICES_PER_LOCK)).await?;
-        let mut page: Vec<InvoiceId> = (names.found.iter())
+        let names = archivist
+            .names(Some(&key), after, None, INVOICES_PER_LOCK)
+            .await?;
+        let mut page: Vec<InvoiceId> = names
+            .found
+            .iter()
             .filter_map(|(name, _)| InvoiceId::new(std::str::from_utf8(name).ok()?).ok())
             .collect();
         page.dedup();

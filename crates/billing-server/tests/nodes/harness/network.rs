@@ -103,7 +103,9 @@ impl Network {
             Some(Fault::LostAfter(marker)) => (marker, true),
             fault => return fault != Some(Fault::RequestsLost),
         };
-        let is_marked = (bytes.windows(marker.len())).any(|window| window == marker.as_bytes());
+        let is_marked = bytes
+            .windows(marker.len())
+            .any(|window| window == marker.as_bytes());
         if is_marked {
             self.set(link.0, link.1, Fault::RequestsLost);
         }

@@ -48,7 +48,10 @@ impl Site {
 
     /// Runs `billingd restore` with additional arguments.
     fn restore(&self, node: u64, more: &[&str]) -> Result<restore::Restored> {
-        let peers: Vec<String> = (self.cluster.members.iter())
+        let peers: Vec<String> = self
+            .cluster
+            .members
+            .iter()
             .map(|(id, peer)| format!("{id}={}/{}", peer.client, peer.raft))
             .collect();
         let file = self.backup();
@@ -247,11 +250,11 @@ async fn a_folder_restored_in_place_of_one_that_others_met_never_votes() -> Resu
 async fn a_node_restored_without_the_id_is_refused_and_ends_no_node() -> Result<()> {
     let mut site = Site::new()?;
     let first = site.restore(1, &[])?;
-    let id = (first
+    let id = first
         .summary
         .lines()
-        .find_map(|line| line.strip_prefix("restore id: ")))
-    .context("an id")?;
+        .find_map(|line| line.strip_prefix("restore id: "))
+        .context("an id")?;
     let next = first.next.context("what to do")?;
     ensure!(next.contains(&format!("--restore-id {id}")), "{next}");
     for node in 2..=3 {

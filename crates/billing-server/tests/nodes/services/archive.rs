@@ -292,7 +292,8 @@ async fn the_newest_come_first_and_once_wherever_they_are() -> Result<()> {
                 .await?
                 .into_inner();
             ids.extend(
-                (page.invoices.into_iter())
+                page.invoices
+                    .into_iter()
                     .filter_map(|row| Some(row.invoice?.invoice?.invoice_id)),
             );
             if page.next_page_token.is_empty() {

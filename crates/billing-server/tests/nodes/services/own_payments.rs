@@ -42,7 +42,9 @@ async fn call(
 ) -> Result<ChargeResult, ChargeError> {
     let send = |_| ready(Ok(sent.expect("no request is sent")));
     let look_up = |_| ready(Ok(found.expect("nothing is looked up")));
-    (client.charge_once_with_look_up(charge, "ana", send, look_up)).await
+    client
+        .charge_once_with_look_up(charge, "ana", send, look_up)
+        .await
 }
 
 /// Answers a look-up after which no request may be sent, and returns the invoice's state.
@@ -60,7 +62,9 @@ async fn lose_answer(client: &Client, invoice: &str) -> Result<(String, String)>
     };
     let look_up = |_| ready(Err(AnyError::from("nothing to look up")));
     let charge = looked_up(invoice);
-    let result = (client.charge_once_with_look_up(&charge, "ana", send, look_up)).await?;
+    let result = client
+        .charge_once_with_look_up(&charge, "ana", send, look_up)
+        .await?;
     ensure!(result.state.reason() == OutcomeUnknown, "{result:?}");
     Ok(names)
 }
@@ -83,7 +87,9 @@ async fn a_look_up_gets_the_names_of_the_attempt_and_pays_the_invoice() -> Resul
         ready(Ok(LookUpOutcome::charged("pay_1")))
     };
     let charge = looked_up("inv-7");
-    let result = (client.charge_once_with_look_up(&charge, "ben", send, look_up)).await?;
+    let result = client
+        .charge_once_with_look_up(&charge, "ben", send, look_up)
+        .await?;
     assert_eq!(result.outcome, None);
     assert_eq!(result.state.reason(), Paid);
     assert_eq!(result.state.payment_id, "pay_1");
@@ -137,7 +143,7 @@ async fn an_error_or_a_panic_in_the_look_up_changes_nothing() -> Result<()> {
     let send = |_| ready(Ok(ChargeOutcome::charged("pay_2")));
     let failing = |_| ready(Err(AnyError::from("the search is down")));
     assert_matches!(
-        (client.charge_once_with_look_up(&charge, "ana", send, failing)).await,
+        client.charge_once_with_look_up(&charge, "ana", send, failing).await,
         Err(ChargeError::LookUpFailed(why)) if why == "the search is down"
     );
     let panicking = call(
@@ -178,7 +184,9 @@ async fn no_payment_asks_a_person_after_a_time_out_around_other_work() -> Result
     let client = cluster.client()?;
     let send = |_| async { timeout(Duration::ZERO, pending()).await? };
     let charge = looked_up("inv-7");
-    (client.charge_once_with_look_up(&charge, "ana", send, |_| pending())).await?;
+    client
+        .charge_once_with_look_up(&charge, "ana", send, |_| pending())
+        .await?;
 
     sleep(LOOK_UP_WAIT).await;
     answer(&client, "inv-7", LookUpOutcome::NoPayment).await?;

@@ -53,7 +53,9 @@ async fn each_invoice_that_records_an_id_later_is_listed_and_names_an_earlier_on
     assert_eq!(listed_after_a_second(&client).await?, ["february"]);
 
     let listed = client.list_collection(Default::default()).await?.invoices;
-    let own = (listed.into_iter()).find_map(|row| row.collection?.own_charge);
+    let own = listed
+        .into_iter()
+        .find_map(|row| row.collection?.own_charge);
     let doubted = own.context("an own charge")?.doubted;
     assert_eq!(doubted.len(), 1);
     assert_eq!(doubted[0].payment_id, "pay_1");
@@ -111,7 +113,9 @@ async fn news_before_the_first_begin_is_checked_too() -> Result<()> {
     assert_eq!(listed_after_a_second(&client).await?, ["inv-6"]);
 
     let send = |_| async { Err("no request may be sent".into()) };
-    let result = (client.charge_once(&own_charge("inv-6"), "ana", send)).await?;
+    let result = client
+        .charge_once(&own_charge("inv-6"), "ana", send)
+        .await?;
     assert_eq!(result.state.reason(), v1::ChargeReason::NeedsPerson);
     cluster.stop_all().await
 }
@@ -133,7 +137,9 @@ async fn shares_transfers_and_struck_payments_are_not_listed() -> Result<()> {
     pay(&client, "charged", "rent").await?;
 
     pay(&client, "struck", "pay_1").await?;
-    (client.strike_payment("struck", "pay_1", "it is for another invoice")).await?;
+    client
+        .strike_payment("struck", "pay_1", "it is for another invoice")
+        .await?;
     pay(&client, "right", "pay_1").await?;
 
     sleep(Duration::from_secs(1)).await;
@@ -155,7 +161,9 @@ async fn a_confirmed_payment_is_not_asked_about_again_and_an_idle_cluster_writes
         reference: "pay_1".into(),
         ..Default::default()
     };
-    (client.resolve_charge("february", &key, Some(found), "one payment for both")).await?;
+    client
+        .resolve_charge("february", &key, Some(found), "one payment for both")
+        .await?;
     assert_eq!(status_of(&client, "february").await?, Paid);
 
     restart(&mut cluster, |_| Ok(())).await?;

@@ -180,7 +180,8 @@ impl Visit<'_> {
         let paid = books.paid();
         let entries = &invoice.charge_references;
         // Of two entries for one payment, the one with the provider's id stays.
-        let right = (entries.iter())
+        let right = entries
+            .iter()
             .filter(|entry| paid.is_some_and(|paid| names(entry, paid)))
             .max_by_key(|entry| paid.is_some_and(|paid| **entry != paid.request.key));
         if let Some(wrong) = entries.iter().find(|entry| Some(*entry) != right) {

@@ -158,7 +158,9 @@ impl Books {
             payment.request.key,
             payment.status()
         ));
-        let live: Vec<&str> = (self.payments.iter())
+        let live: Vec<&str> = self
+            .payments
+            .iter()
             .filter(|payment| payment.status().is_live())
             .map(|payment| payment.id.as_str())
             .collect();
@@ -191,7 +193,8 @@ impl Books {
         lag: Duration,
     ) -> Option<Payment> {
         let time = self.record.now().checked_sub(lag)?;
-        (self.payments.iter())
+        self.payments
+            .iter()
             .filter(|payment| text.is_none_or(|text| payment.request.text == text))
             .filter_map(|payment| payment.as_of(time))
             .max_by_key(|payment| (payment.status().is_live(), asked_id == Some(&payment.id)))

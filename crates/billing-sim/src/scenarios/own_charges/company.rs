@@ -206,7 +206,10 @@ impl Company {
 
     fn have_functions_ended(&self, debt: &Debt, ago: Duration) -> bool {
         let now = self.record.now();
-        (self.state.lock().calls.iter())
+        self.state
+            .lock()
+            .calls
+            .iter()
             .filter(|call| call.invoice == debt.id)
             .all(|call| call.ended_at.is_some_and(|at| at + ago <= now))
     }

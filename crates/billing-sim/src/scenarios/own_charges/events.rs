@@ -115,13 +115,13 @@ impl Events {
                 AuditEvent::NotCharged { proven: true, .. } if has_no_token => {
                     Some(Event::FailureEndedAttempt)
                 }
-                AuditEvent::Charged { .. } | AuditEvent::NotCharged { .. } => {
-                    (ended_leases.contains(&record.token.0)).then_some(Event::LateReport)
-                }
+                AuditEvent::Charged { .. } | AuditEvent::NotCharged { .. } => ended_leases
+                    .contains(&record.token.0)
+                    .then_some(Event::LateReport),
                 AuditEvent::Unknown { .. } if has_no_token => Some(Event::UnsentKeyLookedUp),
-                AuditEvent::Unknown { .. } => {
-                    (resolved.contains(&record.key)).then_some(Event::UnknownAfterNotCharged)
-                }
+                AuditEvent::Unknown { .. } => resolved
+                    .contains(&record.key)
+                    .then_some(Event::UnknownAfterNotCharged),
                 AuditEvent::LookedUpNone { counts: true } => Some(Event::LookUpEndedAttempt),
                 _ => None,
             };

@@ -121,14 +121,16 @@ impl Process {
         match self.client.report_payment(delivery.news.clone()).await {
             Ok(state) => {
                 let reason = state.reason();
-                (self.company).note(format_args!("a webhook of {invoice} leaves {reason:?}"));
+                self.company
+                    .note(format_args!("a webhook of {invoice} leaves {reason:?}"));
                 self.company.provider.acknowledge(&delivery);
                 if reason != ChargeReason::Paid {
                     self.company.note_change(invoice);
                 }
             }
             Err(failure) => {
-                (self.company).note(format_args!("a webhook of {invoice} fails: {failure}"));
+                self.company
+                    .note(format_args!("a webhook of {invoice} fails: {failure}"));
             }
         }
     }
@@ -249,7 +251,9 @@ impl Process {
             let client = &self.client;
             if call.setup.look_up.is_some() {
                 let look_up = |asked| self.look_up(call, asked);
-                (client.charge_once_with_look_up(&charge, &self.holder, send, look_up)).await
+                client
+                    .charge_once_with_look_up(&charge, &self.holder, send, look_up)
+                    .await
             } else {
                 client.charge_once(&charge, &self.holder, send).await
             }
@@ -293,7 +297,8 @@ impl Process {
         let found = call.setup.search(&books, &asked, debt.lag);
         let holder = &self.holder;
         let name = asked.key().or(asked.reference()).unwrap_or_default();
-        (self.company).note(format_args!("{holder} finds for {name}: {found:?}"));
+        self.company
+            .note(format_args!("{holder} finds for {name}: {found:?}"));
         let takes = if self.happens(6) {
             self.count(Event::LookUpAnsweredLate, debt);
             self.machine.random.between_ms(1_000, 12_000)
@@ -315,7 +320,9 @@ impl Process {
         let debt = call.debt;
         let key = permission.key();
         let request = call.setup.request(permission);
-        let _running = (self.company).enter_function(debt, &call.setup, permission, call.asked_at);
+        let _running = self
+            .company
+            .enter_function(debt, &call.setup, permission, call.asked_at);
         let holder = &self.holder;
         self.company.note(format_args!("{holder} may send {key}"));
         if permission.is_continued() {
@@ -325,7 +332,8 @@ impl Process {
         }
         self.maybe_fail(debt)?;
         let outcome = self.send(call, permission, request).await?;
-        (self.company).note(format_args!("{holder} has for {key}: {outcome:?}"));
+        self.company
+            .note(format_args!("{holder} has for {key}: {outcome:?}"));
         self.maybe_fail(debt)?;
         if self.happens(FAULT_ONE_IN) {
             self.suffer(Mishap::Stopped).await;

@@ -150,7 +150,8 @@ impl Provider {
         let mut state = self.state.lock();
         let has_faults = state.has_faults;
         for account in state.accounts.values_mut() {
-            let arrived: Vec<Arriving> = (account.arriving)
+            let arrived: Vec<Arriving> = account
+                .arriving
                 .extract_if(.., |arriving| arriving.at <= now)
                 .collect();
             for arrived in arrived {
@@ -162,7 +163,8 @@ impl Provider {
                     drop(respond.send(payment));
                 }
             }
-            let due: Vec<Plan> = (account.plans)
+            let due: Vec<Plan> = account
+                .plans
                 .extract_if(.., |plan| plan.next_at <= now)
                 .collect();
             for plan in due {
@@ -303,7 +305,9 @@ impl Provider {
     pub fn acknowledge(&self, delivery: &Delivery) {
         self.with_account(&delivery.invoice, |account| {
             let payment = &account.webhooks[delivery.position].payment;
-            let newest_heard = (account.webhooks.iter())
+            let newest_heard = account
+                .webhooks
+                .iter()
                 .filter(|other| other.heard_at.is_some() && other.payment.id == payment.id)
                 .map(|other| other.payment.changed_at())
                 .max();
@@ -331,7 +335,9 @@ impl Provider {
     /// When the ledger had first heard of a return.
     pub fn return_heard_at(&self, debt: &Debt) -> Option<Duration> {
         self.with_account(&debt.id, |account| {
-            (account.webhooks.iter())
+            account
+                .webhooks
+                .iter()
                 .filter(|webhook| webhook.payment.status() == Status::Returned)
                 .filter_map(|webhook| webhook.heard_at)
                 .min()

@@ -54,7 +54,9 @@ impl Stage {
         let look_up = async move |asked| look_up(asked).await;
         let client = &self.client;
         if setup.look_up.is_some() {
-            (client.charge_once_with_look_up(&charge, "app", send, look_up)).await?;
+            client
+                .charge_once_with_look_up(&charge, "app", send, look_up)
+                .await?;
         } else {
             client.charge_once(&charge, "app", send).await?;
         }

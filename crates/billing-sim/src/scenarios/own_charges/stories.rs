@@ -176,7 +176,9 @@ async fn an_unknown_attempt_is_not_sent_again(stage: &Stage) -> Result<()> {
 async fn no_payment_does_not_end_a_debit(stage: &Stage) -> Result<()> {
     stage.call(LOOKING_UP, Answered(Pending)).await?;
     stage.wait_ms(FLIGHT_MS).await;
-    (stage.call_lagging(LOOKING_UP, Answered(Succeeded), 60)).await?;
+    stage
+        .call_lagging(LOOKING_UP, Answered(Succeeded), 60)
+        .await?;
     call_and_succeed(stage).await
 }
 
@@ -216,7 +218,7 @@ async fn a_lagging_search_does_not_end_a_second_presentation(stage: &Stage) -> R
     let again = stage.change(Pending).await?;
     stage.tell(dated_news_of(&again)).await?;
     stage.wait_ms(FLIGHT_MS).await;
-    (stage.call_lagging(PATIENT, Answered(Succeeded), 10)).await?;
+    stage.call_lagging(PATIENT, Answered(Succeeded), 10).await?;
     call_and_succeed(stage).await
 }
 
@@ -246,7 +248,10 @@ async fn a_failure_waits_for_a_stalled_holder(stage: &Stage) -> Result<()> {
     };
     let meanwhile = async {
         stage.wait_ms(500).await;
-        (stage.client.force_release(&stage.invoice, "stalled")).await?;
+        stage
+            .client
+            .force_release(&stage.invoice, "stalled")
+            .await?;
         stage.wait_ms(RETRY_MS).await;
         stage.call(WITH_KEYS, Answered(Pending)).await?;
         stage.wait_ms(FLIGHT_MS).await;
@@ -273,7 +278,7 @@ async fn a_success_after_a_return_prevents_a_retry(stage: &Stage) -> Result<()> 
     stage.tell(news_of(&stage.change(Succeeded).await?)).await?;
     let invoice = stage.client.get_invoice(&stage.invoice, false).await?;
     if invoice.status() == InvoiceStatus::Failed {
-        (stage.client.retry_invoice(&stage.invoice, "unpaid")).await?;
+        stage.client.retry_invoice(&stage.invoice, "unpaid").await?;
     }
     stage.call(PLAIN, Answered(Succeeded)).await
 }
@@ -382,7 +387,9 @@ async fn a_look_up_for_a_name_that_was_not_sent_proves_nothing(stage: &Stage) ->
 async fn an_early_look_up_proves_nothing(stage: &Stage) -> Result<()> {
     stage.call(LOOKING_UP, ResponseLost(Succeeded)).await?;
     for _ in 0..2 {
-        (stage.call_lagging(LOOKING_UP, Answered(Succeeded), 2)).await?;
+        stage
+            .call_lagging(LOOKING_UP, Answered(Succeeded), 2)
+            .await?;
         stage.wait_ms(FLIGHT_MS).await;
     }
     Ok(())
@@ -436,7 +443,7 @@ async fn the_longer_time_in_flight_holds(stage: &Stage) -> Result<()> {
     stage.call(PLAIN, ResponseLost(Succeeded)).await?;
     for _ in 0..2 {
         stage.wait_ms(FLIGHT_MS).await;
-        (stage.call_lagging(PATIENT, Answered(Succeeded), 10)).await?;
+        stage.call_lagging(PATIENT, Answered(Succeeded), 10).await?;
     }
     Ok(())
 }

@@ -139,7 +139,10 @@ impl Payments {
         }
         parts.reverse();
         let mut payment = payment(&intent, &parts.iter().collect::<Vec<_>>());
-        let invoice = (self.invoices.entry(id.to_owned())).or_insert(payment.invoice);
+        let invoice = self
+            .invoices
+            .entry(id.to_owned())
+            .or_insert(payment.invoice);
         payment.invoice = invoice.clone();
         let payments = self.by_invoice.entry(invoice.clone()).or_default();
         match payments.iter_mut().find(|known| known.id == id) {
@@ -156,7 +159,10 @@ impl Payments {
         let moved = payments.and_then(|all| all.extract_if(.., |payment| payment.id == id).next());
         if let Some(mut payment) = moved {
             invoice.clone_into(&mut payment.invoice);
-            (self.by_invoice.entry(invoice.to_owned()).or_default()).push(payment);
+            self.by_invoice
+                .entry(invoice.to_owned())
+                .or_default()
+                .push(payment);
         }
     }
 

@@ -96,7 +96,10 @@ impl Confirmation {
         let invoice = self.invoice();
         let (granted, begun) = lease_and_begin(records, self).unwrap_or_default();
         let before = &records[..begun];
-        let stated = (before.iter().rev()).find_map(|record| statement_in(record, invoice));
+        let stated = before
+            .iter()
+            .rev()
+            .find_map(|record| statement_in(record, invoice));
         let is_payer = stated.is_none_or(|statement| statement.customer == self.customer);
         let owed = if debt.way != Way::Api || is_payer {
             // The ledger also knows the entries from between the grant and the begin.

@@ -105,7 +105,10 @@ pub fn close(shop: &mut Shop, people: &mut OutsideActors) -> Result<()> {
 impl Shop<'_> {
     /// Checks the third rule, and the first for each customer whose truth billingd has been shown.
     pub fn judge_quiet_moment(&mut self) -> Result<()> {
-        let live = (self.customers.iter()).filter(|customer| customer.failure.is_none());
+        let live = self
+            .customers
+            .iter()
+            .filter(|customer| customer.failure.is_none());
         let (shown, unshown): (Vec<_>, Vec<_>) = live.partition(|customer| customer.is_shown());
         let record = &self.world.record;
         record.add_to_total("moments.judged", shown.len() as u64);
@@ -133,7 +136,9 @@ impl Shop<'_> {
             self.run_briefly()?;
             invoices = self.read_invoices()?;
         }
-        let verdicts: Vec<_> = (self.endings_of(&invoices, findings)?.iter())
+        let verdicts: Vec<_> = self
+            .endings_of(&invoices, findings)?
+            .iter()
             .map(|ending| (ending.nth, check(ending)))
             .collect();
         for (debt, verdict) in verdicts {
@@ -198,7 +203,11 @@ impl Shop<'_> {
         }
         // A PaymentIntent that can still be paid may have changed without an event.
         for debt in self.live_debts() {
-            if (self.payments.of(&self.debts[debt].id)).any(|payment| payment.is_payable()) {
+            if self
+                .payments
+                .of(&self.debts[debt].id)
+                .any(|payment| payment.is_payable())
+            {
                 self.read_books(self.debts[debt].customer)?;
             }
         }
@@ -229,11 +238,14 @@ impl Shop<'_> {
                 let in_ledger = invoices[debt].clone().unwrap_or_default();
                 let status = in_ledger.invoice.as_ref().map(|invoice| invoice.status());
                 // Workers try a PENDING invoice again and again while it waits for a person.
-                let listed =
-                    (in_ledger.person_reason()).filter(|_| status == Some(InvoiceStatus::Pending));
+                let listed = in_ledger
+                    .person_reason()
+                    .filter(|_| status == Some(InvoiceStatus::Pending));
                 let before = std::mem::replace(&mut listed_before[debt], listed);
                 let waits = listed.is_some() && listed == before;
-                let has_changed = (self.records_of(debt).iter())
+                let has_changed = self
+                    .records_of(debt)
+                    .iter()
                     .any(|seen| seen.record.index > known && seen.is_of(&self.debts[debt].id));
                 let is_final = status.map(|status| ended.contains(&status));
                 if self.debts[debt].needs_call && is_final != Some(true) {

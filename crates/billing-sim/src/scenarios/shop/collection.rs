@@ -65,13 +65,16 @@ impl Overview {
                 }
             }
         };
-        let job = (shop.world).start_as_operator(move |client| until_done(client, read))?;
+        let job = shop
+            .world
+            .start_as_operator(move |client| until_done(client, read))?;
         shop.done("the list is read", job)
     }
 
     /// Whether a worker's finding says that the row with this id is not charged.
     fn lists_row(&self, id: &str) -> bool {
-        (self.findings.iter())
+        self.findings
+            .iter()
             .filter_map(|open| open.finding.as_ref()?.key.as_ref())
             .any(|key| key.uncharged_row && key.invoice_id == id)
     }
@@ -113,7 +116,10 @@ impl Overview {
             let Some((id, reason)) = self.invoices[debt].as_ref().and_then(need) else {
                 continue;
             };
-            let announced = (shop.records_of(debt).iter().rev())
+            let announced = shop
+                .records_of(debt)
+                .iter()
+                .rev()
                 .filter_map(|seen| seen.record.person_needed())
                 .find(|need| need.invoice.as_str() == id)
                 .map(|need| v1::PersonReason::from(need.reason));
@@ -143,7 +149,10 @@ async fn list_all(client: &Client) -> Result<Vec<v1::InvoiceBalance>, Failure> {
 fn summary(invoice: &Option<v1::InvoiceBalance>) -> Option<((CollectionCase, PersonReason), i64)> {
     let invoice = invoice.as_ref()?;
     let collection = invoice.collection.as_ref()?;
-    let due = (invoice.balance.as_ref()).map_or(0, |balance| balance.due_minor);
+    let due = invoice
+        .balance
+        .as_ref()
+        .map_or(0, |balance| balance.due_minor);
     let case = collection.case();
     (case != CollectionCase::Unspecified).then(|| ((case, collection.reason()), due))
 }
@@ -212,7 +221,9 @@ fn count_listed(shop: &mut Shop, overview: &Overview) {
 }
 
 fn has_running_payment(shop: &Shop, debt: &Debt) -> bool {
-    (shop.payments.of(&debt.id)).any(|payment| payment.is_running())
+    shop.payments
+        .of(&debt.id)
+        .any(|payment| payment.is_running())
 }
 
 /// Judges the cases after the faults have healed, and takes the operator's steps.
@@ -378,8 +389,11 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
         void.closed_with.is_some() && (void.had_mistake || of_void.any(|payment| payment.lost > 0))
     });
     // After one payment of billingd, only an operator starts the charge of a fee.
-    let has_fee =
-        debt.fees > 0 || (debt.statements.windows(2)).any(|pair| pair[1].amount > pair[0].amount);
+    let has_fee = debt.fees > 0
+        || debt
+            .statements
+            .windows(2)
+            .any(|pair| pair[1].amount > pair[0].amount);
     let has_fee_left = has_fee && payments().any(|payment| payment.ours && payment.has_succeeded());
     match reason {
         PersonReason::Question => ending.step().is_some(),
@@ -393,7 +407,10 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
         }
         PersonReason::NoMethod => debt.methods.iter().any(|id| shop.methods.is_removed(id)),
         PersonReason::UnknownCustomer => debt.was_customer_deleted,
-        PersonReason::MethodBlocked => (shop.customer_of(nth).debts.iter())
+        PersonReason::MethodBlocked => shop
+            .customer_of(nth)
+            .debts
+            .iter()
             .flat_map(|debt| shop.payments.of(&shop.debts[*debt].id))
             .flat_map(|payment| &payment.charges)
             .any(|charge| charge.blocks_method && debt.methods.contains(&charge.method)),
@@ -428,7 +445,8 @@ fn void_row_with_transfer(shop: &Shop, nth: usize) -> Option<usize> {
 fn take_step(shop: &mut Shop, nth: usize, reason: PersonReason) -> Result<()> {
     let debt = &shop.debts[nth];
     let id = &debt.id;
-    (shop.world).note(format_args!("step of the list for {id}: {reason:?}"));
+    shop.world
+        .note(format_args!("step of the list for {id}: {reason:?}"));
     // Only time passes for an invoice that is not listed, and a question has had its answer.
     let waits = [
         PersonReason::Unspecified,

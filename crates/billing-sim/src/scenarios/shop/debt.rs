@@ -278,7 +278,11 @@ impl Debt {
         let has_entry = payments.of(&self.id).any(|payment| !payment.ours)
             || !self.transfers.is_empty()
             || !self.credit_notes.is_empty();
-        has_entry && (self.statements.windows(2)).any(|pair| pair[1].amount < pair[0].amount)
+        has_entry
+            && self
+                .statements
+                .windows(2)
+                .any(|pair| pair[1].amount < pair[0].amount)
     }
 
     /// The text under which the table has this payment or transfer.
@@ -306,11 +310,14 @@ impl Debt {
     /// The overpayments that were refunded from this payment or transfer.
     pub fn excess_refunded_from(&self, id: &str, payments: &Payments) -> u64 {
         let at_provider = payments.of(&self.id).find(|payment| payment.id == id);
-        let gifts: u64 = (at_provider.iter())
+        let gifts: u64 = at_provider
+            .iter()
             .flat_map(|payment| payment.returns.keys())
             .filter_map(|refund| self.gift_parts.get(refund))
             .sum();
-        let by_hand: u64 = (self.refunds_by_hand.values())
+        let by_hand: u64 = self
+            .refunds_by_hand
+            .values()
             .filter_map(|(payment, amount)| (payment == id).then_some(amount))
             .sum();
         at_provider.map_or(0, |payment| payment.refunded) + by_hand - gifts
@@ -320,7 +327,9 @@ impl Debt {
     /// log.
     pub fn standing(&self, payments: &Payments, records: &[SeenRecord]) -> DebtSums {
         let (recorded, cancelled_with) = self.requests_in(records);
-        let mut money: BTreeMap<_, _> = (self.transfers.iter())
+        let mut money: BTreeMap<_, _> = self
+            .transfers
+            .iter()
             .filter(|(id, _)| {
                 [&recorded, &self.booked, &self.reported]
                     .iter()
@@ -384,7 +393,9 @@ impl Debt {
     /// cancellation, if one stands.
     fn requests_in(&self, records: &[SeenRecord]) -> (BTreeSet<String>, Option<BTreeSet<String>>) {
         let by_operator = |reason: &Option<Evidence>| {
-            (reason.as_ref()).is_some_and(|reason| reason.as_str() == BY_OPERATOR)
+            reason
+                .as_ref()
+                .is_some_and(|reason| reason.as_str() == BY_OPERATOR)
         };
         let mut recorded = BTreeSet::new();
         let mut cancelled_with = None;

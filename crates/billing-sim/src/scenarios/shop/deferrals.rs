@@ -28,7 +28,8 @@ impl Shop<'_> {
             .records_of(debt)
             .iter()
             .filter(|seen| seen.is_of(&self.debts[debt].id));
-        let newest = (records.filter_map(|seen| seen.record.decision()))
+        let newest = records
+            .filter_map(|seen| seen.record.decision())
             .rfind(|words| words.as_str().contains("defer"))?;
         let (day, _) = newest
             .as_str()

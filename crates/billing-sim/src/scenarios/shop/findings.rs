@@ -20,8 +20,10 @@ impl InvoiceReview<'_, '_> {
         let is_row_open = self.shop.row_open(debt)? > Some(0);
         let entries = in_ledger.balance.iter().flat_map(|sums| &sums.entries);
         let standing = entries.filter(|entry| !entry.struck);
-        let mut own_payments =
-            (standing.clone().filter(|entry| entry.own)).map(|entry| &entry.entry_id);
+        let mut own_payments = standing
+            .clone()
+            .filter(|entry| entry.own)
+            .map(|entry| &entry.entry_id);
         let is_paid_without_date = in_ledger.has_due_date == Some(false)
             && truth.missing() == 0
             && self.shop.payments.of(&self.shop.debts[debt].id).len() == 0;

@@ -268,7 +268,9 @@ impl Draws {
             gap += timing.one_of(&[0, 1, 2, 2, 2, 3]);
         }
         let shared = calendar.iter().map(Vec::as_slice).chain([&[][..]]);
-        let steps = (gaps.iter().zip(shared))
+        let steps = gaps
+            .iter()
+            .zip(shared)
             .flat_map(|(own, shared)| own.iter().chain(shared))
             .copied()
             .collect();
@@ -386,7 +388,8 @@ mod tests {
     fn every_act_is_drawn() {
         let stories = stories(1, 2_000, Upsets::None);
         let is_drawn = |act: &Act| stories.iter().flat_map(Story::acts).any(|one| one == *act);
-        let missing: Vec<_> = (super::super::acts::ALL.iter())
+        let missing: Vec<_> = super::super::acts::ALL
+            .iter()
             .filter(|act| !is_drawn(act))
             .collect();
         assert!(missing.is_empty(), "{missing:?}");

@@ -92,7 +92,8 @@ impl Mistake {
                 let refunds = [NextStepKind::Refund, NextStepKind::KeepOrRefund];
                 let step = shown.next_step.as_ref()?;
                 let entry = step.entry_id.clone();
-                (refunds.contains(&step.kind()))
+                refunds
+                    .contains(&step.kind())
                     .then_some((Request::Confirm { key, entry }, ActionKind::Keep))
             }
         }
@@ -185,7 +186,10 @@ impl Desk {
         self.send(&request, manner).await;
         let undoable = self.read().await?.journal?.undoable;
         let is_new = |action: &v1::UndoableAction| {
-            (before.undoable.iter()).all(|known| known.number != action.number)
+            before
+                .undoable
+                .iter()
+                .all(|known| known.number != action.number)
         };
         // A transfer of a row's whole rest marks the invoice as paid.
         let is_of_kind = |action: &v1::UndoableAction| {
@@ -241,7 +245,8 @@ impl Desk {
     async fn send(&self, request: &Request, manner: Manner) {
         let client = self.client.clone();
         let record = self.record.clone();
-        (request.clone())
+        request
+            .clone()
             .send_until_answered(client, record, self.invoice.clone(), manner)
             .await;
     }

@@ -11,7 +11,8 @@ impl Shop<'_> {
         let id = self.methods.save(&self.world.provider, like)?;
         let method = self.methods.describe(&id);
         let invoice = &self.debts[debt].id;
-        (self.world).note(format_args!("the customer of {invoice} saves {method}"));
+        self.world
+            .note(format_args!("the customer of {invoice} saves {method}"));
         for debt in [debt].into_iter().chain(self.debts[debt].sibling) {
             self.debts[debt].payer.payment_method.clone_from(&id);
             self.debts[debt].methods.push(id.clone());

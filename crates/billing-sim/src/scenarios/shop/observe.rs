@@ -20,7 +20,9 @@ impl Shop<'_> {
     /// Reads what has happened since the last call, sends its webhooks, and checks it. Returns true
     /// if that may have given a machine new work.
     pub fn observe(&mut self) -> Result<bool> {
-        (self.observer.charges).listen(self.world, &self.payments, &self.methods)?;
+        self.observer
+            .charges
+            .listen(self.world, &self.payments, &self.methods)?;
         let mut changed = self.read_records()?;
         for (invoice, request) in self.operator.take_answered() {
             let debt = self.debt_of(&invoice).context("an unknown invoice")?;
@@ -44,13 +46,9 @@ impl Shop<'_> {
             let debt = &mut self.debts[answer.0];
             let customer = debt.customer;
             if self.customers[customer].failure.is_none() {
-                let kind = (self.application).hear(
-                    self.world,
-                    answer,
-                    debt,
-                    &self.payments,
-                    &self.methods,
-                );
+                let kind =
+                    self.application
+                        .hear(self.world, answer, debt, &self.payments, &self.methods);
                 let verdict = kind.map(|kind| self.count(kind, 1));
                 self.blame(customer, verdict)?;
             }
@@ -72,8 +70,10 @@ impl Shop<'_> {
         let mut changed = BTreeSet::new();
         for seen in new {
             let need = seen.record.person_needed();
-            let invoice =
-                (need.as_ref().map(|need| &need.invoice)).or(seen.record.invoice.as_ref());
+            let invoice = need
+                .as_ref()
+                .map(|need| &need.invoice)
+                .or(seen.record.invoice.as_ref());
             let Some(debt) = invoice.and_then(|invoice| self.debt_of(invoice.as_str())) else {
                 continue;
             };
@@ -114,7 +114,8 @@ impl Shop<'_> {
         if self.lost.contains(invoice) {
             return Ok(());
         }
-        (self.application).check_secrets(self.world, debt, &seen.record)
+        self.application
+            .check_secrets(self.world, debt, &seen.record)
     }
 
     /// The operator names no amount for the move of a void row's payment. If the copy's row may
@@ -147,7 +148,9 @@ impl Shop<'_> {
         let kept = self.world.records().len();
         self.observer.records_read = self.observer.records_read.min(kept);
         for customer in 0..self.customers.len() {
-            (self.customers[customer].records).retain(|seen| seen.record.index <= kept as u64);
+            self.customers[customer]
+                .records
+                .retain(|seen| seen.record.index <= kept as u64);
             self.note_debts(customer);
         }
         // `recover` cannot know that another program's payment is for an invoice which the ledger
@@ -195,7 +198,8 @@ impl Shop<'_> {
             let number = self.debts[debt].customer;
             let customer = &mut self.customers[number];
             if let Some(fate) =
-                (self.deliveries).send(self.world, &self.debts[debt], customer, event)?
+                self.deliveries
+                    .send(self.world, &self.debts[debt], customer, event)?
             {
                 self.count(fate, 1);
             }
@@ -206,7 +210,9 @@ impl Shop<'_> {
     /// Reads the customer's payments again, and updates the true debts. Call it after each change
     /// at the provider or in the shop.
     pub fn read_books(&mut self, customer: usize) -> Result<()> {
-        let mut intents: Vec<_> = (self.customers[customer].debts.iter())
+        let mut intents: Vec<_> = self.customers[customer]
+            .debts
+            .iter()
             .flat_map(|debt| self.payments.of(&self.debts[*debt].id))
             .filter(|payment| payment.status != "canceled")
             .map(|payment| payment.id.clone())
@@ -223,12 +229,14 @@ impl Shop<'_> {
     /// and its highest overpayment.
     pub fn note_debts(&mut self, customer: usize) {
         let debts = self.customers[customer].debts.clone();
-        let charges: Vec<_> = (debts.iter())
+        let charges: Vec<_> = debts
+            .iter()
             .flat_map(|debt| self.payments.of(&self.debts[*debt].id))
             .flat_map(|payment| &payment.charges)
             .collect();
         for method in debts.iter().flat_map(|debt| &self.debts[*debt].methods) {
-            (self.methods).note_block(method, &charges, self.world.elapsed());
+            self.methods
+                .note_block(method, &charges, self.world.elapsed());
         }
         for debt in &debts {
             self.follow_listed_payment(*debt);
@@ -247,7 +255,8 @@ impl Shop<'_> {
             let chargeable = standing.chargeable();
             if debt.history.last().map(|(_, amount)| *amount) != Some(chargeable) {
                 debt.history.push((self.world.elapsed(), chargeable));
-                (self.world).note(format_args!("{} truly: {standing:?}", debt.id));
+                self.world
+                    .note(format_args!("{} truly: {standing:?}", debt.id));
             }
         }
     }
@@ -270,7 +279,9 @@ impl Shop<'_> {
         };
         let holder = debt.id.clone();
         self.payments.assign(&share.payment, &holder);
-        let first = (self.debts.iter_mut())
+        let first = self
+            .debts
+            .iter_mut()
             .find(|debt| debt.id == share.paid_invoice && debt.closed_with.is_none());
         if let Some((first, payment)) = first.zip(self.payments.find(&share.payment)) {
             first.share = Some(Share {
@@ -303,7 +314,9 @@ impl Shop<'_> {
             let Some(table) = self.table_of(nth) else {
                 continue;
             };
-            let mut outside = (self.payments.of(&debt.id))
+            let mut outside = self
+                .payments
+                .of(&debt.id)
                 .filter(|payment| !payment.ours)
                 .peekable();
             if !self.customer_of(nth).is_ordinary || outside.peek().is_none() {

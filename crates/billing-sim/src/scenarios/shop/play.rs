@@ -86,7 +86,9 @@ pub fn play(
             .customers
             .iter()
             .filter(|customer| customer.failure.is_none());
-        (shop.world.record).add_to_total("stories.unfinished", live.count() as u64);
+        shop.world
+            .record
+            .add_to_total("stories.unfinished", live.count() as u64);
     }
     shop.record_totals();
 
@@ -115,7 +117,8 @@ struct Player<'w> {
 impl Player<'_> {
     /// Takes each story's own steps up to the next shared one, and then that step once.
     fn take_steps(&mut self, stories: &[Story]) -> Result<()> {
-        let mut rests: Vec<_> = (stories.iter())
+        let mut rests: Vec<_> = stories
+            .iter()
             .map(|story| story.steps.iter().copied().peekable())
             .collect();
         loop {
@@ -245,13 +248,17 @@ impl Player<'_> {
         let invoice = shop.read_invoices()?.swap_remove(debt).unwrap_or_default();
         let (holds, found) = match wanted {
             Step::Charged(times) => {
-                let found = (shop.payments.of(&shop.debts[debt].id))
+                let found = shop
+                    .payments
+                    .of(&shop.debts[debt].id)
                     .filter(|payment| payment.ours && payment.has_succeeded())
                     .count();
                 (found == times, found.to_string())
             }
             Step::Declines(times) => {
-                let found = (shop.customers[customer].records.iter())
+                let found = shop.customers[customer]
+                    .records
+                    .iter()
                     .map(|seen| &seen.record.what)
                     .filter(|event| matches!(event, AuditEvent::NotCharged { counted: true, .. }))
                     .count();
@@ -282,5 +289,8 @@ impl Player<'_> {
 }
 
 fn has_attempt(shop: &Shop) -> bool {
-    (shop.world.records().iter()).any(|seen| seen.record.what == AuditEvent::Begun)
+    shop.world
+        .records()
+        .iter()
+        .any(|seen| seen.record.what == AuditEvent::Begun)
 }

@@ -66,7 +66,7 @@ pub fn restore_cluster(
     shop.work()?;
     workers_have_waited(shop, kept_len)?;
     let mut requests = shop.operator.made.split_off(requests_kept);
-    let has_splits = (requests.iter()).any(|(_, request)| {
+    let has_splits = requests.iter().any(|(_, request)| {
         matches!(
             request,
             Request::Split { .. } | Request::DecideVoidRow { .. }
@@ -109,7 +109,9 @@ pub fn restore_cluster(
     check_bookings(shop, &findings)?;
     let started_before: Vec<_> = forgotten.iter().map(|(id, _)| started(shop, id)).collect();
     let allow = async |client: Client| client.allow_charges("recovered").await;
-    let job = (shop.world).start_as_operator(move |client| until_done(client, allow))?;
+    let job = shop
+        .world
+        .start_as_operator(move |client| until_done(client, allow))?;
     shop.done("charges are allowed", job)?;
     shop.workers.are_barred = false;
     for debt in 0..shop.debts.len() {
@@ -290,7 +292,10 @@ fn with_todays_share(shop: &mut Shop, from: usize, mut request: Request) -> Resu
 fn check_bookings(shop: &mut Shop, findings: &[Finding]) -> Result<()> {
     for finding in findings {
         let id = finding.invoice_id.as_ref().map(|id| id.as_str());
-        let debt = (shop.debts.iter()).position(|debt| Some(debt.id.as_str()) == id);
+        let debt = shop
+            .debts
+            .iter()
+            .position(|debt| Some(debt.id.as_str()) == id);
         if let Some(OperatorStep::CheckBooking { reference }) = &finding.next_step
             && let Some(debt) = debt
             && !has_entry(shop.read_invoices()?[debt].as_ref(), reference)
@@ -343,8 +348,9 @@ fn recover(shop: &mut Shop, findings: &mut Vec<Finding>) -> Result<bool> {
     for seller in shop.sellers() {
         let gate = shop.operator.gate(&shop.debts, true)?;
         let source = shop.source("recover", seller);
-        let job =
-            (shop.world).start_as_operator(|client| operator::recover(client, gate, source))?;
+        let job = shop
+            .world
+            .start_as_operator(|client| operator::recover(client, gate, source))?;
         let recovery = shop.done("recover ends", job)??;
         operator::note_report(&shop.world.record, &recovery.report);
         let has_step = recovery

@@ -67,7 +67,12 @@ fn may_explain(shrunk: &FailedStory, other: &FailedStory) -> bool {
     };
     shrunk.breaks == other.breaks
         && shrunk.story.storage.has_table() == other.story.storage.has_table()
-        && (shrunk.story.steps.iter().filter(matters)).all(|step| other.story.has(*step))
+        && shrunk
+            .story
+            .steps
+            .iter()
+            .filter(matters)
+            .all(|step| other.story.has(*step))
 }
 
 /// Plays the story alone in the fast mode, and returns the property that it breaks.
@@ -78,7 +83,9 @@ fn broken_by(story: &Story, hidden_choice: Option<&str>) -> Result<Option<String
     world.wait_until_bootstrapped()?;
     let stories = std::slice::from_ref(story);
     let played = play::play(&mut world, stories, Impossible::Skipped, &[]);
-    Ok((played.err()).map(|error| play::property_of(&error).to_owned()))
+    Ok(played
+        .err()
+        .map(|error| play::property_of(&error).to_owned()))
 }
 
 /// Drops ever shorter runs of steps while the story still `fails`. In the result, no single step

@@ -90,7 +90,9 @@ impl<'w> Shop<'w> {
         world.guarantees.one_charge = false;
         world.note(format_args!("the shop: {storage:?}"));
         let folder = TempDir::new()?;
-        let table = (storage.mapping()).map(|mapping| Table::create(folder.path(), mapping));
+        let table = storage
+            .mapping()
+            .map(|mapping| Table::create(folder.path(), mapping));
         let mut shop = Shop {
             customers,
             debts: Vec::new(),
@@ -129,7 +131,8 @@ impl<'w> Shop<'w> {
         if let Err(error) = verdict
             && self.customers[customer].failure.is_none()
         {
-            (self.world).note(format_args!("story {customer} fails: {error:#}"));
+            self.world
+                .note(format_args!("story {customer} fails: {error:#}"));
             self.customers[customer].failure = Some(error);
         }
         ensure!(self.has_customers(), "every story has failed");
@@ -138,13 +141,16 @@ impl<'w> Shop<'w> {
 
     /// Whether a story has not failed.
     pub fn has_customers(&self) -> bool {
-        (self.customers.iter()).any(|customer| customer.failure.is_none())
+        self.customers
+            .iter()
+            .any(|customer| customer.failure.is_none())
     }
 
     /// The customer of the invoice that the error names, or else the only one.
     pub fn customer_named_by(&self, error: &anyhow::Error) -> Option<usize> {
-        let invoice =
-            (error.downcast_ref::<BrokenProperty>()).and_then(|broken| broken.invoice.as_ref());
+        let invoice = error
+            .downcast_ref::<BrokenProperty>()
+            .and_then(|broken| broken.invoice.as_ref());
         let debt = invoice.and_then(|invoice| self.debt_of(invoice));
         let only = (self.customers.len() == 1).then_some(0);
         debt.map(|debt| self.debts[debt].customer).or(only)
@@ -239,7 +245,8 @@ impl<'w> Shop<'w> {
         let amount = self.amount_to_book(debt, reference);
         let debt = &mut self.debts[debt];
         let id = &debt.id;
-        (self.world).note(format_args!("the shop books {reference} on {id}: {amount}"));
+        self.world
+            .note(format_args!("the shop books {reference} on {id}: {amount}"));
         debt.booked.insert(reference.to_owned());
         let table = self.table.as_mut().context("no table")?;
         table.book(id, debt.text_in_table(reference), amount)
@@ -262,7 +269,10 @@ impl<'w> Shop<'w> {
     pub fn bookings(&self, nth: usize) -> Result<Vec<(String, u64)>> {
         let debt = &self.debts[nth];
         let bookings = self.table_of(nth).map(|table| table.bookings(&debt.id));
-        Ok((bookings.transpose()?.into_iter().flatten())
+        Ok(bookings
+            .transpose()?
+            .into_iter()
+            .flatten()
             .map(|(text, amount)| (debt.id_of(&text).to_owned(), amount))
             .collect())
     }
@@ -475,7 +485,9 @@ impl<'w> Shop<'w> {
         }
         if self.was_table_restored {
             for debt in &mut self.debts {
-                let is_charged_at_once = (self.payments.of(&debt.id))
+                let is_charged_at_once = self
+                    .payments
+                    .of(&debt.id)
                     .any(|payment| payment.ours && payment.created_s == debt.due_s);
                 if is_charged_at_once || self.lost.contains(&debt.id) {
                     debt.disturb();
@@ -487,7 +499,9 @@ impl<'w> Shop<'w> {
     /// Reads each debt's balance from the ledger. `None`: the ledger does not have that invoice.
     pub fn read_invoices(&mut self) -> Result<Vec<Option<v1::InvoiceBalance>>> {
         let invoices = self.debts.iter().map(|debt| debt.id.clone()).collect();
-        let job = (self.world).start_as_operator(|client| operator::read(client, invoices))?;
+        let job = self
+            .world
+            .start_as_operator(|client| operator::read(client, invoices))?;
         self.done("the invoices are read", job)
     }
 }

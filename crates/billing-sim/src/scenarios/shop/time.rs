@@ -155,7 +155,7 @@ impl Shop<'_> {
 
     /// Whether each worker with a table has begun a scan since `before`, and has ended it.
     fn has_scanned_since(&self, before: &[Scans]) -> bool {
-        (self.scans().iter().zip(before)).all(|(now, before)| {
+        self.scans().iter().zip(before).all(|(now, before)| {
             let begun = now.begun - before.begun;
             begun > 0 && now.ended - before.ended >= begun
         })
@@ -212,7 +212,8 @@ impl Shop<'_> {
     pub fn skip(&mut self, time: Duration) -> Result<()> {
         self.observe()?;
         self.world.skip(time)?;
-        (self.world).note(format_args!("{} minutes pass", time.as_secs() / 60));
+        self.world
+            .note(format_args!("{} minutes pass", time.as_secs() / 60));
         self.deliveries.send_late(self.world, &mut self.customers)
     }
 
@@ -220,7 +221,9 @@ impl Shop<'_> {
     /// false, and ends the stall, if no charge has reached the point.
     pub fn stall_at(&mut self, point: PausePoint) -> Result<bool> {
         let times_reached = |shop: &Shop| -> u64 {
-            (shop.world.workers.values())
+            shop.world
+                .workers
+                .values()
                 .map(|worker| worker.machine.pauses.times_reached(point.name()))
                 .sum()
         };

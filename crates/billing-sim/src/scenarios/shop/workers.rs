@@ -35,7 +35,11 @@ impl Shop<'_> {
 
     /// Whether each worker is set up rightly, may work, and is neither stopped nor standing still.
     pub fn do_all_workers_run(&self) -> bool {
-        let mut clocks = (self.world.workers.values()).map(|worker| &worker.machine.clock);
+        let mut clocks = self
+            .world
+            .workers
+            .values()
+            .map(|worker| &worker.machine.clock);
         self.workers.second == SecondWorker::LikeTheFirst
             && !self.workers.is_any_stopped()
             && !self.workers.are_barred
@@ -73,7 +77,8 @@ impl Shop<'_> {
             return Ok(());
         };
         table.accepts_small_fees = true;
-        (self.world).note(format_args!("billing.toml accepts small fees"));
+        self.world
+            .note(format_args!("billing.toml accepts small fees"));
         self.restart_workers()
     }
 

@@ -165,7 +165,9 @@ impl<'a> EventPlanner<'a> {
                 let mut parts = result.disputes_of(&paid.reference);
                 event.applied && parts.any(|dispute| dispute.id == event.reference)
             };
-            let undone: u64 = (self.returns().filter(is_part))
+            let undone: u64 = self
+                .returns()
+                .filter(is_part)
                 .filter_map(|part| exact_amount(&part.amount, self.unit, result.debt.currency).ok())
                 .map(|amount| amount.get())
                 .sum();

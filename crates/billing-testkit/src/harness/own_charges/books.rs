@@ -95,7 +95,9 @@ impl ProviderBooks {
 
     /// Answers `GET /returns`.
     pub(super) fn returns(&self) -> Value {
-        let returns: Vec<Value> = (self.payments.iter())
+        let returns: Vec<Value> = self
+            .payments
+            .iter()
             .filter(|payment| payment.status == PaymentStatus::Returned)
             .map(|payment| {
                 json!({
@@ -156,7 +158,9 @@ impl ProviderBooks {
     }
 
     fn payments_of(&self, invoice_id: &str) -> impl Iterator<Item = &Payment> {
-        (self.payments.iter()).filter(move |paid| paid.charge.invoice_id == invoice_id)
+        self.payments
+            .iter()
+            .filter(move |paid| paid.charge.invoice_id == invoice_id)
     }
 
     /// Compares the books with the ledger.

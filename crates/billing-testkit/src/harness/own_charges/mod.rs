@@ -157,7 +157,9 @@ impl OwnChargeRun {
     }
 
     async fn tally(&self, cluster: &Cluster) -> Result<Tally> {
-        (self.books.tally(&cluster.client, &self.options.invoices)).await
+        self.books
+            .tally(&cluster.client, &self.options.invoices)
+            .await
     }
 
     /// Answers one request to the provider. A charge gets the fault of its invoice.

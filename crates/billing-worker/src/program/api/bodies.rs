@@ -233,15 +233,20 @@ impl Invoice {
     /// Converts the ledger's answer into the API's JSON. `now_ms` is the Unix time of the read,
     /// which turns waits into dates.
     pub fn new(state: v1::InvoiceBalance, now_ms: u64) -> Invoice {
-        let asks_total = (state.next_step.as_ref())
+        let asks_total = state
+            .next_step
+            .as_ref()
             .is_some_and(|step| step.kind() == v1::NextStepKind::StateTotal);
         let facts = billing_explain::facts::InvoiceFacts::from(state);
         let total_question = asks_total.then(|| question(&facts));
         let deferred_ms = facts.deferred_for_ms(now_ms);
-        let deferral = (facts.deferral().filter(|_| deferred_ms > 0)).map(|deferral| Deferral {
-            until: deferral.day.clone(),
-            note: deferral.note.clone(),
-        });
+        let deferral = facts
+            .deferral()
+            .filter(|_| deferred_ms > 0)
+            .map(|deferral| Deferral {
+                until: deferral.day.clone(),
+                note: deferral.note.clone(),
+            });
         let deferral_words = billing_explain::deferral::sentence(&facts, now_ms);
         let pending_ms = if facts.awaits_call() { 0 } else { deferred_ms };
         let state = facts.into_message();

@@ -298,7 +298,8 @@ impl InvoiceAndRow<'_> {
         let is_covered = held + least.other >= sums.total
             || self.invoice.has_status(InvoiceStatus::Paid)
             || books.reading.iter().any(|last| last.sums == Some(most));
-        let not_in_row: u64 = (facts.receipts())
+        let not_in_row: u64 = facts
+            .receipts()
             .filter(|receipt| most_in_row(sums, receipt, &facts.entries) == 0)
             .map(|receipt| facts.kept_minor(receipt).max(0).cast_unsigned())
             .sum();
@@ -337,9 +338,12 @@ impl InvoiceAndRow<'_> {
             let was_void = books.total.as_ref().is_some_and(|total| total.is_void);
             return was_void || self.must_stop_for_hidden_row();
         }
-        let was_given_up = (books.total.iter()).any(|total| {
+        let was_given_up = books.total.iter().any(|total| {
             total.is_void && total.other == 0 && !(total.is_by_person && total.total > 0)
-        }) && !(invoice.facts.entries.iter())
+        }) && !invoice
+            .facts
+            .entries
+            .iter()
             .any(|entry| entry.counted_by_source);
         let may_be_paid =
             row.state == RowState::Paid || is_covered || (invoice.has_loss() && !was_given_up);
@@ -466,7 +470,10 @@ impl InvoiceAndRow<'_> {
             row,
         } = self;
         let facts = &invoice.facts;
-        if let Some((void, _)) = (facts.void_row_and_copy()).filter(|(_, copy)| *copy == row.id) {
+        if let Some((void, _)) = facts
+            .void_row_and_copy()
+            .filter(|(_, copy)| *copy == row.id)
+        {
             return Err(RowQuestion::MayReplace(void.to_owned()));
         }
         let due = facts.sums().due;

@@ -255,7 +255,9 @@ impl<'a> InvoiceAndRow<'a> {
         let facts = &invoice.facts;
         let counts_again = |id: &String| {
             let payment = match facts.entry(id) {
-                Some(dispute) if dispute.kind == EntryKind::Dispute => (dispute.payment.as_ref())
+                Some(dispute) if dispute.kind == EntryKind::Dispute => dispute
+                    .payment
+                    .as_ref()
                     .filter(|_| dispute.struck)
                     .and_then(|payment| facts.entry(payment.as_str())),
                 entry => entry,

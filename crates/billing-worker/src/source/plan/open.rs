@@ -31,7 +31,10 @@ impl InvoiceAndRow<'_> {
         if let Some(step) = self.step_for_changes(debt)? {
             return Ok(step);
         }
-        if let Some((void, _)) = (facts.void_row_and_copy()).filter(|(_, copy)| *copy == row.id) {
+        if let Some((void, _)) = facts
+            .void_row_and_copy()
+            .filter(|(_, copy)| *copy == row.id)
+        {
             return Err(RowQuestion::MayReplace(void.to_owned()));
         }
         // The ledger cannot tell whether the row counts a payment from outside. For example, the

@@ -89,7 +89,7 @@ impl InvoiceAndRow<'_> {
     /// may not change it.
     fn as_rise(self, debt: &Debt, mut report: v1::Row) -> Option<v1::Row> {
         let accepted_max = self.setup.accepted_rise(self.invoice.debt.currency);
-        let is_known = (self.invoice.facts.rise()).is_some_and(|rise| {
+        let is_known = self.invoice.facts.rise().is_some_and(|rise| {
             rise.amount == debt.amount.get() && rise.accepted_max == accepted_max
         });
         report.raised = true;

@@ -237,7 +237,9 @@ impl Known {
                 .flat_map(|own| payments_of(state, own));
             listed.any(|known| known == id)
         };
-        let others = (state.entries.iter())
+        let others = state
+            .entries
+            .iter()
             .filter(|entry| state.has_own_charges() && is_at_provider(entry))
             .filter(|entry| recorded_at(entry).is_some_and(is_within))
             .map(|entry| entry.id.as_str())

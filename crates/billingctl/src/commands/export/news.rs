@@ -340,7 +340,11 @@ impl<'a> Planner<'a> {
         let pending_at = self
             .pending
             .and_then(|known| timestamp(known.dated.as_ref()?));
-        if (line.date.zip(pending_at)).is_some_and(|(date, pending_at)| date.latest < pending_at) {
+        if line
+            .date
+            .zip(pending_at)
+            .is_some_and(|(date, pending_at)| date.latest < pending_at)
+        {
             return Step::Refuse(Message::new(
                 "later news says that it is pending, so it may have been presented again",
                 format!(
@@ -375,7 +379,9 @@ impl<'a> Planner<'a> {
                 news,
                 "its attempt has paid under another id, so a person is asked once",
             ),
-            (None, None) => (self.refuse_unnamed()).unwrap_or(Step::Remember(self.with_key(news))),
+            (None, None) => self
+                .refuse_unnamed()
+                .unwrap_or(Step::Remember(self.with_key(news))),
         }
     }
 
@@ -472,7 +478,10 @@ impl<'a> Planner<'a> {
                 && self.entry.is_some_and(|of| back.takes_from(of.id.as_str()))
         });
         let last = same_kind.clone().filter_map(|back| recorded_at(back)).max();
-        let is_later = (line.date.zip(last)).is_some_and(|(date, at)| date.earliest > at);
+        let is_later = line
+            .date
+            .zip(last)
+            .is_some_and(|(date, at)| date.earliest > at);
         // A second part of the same size looks like a repeat, except for its date.
         let may_be_second = is_later && self.entry.is_some_and(|entry| amount < entry.amount);
         let mut amounts = same_kind.map(|back| back.amount);

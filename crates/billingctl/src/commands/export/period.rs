@@ -181,7 +181,9 @@ impl<'a> Suspects<'a> {
             are_attempt_names_proven: !own.is_empty()
                 && own.iter().all(|(_, target)| target.has_attempt_name),
             are_invoice_ids_proven: !own.is_empty()
-                && (own.iter()).all(|(payment, _)| payment.lines.iter().any(has_id)),
+                && own
+                    .iter()
+                    .all(|(payment, _)| payment.lines.iter().any(has_id)),
             named: HashMap::new(),
             starts: HashSet::new(),
             nameless,

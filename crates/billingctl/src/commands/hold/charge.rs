@@ -106,7 +106,8 @@ fn own_charge(run: &Run) -> Result<OwnCharge, Problem> {
 /// column with three decimal places writes for 49.
 fn unattended_amount(text: &str, currency: Currency) -> Result<u64, String> {
     let marks = text.matches(['.', ',']).count();
-    let places = (text.split_once(','))
+    let places = text
+        .split_once(',')
         .map(|(_, rest)| rest.chars().take_while(char::is_ascii_digit).count());
     if marks == 1 && places == Some(3) {
         return Err(format!(

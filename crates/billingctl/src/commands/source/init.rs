@@ -469,7 +469,8 @@ fn sealed(text: &str) -> String {
 
 fn is_unedited_draft(file: &Path) -> bool {
     let text = fs::read_to_string(file).unwrap_or_default();
-    (text.rsplit_once(&format!("\n{SEAL}"))).is_some_and(|(draft, _)| sealed(draft) == text)
+    text.rsplit_once(&format!("\n{SEAL}"))
+        .is_some_and(|(draft, _)| sealed(draft) == text)
 }
 
 /// Shows a finished file. Of a draft, only the questions are shown.

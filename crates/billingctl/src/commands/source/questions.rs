@@ -128,7 +128,8 @@ fn fill(context: &mut Context<'_, '_>, gap: &Gap) -> Option<Option<String>> {
     };
     loop {
         let line = read(context, prompt)?;
-        let values: Option<Vec<_>> = (line.split([',', ' ']))
+        let values: Option<Vec<_>> = line
+            .split([',', ' '])
             .filter(|word| !word.is_empty())
             .map(|word| Some(&*picked(&gap.offers, word)?.value))
             .collect();

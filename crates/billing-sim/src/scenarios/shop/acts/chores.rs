@@ -45,7 +45,8 @@ impl OutsideActors {
         if let Some(mistake) = self.mistakes.get_mut(&customer) {
             mistake.notice();
         }
-        let chores: Vec<_> = (self.chores)
+        let chores: Vec<_> = self
+            .chores
             .extract_if(.., |(debt, _)| shop.debts[*debt].customer == customer)
             .collect();
         for (debt, chore) in chores {
@@ -71,7 +72,9 @@ impl OutsideActors {
             Chore::BookAgain { id } => drop(shop.book(debt, &id)?),
             Chore::BookLoss { id } => {
                 let left = shop.debts[debt].net_amount_of(&id, &shop.payments);
-                if (shop.bookings(debt)?.iter())
+                if shop
+                    .bookings(debt)?
+                    .iter()
                     .any(|(booked, amount)| *booked == id && *amount > left)
                 {
                     shop.book(debt, &id)?;

@@ -93,7 +93,8 @@ impl OutsideActors {
             && !shop.application.is_calling_about(debt);
         shop.customers[customer].is_ordinary &=
             act.is_ordinary() && !voids_money && !may_count_twice && !lacks_call;
-        (shop.world).note(format_args!("act {act:?} {}", shop.debts[debt].id));
+        shop.world
+            .note(format_args!("act {act:?} {}", shop.debts[debt].id));
         shop.count(&format!("{act:?}"), 1);
         if shop.customers[customer].is_guest {
             let lag = if act == Act::PayBothListed {
@@ -266,7 +267,9 @@ impl OutsideActors {
                 })?;
                 call(shop, debt, 1, None)
             }
-            Act::PayNow => (shop.application).pay_now(shop.world, debt, &shop.debts[debt]),
+            Act::PayNow => shop
+                .application
+                .pay_now(shop.world, debt, &shop.debts[debt]),
             Act::PayInForm => pay_in_form(shop, debt, which)?,
             Act::Void | Act::Delete => {
                 row_open?;
@@ -427,7 +430,7 @@ impl OutsideActors {
             &format!("status={status}"),
         )?;
         let invoice = &shop.debts[debt].id;
-        (shop.world).note(format_args!(
+        shop.world.note(format_args!(
             "the dispute about {id} of {invoice} is {status}"
         ));
         // `billing.toml` books the whole loss of a payment that billingd has booked. The shop books
@@ -447,7 +450,8 @@ impl OutsideActors {
 }
 
 fn call(shop: &mut Shop, debt: usize, too_much: u64, after: Option<AttemptNumber>) -> Result<()> {
-    (shop.application).charge(shop.world, debt, &shop.debts[debt], too_much, after)
+    shop.application
+        .charge(shop.world, debt, &shop.debts[debt], too_much, after)
 }
 
 /// The shop sends another statement, in the same way as the first one.
@@ -473,9 +477,13 @@ fn pay(shop: &Shop, debt: usize, named: &str, amount: u64, method: &str) -> Resu
     {
         form += &format!("&customer={customer}");
     }
-    let intent = (shop.world.provider).execute("POST", "/v1/payment_intents", &form)?;
+    let intent = shop
+        .world
+        .provider
+        .execute("POST", "/v1/payment_intents", &form)?;
     let id = text(&intent["id"]).to_owned();
-    (shop.world).note(format_args!("{named} gets {amount} with {id}"));
+    shop.world
+        .note(format_args!("{named} gets {amount} with {id}"));
     Ok(id)
 }
 
@@ -532,7 +540,7 @@ fn pay_in_form(shop: &mut Shop, debt: usize, which: Which) -> Option<Result<()>>
     );
     // The provider refuses a declined card, and an object that has ended.
     let is_accepted = post(shop, &path, &body).is_ok();
-    (shop.world).note(format_args!(
+    shop.world.note(format_args!(
         "the customer enters {method} for {}: {is_accepted}",
         form.object
     ));

@@ -33,7 +33,9 @@ pub fn spoil_card(shop: &mut Shop, debt: usize, act: Act) -> Option<Result<()>> 
         Act::LoseCard => Method::Stolen,
         _ => Method::Removed,
     };
-    (shop.methods.is_card(card)).then(|| shop.methods.change(&shop.world.provider, card, like))
+    shop.methods
+        .is_card(card)
+        .then(|| shop.methods.change(&shop.world.provider, card, like))
 }
 
 /// `None`: the customer has paid, has two invoices, or is named by the application's calls.
@@ -64,7 +66,10 @@ pub fn new_customer(shop: &mut Shop, nth: usize) -> Option<Result<()>> {
     }
     let mut next = debt.statement().clone();
     next.customer = format!("{NEW_CUSTOMER}{nth}_{}", debt.methods.len());
-    let added = (shop.world.provider.add_customer(&next.customer))
+    let added = shop
+        .world
+        .provider
+        .add_customer(&next.customer)
         .and_then(|()| shop.save_method(nth, Method::Visa));
     Some(added.and(correct(shop, nth, next)?))
 }
@@ -81,7 +86,10 @@ impl OutsideActors {
 
     /// Bills the payer of a debt that billingd has tried to charge.
     pub(super) fn bill_again(&self, shop: &mut Shop, debt: usize) -> Option<Result<()>> {
-        let is_tried = (shop.payments.of(&shop.debts[debt].id)).any(|payment| payment.ours);
+        let is_tried = shop
+            .payments
+            .of(&shop.debts[debt].id)
+            .any(|payment| payment.ours);
         (is_tried && self.may_bill_again(shop, debt)).then(|| {
             let second = shop.bill_again(debt, NextBill::SECOND_TOTAL)?;
             shop.state(second)

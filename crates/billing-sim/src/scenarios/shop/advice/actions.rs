@@ -157,12 +157,18 @@ impl InvoiceReview<'_, '_> {
         // The other invoice was paid in another way, so its share goes back.
         let other = self.shop.debts[self.debt].sibling;
         if let Some(other) = other.filter(|other| self.shop.standing(*other).unpaid() == 0) {
-            (self.shop.debts[other].share).take_if(|share| share.payment == payment);
+            self.shop.debts[other]
+                .share
+                .take_if(|share| share.payment == payment);
         }
         match route {
             RefundRoute::AtStripe => {
                 let form = format!("payment_intent={payment}&amount={amount}");
-                let refunded = (self.shop.world.provider).execute("POST", "/v1/refunds", &form);
+                let refunded = self
+                    .shop
+                    .world
+                    .provider
+                    .execute("POST", "/v1/refunds", &form);
                 refunded.map_err(|refusal| self.cannot_follow(refusal.to_string()))?;
             }
             RefundRoute::ByHand | RefundRoute::OutsideStripe => {
@@ -187,7 +193,8 @@ impl InvoiceReview<'_, '_> {
     /// The transfers of the books that are none of `recorded`, each less its refunds.
     fn other_money(&self, recorded: &[String]) -> Vec<(String, u64)> {
         let debt = &self.shop.debts[self.debt];
-        (self.typed_entries().into_iter())
+        self.typed_entries()
+            .into_iter()
             .filter(|(id, kind, _)| *kind == EntryKind::Transfer && !recorded.contains(id))
             .map(|(id, _, amount)| {
                 let refunded = debt.excess_refunded_from(&id, &self.shop.payments);
@@ -245,10 +252,14 @@ impl InvoiceReview<'_, '_> {
     pub fn typed_entries(&self) -> Vec<(String, EntryKind, u64)> {
         let debt = &self.shop.debts[self.debt];
         // A share of another invoice's payment has that payment's id.
-        let transfers = (debt.transfers.iter())
+        let transfers = debt
+            .transfers
+            .iter()
             .filter(|(id, _)| self.shop.payments.find(id).is_none())
             .map(|(id, amount)| (id.clone(), EntryKind::Transfer, *amount));
-        let credit_notes = (debt.credit_notes.iter())
+        let credit_notes = debt
+            .credit_notes
+            .iter()
             .map(|(id, amount)| (id.clone(), EntryKind::CreditNote, *amount));
         transfers
             .chain(credit_notes)

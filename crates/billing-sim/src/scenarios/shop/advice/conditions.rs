@@ -27,7 +27,9 @@ impl InvoiceReview<'_, '_> {
             Condition::PaymentUnrecorded { recorded } => payments.any(|payment| {
                 payment.has_succeeded() && recorded.iter().all(|known| known.id != payment.id)
             }),
-            Condition::PaymentMayPay { payment } => (shop.payments.find(payment))
+            Condition::PaymentMayPay { payment } => shop
+                .payments
+                .find(payment)
                 .is_some_and(|payment| payment.has_succeeded() || payment.is_running()),
             Condition::DisputeOpen => payments.any(|payment| !payment.open_disputes.is_empty()),
             Condition::LossUnrecorded { recorded } => payments
@@ -100,7 +102,9 @@ impl InvoiceReview<'_, '_> {
     }
 
     pub fn debt_named(&self, invoice: &str) -> Result<usize> {
-        (self.shop.debt_of(invoice)).with_context(|| format!("the shop has no invoice {invoice}"))
+        self.shop
+            .debt_of(invoice)
+            .with_context(|| format!("the shop has no invoice {invoice}"))
     }
 
     /// The amount with which the bank, the provider or the shop has this entry. `None`: it is not
@@ -108,7 +112,11 @@ impl InvoiceReview<'_, '_> {
     fn real_amount(&self, entry: &str) -> Option<u64> {
         let debt = &self.shop.debts[self.debt];
         let typed = debt.transfers.get(entry).or(debt.credit_notes.get(entry));
-        let payment = (self.shop.customer_of(self.debt).debts.iter())
+        let payment = self
+            .shop
+            .customer_of(self.debt)
+            .debts
+            .iter()
             .flat_map(|debt| self.shop.payments.of(&self.shop.debts[*debt].id))
             .find(|payment| payment.id == entry);
         typed.copied().or(payment.map(|payment| payment.amount))
@@ -141,11 +149,18 @@ impl InvoiceReview<'_, '_> {
     /// as after a dispute or a mistake.
     pub fn wrong_bookings(&self) -> Result<Vec<String>> {
         let debt = &self.shop.debts[self.debt];
-        let has_dispute = (self.shop.payments.of(&debt.id)).any(|payment| payment.disputed);
+        let has_dispute = self
+            .shop
+            .payments
+            .of(&debt.id)
+            .any(|payment| payment.disputed);
         let is_wrong = |id: &str, amount: u64| {
             (has_dispute || debt.had_mistake) && amount != self.shop.amount_to_book(self.debt, id)
         };
-        Ok((self.shop.bookings(self.debt)?.into_iter())
+        Ok(self
+            .shop
+            .bookings(self.debt)?
+            .into_iter()
             .filter_map(|(id, amount)| is_wrong(&id, amount).then_some(id))
             .collect())
     }

@@ -101,7 +101,9 @@ impl OperatorSession {
             .flat_map(|finding| &finding.next_step)
             .filter(|step| !matches!(step, OperatorStep::Ledger { .. }))
             .collect();
-        let copy = (shop.debts[debt].sibling).filter(|_| shop.debts[debt].was_reissued);
+        let copy = shop.debts[debt]
+            .sibling
+            .filter(|_| shop.debts[debt].was_reissued);
         let situation = situation(&in_ledger, copy.and_then(|copy| invoices[copy].as_ref()));
         let mut review = InvoiceReview { shop, debt };
         let mut is_new = |shop: &Shop, step: String| {
@@ -118,7 +120,9 @@ impl OperatorSession {
         if let Some(choice) = choice.filter(|choice| is_new(review.shop, format!("{choice:?}"))) {
             review.take_choice(choice)?;
         } else if !must_wait
-            && let Some(step) = (steps.iter()).find(|step| is_new(review.shop, format!("{step:?}")))
+            && let Some(step) = steps
+                .iter()
+                .find(|step| is_new(review.shop, format!("{step:?}")))
         {
             review.repair(step, &in_ledger)?;
         } else {
@@ -175,8 +179,10 @@ fn situation(in_ledger: &v1::InvoiceBalance, copy: Option<&v1::InvoiceBalance>) 
     let has_due_copy = sums_of_copy.is_some_and(|sums| sums.due_minor > 0);
     let facts = InvoiceFacts::from(in_ledger.clone());
     let sums = facts.sums();
-    let books =
-        (facts.books().filter(|books| books.reading.is_some())).map_or(String::new(), |books| {
+    let books = facts
+        .books()
+        .filter(|books| books.reading.is_some())
+        .map_or(String::new(), |books| {
             let read = books.reading.as_ref().and_then(|reading| reading.sums);
             format!(
                 ", {} owed, {} paid, {} entries, {read:?}",

@@ -37,26 +37,35 @@ impl Ending<'_> {
             NextStepKind::CheckDispute,
             NextStepKind::ConfirmOrStrike,
         ];
-        let in_question = (self
+        let in_question = self
             .step()
-            .filter(|step| doubts_entry.contains(&step.kind())))
-        .map_or(0, |step| {
-            // The step names one entry at a time, and the others are marked.
-            let entries = self.balance().entries;
-            let later: u64 = (entries.iter())
-                .filter(|entry| entry.doubtful && entry.struck && entry.entry_id != step.entry_id)
-                .map(|entry| self.entry_amount(&entry.entry_id))
-                .sum();
-            self.entry_amount(&step.entry_id) + later
-        });
+            .filter(|step| doubts_entry.contains(&step.kind()))
+            .map_or(0, |step| {
+                // The step names one entry at a time, and the others are marked.
+                let entries = self.balance().entries;
+                let later: u64 = entries
+                    .iter()
+                    .filter(|entry| {
+                        entry.doubtful && entry.struck && entry.entry_id != step.entry_id
+                    })
+                    .map(|entry| self.entry_amount(&entry.entry_id))
+                    .sum();
+                self.entry_amount(&step.entry_id) + later
+            });
         // While it asks for the total, the amount due is itself in question, and no worker charges it.
         // Nor does one charge a row that differs from the ledger, or that it cannot read.
-        let asks_total = (self.step()).is_some_and(|step| step.kind() == NextStepKind::StateTotal);
-        let differs = (self.in_ledger.as_ref())
+        let asks_total = self
+            .step()
+            .is_some_and(|step| step.kind() == NextStepKind::StateTotal);
+        let differs = self
+            .in_ledger
+            .as_ref()
             .and_then(|read| read.journal.as_ref()?.books.as_ref())
             .is_some_and(|books| books.differs || books.needs_total);
         // The ledger compares the books only once a rise is answered.
-        let asks_rise = (self.step()).is_some_and(|step| step.kind() == NextStepKind::AcceptRise);
+        let asks_rise = self
+            .step()
+            .is_some_and(|step| step.kind() == NextStepKind::AcceptRise);
         let differs = differs || (asks_rise && self.row_open == Some(0));
         let due_max = if asks_total || differs || self.debt.has_bad_row {
             self.highest_price() + self.truth.refunded
@@ -141,7 +150,9 @@ impl Ending<'_> {
     /// The most that the customer may have paid too much. A gift need not lower it.
     fn excess_most(&self) -> u64 {
         let given_back = self.truth.refunded.saturating_sub(self.truth.gifts);
-        (self.truth.paid).saturating_sub(self.truth.price_least + given_back)
+        self.truth
+            .paid
+            .saturating_sub(self.truth.price_least + given_back)
     }
 
     /// The amount of a payment, refund, dispute, transfer or credit note, as its source has it.
@@ -151,7 +162,12 @@ impl Ending<'_> {
         let returned = self.payments().find_map(|payment| payment.returns.get(id));
         let payment = self.shop.payments.find(id).map(|payment| &payment.amount);
         let by_hand = debt.refunds_by_hand.get(id).map(|(_, amount)| amount);
-        (payment.or(typed).or(returned).or(by_hand).copied()).unwrap_or(0)
+        payment
+            .or(typed)
+            .or(returned)
+            .or(by_hand)
+            .copied()
+            .unwrap_or(0)
     }
 
     fn choices(&self) -> Vec<Choice> {

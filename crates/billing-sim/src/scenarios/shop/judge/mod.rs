@@ -84,7 +84,10 @@ impl Shop<'_> {
         let ending = |nth: usize| {
             let debt = &self.debts[nth];
             let names_it = |finding: &&Finding| {
-                (finding.invoice_id.as_ref()).is_some_and(|id| id.as_str() == debt.id)
+                finding
+                    .invoice_id
+                    .as_ref()
+                    .is_some_and(|id| id.as_str() == debt.id)
             };
             Ok(Ending {
                 shop: self,
@@ -195,7 +198,9 @@ impl Ending<'_> {
         let truth = &self.truth;
         let due = self.balance().due_minor;
         let to_refund = self.balance().to_refund_minor;
-        let case = (self.collection()).map(|collection| (collection.case(), collection.reason()));
+        let case = self
+            .collection()
+            .map(|collection| (collection.case(), collection.reason()));
         let step = step.map(|step| (step.kind(), &step.entry_id, step.amount_minor));
         let what = format!(
             "{wrong}: {status:?} with {due} due, {to_refund} to refund, the step {step:?} and the case {case:?}, and truly {truth:?}"
@@ -243,7 +248,9 @@ impl Ending<'_> {
     /// Whether `reconcile` names its row.
     fn is_row_named(&self) -> bool {
         let about_rows = [RowLost, ReusedId, NotBooked, BookedOnly];
-        (self.findings.iter()).any(|finding| about_rows.contains(&finding.kind))
+        self.findings
+            .iter()
+            .any(|finding| about_rows.contains(&finding.kind))
     }
 
     fn invoice(&self) -> Option<&v1::GetInvoiceResponse> {
@@ -260,7 +267,8 @@ impl Ending<'_> {
 
     /// The invoice's status in the ledger. `Unspecified` if the ledger does not have it.
     pub fn status(&self) -> InvoiceStatus {
-        (self.invoice()).map_or(InvoiceStatus::Unspecified, |invoice| invoice.status())
+        self.invoice()
+            .map_or(InvoiceStatus::Unspecified, |invoice| invoice.status())
     }
 
     /// The sum of the transfers of [`Exemption::HiddenTransfer`].
