@@ -111,7 +111,7 @@ build: ## optimized programs in target/release: billingd, billingctl, billing-wo
 check: ## format and clippy; with their tools also licences, Python, shell scripts and workflows
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
-	$(CARGO) clippy --locked --workspace --test faults -- -D warnings
+	$(CARGO) clippy --locked --workspace --test faults --test clients -- -D warnings
 	$(CARGO) check --locked $(SHIPPED)
 	@if $(CARGO) deny --version >/dev/null 2>&1; then $(CARGO) deny --log-level error check licenses bans sources; \
 	else echo "cargo-deny is not installed: licences and sources not checked (cargo install --locked cargo-deny)"; fi
