@@ -24,7 +24,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from ._errors import NotReported, Refused, Unavailable
 from ._lease import Lease, usable
-from ._leftovers import has_ended
+from ._leftovers import has_ended, has_running_call
 from ._nodes import DENIALS, SAME_NODE_AFTER_DENIAL_S, Nodes, Stop, Stopped, needs_upgrade
 from ._outcomes import (
     Charged,
@@ -191,6 +191,7 @@ class Charge:
             raise
         drop_later_work(self._returned)
         self._may_go_on = not has_ended(given, self._returned)
+        self._check_not_sent(given)
 
     async def _send_async(self, send: Callable[[Permission], object], given: Permission) -> None:
         cancellations = _cancellations()
@@ -211,6 +212,15 @@ class Charge:
             # The function has caught a cancellation, or a group has cancelled one of its tasks. A
             # thread that either has awaited may still send.
             self._returned = Unknown("the function was cancelled")
+        self._check_not_sent(given)
+
+    def _check_not_sent(self, given: Permission) -> None:
+        """`NotSent` frees the invoice, so it does not count while other work may send. `Declined`
+        does, because it says that the provider has answered the request."""
+        given._end()  # A job that starts after this check must find `may_send` false.
+        if isinstance(self._returned, NotSent) and has_running_call(given):
+            self._may_go_on = True
+            self._returned = Unknown("the function has left work that may send")
 
     def _start(self) -> None:
         self._request.running.refuse_if_stopped()

@@ -6,12 +6,13 @@ person must confirm its end.
 """
 
 import asyncio
+import inspect
 import multiprocessing
 import queue
 import subprocess
 import sys
 import traceback
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent import futures
 from types import FrameType
 
@@ -46,6 +47,12 @@ def has_ended(permission: Permission, result: object) -> bool:
     return isinstance(result, Outcome) and not _is_in_use(permission)
 
 
+def has_running_call(permission: Permission) -> bool:
+    """Whether another thread or task is still in a call that was given the permission, its key or
+    its reference. Other variables do not count, because an idle worker keeps its last job in one."""
+    return _is_held(permission, _arguments)
+
+
 def _chain(error: BaseException) -> Iterator[BaseException]:
     """The error, and all that have led to it."""
     seen = set()
@@ -76,17 +83,34 @@ def _has_given_up(error: BaseException) -> bool:
 
 def _is_in_use(permission: Permission) -> bool:
     """Whether another thread or task has the permission, its key or its reference in a variable."""
+    return _is_held(permission, _variables)
+
+
+def _is_held(permission: Permission, values_of: Callable[[FrameType], list[object]]) -> bool:
     wanted = {id(value) for value in (permission, permission._key, permission._reference) if value}
     for stack in _stacks():
         # That leaves out this caller, the callers for other invoices, and the charges' own threads.
         if any(_module(frame) == f"{__package__}._charge" for frame in stack):
             continue
         for frame in stack:
-            is_function = frame.f_code.co_name != "<module>"
-            values = list(frame.f_locals.values()) if is_function else []
-            if any(_contains(value, wanted, _DICT_DEPTH_MAX) for value in values):
+            if any(_contains(value, wanted, _DICT_DEPTH_MAX) for value in values_of(frame)):
                 return True
     return False
+
+
+def _variables(frame: FrameType) -> list[object]:
+    is_function = frame.f_code.co_name != "<module>"
+    return list(frame.f_locals.values()) if is_function else []
+
+
+def _arguments(frame: FrameType) -> list[object]:
+    """What a call was given, as an argument or in a closure."""
+    # A pool's thread may still be delivering the result of a job that has ended.
+    if _module(frame) == futures.Future.__module__:
+        return []
+    call = inspect.getargvalues(frame)
+    names = [*call.args, call.keywords, *frame.f_code.co_freevars]
+    return [call.locals.get(name) for name in names if name]
 
 
 def _stacks() -> Iterator[list[FrameType]]:

@@ -1,6 +1,7 @@
 """When a report says that the function has ended. After it, "no payment" allows a second request."""
 
 import asyncio
+import queue
 import socket
 import subprocess
 import sys
@@ -48,6 +49,12 @@ class Functions(Charging):
                 self.assertIs(
                     self.report_of(f"{self.name}-{number}", send).function_ended, has_ended
                 )
+
+    def check_outcome(self, outcome: str, *functions: Callable[[Permission], Any]) -> None:
+        for number, send in enumerate(functions):
+            with self.subTest(function=send.__name__):
+                report = self.report_of(f"{self.name}-{number}", send)
+                self.assertTrue(report.HasField(outcome), report)
 
     def report_of(self, name: str, send: Callable[[Permission], Any]) -> Any:
         self.has_started.clear()
@@ -131,6 +138,55 @@ class Threads(Functions):
 
         self.check(False, joins, passes_only_the_reference, raises_its_own)
 
+    def test_not_sent_is_unknown_while_a_thread_works_on_the_attempt(self) -> None:
+        def leaves_a_job(argument: object) -> NotSent:
+            self.pool.submit(self.stalls_with, argument)
+            self.has_started.wait(PATIENCE)
+            return NotSent("time-out")
+
+        def passes_only_the_key(permission: Permission) -> NotSent:
+            return leaves_a_job({"metadata": {"order": permission.key}})
+
+        self.check_outcome("unknown", leaves_a_job, passes_only_the_key)
+
+    def test_not_sent_counts_after_a_worker_has_finished_its_job(self) -> None:
+        jobs: queue.SimpleQueue[Permission | None] = queue.SimpleQueue()
+        outcomes: queue.SimpleQueue[NotSent] = queue.SimpleQueue()
+
+        def work() -> None:
+            while _last_job := jobs.get():
+                outcomes.put(NotSent("no card"))
+
+        def by_its_own_worker(permission: Permission) -> NotSent:
+            jobs.put(permission)
+            return outcomes.get(timeout=PATIENCE)
+
+        def by_a_pool(permission: Permission) -> NotSent:
+            return self.pool.submit(lambda _: NotSent("no card"), permission).result()
+
+        def by_a_pool_that_still_delivers(permission: Permission) -> NotSent:
+            def prepare() -> dict[str, str]:
+                self.has_started.wait(PATIENCE)
+                return {"order": permission.key}
+
+            body = self.pool.submit(prepare)
+            body.add_done_callback(self.stalls)
+            self.has_started.set()
+            body.result()
+            return NotSent("too late")
+
+        self.pool.submit(work)
+        self.addCleanup(jobs.put, None)
+        self.check_outcome("not_sent", by_its_own_worker, by_a_pool, by_a_pool_that_still_delivers)
+
+    def test_a_decline_counts_while_a_thread_tells_the_customer(self) -> None:
+        def send(permission: Permission) -> Declined:
+            self.pool.submit(self.stalls_with, permission)
+            self.has_started.wait(PATIENCE)
+            return Declined("insufficient_funds")
+
+        self.check_outcome("declined", send)
+
     def test_the_threads_of_other_invoices_do_not_count(self) -> None:
         def stalls(permission: Permission) -> Unknown:
             self.stalls_with(permission)
@@ -193,6 +249,17 @@ class Tasks(Functions):
             return Unknown("time-out")
 
         self.check(False, waits_for, has_a_time_out, catches_it, leaves_a_task)
+
+    def test_not_sent_is_unknown_while_a_task_works_on_the_attempt(self) -> None:
+        async def send(permission: Permission) -> NotSent:
+            async def sends_later() -> str:
+                await asyncio.to_thread(self.stalls)
+                return permission.key
+
+            await asyncio.wait([asyncio.create_task(sends_later())], timeout=TIME_OUT)
+            return NotSent("time-out")
+
+        self.check_outcome("unknown", send)
 
     def test_a_cancelled_task_has_not_ended_whatever_it_does_next(self) -> None:
         async def is_cancelled(_: Permission) -> None:
