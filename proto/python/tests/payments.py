@@ -169,6 +169,13 @@ class News(Payments):
         self.assertRaisesRegex(billingd.Refused, "payment_id", self.report, Charged(""))
         self.assertRaisesRegex(billingd.Refused, "NOT_FOUND", self.report, Pending("PM"))
 
+    def test_the_cluster_refuses_seconds_that_were_taken_for_milliseconds(self) -> None:
+        self.begin(Pending("PM-1970"))
+        for seconds in time.time() / 1000, 0:
+            with self.assertRaisesRegex(billingd.Refused, "at_unix_ms"):
+                self.report(Failed("PM-1970", "no"), at=datetime.fromtimestamp(seconds, UTC))
+        self.assert_is_refused(ChargeReason.PENDING)
+
     def test_a_wait_is_seconds_or_a_timedelta(self) -> None:
         self.begin(Pending("PM-wait"))
         with network(self.other, "ReportPayment", at_first()) as reports:
