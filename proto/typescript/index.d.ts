@@ -189,6 +189,9 @@ export class Client {
 /**
  * The right to send one request to the provider. Once `send` has ended without a payment, the key,
  * the reference and the amount throw, so that a job in a queue cannot charge later.
+ *
+ * Read only the name that you send. After a read of the other one, as by `{ ...permission }`, a
+ * look-up that finds no payment needs a person.
  */
 export interface Permission {
   /** Names the attempt. Give it to the provider uncut, unless you have set `sendsReference`. */

@@ -162,9 +162,10 @@ class Attempt {
   #hasEnded() {
     const { sendsReference, warn } = this.#charge;
     const { key } = this.#granted;
-    if (this.#namesRead.size === 1 && this.#namesRead.has(sendsReference ? "key" : "reference")) {
-      const advice = "send the reference with sendsReference, and the key without it";
-      warn(`no look-up can find attempt ${key}: ${advice}`);
+    // After a read of both names, as by a spread, the provider may have got either one.
+    if (this.#namesRead.has(sendsReference ? "key" : "reference")) {
+      const advice = "read only the reference with sendsReference, and only the key without it";
+      warn(`a look-up may miss attempt ${key}: ${advice} (a spread reads both)`);
       return false;
     }
     if (this.#mayGoOn && this.#outcome.kind === "unknown") {

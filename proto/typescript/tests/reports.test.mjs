@@ -64,6 +64,8 @@ const ENDED = {
   throws: () => {
     throw new Error("504 Gateway Timeout");
   },
+  "logs its permission, and sends the right name": (permission) =>
+    Unknown(JSON.stringify(permission) + permission.key),
   "rejects without an error": () => Promise.reject(),
   "loses its connection": fetches("/reset"),
   "gets no JSON": fetches("/504"),
@@ -98,6 +100,8 @@ const NOT_ENDED = {
   "gives up with a signal's reason": () => Promise.reject(new DOMException("", "TimeoutError")),
   "logs its permission, and sends the wrong name": (permission) =>
     Unknown(JSON.stringify(permission) + permission.reference),
+  "spreads its permission, and sends the wrong name": (permission) =>
+    Unknown({ ...permission }.reference),
   "returns nothing": () => wrong(undefined),
   "returns the provider's response": () => wrong({ status: "declined" }),
   "sends the reference without the setting": ({ reference }) => Unknown(reference),
