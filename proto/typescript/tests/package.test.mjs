@@ -85,6 +85,13 @@ for (const source of ["folder", "packed file"]) {
       assert.equal(await output("lease.mjs", code), "undefined\n");
     });
 
+    await t.test("has the project's licences", () => {
+      for (const name of ["LICENSE-APACHE", "LICENSE-MIT"]) {
+        const installed = readFileSync(join(cwd, "node_modules/billingd", name), "utf8");
+        assert.equal(installed, read(`../../${name}`));
+      }
+    });
+
     await t.test("gives import and require the same classes", async () => {
       const code = `require("billingd/testing");
         const { Refused } = require("billingd");

@@ -8,6 +8,7 @@ import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.FileSystems;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
@@ -89,6 +90,7 @@ class ExamplesTest extends WithNode {
         String copy = folder.toString();
         Programs.run(new ProcessBuilder("cp", "-r", "pom.xml", "mvn-offline", "src", copy), 0);
         maven(folder, "install", "-Dmaven.test.skip");
+        assertJarHasLicences();
 
         Path shop = folder.resolve("shop");
         Path sources = Files.createDirectories(shop.resolve("src/main/java"));
@@ -125,6 +127,17 @@ class ExamplesTest extends WithNode {
         assertEquals("PAID\n", Programs.run(readme, 0));
         printed = Programs.run(application(classPath, "Report").directory(shop.toFile()), 0);
         assertTrue(printed.matches("working under token \\d+\n"), printed);
+    }
+
+    private void assertJarHasLicences() throws IOException {
+        try (var jars = Files.newDirectoryStream(folder.resolve("target"), "*.jar");
+                var jar = FileSystems.newFileSystem(jars.iterator().next())) {
+            for (String name : List.of("LICENSE-APACHE", "LICENSE-MIT")) {
+                assertEquals(
+                        Files.readString(Path.of("../..", name)),
+                        Files.readString(jar.getPath("META-INF", name)));
+            }
+        }
     }
 
     private void maven(Path project, String... arguments) throws Exception {
