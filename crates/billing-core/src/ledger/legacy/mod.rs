@@ -19,8 +19,6 @@ mod requests;
 
 use super::Ledger;
 use crate::command::Command;
-use crate::extension::LedgerExtension;
-use crate::ledger::attempt::attempts::note_mode;
 use crate::rejection::Rejection;
 use crate::release::{BALANCES, DEBTS, JOURNAL, OWN_PAYMENTS, TOTALS};
 use crate::reply::Reply;
@@ -101,23 +99,6 @@ impl Ledger {
         // In these releases, a payment concerns one invoice.
         self.context.money_in.clear();
         result
-    }
-
-    /// Works out whether the ledger has made live or test attempts. Releases 1 and 2 do not store
-    /// that, so the upgrade reads it from the newest invoices, which are in memory.
-    fn derive_mode(&mut self) {
-        let totals_since = self.extension.totals_since;
-        self.extension = LedgerExtension::default();
-        self.extension.totals_since = totals_since;
-        if self.release >= BALANCES {
-            let attempts = self
-                .invoices
-                .values()
-                .flat_map(|invoice| invoice.slot.attempts());
-            for terms in attempts.filter_map(|attempt| attempt.terms.as_ref()) {
-                note_mode(&mut self.extension, terms);
-            }
-        }
     }
 
     /// Whether the release in use has this feature.

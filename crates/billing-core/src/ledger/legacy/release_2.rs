@@ -4,12 +4,15 @@ use crate::audit::AuditEvent;
 use crate::command::{
     AttemptOutcome, Charged, Command, MarkInvoicePaid, Resolution, ResolveCharge, StrikePayment,
 };
+use crate::extension::LedgerExtension;
 use crate::ids::{AttemptNumber, FencingToken};
 use crate::ledger::Ledger;
+use crate::ledger::attempt::attempts::note_mode;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Phase};
 use crate::limits::CHARGES_PER_INVOICE_MAX;
 use crate::rejection::{Bound, Rejection};
+use crate::release::BALANCES;
 use crate::reply::{Reply, ReviewReason};
 
 impl Ledger {
@@ -204,6 +207,23 @@ impl Ledger {
             }
             // An operator must still decide about the remaining payments.
             (true, _, _) | (false, [_], _) | (false, [_, _, ..], _) => {}
+        }
+    }
+
+    /// Works out whether the ledger has made live or test attempts. Releases 1 and 2 do not store
+    /// that, so the upgrade reads it from the newest invoices, which are in memory.
+    pub(super) fn derive_mode(&mut self) {
+        let totals_since = self.extension.totals_since;
+        self.extension = LedgerExtension::default();
+        self.extension.totals_since = totals_since;
+        if self.release >= BALANCES {
+            let attempts = self
+                .invoices
+                .values()
+                .flat_map(|invoice| invoice.slot.attempts());
+            for terms in attempts.filter_map(|attempt| attempt.terms.as_ref()) {
+                note_mode(&mut self.extension, terms);
+            }
         }
     }
 }
