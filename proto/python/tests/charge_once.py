@@ -25,7 +25,7 @@ from charging import (
     wait_for,
     wait_until_free,
 )
-from support import PATIENCE, billingctl, force_release, wait_until
+from support import ENDPOINTS, PATIENCE, billingctl, force_release, wait_until
 
 
 class Outcomes(Charging):
@@ -203,6 +203,13 @@ class Faults(Charging):
 
         with network(self.client, "Begin", at_first(delay, overtake)):
             self.assertTrue(self.charge().is_paid)
+
+    def test_a_begin_without_an_answer_is_taken_back(self) -> None:
+        self.client = self.enterContext(billingd.Client(ENDPOINTS, timeout=2))
+        with network(self.client, "Begin", lose_reply):
+            self.assertRaises(billingd.Unavailable, self.charge, ttl=300)
+            wait_until_free(self.other, self.name)
+        self.assertFalse(self.provider.payments)
 
     def test_a_permission_whose_lease_ends_before_the_repeat_is_given_back(self) -> None:
         def lose_reply_and_lease(deliver: Deliver) -> BrokenCall:

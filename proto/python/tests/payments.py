@@ -246,6 +246,14 @@ class LookUps(Payments):
         self.assertIs(state.reason, ChargeReason.NEEDS_PERSON)
         self.assertFalse(self.provider.payments)
 
+    def test_no_payment_does_not_count_during_the_time_in_flight(self) -> None:
+        self.begin(Unknown(), look_up=returning(None), in_flight=3600)
+        with network(self.client, "AnswerLookUp", at_first()) as answers:
+            state = self.look_up(returning(NoPayment())).state
+        self.assertIs(state.reason, ChargeReason.OUTCOME_UNKNOWN)
+        self.assertEqual(len({answer.ticket for answer in answers}), 1)
+        self.assertFalse(self.provider.payments or is_listed(self.name))
+
     def test_after_no_payment_the_same_call_charges_under_a_new_key(self) -> None:
         key = self.lose_outcome().key
         with network(self.client, "AnswerLookUp", at_first(lose_reply)):
