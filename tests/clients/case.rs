@@ -72,7 +72,7 @@ pub enum Search {
 }
 
 /// Something that the suite does or awaits. The provider charges each request at once, except that of
-/// [`Step::Sends`].
+/// [`Step::Sends`] or [`Step::Race`].
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
     /// The instance calls `charge_once`, and must get this answer.
@@ -83,7 +83,14 @@ pub enum Step {
     Sends(Who),
     /// The running call must end with this answer.
     Answers(Who, &'static str),
-    /// The running call must end.
+    /// Both instances call at once. The provider holds the winner's request, and the other instance must
+    /// answer `held` meanwhile.
+    Race,
+    /// The winner's call must end with this answer.
+    WinnerAnswers(&'static str),
+    /// The running call must end with an error or with `outcome_unknown`.
+    GivesUp(Who),
+    /// The running call must end with any answer but `paid`.
     Returns(Who),
     /// Later calls state this total and version.
     States(i64, u64),
@@ -97,6 +104,7 @@ pub enum Step {
     /// The provider makes a payment for the held request, or changes that payment's status.
     Book(PaymentStatus),
     Respond(Reply),
+    /// The case fails if a faulty search gets no look-up.
     SetSearch(Search),
 
     /// Disturbs the instance's calls of this method at all nodes. The case fails if none is hit.
@@ -114,6 +122,8 @@ pub enum Step {
     Ledger(&'static str),
     /// Waits until a Begin has got the invoice's first permission.
     Granted,
+    /// Waits until no instance holds the invoice.
+    LeaseIsOver,
     /// Waits until no lease, back-off or time in flight is left.
     WaitIsOver,
     /// Lets time pass in an instance, where the suite can observe nothing.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 use billing_client::v1::{self, ChargeReason};
 use billing_testkit::harness::own_charges::TOTAL_MINOR;
+use futures::future::select_all;
 use tokio::time::{sleep, timeout};
 
 use crate::adapters::{Adapter, rust::reason_word};
@@ -47,6 +48,7 @@ pub async fn play(
         instances: BTreeMap::new(),
         proxies: BTreeMap::new(),
         with_foreign_node: None,
+        winner: None,
         provider: Provider::start(case.times.keys_honoured_ms > 0).await?,
     };
     fs::create_dir(&run.folder)?;
@@ -78,6 +80,8 @@ struct CaseRun<'a> {
     /// An instance without a proxy calls the nodes directly.
     proxies: BTreeMap<Who, Proxy>,
     with_foreign_node: Option<Who>,
+    /// The instance that has got the permission in [`Step::Race`].
+    winner: Option<Who>,
     provider: Provider,
 }
 
@@ -116,7 +120,7 @@ impl CaseRun<'_> {
             self.proxies.values().all(Proxy::has_hit),
             "the network's fault has hit no call"
         );
-        Ok(())
+        self.provider.state().check_search_was_hit()
     }
 
     async fn step(&mut self, step: Step) -> Result<()> {
@@ -129,8 +133,21 @@ impl CaseRun<'_> {
             Step::Starts(who) => self.start_charge(who).await?,
             Step::Sends(who) => self.call_until_sent(who).await?,
             Step::Answers(who, expected) => self.expect_answer(who, expected).await?,
+            Step::Race => self.race().await?,
+            Step::WinnerAnswers(expected) => {
+                let winner = self.winner.context("no race")?;
+                self.expect_answer(winner, expected).await?;
+            }
+            Step::GivesUp(who) => {
+                let answer = self.running(who)?.answer().await?;
+                ensure!(
+                    answer.starts_with("error") || answer == "outcome_unknown",
+                    "the answer is {answer:?}"
+                );
+            }
             Step::Returns(who) => {
-                self.running(who)?.answer().await?;
+                let answer = self.running(who)?.answer().await?;
+                ensure!(answer != "paid", "the answer is {answer:?}");
             }
             Step::States(total_minor, version) => {
                 self.total_minor = total_minor;
@@ -149,7 +166,7 @@ impl CaseRun<'_> {
 
             Step::Book(status) => self.provider.state().book(status)?,
             Step::Respond(reply) => self.provider.state().respond(reply)?,
-            Step::SetSearch(search) => self.provider.state().search = search,
+            Step::SetSearch(search) => self.provider.state().set_search(search)?,
 
             Step::Disturb(who, method, loss) => {
                 self.proxies.entry(who).or_default().disturb(method, loss)
@@ -165,6 +182,9 @@ impl CaseRun<'_> {
             }
             // The same log entry states the invoice and grants the permission.
             Step::Granted => until(async || Ok(self.invoice().await.is_ok())).await?,
+            Step::LeaseIsOver => {
+                until(async || Ok(self.state().await?.reason() != ChargeReason::Held)).await?
+            }
             Step::WaitIsOver => {
                 let is_over = async || {
                     let state = self.state().await?;
@@ -205,6 +225,21 @@ impl CaseRun<'_> {
         let answer = self.running(who)?.answer().await?;
         ensure!(answer == expected, "the answer is {answer:?}");
         Ok(())
+    }
+
+    async fn race(&mut self) -> Result<()> {
+        self.provider.state().holds_next = true;
+        self.start_charge(Who::Ana).await?;
+        self.start_charge(Who::Ben).await?;
+        let answers = self
+            .instances
+            .iter_mut()
+            .map(|(who, instance)| Box::pin(async move { (*who, instance.answer().await) }));
+        let (loser, answer) = select_all(answers).await.0;
+        let answer = answer?;
+        ensure!(answer == "held", "{loser:?}'s answer is {answer:?}");
+        self.winner = self.instances.keys().copied().find(|who| *who != loser);
+        until(async || Ok(!self.provider.state().holds_next)).await
     }
 
     /// Calls again while no request comes, because a slow machine can use up a short permission.

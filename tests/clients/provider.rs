@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::SystemTime;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use billing_testkit::harness::own_charges::provider::{Action, Call, Charge, serve};
 use billing_testkit::harness::own_charges::{PaymentStatus, ProviderBooks};
 use serde_json::{Value, json};
@@ -23,9 +23,10 @@ pub struct Provider {
 #[derive(Default)]
 pub struct ProviderState {
     pub books: ProviderBooks,
-    pub search: Search,
     /// The next request is held, and clears this.
     pub holds_next: bool,
+    search: Search,
+    is_search_hit: bool,
     has_keys: bool,
     held: Option<HeldRequest>,
 }
@@ -87,15 +88,35 @@ impl ProviderState {
                 let id = self.books.charge(charge, self.has_keys);
                 (200, json!({"id": id, "status": "succeeded"}))
             }
-            Action::Search(reference) => match self.search {
-                Search::Works => (200, self.books.search(&reference)),
-                Search::Lags => (200, json!({"payments": []})),
-                Search::Fails => (500, json!({"payments": []})),
-            },
+            Action::Search(reference) => {
+                self.is_search_hit = true;
+                match self.search {
+                    Search::Works => (200, self.books.search(&reference)),
+                    Search::Lags => (200, json!({"payments": []})),
+                    Search::Fails => (500, json!({"payments": []})),
+                }
+            }
             Action::ListReturns => (404, json!({})),
         };
         // Here and below, the caller may have given up.
         let _ = call.answer.send(response);
+    }
+
+    /// Changes the search, after [`Self::check_search_was_hit`].
+    pub fn set_search(&mut self, search: Search) -> Result<()> {
+        self.check_search_was_hit()?;
+        self.search = search;
+        self.is_search_hit = false;
+        Ok(())
+    }
+
+    /// Fails if the search is faulty, and has had no look-up.
+    pub fn check_search_was_hit(&self) -> Result<()> {
+        ensure!(
+            self.is_search_hit || matches!(self.search, Search::Works),
+            "the search's fault has hit no look-up"
+        );
+        Ok(())
     }
 
     /// Makes a payment for the held request, or changes that payment's status.
