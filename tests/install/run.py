@@ -105,7 +105,7 @@ class Test:
         self.stack, self.args = stack, args
         self.began = time.monotonic()
         self.sections = {}
-        for page in "install.md", "go-live.md", "backup.md":
+        for page in "install.md", "../stripe/go-live.md", "backup.md":
             self.sections |= read_commands(page)
         self.followed = set()
         self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="billingd-")))

@@ -142,7 +142,12 @@ async fn the_archive_charges_from_any_folder_and_has_its_notices() -> Result<()>
         "README.md",
         "LICENSE-MIT",
         "LICENSE-APACHE",
+        "docs/stripe/http.md",
+        // Released settings, units and examples name these pages.
         "docs/clients/http.md",
+        "docs/reference/http.md",
+        "docs/reference/reconcile.md",
+        "docs/reference/worker.md",
         "proto/billing/v1/lease.proto",
         "proto/python/pyproject.toml",
         "proto/python/billingd/py.typed",

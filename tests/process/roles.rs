@@ -706,7 +706,7 @@ async fn without_the_operator_token_a_worker_charges_and_corrects_nothing() -> R
     );
 
     let secret = test.write("secret", "whsec_0123456789abcdef0123456789abcdef")?;
-    let manual = include_str!("../../docs/operate/database.md");
+    let manual = include_str!("../../docs/stripe/database.md");
     let source = test.write("source.toml", code_block(manual, "toml")?)?;
     for flags in [
         &[

@@ -1,6 +1,7 @@
 """Sends receipts and dunning mails from billingd's events, once each. Run it every minute.
 
-mail.db needs a table customers (id, email). docs/reference/http.md says what holds after a crash.
+mail.db needs a table customers (id, email).
+docs/stripe/reference/http.md says what holds after a crash.
 """
 
 import hashlib

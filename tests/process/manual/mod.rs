@@ -44,7 +44,7 @@ const LEASES: Page = Page {
     charges: &[],
 };
 const HTTP: Page = Page {
-    text: include_str!("../../../docs/clients/http.md"),
+    text: include_str!("../../../docs/stripe/http.md"),
     charges: &["inv-7", "inv-8", "inv-9", "inv-10"],
 };
 const PYTHON: Page = Page {

@@ -1,5 +1,5 @@
-//! Runs each recipe in docs/recipes, and judges it by the provider's books and the application's
-//! own tables.
+//! Runs each recipe in docs/stripe/recipes, and judges it by the provider's books and the
+//! application's own tables.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use billing_client::v1::EntryKind;
 
 use super::shop::{Billing, Shop};
 
-const RECIPES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/recipes");
+const RECIPES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/stripe/recipes");
 
 struct Recipe {
     /// Each owed invoice as `id:minor units:currency`, in the order of the ids.

@@ -1,4 +1,4 @@
-//! The example jobs get the verdicts that docs/reference/verdict.md shows. All of them share
+//! The example jobs get the verdicts that docs/stripe/reference/verdict.md shows. All of them share
 //! the code for stable keys, so only the cron loop runs with those.
 
 use std::process::Command;
@@ -24,7 +24,7 @@ const THROUGH_BILLINGD: usize = 3;
 
 /// Checks one cell of the page's table.
 fn check(python: &str, example: &str, column: usize, variable: Option<(&str, &str)>) -> Result<()> {
-    let row = include_str!("../../../docs/reference/verdict.md")
+    let row = include_str!("../../../docs/stripe/reference/verdict.md")
         .lines()
         .find(|line| line.starts_with(&format!("| [{example}]")));
     let cell = row.and_then(|row| row.split('|').nth(3 + column));

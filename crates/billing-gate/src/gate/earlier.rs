@@ -5,7 +5,7 @@
 //! With single-use payment objects (PaymentIntents), two ledgers that check at the same time cannot
 //! both charge: each gate creates its object before it lists the payments, so the later one sees
 //! the earlier object and cancels it. With idempotency keys alone both can charge, see
-//! docs/reference/charges.md.
+//! docs/stripe/reference/charges.md.
 //!
 //! A *job* is one charge under a lease. A *finding* is what the gate has learned about its attempt.
 //! A *guest* pays without being a customer at the provider.

@@ -1,5 +1,5 @@
 //! `billing-sandbox verdict`: runs a charge job under faults, and reports the invoices that it
-//! charged twice. See docs/reference/verdict.md.
+//! charged twice. See docs/stripe/reference/verdict.md.
 
 mod billingd;
 mod evidence;

@@ -7,7 +7,8 @@ use serde::{Deserialize, Deserializer};
 use super::location::Location;
 use crate::row::Unit;
 
-/// The contents of a file of version 2. docs/reference/billing-toml.md describes each statement.
+/// The contents of a file of version 2. docs/stripe/reference/billing-toml.md describes each
+/// statement.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct QueryConfig {

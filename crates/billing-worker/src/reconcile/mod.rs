@@ -1,5 +1,5 @@
 //! Compares the provider's charges with the ledger. Returns a result and signs a statement only
-//! after a complete comparison. See docs/reference/reconcile.md.
+//! after a complete comparison. See docs/stripe/reference/reconcile.md.
 
 pub(crate) mod audit;
 mod books;

@@ -1,4 +1,4 @@
-//! `--source`: charges what the user's database says is owed. See docs/operate/database.md.
+//! `--source`: charges what the user's database says is owed. See docs/stripe/database.md.
 //!
 //! `plan` decides what an invoice and its row need, and `rows.rs` reads its facts and tells the
 //! ledger. It is called by `scan.rs` for all rows, by `row_check.rs` before a charge, and by

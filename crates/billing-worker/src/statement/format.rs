@@ -1,6 +1,6 @@
 //! Writes and verifies statements, the signed reports of a reconciliation: lines of JSON, each with
 //! the hash of the line before, and a signature over the last hash.
-//! docs/reference/reconcile.md#the-format defines the format.
+//! docs/stripe/reference/reconcile.md#the-format defines the format.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};

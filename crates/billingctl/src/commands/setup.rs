@@ -311,7 +311,7 @@ impl Plan {
         let settings = client_settings("BILLING_WORKER", endpoints, etc, &name).concat();
         let api = api_settings(host, &name);
         let settings = format!(
-            "# All variables: /usr/share/doc/billingd/docs/reference/worker.md\n\
+            "# All variables: /usr/share/doc/billingd/docs/stripe/reference/worker.md\n\
              {settings}\
              BILLING_WORKER_LEDGER_ID={ledger}\n\
              BILLING_WORKER_RETRY_NEW_METHOD=true\n\

@@ -1,5 +1,5 @@
 //! The HTTP side of the API: its flags and its port. `guard.rs` checks the caller, `routes.rs` has
-//! the JSON API, and `stripe.rs` answers Stripe's libraries. See docs/clients/http.md.
+//! the JSON API, and `stripe.rs` answers Stripe's libraries. See docs/stripe/http.md.
 
 #![allow(clippy::result_large_err, reason = "a `Problem` is a whole response")]
 

@@ -31,7 +31,7 @@ use super::state::Shop;
 use crate::machines::webhook_sender::NEEDS_AUTHENTICATION;
 use crate::profile::SEARCH_LAG;
 
-/// After this time a worker finds a guest's payment for two invoices: see docs/reference/risks.md.
+/// After this time a worker finds a guest's payment for two invoices: see docs/stripe/risks.md.
 const LIST_LAG: Duration = Duration::from_secs(30);
 
 /// Which payment or form an act concerns, if several suit it.
