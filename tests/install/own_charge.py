@@ -19,21 +19,21 @@ from run import (
     argument_parser,
     check_machine,
     expect,
-    read_commands,
     read_python,
     run_test,
 )
 
-RESTORE_PAGE = "../reference/restore.md"
-OWN_RESTORE = "If applications charge by themselves"
+RESTORE_PAGE = "operate/backup.md"
+OWN_RESTORE = "Before you allow charges"
 
 
 class OwnChargeTest(Test):
     """A cluster without workers. The books of application.py's provider judge."""
 
+    PAGES = ("operate/install.md", RESTORE_PAGE)
+
     def __init__(self, stack, args):
         super().__init__(stack, args)
-        self.sections |= read_commands(RESTORE_PAGE)
         # What the package has printed for the application.
         self.endpoints = self.ledger = ""
 
@@ -48,7 +48,8 @@ class OwnChargeTest(Test):
 
     def application(self, step):
         """Runs a step of application.py, after the manual's code for the client and for a restore."""
-        client = read_python("install.md", "ledger=").replace("application/", "setup/application/")
+        client = read_python("operate/install.md", "ledger=")
+        client = client.replace("application/", "setup/application/")
         client = re.sub(r'ledger="[^"]*"', f'ledger="{self.ledger}"', client)
         client = re.sub(r'"10\.0\.0\.1:7101[^"]*"', f'"{self.endpoints}"', client)
         (self.desk.home / "manual.py").write_text(client + read_python(RESTORE_PAGE, "def state"))
@@ -69,10 +70,10 @@ class OwnChargeTest(Test):
         self.endpoints = re.search(r"endpoints +(\S+)", printed)[1]
         self.ledger = re.search(r"ledger +(shop\.\w+)", printed)[1]
 
-    def restore(self, heading, machine, replace=None):
+    def restore(self, heading, machine):
         self.each, self.standbys, self.typed = [machine], [], 0
         ledger = self.ledger
-        self.read_settings("\n".join(self.follow(heading, replace=replace)))
+        self.read_settings("\n".join(self.follow(heading)))
         expect(
             "the restored ledger",
             (self.ledger, self.endpoints),
@@ -116,12 +117,7 @@ class OwnChargeTest(Test):
         self.say(f"at the former standby: {self.application('bill')}")
         self.each[0].cut_power()
         new = self.add_machine("node10", 10)
-        no_worker = [
-            " --worker 10.0.0.10",
-            " --settings worker-settings.tar",
-            " worker-settings.tar",
-        ]
-        self.restore("From a backup, on a new machine", new, replace=dict.fromkeys(no_worker, ""))
+        self.restore("From a backup, on a new machine", new)
         new.run("sudo mv /etc/billingd/tokens.unchecked /etc/billingd/tokens")
         self.catch_up()
         self.say(f"passed; the transcript and the logs are in {self.args.out}")

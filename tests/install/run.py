@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
-"""Follows docs/operate/install.md on empty machines, with the commands of that page.
+"""Follows docs/stripe/install.md on empty machines, with the commands of that page.
 
-It also follows the checklist and the first run of go-live.md, and the restore of backup.md. A
-sandbox stands in for live Stripe. During the first run it cuts the power of the first machine,
+It also follows the checklist and the first run of go-live.md, and the restore of backup.md. Where
+those pages have no section of their own, it follows the one in docs/operate.
+A sandbox stands in for live Stripe. During the first run it cuts the power of the first machine,
 replaces that machine, upgrades another, and watches the web UI in Chromium. At the end it compares
 the ledger with the provider's books. Then it loses all voters during a second run, restores from
 the standby, and compares with the books and with a clerk's transfers. The old voters then come
@@ -64,8 +65,8 @@ TOOLS = {
     "pgrep": "procps",
 }
 BROWSER_TOOLS = {"chromium": "chromium", "certutil": "libnss3-tools", "node": "nodejs"}
-# The section of install.md that own_charge.py follows.
-OWN_INSTALL = "For your own charge"
+# The section of docs/operate/install.md that own_charge.py follows.
+OWN_INSTALL = "Start the cluster"
 STOP_SIGNALS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
 
 
@@ -80,7 +81,7 @@ def expect_words(text, words):
 
 
 def read_page(name):
-    return (REPOSITORY / "docs/operate" / name).read_text()
+    return (REPOSITORY / "docs" / name).read_text()
 
 
 def read_python(name, words):
@@ -101,11 +102,15 @@ def read_commands(name):
 
 
 class Test:
+    # A later page's section takes the place of an earlier one with the same heading.
+    PAGES = ("operate/install.md", "operate/backup.md", "stripe/install.md", "stripe/go-live.md",
+             "stripe/backup.md")
+
     def __init__(self, stack, args):
         self.stack, self.args = stack, args
         self.began = time.monotonic()
         self.sections = {}
-        for page in "install.md", "../stripe/go-live.md", "backup.md":
+        for page in self.PAGES:
             self.sections |= read_commands(page)
         self.followed = set()
         self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="billingd-")))
@@ -241,7 +246,7 @@ class Test:
 
     def application(self, token, then=""):
         """Starts the page's example of a fail-over in the desk's network, followed by `then`."""
-        example = read_python("install.md", "WORKERS")
+        example = read_python("stripe/install.md", "WORKERS")
         program = example.replace("api-test.token", token) + then
         with (self.args.out / "application.txt").open("w") as output:
             process = self.stack.enter_context(subprocess.Popen(

@@ -13,7 +13,7 @@ use billing_testkit::harness::{Cluster, Finished, TIMEOUT, binary, run, wait_for
 use crate::common::{TestBed, back_up, billingctl, one_node, restore, start_cluster};
 
 pub const TOTAL: i64 = 8_000;
-const RESTORE_PAGE: &str = include_str!("../../docs/reference/restore.md");
+const RESTORE_PAGE: &str = include_str!("../../docs/operate/backup.md");
 
 /// What becomes of the application's request.
 #[derive(Clone, Copy, PartialEq)]
@@ -347,7 +347,7 @@ async fn reconcile_neither_misses_nor_repeats_an_applications_payment() -> Resul
 /// Returns the manual's command for a step after a restore, for this invoice.
 fn restore_step(begins: &str, id: &str) -> Result<String> {
     let (_, section) = RESTORE_PAGE
-        .split_once("## If applications charge by themselves")
+        .split_once("## Before you allow charges")
         .context("no such section")?;
     let command = section
         .split(['`', '\n'])

@@ -17,7 +17,7 @@ use crate::common::{back_up, billingctl, one_node, restore, start_cluster};
 
 const HEADER: &str = "payment_id,status,date,amount,currency,reference,invoice_id,return_id";
 const LOAD: &str = "charge resolve --file export.csv --yes";
-const RESTORE_PAGE: &str = include_str!("../../docs/reference/restore.md");
+const RESTORE_PAGE: &str = include_str!("../../docs/operate/backup.md");
 const SHELL_PAGE: &str = include_str!("../../docs/reference/shell.md");
 
 /// What becomes of the application's request.

@@ -740,3 +740,25 @@ fn links_lead_to_existing_files_and_headings() -> anyhow::Result<()> {
     }
     report(&wrong)
 }
+
+/// A reader with a provider of their own meets the Stripe worker only as a link to its part.
+#[test]
+fn the_first_parts_guides_need_no_worker() -> anyhow::Result<()> {
+    let guides = ["docs/clients", "docs/operate", "docs/concepts.md"];
+    let mut wrong = Vec::new();
+    for (path, text) in tracked_texts()? {
+        if !guides.iter().any(|guide| path.starts_with(guide)) {
+            continue;
+        }
+        for (number, line) in (1..).zip(text.lines()) {
+            // The shipped settings for Prometheus have this job, which the reader must delete.
+            let line = line.replace("the job `billing-worker`", "").to_lowercase();
+            let names_worker = line.contains("stripe") || line.contains("worker");
+            if names_worker && !line.contains("](../stripe/") {
+                let path = path.display();
+                wrong.push(format!("{path}:{number} belongs under docs/stripe"));
+            }
+        }
+    }
+    report(&wrong)
+}

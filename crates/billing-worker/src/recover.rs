@@ -1,5 +1,5 @@
 //! Brings a restored ledger up to date with the provider, and decides whether charges may be
-//! allowed. See docs/operate/backup.md.
+//! allowed. See docs/stripe/backup.md.
 
 mod summary;
 

@@ -369,16 +369,21 @@ class Keys(Payments):
         self.assertEqual(first.key, second.key)
 
 
+def first_program(guide: str) -> str:
+    page = (Path(__file__).parents[3] / "docs/clients" / guide).read_text()
+    return page.split("```python\n")[1].split("```")[0]
+
+
 class Guide(unittest.TestCase):
-    """The first program of the guide, with a provider in the place of `pay` and `search`."""
+    """The program of the two guides, with a provider in the place of `pay` and `search`."""
 
     def setUp(self) -> None:
-        page = (Path(__file__).parents[3] / "docs/clients/own-charge.md").read_text()
-        program = page.split("```python\n")[1].split("```")[0]
+        program = first_program("own-charge.md")
         program = re.sub(r'Client\(".*"', f'Client("{ENDPOINTS}", timeout={PATIENCE}', program)
-        program = program.replace("in_flight=3600", "in_flight=1, send_window=3")
+        program = program.replace("in_flight=36 * 3600", "in_flight=1, send_window=3")
         functions, self.loop = program.split('for invoice_id in ["inv-61", "inv-61"]')
         self.program: dict[str, Any] = {"print": lambda *_: None}
+        functions += first_program("webhooks.md")
         exec(functions, self.program)  # noqa: S102, the page is the subject of the test.
         self.enterContext(self.program["client"])
         self.program.update(pay=self.pay, search=self.search)

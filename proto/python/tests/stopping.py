@@ -183,7 +183,7 @@ for number in range(7):
 """
 
     def test_sigterm_leaves_no_running_charge_to_a_person(self) -> None:
-        page = (Path(__file__).parents[3] / "docs/clients/own-charge.md").read_text()
+        page = (Path(__file__).parents[3] / "docs/operate/go-live.md").read_text()
         blocks = [block.split("```")[0] for block in page.split("```python\n")[1:]]
         (program,) = (block for block in blocks if "SIGTERM" in block)
         program = re.sub(r'Client\(".*"', f'Client("{ENDPOINTS}", timeout={PATIENCE}', program)

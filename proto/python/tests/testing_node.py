@@ -84,7 +84,7 @@ class Nodes(unittest.TestCase):
         subprocess.run([sys.executable, "-B", "-c", program], check=True)
 
     def test_the_manuals_test_passes_twice_with_the_fixture(self) -> None:
-        page = (Path(__file__).parents[3] / "docs/reference/python.md").read_text()
+        page = (Path(__file__).parents[3] / "docs/clients/testing.md").read_text()
         blocks = [block.split("```")[0] for block in page.split("```python\n")[1:]]
         (example,) = (block for block in blocks if "billingd_node" in block)
         for name in "test_first.py", "test_second.py":

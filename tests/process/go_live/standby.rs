@@ -175,7 +175,7 @@ async fn an_application_needs_no_worker_from_its_setup_to_a_restore() -> Result<
     site.check("1$ systemctl stop billingd => 0")?;
     says_no_worker(0, &format!("{AT_STANDBY}; ! billingctl doctor"), &[])?;
     let restore = format!("{RESTORE} </dev/null");
-    says_no_worker(2, &restore, &[ledger, ".2:7101", "restore.md"])?;
+    says_no_worker(2, &restore, &[ledger, ".2:7101", "backup.md"])?;
     says_no_worker(0, &format!("{AT_STANDBY}; billingctl doctor"), &["WARN"])?;
     says_no_worker(0, &format!("{AT_STANDBY}; {charge}"), &["paid"])?;
     assert_eq!(fs::read_to_string(site.path().join("books"))?, "4900\n");

@@ -29,10 +29,14 @@ struct Page {
 
 const README: Page = Page {
     text: include_str!("../../../README.md"),
-    charges: &["inv-7"],
+    charges: &[],
 };
 const OWN_CHARGE: Page = Page {
     text: include_str!("../../../docs/clients/own-charge.md"),
+    charges: &[],
+};
+const WEBHOOKS: Page = Page {
+    text: include_str!("../../../docs/clients/webhooks.md"),
     charges: &[],
 };
 const INVOICE_CHANGES: Page = Page {
@@ -42,6 +46,14 @@ const INVOICE_CHANGES: Page = Page {
 const LEASES: Page = Page {
     text: include_str!("../../../docs/clients/leases.md"),
     charges: &[],
+};
+const DAILY_WORK: Page = Page {
+    text: include_str!("../../../docs/operate/daily-work.md"),
+    charges: &[],
+};
+const STRIPE: Page = Page {
+    text: include_str!("../../../docs/stripe/README.md"),
+    charges: &["inv-7"],
 };
 const HTTP: Page = Page {
     text: include_str!("../../../docs/stripe/http.md"),
@@ -228,14 +240,17 @@ async fn check(dev_flags: &str, pages: &[Page]) -> Result<()> {
 #[tokio::test]
 #[ignore = "needs Python"]
 async fn the_examples_run_in_the_order_of_the_pages() -> Result<()> {
-    let flags = make_dev_flags(README.text).context("the README does not run `make dev`")?;
+    let flags = make_dev_flags(STRIPE.text).context("the page does not run `make dev`")?;
     check(
         flags,
         &[
             README,
             LEASES,
             OWN_CHARGE,
+            WEBHOOKS,
             INVOICE_CHANGES,
+            DAILY_WORK,
+            STRIPE,
             HTTP,
             PYTHON,
             GRPC,

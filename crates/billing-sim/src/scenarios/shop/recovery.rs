@@ -1,4 +1,4 @@
-//! The shop's cluster loses all disks, and the operator follows docs/operate/backup.md.
+//! The shop's cluster loses all disks, and the operator follows docs/stripe/backup.md.
 
 use std::collections::BTreeSet;
 
