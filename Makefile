@@ -71,7 +71,7 @@ RUN_OPTIMIZED_TESTS = $(CARGO) $(TEST_RUNNER) --locked --no-fail-fast $(if $(NEX
 .PHONY: help example test cluster dev build check test-all sim debug quick fix demo pictures clean test-rest test-money test-packages \
 	test-programs test-stalls test-journal test-switches test-release test-stripe-types test-upgrade test-faults \
 	test-install sim-one sim-twice sim-events sim-canary sim-binary model bench bench-cost bench-pace bench-peers bench-crowd \
-	bench-failover bench-join bench-binary peers profiled deb dist wheel npm jar client-versions image image-files release-check \
+	bench-failover bench-join bench-python bench-binary peers profiled deb dist wheel npm jar client-versions image image-files release-check \
 	checksums test-clients test-typescript test-java
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
@@ -296,6 +296,9 @@ bench-failover: build bench-binary peers ## how long no lease is granted after t
 
 bench-join: build bench-binary ## a node that joins a cluster of a million invoices by snapshot, while acquires go on (INVOICES=1000000)
 	@target/release/billing-bench join --invoices $(if $(filter command line,$(origin INVOICES)),$(INVOICES),1000000) --json target/bench-join.json
+
+bench-python: build target/tools/python/installed ## the CPU time of a charge in Python, beside the same calls with bare grpcio (ARGS='--rounds 9')
+	@BILLINGD_PROGRAM=target/release/billingd PYTHONPATH=proto/python target/tools/python/bin/python -B proto/python/bench/cpu_per_charge.py $(ARGS)
 
 # With the features of the shipped programs, it compiles no library again.
 bench-binary:
