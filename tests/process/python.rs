@@ -113,6 +113,12 @@ async fn charges_and_leases_outlast_a_shortage_of_threads() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs Python"]
+async fn a_run_of_charges_reuses_its_threads() -> Result<()> {
+    passes_with_one_node("reused_threads.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
 async fn a_task_group_changes_no_outcome_and_hides_no_cancellation() -> Result<()> {
     passes_with_one_node("task_groups.py").await
 }

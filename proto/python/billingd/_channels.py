@@ -17,7 +17,7 @@ import grpc
 
 from ._connection import Connection, cancelled_call
 from ._ledger import LedgerName
-from ._runtime import now
+from ._runtime import may_reuse_threads, now
 
 _READ_FILES_EVERY_S = 1
 # How long a fork waits for calls to end by themselves, and then for the cancelled ones.
@@ -44,6 +44,7 @@ _OPTIONS = [
 class _Opened(NamedTuple):
     pems: list[bytes | None]
     channels: list[Connection]
+    keeps_threads: bool
 
 
 class _Call:
@@ -209,6 +210,11 @@ class Channels:
         call.future = future
         return future
 
+    def keep_thread(self, node: int, call: "grpc.Future[bytes]") -> None:
+        """See `Connection.keep_thread`."""
+        if (opened := self._opened) and opened.keeps_threads:
+            opened.channels[node].keep_thread(call)
+
     def _channel(self, node: int) -> Connection:
         opened = self._opened
         if opened is None or opened.pems != self._pems:
@@ -230,7 +236,9 @@ class Channels:
             else grpc.insecure_channel(f"dns:///{endpoint}", _OPTIONS)
             for endpoint in self.endpoints
         ]
-        return _Opened(pems, [Connection(channel) for channel in channels])
+        # With its support for forks on, grpcio would delay a fork until the idle threads exit.
+        keeps_threads = may_reuse_threads() and not _grpc_fork_support()
+        return _Opened(pems, [Connection(channel) for channel in channels], keeps_threads)
 
     def _read_token(self) -> str | None:
         return _checked(self._token_file.read_text("latin-1")) if self._token_file else None

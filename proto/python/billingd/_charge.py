@@ -1,6 +1,6 @@
 """An own charge from its Begin to its Finish: see docs/internals/own-charge.md.
 
-One thread for each charge makes all its calls. The program waits for the permission, runs the
+A charge has a thread to itself for all its calls. The program waits for the permission, runs the
 user's function, and leaves the outcome to that thread. So a cancelled task, Ctrl-C and a blocked
 event loop cannot cut a call short. A lost lease does not stop the function, because its request may
 be on its way, and its outcome still counts.
@@ -8,13 +8,11 @@ be on its way, and its outcome still counts.
 
 import asyncio
 import atexit
-import copy
 import inspect
 import logging
 import math
 import os
 import sys
-import threading
 import time
 from collections.abc import Callable
 from concurrent import futures
@@ -23,9 +21,11 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple, TypeVar
 
 from ._errors import NotReported, Refused, Unavailable
+from ._flag import CANCELLED_WAIT_S, Flag
 from ._lease import Lease, usable
 from ._leftovers import has_ended, has_running_call
-from ._nodes import DENIALS, SAME_NODE_AFTER_DENIAL_S, Nodes, Stop, Stopped, needs_upgrade
+from ._messages import CLASSES
+from ._nodes import DENIALS, SAME_NODE_AFTER_DENIAL_S, Nodes, Stopped, needs_upgrade
 from ._outcomes import (
     Charged,
     ChargeReason,
@@ -40,9 +40,10 @@ from ._outcomes import (
     outcome_to_wire,
     state_from_wire,
 )
-from ._runtime import CANCELLED_WAIT_S, now, prepare_green_threads, wait_despite_cancellation
+from ._runtime import now, prepare_green_threads
 from ._stopping import RunningCharges
 from ._task_groups import TaskGroupWatch
+from ._threads import Threads
 
 _Answer = TypeVar("_Answer")
 
@@ -74,6 +75,7 @@ class ChargeRequest:
     begin: Any
     """The `BeginRequest`, without its id."""
     running: RunningCharges
+    threads: Threads
 
 
 class _Refusal(NamedTuple):
@@ -94,7 +96,7 @@ def finish_reports(nodes: Nodes | None = None) -> None:
         if charge._left.is_set() and nodes in (None, request.nodes) and charge._can_wait():
             # A Begin without an answer has moved no money, so it holds the program up less.
             limit = request.report_for if charge._permission else request.timeout
-            futures.wait([charge._finished], max(0, started + limit + CANCELLED_WAIT_S - now()))
+            charge._finished.wait(started + limit + CANCELLED_WAIT_S - now())
 
 
 class Charge:
@@ -119,17 +121,16 @@ class Charge:
         self._returned: object = _NOT_STARTED
         # Whether the function, or work that it has started, may still send. Likewise always right.
         self._may_go_on = False
+        # Whether a thread has begun to work for this charge.
+        self._has_thread = False
         # Set once the function has ended, or will never start.
-        self._left = Stop()
+        self._left = Flag()
         # The permission, the refusal or the error of Begin.
-        self._answer: futures.Future[Permission | _Refusal] = futures.Future()
+        self._answer: Permission | _Refusal | Exception
+        self._answered = Flag()
         # The result or the error of the report. None: nothing was reported.
-        self._finished: futures.Future[ChargeResult | NotReported | None] = futures.Future()
-        # A cancelled task cannot cancel a future that runs.
-        self._answer.set_running_or_notify_cancel()
-        self._finished.set_running_or_notify_cancel()
-        name = f"charge {request.begin.invoice_id}"
-        self._thread = threading.Thread(target=self._run, name=name, daemon=True)
+        self._reported: ChargeResult | NotReported | None = None
+        self._finished = Flag()
 
     # The program's side.
 
@@ -137,7 +138,8 @@ class Charge:
         try:
             try:
                 self._start()
-                answer = self._answer.result()
+                self._answered.wait()
+                answer = self._checked_answer()
                 if isinstance(answer, _Refusal):
                     self.look_up_ticket = answer.look_up_ticket
                     return ChargeResult(None, answer.state)
@@ -150,8 +152,7 @@ class Charge:
                 self._leave()
         except BaseException as error:
             if self._permission and self._can_wait():
-                limit = None if isinstance(error, Exception) else CANCELLED_WAIT_S
-                futures.wait([self._finished], limit)
+                self._finished.wait(math.inf if isinstance(error, Exception) else CANCELLED_WAIT_S)
                 self._note_failed_report(error)
             raise
         return self._result()
@@ -160,7 +161,8 @@ class Charge:
         try:
             try:
                 self._start()
-                answer = await asyncio.wrap_future(self._answer)
+                await self._answered.wait_async()
+                answer = self._checked_answer()
                 if isinstance(answer, _Refusal):
                     self.look_up_ticket = answer.look_up_ticket
                     return ChargeResult(None, answer.state)
@@ -174,11 +176,11 @@ class Charge:
         except BaseException as error:
             # A coroutine that is being closed must not await.
             if self._permission and self._can_wait() and not isinstance(error, GeneratorExit):
-                await wait_despite_cancellation(self._finished, not isinstance(error, Exception))
+                await self._finished.wait_despite_cancellation(not isinstance(error, Exception))
                 self._note_failed_report(error)
             raise
         self._refuse_child()
-        await wait_despite_cancellation(self._finished, is_cancelled=False)
+        await self._finished.wait_despite_cancellation(is_cancelled=False)
         return self._result()
 
     def _send(self, send: Callable[[Permission], object], given: Permission) -> None:
@@ -227,9 +229,14 @@ class Charge:
         prepare_green_threads()
         _running.add(self)
         try:
-            self._thread.start()
+            self._request.threads.run(f"charge {self._request.begin.invoice_id}", self._run)
         except RuntimeError as error:
             raise Unavailable(f"nothing was sent: {error}") from error
+
+    def _checked_answer(self) -> Permission | _Refusal:
+        if isinstance(self._answer, Exception):
+            raise self._answer
+        return self._answer
 
     def _may_start(self, permission: Permission) -> bool:
         self._refuse_child()
@@ -252,10 +259,10 @@ class Charge:
         self._left.set()
         if self._permission:
             self._permission._end()
-        if self._thread.ident is None:
-            _running.discard(self)
-        else:
+        if self._has_thread:
             self._request.running.add_thread(self._finished)
+        else:
+            _running.discard(self)
 
     def _can_wait(self) -> bool:
         return os.getpid() == self._pid and not sys.is_finalizing()
@@ -266,27 +273,33 @@ class Charge:
             raise RuntimeError("this charge belongs to the parent of this process")
 
     def _note_failed_report(self, error: BaseException) -> None:
-        if self._finished.done() and isinstance(self._finished.result(), NotReported):
-            error.add_note(f"billingd: {self._finished.result()}")
+        if isinstance(self._reported, NotReported):
+            error.add_note(f"billingd: {self._reported}")
 
     def _result(self) -> ChargeResult:
         self._refuse_child()
-        result = self._finished.result()
-        if isinstance(result, ChargeResult):
-            return result
-        raise result or RuntimeError("the thread of this charge has failed")
+        self._finished.wait()
+        if isinstance(self._reported, ChargeResult):
+            return self._reported
+        raise self._reported or RuntimeError("the thread of this charge has failed")
 
     # The thread's side.
 
     def _run(self) -> None:
-        result = None
         try:
+            # We set first and check second, as `_leave` does, so one of us sees the other. Nobody
+            # would wait for the calls of a thread that `_leave` has missed.
+            self._has_thread = True
+            if self._left.is_set():
+                return
             try:
                 answer = self._begin()
             except Exception as error:  # noqa: BLE001, the waiting caller raises it.
-                self._answer.set_exception(error)
+                self._answer = error
+                self._answered.set()
             else:
-                self._answer.set_result(answer)
+                self._answer = answer
+                self._answered.set()
                 if isinstance(answer, Permission):
                     try:
                         self._renew_until_left(answer)
@@ -294,14 +307,14 @@ class Charge:
                         self._left.wait()
                         if os.getpid() == self._pid:
                             outcome = outcome_of(self._returned, answer.amount_minor)
-                            result = self._report(answer, outcome)
+                            self._reported = self._report(answer, outcome)
             if self._may_hide_permission:
                 self._take_back()
         finally:
             if self._nodes is not self._request.nodes:
                 self._nodes.close()
             _running.discard(self)
-            self._finished.set_result(result)
+            self._finished.set()
 
     def _begin(self) -> Permission | _Refusal:
         reissues = 0
@@ -370,7 +383,8 @@ class Charge:
 
     def _next_copy(self) -> bytes:
         """Marks every copy after the first as a repeat."""
-        begin = copy.copy(self._request.begin)
+        begin = CLASSES["BeginRequest"]()
+        begin.CopyFrom(self._request.begin)
         begin.request_id = self._request_id
         begin.repeat = self._copies_sent > 0
         self._copies_sent += 1

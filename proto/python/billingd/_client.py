@@ -30,6 +30,7 @@ from ._outcomes import (
 )
 from ._runtime import now, prepare_green_threads
 from ._stopping import RunningCharges
+from ._threads import Threads
 from ._values import checked_holder, checked_id, checked_seconds, checked_text
 
 
@@ -77,6 +78,7 @@ class Client:
         self._holder = checked_holder(holder)
         self._timeout = checked_seconds("timeout", timeout)
         self._running = RunningCharges()
+        self._threads = Threads()
 
     def stop(self) -> None:
         """Lets no further `send` start: `charge_once` raises `ClientStopped` from now on. Running
@@ -108,6 +110,7 @@ class Client:
         finish_reports(self._nodes)
         finish_releases(self._nodes)
         self._nodes.close()
+        self._threads.close()
 
     def __enter__(self) -> Self:
         return self
@@ -552,7 +555,9 @@ class Client:
             if lease.invoice_id != invoice_id:
                 raise ValueError(f"the lease is on {lease.invoice_id}, and not on {invoice_id}")
             lease.check()
-        return ChargeRequest(self._nodes, self._timeout, report_for, lease, begin, self._running)
+        return ChargeRequest(
+            self._nodes, self._timeout, report_for, lease, begin, self._running, self._threads
+        )
 
     def _invoice_after(self, method: str, invoice_id: str, fields: dict[str, Any]) -> OwnInvoice:
         invoice_id = checked_id("invoice_id", invoice_id)

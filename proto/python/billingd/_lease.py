@@ -21,14 +21,9 @@ from dataclasses import dataclass
 
 from ._ending import Ending, read_ending
 from ._errors import Error, HeldByOther, LeaseLost, Refused, Unavailable
-from ._nodes import DENIALS, SAME_NODE_AFTER_DENIAL_S, Nodes, Stop, Stopped
-from ._runtime import (
-    now,
-    prepare_green_threads,
-    running_loop,
-    thread_runs_other_tasks,
-    wait_despite_cancellation,
-)
+from ._flag import Flag
+from ._nodes import DENIALS, SAME_NODE_AFTER_DENIAL_S, Nodes, Stopped
+from ._runtime import now, prepare_green_threads, running_loop, thread_runs_other_tasks
 from ._values import checked_seconds
 
 # With four, the holder learns of a forced release within a third of the TTL.
@@ -120,12 +115,11 @@ class Lease:
         # The first reason takes this lock for good. No reader waits for a lock, so a signal handler
         # may release the lease while the program checks it.
         self._first_end = threading.Lock()
-        self._stop = Stop()
+        self._stop = Flag()
         self._granted: futures.Future[None] = futures.Future()
-        self._finished: futures.Future[None] = futures.Future()
         # A cancelled task cannot cancel a future that runs.
         self._granted.set_running_or_notify_cancel()
-        self._finished.set_running_or_notify_cancel()
+        self._finished = Flag()
         name = f"lease {self.invoice_id}"
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)
 
@@ -242,12 +236,12 @@ class Lease:
 
     def _give_up(self) -> None:
         if self._end_work():
-            self._finished.result()
+            self._finished.wait()
 
     async def _give_up_async(self, is_cancelled: bool = False) -> None:
         """As `_give_up`. A cancellation shortens the wait, and is raised after it."""
         if self._end_work() and running_loop():
-            await wait_despite_cancellation(self._finished, is_cancelled)
+            await self._finished.wait_despite_cancellation(is_cancelled)
 
     def _report_loss(self) -> None:
         if self._is_loss or self._is_inherited:
@@ -276,7 +270,7 @@ class Lease:
                 self._hold()
         finally:
             _running.discard(self)
-            self._finished.set_result(None)
+            self._finished.set()
 
     def _wait_for_grant(self) -> None:
         wait_until = now() + self._request.wait

@@ -10,15 +10,16 @@ data folder, and only the cluster that has this folder serves the call.
 import enum
 import os
 import queue
-import threading
 from collections.abc import Callable, Generator
 from contextlib import closing
+from functools import partial
 from typing import Any, NamedTuple
 
 import grpc
 
 from ._channels import Channels
 from ._errors import HeldByOther, Refused, Unavailable
+from ._flag import Flag
 from ._ledger import METADATA
 from ._messages import CLASSES, SERVICES, error_detail, error_reason, response_class
 from ._outcomes import state_from_wire
@@ -41,17 +42,6 @@ _OWN_SERVICES = ("OwnChargeService", "OwnPaymentService", "OwnInvoiceService")
 
 class Stopped(Exception):
     """The caller no longer needs the answer. The request may have been applied."""
-
-
-class Stop(threading.Event):
-    """Once it is set, the call that was given it raises `Stopped`."""
-
-    inbox: "queue.SimpleQueue[int | None] | None" = None
-
-    def set(self) -> None:
-        super().set()
-        if self.inbox is not None:
-            self.inbox.put(None)
 
 
 class _Kind(enum.Enum):
@@ -101,16 +91,17 @@ class Nodes:
         nodes._folder = self._folder
         return nodes
 
-    def call(self, method: str, until: float, stop: Stop | None = None, **fields: object) -> Any:
-        """Returns the response. Raises `Refused`, `Stopped`, or `Unavailable` at `until`."""
+    def call(self, method: str, until: float, stop: Flag | None = None, **fields: object) -> Any:
+        """Returns the response. Raises `Refused`, `Unavailable` at `until`, or `Stopped` once
+        `stop` is set."""
         request = CLASSES[f"{method}Request"](**fields).SerializeToString()
         return self.call_with(method, lambda: request, until, stop)[0]
 
     def call_with(
-        self, method: str, request: Callable[[], bytes], until: float, stop: Stop | None = None
+        self, method: str, request: Callable[[], bytes], until: float, stop: Flag | None = None
     ) -> tuple[Any, float]:
         """As `call`, and `request` makes each copy. Also returns when the answered one left."""
-        stop = stop or Stop()
+        stop = stop or Flag()
         while True:
             folder = self._folder if len(self.endpoints) > 1 else ""
             if folder is None:
@@ -121,7 +112,7 @@ class Nodes:
                 return response_class(method).FromString(reply.response), reply.sent_at
             self._folder = None  # Most endpoints have new folders, as after a restore.
 
-    def _choose_cluster(self, until: float, stop: Stop) -> str:
+    def _choose_cluster(self, until: float, stop: Flag) -> str:
         """Returns a folder that most endpoints know, or to which none objects."""
         objectors: list[int] = []
         while True:
@@ -145,7 +136,7 @@ class Nodes:
             stop.wait(_NEXT_NODE_AFTER_SILENCE_S)
 
     def _first_answer(
-        self, method: str, request: Callable[[], bytes], folder: str, until: float, stop: Stop
+        self, method: str, request: Callable[[], bytes], folder: str, until: float, stop: Flag
     ) -> _Reply:
         """Returns the first response, or an objection to the folder once most nodes have made it.
 
@@ -174,15 +165,15 @@ class Nodes:
         raise Unavailable("; ".join(f"{endpoint}: {why}" for endpoint, why in ordered))
 
     def _replies(
-        self, method: str, request: Callable[[], bytes], folder: str, until: float, stop: Stop
+        self, method: str, request: Callable[[], bytes], folder: str, until: float, stop: Flag
     ) -> Generator[tuple[int, _Reply], None, None]:
         """Sends copies to the nodes in turn until `until`, and yields each node's replies."""
         count = len(self.endpoints)
         path = f"/billing.v1.{SERVICES.get(method, 'LeaseService')}/{method}"
         copies: dict[int, grpc.Future[bytes]] = {}
-        # At most one entry for each copy, and one from `stop`.
+        # At most one entry for each copy, and those from `stop`.
         finished: queue.SimpleQueue[int | None] = queue.SimpleQueue()
-        stop.inbox = finished
+        wake = partial(finished.put, None)
         sent_at = [0.0] * count
         paused_until = [0.0] * count
         prefixes = [f"/cluster-of/{folder}" if folder else ""] * count
@@ -197,8 +188,10 @@ class Nodes:
                 node, prefixes[node] + path, request(), until - now()
             )
             copies[node].add_done_callback(lambda _: finished.put(node))
+            self._channels.keep_thread(node, copies[node])
 
         try:
+            stop.add_listener(wake)
             while now() < until:
                 if stop.is_set():
                     raise Stopped
@@ -227,6 +220,7 @@ class Nodes:
                 send_at = min(send_at, now() + _NEXT_NODE_AFTER_FAILURE_S)
                 yield node, reply._replace(sent_at=sent_at[node], at=now())
         finally:
+            stop.remove_listener(wake)
             for copy in copies.values():
                 copy.cancel()
 
@@ -275,8 +269,8 @@ def _reply(copy: Any, has_folder: bool) -> _Reply:
     """Sorts the result of a finished call."""
     if copy.cancelled():
         return _Reply(_Kind.BUSY, message="a fork or a shortage of threads interrupted the call")
-    code = copy.code().name
-    if code == "OK":
+    status = copy.code()
+    if status is grpc.StatusCode.OK:
         metadata = dict(copy.initial_metadata())
         return _Reply(
             _Kind.ANSWERED,
@@ -284,6 +278,7 @@ def _reply(copy: Any, has_folder: bool) -> _Reply:
             folder=metadata.get("billing-folder-id", ""),
             ledger=metadata.get(METADATA, ""),
         )
+    code = status.name
     message = copy.details()
     metadata = dict(copy.trailing_metadata() or ())
     details = metadata.get("grpc-status-details-bin", b"")

@@ -210,10 +210,12 @@ class ChargeResult:
         return self.state.reason is ChargeReason.PAID
 
 
+_REASONS = {reason.value: reason for reason in ChargeReason}
+
+
 def state_from_wire(state: Any) -> ChargeState:
-    reasons = {reason.value: reason for reason in ChargeReason}
     return ChargeState(
-        reason=reasons.get(state.reason, ChargeReason.UNSPECIFIED),
+        reason=_REASONS.get(state.reason, ChargeReason.UNSPECIFIED),
         message=state.message,
         wait=state.wait_ms / 1000,
         holder=state.holder,

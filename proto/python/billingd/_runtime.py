@@ -2,17 +2,14 @@
 
 import asyncio
 import functools
-import math
 import sys
 import time
-from concurrent import futures
-from typing import Any
 
 # gRPC's adapter for gevent occupies a thread of the hub's pool for each channel with a call. With
 # the default of ten, waiters would delay renewals. The pool starts its threads on demand.
 _GEVENT_THREADS_MAX = 1000
-# How long a cancelled task waits for its release or report. Their thread goes on afterwards.
-CANCELLED_WAIT_S = 1
+# How long a thread waits for more work before it exits.
+THREAD_IDLE_S_MAX = 1
 
 
 def now() -> float:
@@ -29,23 +26,6 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
         return None
 
 
-async def wait_despite_cancellation(future: "futures.Future[Any]", is_cancelled: bool) -> None:
-    """Waits for a thread's running future. A cancellation shortens the wait, and is raised after
-    it."""
-    finished = asyncio.wrap_future(future)
-    until = now() + CANCELLED_WAIT_S if is_cancelled else math.inf
-    cancellation = None
-    while not finished.done() and now() < until:
-        try:
-            await asyncio.wait([finished], timeout=min(until - now(), CANCELLED_WAIT_S))
-        except asyncio.CancelledError as error:
-            cancellation = error
-            until = min(until, now() + CANCELLED_WAIT_S)
-    finished.cancel()  # The event loop may be closed before the thread has finished.
-    if cancellation:
-        raise cancellation
-
-
 def thread_runs_other_tasks() -> bool:
     """Whether a blocking wait here also stops other coroutines or greenlets."""
     greenlet = sys.modules.get("greenlet")
@@ -55,14 +35,25 @@ def thread_runs_other_tasks() -> bool:
 
 def prepare_green_threads(wait: float = 0) -> None:
     """Keeps a wait for a lease from stopping all green threads, or raises `RuntimeError`."""
-    eventlet = sys.modules.get("eventlet.patcher")
-    if wait > 0 and eventlet and eventlet.is_monkey_patched("thread"):
+    if wait > 0 and _eventlet_has_patched_threads():
         raise RuntimeError(
             "under eventlet, a wait for a lease would block all green threads and their renewals:"
             " retry with wait=0, or use threads, asyncio or gevent"
         )
     if _gevent_has_patched_threads():
         _adapt_grpc_to_gevent()
+
+
+def may_reuse_threads() -> bool:
+    """False for green threads, which start cheaply and which a fork copies. Also false once Python
+    is finalizing, because it has then stopped the idle threads."""
+    is_green = _gevent_has_patched_threads() or _eventlet_has_patched_threads()
+    return not is_green and not sys.is_finalizing()
+
+
+def _eventlet_has_patched_threads() -> bool:
+    patcher = sys.modules.get("eventlet.patcher")
+    return patcher is not None and bool(patcher.is_monkey_patched("thread"))
 
 
 def _gevent_has_patched_threads() -> bool:

@@ -8,11 +8,11 @@ import logging
 import os
 import threading
 from collections.abc import Iterator
-from concurrent import futures
 from contextlib import contextmanager
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from ._errors import ClientStopped
+from ._flag import Flag
 from ._runtime import now
 
 
@@ -32,26 +32,25 @@ class RunningCharges:
 
     def __init__(self) -> None:
         self.is_stopped = False
-        self._work: dict[futures.Future[Any], _Work] = {}
+        self._work: dict[Flag, _Work] = {}
 
     @contextmanager
     def call(self, is_async: bool) -> Iterator[None]:
         """Counts a call with its look-up as running."""
-        ended: futures.Future[None] = futures.Future()
-        ended.set_running_or_notify_cancel()  # A waiter cannot cancel a future that runs.
+        ended = Flag()
         task = asyncio.current_task() if is_async else None
         try:
             self._add(ended, _Caller(threading.get_ident(), task))
             yield
         finally:
-            ended.set_result(None)
+            ended.set()
 
     def refuse_if_stopped(self) -> None:
         """Call it inside `call`. `drain` stops first and reads second, so one sees the other."""
         if self.is_stopped:
             raise ClientStopped("the client is stopped, and begins no charge")
 
-    def add_thread(self, finished: "futures.Future[Any]") -> None:
+    def add_thread(self, finished: Flag) -> None:
         self._add(finished, None)
 
     def drain(self, timeout: float) -> bool:
@@ -60,7 +59,8 @@ class RunningCharges:
         if any(caller.thread == threading.get_ident() for caller in self._callers()):
             return _refuse_wait()
         while (running := self._running()) and now() < until:
-            futures.wait(running, min(until - now(), threading.TIMEOUT_MAX / 2))
+            for ended in running:
+                ended.wait(until - now())
         return not running
 
     async def drain_async(self, timeout: float) -> bool:
@@ -70,24 +70,25 @@ class RunningCharges:
         if {_Caller(thread, None), _Caller(thread, asyncio.current_task())} & self._callers():
             return _refuse_wait()
         while (running := self._running()) and now() < until:
-            waits = [asyncio.wrap_future(future) for future in running]
-            try:
-                await asyncio.wait(waits, timeout=until - now())
-            finally:
-                for wait in waits:
-                    wait.cancel()  # The event loop may be closed before the work has ended.
+            for ended in running:
+                if not ended.is_set() and now() < until:
+                    await ended.wait_async(until - now())
         return not running
 
-    def _add(self, future: "futures.Future[Any]", caller: _Caller | None) -> None:
-        self._work[future] = _Work(os.getpid(), caller)
-        future.add_done_callback(self._work.pop)
+    def _add(self, ended: Flag, caller: _Caller | None) -> None:
+        self._work[ended] = _Work(os.getpid(), caller)
+        ended.add_listener(lambda: self._work.pop(ended, None))
 
-    def _own_work(self) -> "dict[futures.Future[Any], _Work]":
-        """Leaves out what a forked child has inherited."""
+    def _own_work(self) -> dict[Flag, _Work]:
+        """Leaves out what a forked child has inherited, and what has just ended."""
         work = self._work.copy()
-        return {future: one for future, one in work.items() if one.pid == os.getpid()}
+        return {
+            ended: one
+            for ended, one in work.items()
+            if one.pid == os.getpid() and not ended.is_set()
+        }
 
-    def _running(self) -> "list[futures.Future[Any]]":
+    def _running(self) -> list[Flag]:
         """One snapshot, because a call adds its thread just before it ends."""
         return list(self._own_work())
 
