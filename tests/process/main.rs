@@ -68,6 +68,7 @@ mod tls;
 mod traces;
 mod transfer_files;
 mod undo;
+mod unnamed_payments;
 mod verdict;
 mod webhooks;
 mod wrong_ports;

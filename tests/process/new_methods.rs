@@ -309,7 +309,7 @@ async fn a_new_default_restarts_nothing_after_a_dispute_or_a_strike() -> Result<
 
 #[tokio::test]
 #[ignore = "long"]
-async fn a_disputed_card_is_charged_only_if_a_call_names_it_or_an_operator_retries() -> Result<()> {
+async fn a_disputed_card_is_charged_only_if_an_operator_retries() -> Result<()> {
     let mut test = start(VISA).await?;
     let cluster = &test.cluster;
     let mut server = Server::start(&test).await?;
@@ -333,7 +333,8 @@ async fn a_disputed_card_is_charged_only_if_a_call_names_it_or_an_operator_retri
     assert_eq!(refused["next_step"], "use_other_method");
     assert_eq!(status(cluster, "feb").await?, Pending);
     let named = server.charge("feb", json!({ "payment_method": card }));
-    assert_eq!(named.await?.status, 200);
+    assert_eq!(named.await?.json()?["decline_code"], "method_blocked");
+    assert_eq!(tries(&test.provider, "feb").await?, 0);
 
     pay_and_dispute("mar").await?;
     wait_for_block("apr").await?;

@@ -437,10 +437,8 @@ async fn a_payment_counts_if_only_the_row_knows_its_customer_at_stripe() -> Resu
     wait_until("billingd has charged inv-2", TIMEOUT, is_booked).await?;
     test.wait_for(Status::Failed).await?;
     for (id, customer, answer, status) in [
-        (INVOICE, "cus_2", "200 ignored", Status::Failed),
         // The row's amount may count this payment already.
         (INVOICE, "cus_1", "200 recorded", Status::Review),
-        ("inv-2", "cus_2", "200 ignored", Status::Review),
         ("inv-2", "cus_1", "200 recorded", Status::Review),
     ] {
         let fields =
@@ -450,6 +448,24 @@ async fn a_payment_counts_if_only_the_row_knows_its_customer_at_stripe() -> Resu
     }
     let paid_twice = test.cluster.client.get_invoice("inv-2", false).await?;
     assert_eq!(paid_twice.status(), Status::Review);
+    let balance = test.cluster.client.get_balance("inv-2", false).await?;
+    assert_eq!(balance.balance.context("no balance")?.paid_minor, 8_400);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_guests_second_payment_with_an_unknown_customer_number_is_a_question() -> Result<()> {
+    let mut test = TestBed::start("stripe", "pm_card_visa", Status::Paid).await?;
+    let fields = format!("metadata[invoice_id]={INVOICE}&metadata[customer_id]=4711");
+    let event = test.pay_the_shop(4_200, &fields).await?;
+    test.check(&event, "200 recorded", Status::Review).await?;
+    let confirm = format!(
+        "charge resolve {INVOICE} --charged {} --evidence asked",
+        object_id(&event)
+    );
+    common::billingctl(&test.cluster, &confirm, 0, &[]).await?;
+    let read = test.cluster.client.get_balance(INVOICE, false).await?;
+    assert_eq!(read.balance.context("no balance")?.to_refund_minor, 4_200);
     Ok(())
 }
 

@@ -6,7 +6,7 @@
 
 use billing_proto::convert::WireEnum;
 use billing_proto::v1::{self, CollectionCase, InvoiceStatus, PersonReason, UnpaidCause};
-use billing_types::{PersonReason as LedgerReason, StopReason};
+use billing_types::{PersonReason as LedgerReason, StopReason, unnamed};
 use jiff::tz::TimeZone;
 
 use crate::advice::{advice_for, commands::INQUIRY_STEP};
@@ -49,12 +49,12 @@ fn words(reason: PersonReason) -> Words {
         },
         PersonReason::RepeatDiffers => Words {
             label: "Repeated call differs",
-            sentence: "A call got an earlier payment with other metadata or another description, so \
-                       a second debt may be unpaid.",
-            for_clerk: "Find out whether both calls were for the same debt. A second debt needs \
-                        an invoice id of its own.",
+            sentence: "A call differs from an earlier payment in its amount, metadata or \
+                       description, so money may be unpaid.",
+            for_clerk: "Find out whether both calls were for the same debt. A second debt, or a \
+                        rest that is unpaid, needs an invoice id of its own.",
             for_operator: "find out whether both calls were for the same debt, and charge a \
-                           second debt under an invoice id of its own",
+                           second debt or an unpaid rest under an invoice id of its own",
         },
         PersonReason::MoneyReturned => Words {
             label: "Money returned",
@@ -332,6 +332,16 @@ impl InvoiceFacts {
         collection.is_some_and(|collection| !collection.tried_methods.is_empty())
     }
 
+    /// Returns the payments without an invoice id about which a worker asks. A retry says that they
+    /// do not pay this invoice.
+    pub fn unnamed_payments(&self) -> Vec<&str> {
+        if self.unpaid_cause() == UnpaidCause::Held {
+            unnamed::payments_in(&self.reason)
+        } else {
+            Vec::new()
+        }
+    }
+
     /// Returns why the last lease holder has left the invoice unpaid. `Unspecified`: not known.
     pub fn unpaid_cause(&self) -> UnpaidCause {
         let collection = self.message().collection.as_ref();
@@ -476,11 +486,42 @@ fn clerk_step(state: &InvoiceFacts, reason: PersonReason) -> Option<&'static str
             Remedy::PayNow => "Ask the customer to pay on your site. This card fails again.",
             Remedy::Retry => return None,
         },
+        PersonReason::Held if !state.unnamed_payments().is_empty() && state.source.is_some() => {
+            "Look the named payment up at your provider. If it pays what is still open here, book \
+             it in your application under its id. Only if it is for something else, or is booked \
+             already, retry."
+        }
+        PersonReason::Held if !state.unnamed_payments().is_empty() => {
+            "Look the named payment up at your provider. If it pays what is still open here, \
+             record it as a transfer with its id as the reference. Only if it is for something \
+             else, or is deducted already, retry."
+        }
         PersonReason::Held if state.api_status() == InvoiceStatus::Failed => {
             "Have the problem solved that the invoice names. Then retry."
         }
         _ => return None,
     })
+}
+
+/// Returns both answers to the question about payments that name no invoice.
+fn unnamed_payment_step(state: &InvoiceFacts, charge_again: &str) -> String {
+    let payments = state.unnamed_payments();
+    let reference = match payments.as_slice() {
+        [only] => quoted(only).to_string(),
+        _ => "PAYMENT".to_owned(),
+    };
+    let open = state.amount_text(state.open_minor());
+    let record = if state.source.is_some() {
+        "book it only in your application, with its id as the reference".to_owned()
+    } else {
+        let id = quoted(state.invoice_id());
+        format!("billingctl invoice paid {id} --reference {reference}")
+    };
+    format!(
+        "look {} up at the provider; if such a payment pays the {open} that are still open: \
+         {record}; only if it is for something else, or is deducted already: {charge_again}",
+        payments.join(", ")
+    )
 }
 
 /// None: the reason's general step says it all.
@@ -597,6 +638,9 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
                 quoted(needed.account.as_str()),
                 needed.provider
             )
+        }
+        PersonReason::Held if !state.unnamed_payments().is_empty() => {
+            unnamed_payment_step(state, &charge_again)
         }
         PersonReason::Held if state.api_status() == InvoiceStatus::Failed => {
             format!("solve the problem that the invoice's reason names, then: {retry}")

@@ -3,6 +3,7 @@
 use billing_proto::note::review_reason;
 use billing_proto::v1::EntryKind;
 use billing_types::ReviewReason;
+use billing_types::order::HIGHER_AMOUNT_KEY;
 
 use crate::audience::Audience;
 use crate::books::both_books;
@@ -96,7 +97,7 @@ pub fn question(state: &InvoiceFacts) -> String {
             format!("{quoted_entry} may be too much, or another name of a recorded payment")
         }
         Cause::OtherPayer => format!(
-            "{entry} is a payment by the provider's customer {}, who is not known as customer {}",
+            "{entry} is a payment by customer {}, who is not known as customer {}",
             state.payer_of(entry),
             customer_name(state.customer_id())
         ),
@@ -196,11 +197,23 @@ pub(crate) fn background(audience: Audience, state: &InvoiceFacts) -> Option<Str
 }
 
 fn repeats_clause(step: &StepFacts) -> String {
+    if has_higher_amount(&step.metadata_keys) {
+        return HIGHER_CALL.to_owned();
+    }
     format!(
         "a job's calls with other values of {} got payment {} as their answer, and collected nothing",
         key_list(&step.metadata_keys),
         step.entry_id()
     )
+}
+
+/// What has happened if a repeat [`has_higher_amount`].
+const HIGHER_CALL: &str =
+    "a job has asked for more, after another call had lowered the debt and begun its payment";
+
+/// Whether one of the calls with these differing keys has asked for more than the debt.
+pub(crate) fn has_higher_amount(keys: &[impl std::fmt::Display]) -> bool {
+    keys.iter().any(|key| key.to_string() == HIGHER_AMOUNT_KEY)
 }
 
 /// Lists metadata keys in quotes. They are an application's text, and must not read as advice.

@@ -17,7 +17,7 @@ use crate::decline::{self, Remedy, last_decline};
 use crate::facts::InvoiceFacts;
 use crate::invoice::{due, is_by_bank};
 use crate::journal::{dispute_sentence, grace_sentence, refund_reason};
-use crate::question::{key_list, plain_reason, question};
+use crate::question::{has_higher_amount, key_list, plain_reason, question};
 use crate::schedule::{next_charge, next_charge_sentence};
 use crate::text::{customer_name, local, local_stamp, money, quoted, span};
 use crate::{own_charge, own_payment};
@@ -313,7 +313,7 @@ fn sentence(
             format!("The customer opened a dispute about {sum} of payment {payment} ({id}).")
         }
         AuditEvent::OtherCustomerPaid { payment, customer } => format!(
-            "Payment {payment} names this invoice, but the provider's customer {customer} made it, who is not known as the payer."
+            "Payment {payment} names this invoice, but customer {customer} made it, who is not known as the payer."
         ),
         AuditEvent::PaymentDisowned { payment, evidence } => citing(
             &format!("An operator said that payment {payment} is not for this invoice"),
@@ -405,6 +405,9 @@ fn sentence(
             "The provider knew no such customer, so the id was freed.".into()
         }
         AuditEvent::ChargeRequested => "An application asked for the charge.".into(),
+        AuditEvent::RepeatDiffered { keys, .. } if has_higher_amount(&keys) => {
+            "A job's call was refused, because it asked for more than the lowered debt.".to_owned()
+        }
         AuditEvent::RepeatDiffered { payment, keys } => format!(
             "A job's call got payment {payment}, although its metadata differed in {}.",
             key_list(&keys)

@@ -1,11 +1,13 @@
 //! Implements the gate's `LedgerPort` and `HeldLease` with `billing-client`. If the cluster's reply
 //! is unreadable, the outcome of the command is unknown.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use billing_client::{Begun, Client, LeaseGuard};
 use billing_proto::v1::report_unpaid_request::Step;
 use billing_proto::{Failure, convert, v1};
+use billing_types::finding::Finding;
 use billing_types::{
     AccountId, AmountMinor, AttemptOutcome, AuditRecord, Bill, CHAIN_START, Detail, DisputeStage,
     EntryKind, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId, InvoiceStatus,
@@ -13,6 +15,7 @@ use billing_types::{
     RecordEntry, RecordMoney, Reference, Rejection, ReportDisputeStage, ReportOnPayment,
     ReportUnpaid, SubmitInvoice, Terms, UnpaidStep, WallTime,
 };
+use futures::TryStreamExt;
 use tonic::Status;
 
 use crate::port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort, read_each, take_step};
@@ -166,6 +169,20 @@ impl LedgerPort for Client {
     async fn is_struck(&self, invoice: &InvoiceId, payment: &ObjectId) -> Result<bool, Failure> {
         let read = self.get_invoice(invoice.as_str(), false).await?;
         Ok(read.struck_references.contains(&payment.to_string()))
+    }
+
+    async fn is_counted(&self, payment: &ObjectId) -> Result<bool, Failure> {
+        let mut invoices = pin!(self.find_invoices(payment.as_str(), ""));
+        while let Some(invoice) = invoices.try_next().await? {
+            if invoice.charge_references.contains(&payment.to_string()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn store_finding(&self, finding: Finding) -> Result<(), Failure> {
+        self.report_finding((&finding).into()).await
     }
 
     async fn postpone(

@@ -11,6 +11,7 @@
 //!   them. `invoice_matching.rs` decides which invoice such a payment is for, `instalments.rs`
 //!   whether it may be the same money under another id, and `payer_match.rs` who has made it.
 //! - `guards.rs` runs the last checks: `found_payments.rs`, `ceiling.rs` and `lost_disputes.rs`.
+//! - `unnamed_payments.rs` asks about a payment of the amount due that names no invoice.
 //! - `blocked_methods.rs` stops a payment method that one of those payments has condemned.
 //! - `exchange.rs` sends every request.
 //! - `settle.rs` reports the outcome to the ledger, and `unpaid.rs` the cause if it is no payment.
@@ -18,6 +19,7 @@
 //! Beside a charge:
 //!
 //! - `entries.rs` records payments, refunds and disputes, and `events.rs` handles webhook events.
+//!   `findings.rs` lists an invoice for what no entry can show.
 //! - `closing.rs` cancels payments that must no longer succeed.
 //! - `orders.rs` carries out an application's charge requests, and `customer.rs` lets the customer
 //!   pay in a form. `jobs.rs` serves an application that does its own retries.
@@ -38,6 +40,7 @@ mod earlier;
 mod entries;
 pub(crate) mod events;
 mod exchange;
+mod findings;
 mod found_payments;
 mod guards;
 mod instalments;
@@ -60,6 +63,7 @@ mod settle;
 mod shared_search;
 mod transactions;
 mod unanswered;
+mod unnamed_payments;
 mod unpaid;
 mod waits;
 
@@ -86,7 +90,6 @@ pub use self::orders::NoDefaultMethod;
 pub use self::payer_match::{PayerMatch, StatedPayer};
 
 use self::blocked_methods::ChosenMethod;
-use self::orders::ChargeOrder;
 use self::unpaid::Postponement;
 use self::waits::WAIT_MIN;
 use crate::config::{GateConfig, GateError, LookSettings, terms};
@@ -100,7 +103,7 @@ use crate::payers::{Payer, PayerChoice, Payers};
 use crate::port::{Account, Attempt, BegunAttempt, HeldLease, LedgerPort};
 use crate::profile::Api;
 use crate::provider::{
-    self, CallContext, ChargeParams, Provider, ProviderAnswer, Refusal, SafeCall,
+    self, CallContext, ChargeDetails, ChargeParams, Provider, ProviderAnswer, Refusal, SafeCall,
 };
 use crate::secret::SecretKey;
 use crate::webhooks::WebhookSender;
@@ -445,7 +448,7 @@ impl Gate {
     }
 
     /// Runs one charge from the first check to the report. All public ways to charge end here.
-    /// `order` is the application's charge request, if the invoice has one.
+    /// `order` has the details of the application's charge request, if the invoice has one.
     async fn charge_as<L: LedgerPort, H: HeldLease>(
         &self,
         ledger: &L,
@@ -453,7 +456,7 @@ impl Gate {
         bill: &Bill,
         open_attempt: Option<&Attempt>,
         payer: Result<Payer, Postponement>,
-        order: Option<&ChargeOrder>,
+        order: Option<&ChargeDetails>,
     ) -> ChargeOutcome {
         let terms_with = |fingerprint| Terms {
             fingerprint: match order {
@@ -520,7 +523,7 @@ impl Gate {
                     .await;
             }
         };
-        self.add_details(bill, order.map(|order| &order.details), &mut params);
+        self.add_details(bill, order, &mut params);
         let terms = terms_with(params.fingerprint());
         let begun = match (self.begin(ledger, lease, bill, &terms).await, open_attempt) {
             (Ok(begun), _) => begun,
@@ -541,7 +544,6 @@ impl Gate {
             customer: payer.provider_customer.as_deref(),
             method: Some(ChosenMethod {
                 payer: &payer,
-                is_named_by_call: order.is_some_and(|order| order.is_named_by_call),
                 chosen_at: self.env.clock.boottime(),
             }),
             attempt: &begun.attempt,

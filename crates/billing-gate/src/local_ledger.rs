@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use billing_env::BootTime;
 use billing_proto::{Failure, balance, v1};
+use billing_types::finding::Finding;
 use billing_types::{
     AmountMinor, AttachProviderObject, AttemptOutcome, AuditRecord, BeginCharge, BeginPayment,
     Command, Detail, Evidence, FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView,
@@ -109,6 +110,11 @@ impl<L: LocalLedger> LedgerPort for L {
 
     async fn lower_dispute(&self, lower: LowerDispute) -> Result<(), Failure> {
         new_status(self, Command::LowerDispute(Box::new(lower))).map(drop)
+    }
+
+    async fn store_finding(&self, finding: Finding) -> Result<(), Failure> {
+        self.execute(Command::ReportFinding(Box::new(finding)))
+            .map(drop)
     }
 
     async fn attach(

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use billing_types::{RefusalKind, UnpaidCause, refusal_kind};
+use billing_types::{RefusalKind, UnpaidCause, refusal_kind, unnamed};
 
 /// The code of an attempt in which the gate has not sent the payment method, because of a lost
 /// dispute or an earlier decline that condemns it.
@@ -30,6 +30,8 @@ pub(crate) enum ObstacleKind {
     OtherPaymentUnrecorded,
     /// A payment under another id may have paid the invoice: its whole invoice, or an instalment.
     PaymentUnassigned,
+    /// The customer has paid the amount due, and the payment names no invoice.
+    PaymentUnnamed,
     /// The charge would bring more money than the debt's total, or that total is in question.
     AboveTotal,
     /// A lost dispute has given money back, or exceeds its payment.
@@ -64,6 +66,7 @@ impl ObstacleKind {
             Self::NotCreated => Self::NotPrepared.code(),
             Self::Unanswered => Self::KeyUsed.code(),
             Self::PaymentUnassigned => "payment_unassigned",
+            Self::PaymentUnnamed => unnamed::CODE,
             Self::DisputeUnclear => "dispute_unclear",
             Self::AmountChanged => "amount_changed",
             Self::AwaitsCustomer => "awaits_customer",
@@ -80,6 +83,7 @@ impl ObstacleKind {
             Self::OtherPaymentRunning => UnpaidCause::OtherPaymentRunning,
             Self::OtherPaymentUnrecorded
             | Self::PaymentUnassigned
+            | Self::PaymentUnnamed
             | Self::AboveTotal
             | Self::DisputeUnclear => UnpaidCause::Held,
             Self::MethodBlocked => UnpaidCause::MethodBlocked,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use billing_env::BootTime;
 use billing_proto::{Failure, v1};
+use billing_types::finding::Finding;
 use billing_types::{
     AccountId, AmountMinor, AttemptOutcome, AttemptState, AuditRecord, ChargeAttempt, Charged,
     Detail, EntryKind, Evidence, FencingToken, Fingerprint, IdempotencyKey, InvoiceId,
@@ -272,6 +273,20 @@ pub trait LedgerPort: Send + Sync {
         _payment: &ObjectId,
     ) -> impl Future<Output = Result<bool, Failure>> + Send {
         async { Ok(false) }
+    }
+
+    /// Whether any invoice counts this payment. False is the safe answer: the gate then asks a
+    /// person about it.
+    fn is_counted(
+        &self,
+        _payment: &ObjectId,
+    ) -> impl Future<Output = Result<bool, Failure>> + Send {
+        async { Ok(false) }
+    }
+
+    /// Stores a finding, so that its invoice needs a person. By default, drops it.
+    fn store_finding(&self, _finding: Finding) -> impl Future<Output = Result<(), Failure>> + Send {
+        async { Ok(()) }
     }
 
     /// Ends the lease without an attempt, because the invoice cannot be charged yet.

@@ -143,6 +143,11 @@ impl PaidBy {
         id.parse().ok()
     }
 
+    /// Returns the provider's id of the customer, or for a guest the id in the metadata.
+    pub fn customer(&self) -> Option<&str> {
+        self.at_provider().or(self.in_metadata.as_deref())
+    }
+
     /// Returns the provider's id of the customer. None: a guest has paid.
     pub fn at_provider(&self) -> Option<&str> {
         self.at_provider.as_deref()
@@ -225,6 +230,22 @@ impl ProviderReturn {
     /// Whether this is a return of that kind, and the customer has got the money back.
     pub fn is_final(&self, kind: ReturnKind) -> bool {
         self.kind == kind && self.state == ReturnState::Final
+    }
+
+    /// Says that a lost dispute has taken more than its charge, as when a bank files one dispute for
+    /// several payments. None: it has not.
+    pub fn loss_above(&self, charge: &ProviderCharge) -> Option<String> {
+        let money = |minor| Money::new(minor, charge.currency);
+        let is_above =
+            self.is_final(ReturnKind::Dispute) && self.amount_minor > charge.amount_minor;
+        is_above.then(|| {
+            format!(
+                "the dispute {} has taken {}, but its payment was only {}",
+                self.id,
+                money(self.amount_minor),
+                money(charge.amount_minor)
+            )
+        })
     }
 
     /// Returns the stage of an open or lost dispute. None: it is neither, or the provider shows no

@@ -281,7 +281,9 @@ impl Action {
             && pending.is_empty()
             && (matches!(status, Failed | Waiting) || state.next_attempt_in_ms > 0);
         let names_method = attempt.is_none() && state.named_method().is_some();
-        let remedy = decline::remedy(state).filter(|_| attempt.is_none());
+        // The retry that answers a question must be offered after any decline.
+        let remedy = decline::remedy(state)
+            .filter(|_| attempt.is_none() && state.unnamed_payments().is_empty());
         let is_next = next_actions(state).contains(&self);
         let has_choice = !self.entries_to_pick(state).is_empty();
         let has_journal = state.journal.is_some();
@@ -389,6 +391,10 @@ pub fn next_actions(state: &InvoiceFacts) -> Vec<Action> {
             _ if !state.failed_refunds().is_empty() => {
                 vec![Action::CheckFailedRefunds]
             }
+            _ if !state.unnamed_payments().is_empty() && state.source.is_some() => {
+                vec![Action::Retry]
+            }
+            _ if !state.unnamed_payments().is_empty() => vec![Action::Transfer, Action::Retry],
             Some(Remedy::Retry) if state.deferral().is_none() => {
                 vec![Action::Retry, Action::RetryWithDefault]
             }
@@ -462,6 +468,7 @@ fn forms_of(action: &choices::Action) -> &'static [Action] {
         | Chosen::Reconcile
         | Chosen::MendEntries { .. }
         | Chosen::ChargeUnderOwnId
+        | Chosen::BillRest { .. }
         | Chosen::StrikeOnOther { .. }
         | Chosen::AnswerOther { .. }
         | Chosen::Wait(_)

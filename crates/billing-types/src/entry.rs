@@ -57,6 +57,7 @@ impl EntryKind {
 /// The customer at the provider who has made a payment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PayingCustomer {
+    /// For a guest, it is the customer whom the payment's metadata names.
     pub provider_id: CustomerId,
     /// The ledger's id of the same customer, if the gate knows it.
     pub known_as: Option<CustomerId>,

@@ -34,6 +34,7 @@ pub mod row_question;
 pub mod rules;
 pub mod snapshot;
 mod status;
+pub mod unnamed;
 mod unpaid_cause;
 
 pub use audit::{

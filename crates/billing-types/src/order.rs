@@ -37,6 +37,10 @@ impl Order {
     }
 }
 
+/// Stands for a call's higher amount among the keys of a repeat. No key of Stripe's metadata has
+/// brackets.
+pub const HIGHER_AMOUNT_KEY: &str = "[amount]";
+
 /// How far the newest charge request has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OrderStage {

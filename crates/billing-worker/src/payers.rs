@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, anyhow};
+use billing_client::{Client, Failure};
+use billing_explain::facts::InvoiceFacts;
 use billing_gate::{Payer, Payers};
 use billing_sheets::{Options, read_payers};
 
@@ -87,15 +89,24 @@ impl PayersFile {
                 continue;
             }
             for invoice in payable {
-                if let Err(failure) = client
-                    .retry_waiting_invoice(invoice.as_str(), "the payers changed")
-                    .await
-                {
+                if let Err(failure) = end_wait(client, invoice.as_str()).await {
                     tracing::info!(%invoice, %failure, "cannot retry the invoice now; a worker charges it after its usual wait");
                 }
             }
         }
     }
+}
+
+/// Ends the wait of an invoice that had no payer. Another worker may have tried it since, and a
+/// retry must not answer that worker's question in place of an operator.
+async fn end_wait(client: &Client, id: &str) -> Result<(), Failure> {
+    let invoice = InvoiceFacts::from(client.get_balance(id, false).await?);
+    if invoice.unnamed_payments().is_empty() {
+        client
+            .retry_waiting_invoice(id, "the payers changed")
+            .await?;
+    }
+    Ok(())
 }
 
 /// `shown` names the file in errors.

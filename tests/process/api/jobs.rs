@@ -12,17 +12,17 @@ use tokio::task::JoinHandle;
 use super::stripe::{assert_advises, assert_names};
 use super::*;
 
-const VISA: &str = "&payment_method=pm_card_visa";
+pub(super) const VISA: &str = "&payment_method=pm_card_visa";
 const MASTERCARD: &str = "&payment_method=pm_card_mastercard";
 /// A debit that runs until the test ends it.
-const DEBIT: &str = "&payment_method=pm_usBankAccount_processing";
+pub(super) const DEBIT: &str = "&payment_method=pm_usBankAccount_processing";
 const HOUR_MS: u64 = 3_600_000;
 
-fn poor() -> String {
+pub(super) fn poor() -> String {
     format!("&payment_method={POOR}")
 }
 
-fn id_of(object: &Value) -> Result<&str> {
+pub(super) fn id_of(object: &Value) -> Result<&str> {
     object["id"].as_str().context("no id")
 }
 
@@ -35,13 +35,18 @@ fn assert_refused(refusal: &Response, code: &str, words: &[&str]) {
 
 impl TestBed {
     /// A job's call that must get a PaymentIntent.
-    async fn pay(&self, id: &str, amount: u64, more: &str) -> Result<Value> {
+    pub(super) async fn pay(&self, id: &str, amount: u64, more: &str) -> Result<Value> {
         let answer = self.ask(id, amount, more).await?;
         Ok(answer.is(200, json!({"amount": amount})))
     }
 
     /// A job's call in dollars, which a debit from a US bank account needs.
-    async fn ask_in_dollars(&self, id: &str, amount: u64, more: &str) -> Result<Response> {
+    pub(super) async fn ask_in_dollars(
+        &self,
+        id: &str,
+        amount: u64,
+        more: &str,
+    ) -> Result<Response> {
         let form = format!(
             "amount={amount}&currency=usd&customer=cus_42&confirm=true&off_session=true&metadata[invoice_id]={id}{more}"
         );
@@ -50,7 +55,7 @@ impl TestBed {
     }
 
     /// Lets the bank act on a payment, as in `return` or `end_debit`.
-    async fn at_bank(&self, action: &str, payment: &Value, form: &str) -> Result<Value> {
+    pub(super) async fn at_bank(&self, action: &str, payment: &Value, form: &str) -> Result<Value> {
         let line = format!("POST /_config/{action}/{}", id_of(payment)?);
         self.provider.call(&line, form).await
     }
@@ -64,11 +69,11 @@ impl TestBed {
         Ok(self.cluster.client.get_balance(id, false).await?)
     }
 
-    async fn need(&self, id: &str) -> Result<Option<PersonReason>> {
+    pub(super) async fn need(&self, id: &str) -> Result<Option<PersonReason>> {
         Ok(self.recorded(id).await?.person_reason())
     }
 
-    async fn operate(&self, line: &str) -> Result<String> {
+    pub(super) async fn operate(&self, line: &str) -> Result<String> {
         common::billingctl(&self.cluster, line, 0, &[]).await
     }
 }

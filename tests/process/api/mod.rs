@@ -4,6 +4,7 @@ mod access;
 mod charges;
 mod debts;
 mod deferrals;
+mod entrances;
 mod events;
 mod fields;
 mod instalments;

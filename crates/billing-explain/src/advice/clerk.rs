@@ -112,6 +112,10 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
         Action::MendEntries { .. } => {
             "first record missing entries, and undo wrong ones".to_owned()
         }
+        Action::BillRest { stated } => format!(
+            "wait until this invoice is paid, then have only what exceeds {} billed as a new invoice",
+            crate::text::money((*stated).into(), currency)
+        ),
         Action::ChargeUnderOwnId => {
             "that debt is unpaid, and first needs an invoice id of its own".to_owned()
         }

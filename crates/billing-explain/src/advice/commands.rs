@@ -201,6 +201,11 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
         Action::MendEntries { .. } => {
             "first record missing entries, and undo wrong ones".to_owned()
         }
+        Action::BillRest { stated } => format!(
+            "wait until this invoice is paid, then charge only what exceeds {} under an invoice id \
+             of its own",
+            crate::text::money((*stated).into(), currency)
+        ),
         Action::ChargeUnderOwnId => {
             "that debt is unpaid, so first charge it under an invoice id of its own".to_owned()
         }

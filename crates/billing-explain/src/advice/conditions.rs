@@ -138,7 +138,7 @@ pub(super) fn clause(
             payer,
             customer,
         } => format!(
-            "the provider's customer {payer} has paid {} for customer {}",
+            "customer {payer} has paid {} for customer {}",
             name(payment),
             customer_name(customer)
         ),
@@ -206,6 +206,10 @@ pub(super) fn clause(
         Condition::CallWasForOtherDebt { .. } => {
             "a call was for another debt, such as a further instalment".to_owned()
         }
+        Condition::RestUnbilled { stated } => format!(
+            "your books ask for more than {} for this invoice, and the rest is not billed yet",
+            sum(stated)
+        ),
         Condition::RowLacks { entry } => {
             format!(
                 "the amount in {table} does not yet count {} or one of the invoice's chargebacks",

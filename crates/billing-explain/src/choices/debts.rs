@@ -10,6 +10,7 @@ use super::common::{
 use super::refunds::refund_or_confirm;
 use super::vocabulary::{Action, Choice, Condition, Confirmation, Statement, Warning};
 use crate::facts::{InvoiceFacts, StepFacts};
+use crate::question::has_higher_amount;
 
 /// A submitted invoice is charged at once, so all that lowers it comes first.
 pub(super) fn unstated(state: &InvoiceFacts) -> Vec<Choice> {
@@ -138,11 +139,18 @@ pub(super) fn sums_changed(state: &InvoiceFacts) -> Vec<Choice> {
 
 pub(super) fn repeats_differ(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     let payment = step.entry_id().to_owned();
-    vec![
-        Choice::new(
-            Condition::CallWasForOtherDebt { payment },
-            Action::ChargeUnderOwnId,
-        ),
-        Choice::otherwise(Action::AcceptRepeats { invoice: id(state) }),
-    ]
+    let mut choices = Vec::new();
+    if has_higher_amount(&step.metadata_keys) {
+        let stated = state.amount_minor().unsigned_abs();
+        let is_more = Condition::RestUnbilled { stated };
+        choices.push(Choice::new(is_more, Action::BillRest { stated }));
+    }
+    choices.push(Choice::new(
+        Condition::CallWasForOtherDebt { payment },
+        Action::ChargeUnderOwnId,
+    ));
+    choices.push(Choice::otherwise(Action::AcceptRepeats {
+        invoice: id(state),
+    }));
+    choices
 }

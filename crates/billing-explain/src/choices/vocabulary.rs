@@ -111,6 +111,9 @@ pub enum Condition {
     /// One of the calls that got this payment as its answer was for another debt, and that debt has
     /// no invoice id of its own yet.
     CallWasForOtherDebt { payment: String },
+    /// The invoice is for more than this amount in the merchant's books, and the difference has no
+    /// invoice id of its own yet.
+    RestUnbilled { stated: u64 },
 
     /// The row's amount does not count this payment or dispute, under any text. It is also true if
     /// the table has not booked a loss of any of the invoice's payments.
@@ -369,6 +372,10 @@ pub enum Action {
     },
     /// Charges the other debt under an invoice id of its own.
     ChargeUnderOwnId,
+    /// Bills what the customer owes above this amount under an invoice id of its own.
+    BillRest {
+        stated: u64,
+    },
     /// Answers the question of this other invoice first.
     AnswerOther {
         invoice: String,

@@ -22,8 +22,6 @@ use crate::transactions::{BooksError, NamedCharge, ProviderReturn, ReturnKind};
 #[derive(Clone, Copy)]
 pub(super) struct ChosenMethod<'a> {
     pub payer: &'a Payer,
-    /// An application has named the method in the call that this attempt answers.
-    pub is_named_by_call: bool,
     /// When the job began. Only later lists of payments are up to date.
     pub chosen_at: BootTime,
 }
@@ -91,7 +89,7 @@ impl Gate {
             return Ok(None);
         };
         let (method, mandate) = chosen.payer.method_and_mandate();
-        if chosen.is_named_by_call || self.provider.is_test_method(method) {
+        if self.provider.is_test_method(method) {
             return Ok(None);
         }
         let mut history = match self.method_history(job, customer, chosen).await {

@@ -114,7 +114,7 @@ impl Gate {
             let ignored = self.record_as(ledger, FencingToken::NONE, &target, &found);
             match ignored.await? {
                 None => seen = PayerPayments::Recorded,
-                Some(IgnoreReason::Known | IgnoreReason::Struck) => {}
+                Some(IgnoreReason::Known | IgnoreReason::Struck | IgnoreReason::OtherDebt) => {}
                 Some(IgnoreReason::Pending) => running = Some(payment.id),
                 Some(ignored) => return Err(try_later(not_recorded(charged, ignored.why()))),
             }
@@ -191,7 +191,7 @@ impl Gate {
             Ok(_) if self.env.clock.boottime() > fresh_until => {
                 self.check_no_other_payment(job, Some(&ours)).await
             }
-            payments => self.check_payments(job, Some(&ours), payments).await,
+            payments => Box::pin(self.check_payments(job, Some(&ours), payments)).await,
         };
         Ok((ours, checked))
     }
@@ -223,7 +223,7 @@ impl Gate {
             .await
         };
         let payments = merge_payments(job.ledger, listed, elsewhere).await;
-        self.check_payments(job, ours, payments).await
+        Box::pin(self.check_payments(job, ours, payments)).await
     }
 
     /// Does the work of `check_no_other_payment` for payments that the caller has found.
@@ -239,6 +239,7 @@ impl Gate {
             NotListed::Unreadable(why) => self.try_later(job, why),
             NotListed::Ledger(failure) => self.unreadable(job, failure.to_string()),
         })?;
+        let (unnamed, listed): (Vec<_>, _) = listed.into_iter().partition(Payment::is_unnamed);
         let (listed, under_other_id) = self.split_off_same_money(job.bill, ours, listed);
         let names_bill = |payment: &Payment| payment.invoice == job.bill.invoice.as_str();
         let (mut others, for_several): (Vec<_>, _) = listed.into_iter().partition(names_bill);
@@ -305,7 +306,8 @@ impl Gate {
                 }
             }
         }
-        self.check_guards(job, ours, shown).await
+        self.check_guards(job, ours, shown).await?;
+        Box::pin(self.check_unnamed_payments(job, unnamed)).await
     }
 
     /// Records another payment of the invoice with its refunds and disputes, and adds it to `shown`
@@ -341,6 +343,12 @@ impl Gate {
             .compare_with_bill(&found, &recorded, job.bill, job.customer)
             .await
             .map_err(|error| self.unreadable(job, error.to_string()))?;
+        if payer == PayerMatch::NamesOtherCustomer {
+            let reported = self.report_other_debt(job.ledger, invoice, &recorded, charge);
+            let reported = reported.await;
+            reported.map_err(|failure| self.unreadable(job, failure.to_string()))?;
+            return Ok(Learned::Nothing);
+        }
         if !payer.is_in_doubt() {
             shown.push(found.clone());
         }

@@ -35,6 +35,8 @@ pub(super) enum IgnoreReason {
     Pending,
     /// The ledger cannot ask about the payment, because it keeps no journals yet.
     OtherCustomer,
+    /// The payment names another customer, and the invoice has got a finding instead of an entry.
+    OtherDebt,
 }
 
 impl IgnoreReason {
@@ -46,6 +48,7 @@ impl IgnoreReason {
             IgnoreReason::Struck => "the payment was struck",
             IgnoreReason::Live => "the invoice is charged in live mode",
             IgnoreReason::Pending => "the payment has not succeeded yet",
+            IgnoreReason::OtherDebt => "the payment names another customer",
             IgnoreReason::OtherCustomer => {
                 "another customer has made the payment, and the cluster is not upgraded yet"
             }
@@ -100,8 +103,8 @@ pub(super) struct OwnPayment<'a> {
 impl Gate {
     /// Looks one payment up at the provider, and records it as [`Gate::record_charge`] does, for
     /// the invoice that [`Gate::invoice_of`] finds. Ignores a payment that the provider does not
-    /// show or that names no invoice, and a new one that names another customer. If another
-    /// customer has made it without naming one, the ledger asks an operator.
+    /// show or that names no invoice. If another customer may have made it, the invoice needs a
+    /// person.
     pub async fn record_payment(
         &self,
         ledger: &impl LedgerPort,
@@ -134,9 +137,6 @@ impl Gate {
             id_among(&read.charge_references, &charge).is_none()
                 && struck_id(&target.recorded, &charge).is_none()
         });
-        if is_new && target.payer == PayerMatch::NamesOtherCustomer {
-            return Ok(Receipt::Ignored("the payment names another customer"));
-        }
         let mut found = self.with_returns(charge).await.map_err(try_later)?;
         // News about a known payment without returns may be a refund that has failed already.
         if !is_new && found.returns.is_empty() {
@@ -275,6 +275,11 @@ impl Gate {
             let changed = self.record_returns(ledger, invoice, recorded, &id, found);
             return Ok(changed.await?.is_none().then_some(IgnoreReason::Struck));
         }
+        if known.is_none() && target.payer == PayerMatch::NamesOtherCustomer {
+            self.report_other_debt(ledger, invoice, recorded, charge)
+                .await?;
+            return Ok(Some(IgnoreReason::OtherDebt));
+        }
         let has_journal = recorded.journal.is_some();
         if known.is_none() && !has_journal && matches!(target.payer, PayerMatch::OtherCustomer(_)) {
             return Ok(Some(IgnoreReason::OtherCustomer));
@@ -322,6 +327,22 @@ impl Gate {
             .record_returns(ledger, invoice, recorded, &id, found)
             .await?;
         Ok((!is_new && changed.is_none()).then_some(IgnoreReason::Known))
+    }
+
+    /// Lists the invoice for a payment that names it and another customer, unless the ledger has
+    /// that payment.
+    pub(super) async fn report_other_debt(
+        &self,
+        ledger: &impl LedgerPort,
+        invoice: &InvoiceId,
+        recorded: &v1::InvoiceBalance,
+        charge: &ProviderCharge,
+    ) -> Result<(), Failure> {
+        if entry_of(recorded, charge).is_some() {
+            return Ok(());
+        }
+        let what = "a payment names this invoice and another customer, so the ledger lacks it";
+        Box::pin(self.report_finding(ledger, invoice, recorded, charge, what)).await
     }
 
     /// Records the payment of an attempt with its refunds and lost disputes, and returns the

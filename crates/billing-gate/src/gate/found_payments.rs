@@ -14,7 +14,7 @@ use super::{ChargeJob, Finding, Gate};
 use crate::id_list::listed_ids;
 use crate::obstacle::ObstacleKind;
 use crate::port::LedgerPort;
-use crate::provider::{Payment, PaymentState};
+use crate::provider::Payment;
 use crate::recorded::{entries, entry_of, is_known};
 use crate::transactions::{ChargeState, NamedCharge};
 
@@ -143,24 +143,25 @@ impl Gate {
         text: &str,
     ) -> Finding {
         // A person may answer by changing the payment's metadata.
-        if let Some(customer) = job.customer {
-            for cache in &self.payments {
-                cache.forget(customer);
-            }
-        }
+        self.forget_payments(job);
         let why = format!(
             "{payment} may pay this invoice. If so, record it under that id. If not, change its metadata at the provider. Then retry. It names `{text}`"
         );
         self.ask_person(job, ObstacleKind::PaymentUnassigned, why)
             .await
     }
+
+    /// Drops the payments of the job's customer from the caches.
+    pub(super) fn forget_payments<L>(&self, job: &ChargeJob<'_, L>) {
+        if let Some(customer) = job.customer {
+            for cache in &self.payments {
+                cache.forget(customer);
+            }
+        }
+    }
 }
 
 /// Whether it is another program's payment that moves money, with this id among its words.
 fn may_mean(payment: &Payment, invoice: &InvoiceId) -> bool {
-    let moves_money = matches!(
-        payment.state,
-        PaymentState::Charged(_) | PaymentState::Processing
-    );
-    moves_money && !payment.by_billingd && listed_ids(&payment.invoice).contains(invoice)
+    payment.moves_money() && !payment.by_billingd && listed_ids(&payment.invoice).contains(invoice)
 }

@@ -59,8 +59,17 @@ impl Gate {
         kind: ObstacleKind,
         why: String,
     ) -> Finding {
-        tracing::warn!(invoice = %job.bill.invoice, why, "not charged");
         let obstacle = Obstacle::new(kind, why, waits::after_uncounted(job.attempt));
+        self.hold_for_person(job, obstacle).await
+    }
+
+    /// Does the work of `ask_person`, with the obstacle's own wait.
+    pub(super) async fn hold_for_person(
+        &self,
+        job: &ChargeJob<'_, impl LedgerPort>,
+        obstacle: Obstacle,
+    ) -> Finding {
+        tracing::warn!(invoice = %job.bill.invoice, why = obstacle.why, "not charged");
         let recorded = job.attempt.object.as_ref();
         match recorded.filter(|_| self.config.profile.cancel) {
             Some(object) => Box::pin(self.cancel_and_hold(job, object, obstacle)).await,
@@ -101,7 +110,7 @@ impl Gate {
 
 /// Whether the ledger keeps a journal, and still asks for the job's amount. If the attempt was
 /// withdrawn, the next step of the charge finds that.
-fn is_guarded<L>(job: &ChargeJob<'_, L>, recorded: &v1::InvoiceBalance) -> bool {
+pub(super) fn is_guarded<L>(job: &ChargeJob<'_, L>, recorded: &v1::InvoiceBalance) -> bool {
     let read = recorded.invoice.as_ref();
     let open = read.and_then(|read| open_attempt_of(job, read));
     recorded.journal.is_some() && open.is_some_and(|open| !open.withdrawn)

@@ -121,14 +121,7 @@ fn doubt(found: &FoundPayment, dispute: &ProviderReturn) -> Option<String> {
             moved.taken, moved.given_back
         ));
     }
-    let money = |minor| Money::new(minor, found.charge.currency);
-    (dispute.amount_minor > found.charge.amount_minor).then(|| {
-        format!(
-            "the dispute {id} has taken {}, but its payment was only {}",
-            money(dispute.amount_minor),
-            money(found.charge.amount_minor)
-        )
-    })
+    dispute.loss_above(&found.charge)
 }
 
 #[cfg(test)]

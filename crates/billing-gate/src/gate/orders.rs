@@ -26,13 +26,6 @@ pub enum NoDefaultMethod {
     KeyRefused(String),
 }
 
-/// What a charge takes from an order, apart from the payer.
-pub(super) struct ChargeOrder {
-    pub details: ChargeDetails,
-    /// The attempt answers a call that has named the payment method.
-    pub is_named_by_call: bool,
-}
-
 /// Returns the fingerprint of an attempt for an order: the hash of its parameters, with a prefix.
 /// The prefix tells the ledger that the gate has read the order.
 pub(super) fn order_fingerprint(of_params: &Fingerprint) -> Fingerprint {
@@ -69,11 +62,8 @@ impl Gate {
             Err(bad) => Err(format!("its order cannot be sent: {}", bad.why)),
         };
         let payer = payer.map_err(|why| Postponement::new(UnpaidCause::Held, why));
-        let order = ChargeOrder {
-            details: details.unwrap_or_default(),
-            is_named_by_call: order.requested && !order.is_default,
-        };
-        self.charge_as(ledger, lease, bill, open_attempt, payer, Some(&order))
+        let details = details.unwrap_or_default();
+        self.charge_as(ledger, lease, bill, open_attempt, payer, Some(&details))
             .await
     }
 

@@ -34,7 +34,8 @@ pub enum PayerMatch {
     OtherCustomer(PayingCustomer),
     /// The debt is not stated, or only other workers have the payer's id at the provider.
     PayerUnknown(PayingCustomer),
-    /// The metadata names another customer, so the payment is for another debt with this id.
+    /// The metadata names another customer, and the ledger does not ask about the payment: a billingd
+    /// cluster has made it for that customer, or the ledger has it already or cannot store that id.
     NamesOtherCustomer,
 }
 
@@ -104,9 +105,15 @@ impl Gate {
             at_provider.extend(charged);
         }
         if of_debt.is_some() && !paid_by.is_among(&ids) {
-            return Ok(PayerMatch::NamesOtherCustomer);
+            return Ok(naming_other_customer(charge, paid_by, recorded));
         }
-        let Some(provider_id) = paid_by.only_at_provider() else {
+        // A worker that knows more ids of the payer answers the question of another worker.
+        let provider_id = if entry_of(recorded, charge).is_some_and(is_payer_asked) {
+            paid_by.customer().and_then(|id| id.parse().ok())
+        } else {
+            paid_by.only_at_provider()
+        };
+        let Some(provider_id) = provider_id else {
             return Ok(PayerMatch::NotCompared);
         };
         let mut customer = PayingCustomer {
@@ -167,6 +174,27 @@ impl Gate {
             ids.extend(read.body["customer"].as_str().map(str::to_owned));
         }
         Ok(ids)
+    }
+}
+
+/// Returns the match of a payment whose metadata names a customer who is not known as the payer.
+///
+/// For example, a guest pays 80 with the shop's own customer number, and the ledger knows only
+/// `cus_ana`. That may be Ana, or another shop's customer with the same invoice id.
+fn naming_other_customer(
+    charge: &ProviderCharge,
+    paid_by: &PaidBy,
+    recorded: &v1::InvoiceBalance,
+) -> PayerMatch {
+    // A payment that counts may have named an id that the ledger has forgotten since.
+    let is_open = entry_of(recorded, charge).is_none_or(is_payer_asked);
+    let can_ask = is_open && recorded.journal.is_some() && !charge.is_by_billingd();
+    match paid_by.customer().and_then(|id| id.parse().ok()) {
+        Some(provider_id) if can_ask => PayerMatch::OtherCustomer(PayingCustomer {
+            provider_id,
+            known_as: None,
+        }),
+        Some(_) | None => PayerMatch::NamesOtherCustomer,
     }
 }
 

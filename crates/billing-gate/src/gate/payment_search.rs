@@ -109,10 +109,14 @@ impl Gate {
         let whole = whole_invoice(bill.invoice.as_str());
         let is_bill = |id: String| id == bill.invoice.as_str() || Some(&id) == whole.as_ref();
         found.retain(|payment| payment.named_ids().any(is_bill));
-        found.extend(with_lists);
+        // Another customer's payment is a question only if it names the bill itself. Another
+        // ledger's unpaid object for that customer must not be cancelled.
         found.retain(|payment| {
-            payment.paid_by.is_among(&payer_ids) && payment.created >= self.search_from(bill)
+            let is_question = payment.names(&bill.invoice) && payment.moves_money();
+            is_question || payment.paid_by.is_among(&payer_ids)
         });
+        found.extend(with_lists);
+        found.retain(|payment| payment.created >= self.search_from(bill));
         Ok([direct, former, found].concat())
     }
 
@@ -209,8 +213,8 @@ impl Gate {
     }
 
     /// Returns the customer's payments that name the bill. Adds those of other programs that may
-    /// list it among other invoices, or are large enough to cover it too. Asks the provider only
-    /// for the time that the cache does not cover.
+    /// list it among other invoices, are large enough to cover it too, or have its amount and name
+    /// no invoice. Asks the provider only for the time that the cache does not cover.
     pub(super) async fn payments_of(
         &self,
         kind: PaymentKind,

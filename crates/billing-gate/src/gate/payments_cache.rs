@@ -43,6 +43,8 @@ struct CustomerPayments {
     by_invoice: BTreeMap<String, BTreeMap<ObjectId, Payment>>,
     /// The keys of `by_invoice` with a payment of another program.
     paid_outside: BTreeSet<String>,
+    /// The payments that name no invoice and have not ended, by their amount.
+    unnamed: BTreeMap<u64, BTreeMap<ObjectId, Payment>>,
     methods: MethodHistories,
     /// When the newest listing began.
     listed_at: BootTime,
@@ -135,6 +137,7 @@ impl PaymentsCache {
                 kept_until: now + KEPT_FOR,
                 by_invoice: BTreeMap::new(),
                 paid_outside: BTreeSet::new(),
+                unnamed: BTreeMap::new(),
                 methods: MethodHistories::default(),
                 listed_at: now,
                 is_long: false,
@@ -148,6 +151,17 @@ impl PaymentsCache {
                 *count += 1;
             }
             cached.newest = cached.newest.max(payment.created);
+            if payment.is_unnamed() && payment.state != PaymentState::Ended {
+                let of_amount = cached.unnamed.entry(payment.amount_minor).or_default();
+                if of_amount
+                    .insert(payment.id.clone(), payment.clone())
+                    .is_none()
+                {
+                    *count += 1;
+                }
+            } else if let Some(of_amount) = cached.unnamed.get_mut(&payment.amount_minor) {
+                of_amount.remove(&payment.id);
+            }
             for text in payment.named_ids() {
                 if !payment.by_billingd {
                     cached.paid_outside.insert(text.clone());
@@ -163,15 +177,19 @@ impl PaymentsCache {
         }
     }
 
-    /// Returns the cached payments that may be for the bill. None: the cache does not reach back to
-    /// the Unix second `wanted`.
+    /// Returns the cached payments that may be for the bill, and those of its amount that name no
+    /// invoice. The state of the latter may be outdated. None: the cache does not reach back to the
+    /// Unix second `wanted`.
     pub fn of_bill(&self, customer: &str, bill: &Bill, wanted: u64) -> Option<Vec<Payment>> {
         let entries = self.0.lock();
         let cached = entries
             .customers
             .get(customer)
             .filter(|cached| cached.complete_from <= wanted)?;
-        Some(cached.of_bill(bill).into_iter().cloned().collect())
+        let unnamed = cached.unnamed.get(&bill.amount.get());
+        let mut payments = cached.of_bill(bill);
+        payments.extend(unnamed.into_iter().flat_map(BTreeMap::values));
+        Some(payments.into_iter().cloned().collect())
     }
 
     /// Returns what the customer's payments show about one payment method. None: the cache has no

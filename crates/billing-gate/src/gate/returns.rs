@@ -83,6 +83,12 @@ impl Gate {
                 test: !self.is_live(),
                 ..RecordEntry::new(invoice, &reference(&back.id)?, entry_kind(back, payment))
             };
+            // The finding comes first, because a repeat skips a dispute that the ledger has.
+            if reporter.entry_of(back).is_none_or(|known| known.is_typed)
+                && let Some(what) = back.loss_above(charge)
+            {
+                Box::pin(self.report_finding(ledger, invoice, recorded, charge, &what)).await?;
+            }
             match reporter.entry_of(back) {
                 Some(known) if known.is_typed => reporter.confirm(known, entry).await?,
                 Some(known) if back.kind == ReturnKind::Dispute => {
@@ -360,7 +366,7 @@ fn entry_kind(back: &ProviderReturn, payment: &Reference) -> EntryKind {
 /// Only logs that the ledger has refused a report. Use it for a report that changes no amount due,
 /// and so must not stop a charge: a worker without a token may charge, but report no lost or won
 /// dispute.
-fn ignore_refusal(sent: Result<(), Failure>) -> Result<(), Failure> {
+pub(super) fn ignore_refusal(sent: Result<(), Failure>) -> Result<(), Failure> {
     let is_forbidden = |status: &Status| {
         matches!(
             status.code(),

@@ -567,6 +567,24 @@ impl Payment {
         whole_invoice(self.instalment.as_ref()?.as_str())
     }
 
+    /// Whether its metadata names no invoice.
+    pub fn is_unnamed(&self) -> bool {
+        self.invoice.is_empty()
+    }
+
+    /// Whether one of the two metadata keys has exactly this id.
+    pub fn names(&self, invoice: &InvoiceId) -> bool {
+        self.invoice == invoice.as_str() || self.second_invoice.as_ref() == Some(invoice)
+    }
+
+    /// Whether it has succeeded, or may succeed without another request.
+    pub fn moves_money(&self) -> bool {
+        matches!(
+            self.state,
+            PaymentState::Charged(_) | PaymentState::Processing
+        )
+    }
+
     /// Returns each text under which the payment can concern an invoice. One may be a list of ids.
     pub fn named_ids(&self) -> impl Iterator<Item = String> + use<> {
         let first = Some(self.invoice.clone()).filter(|text| !text.is_empty());

@@ -100,12 +100,54 @@ async fn a_part_payment_after_a_decline_replaces_the_object() {
 }
 
 #[tokio::test]
-async fn a_guests_payment_counts_unless_it_names_another_customer() {
-    for (named, at_provider) in [("ana", vec![1500]), ("ben", vec![1500, 1500])] {
+async fn a_guests_payment_counts_or_asks_if_it_names_another_customer() {
+    for (named, status) in [("ana", Status::Paid), ("ben", Status::Review)] {
         let (world, _, gate) = invoiced(false).await;
         let paid = pay(&world, "", 1500, &format!("&metadata[customer_id]={named}")).await;
-        assert_eq!(collect(&world, &gate).await, (Status::Paid, at_provider));
+        assert_eq!(collect(&world, &gate).await, (status, vec![1500]));
         assert!(matches!(record(&world, &paid).await, Receipt::Ignored(_)));
+    }
+}
+
+#[tokio::test]
+async fn a_guests_payment_for_another_customer_counts_only_by_the_answer() {
+    for is_paid_before in [false, true] {
+        let (world, _, gate) = invoiced(false).await;
+        if is_paid_before {
+            world.check_paid_once(&gate, "inv-1").await;
+        }
+        let paid = pay(&world, "", 1500, "&metadata[customer_id]=4711").await;
+        assert_eq!(record(&world, &paid).await, Receipt::Recorded);
+        assert_eq!(world.status("inv-1"), Status::Review);
+        assert_eq!(world.view("inv-1").balance.to_refund, 0);
+
+        world.desk.accept(Command::StrikePayment(StrikePayment {
+            invoice: id("inv-1"),
+            reference: Reference::new(&paid).expect("an id"),
+            evidence: Evidence::new("another shop's").expect("a text"),
+        }));
+        assert!(matches!(record(&world, &paid).await, Receipt::Ignored(_)));
+        let both = (Status::Paid, vec![1500, 1500]);
+        assert_eq!(collect(&world, &gate).await, both);
+    }
+}
+
+#[tokio::test]
+async fn a_payment_for_another_customer_that_cannot_be_a_question_is_a_finding() {
+    let of_ledger = "&metadata[customer_id]=ben&metadata[idempotency_key]=pilot.1.inv-1";
+    let too_long = format!("&metadata[customer_id]={}", "x".repeat(400));
+    for named in [of_ledger, &too_long] {
+        for by_webhook in [false, true] {
+            let (world, _, gate) = invoiced(false).await;
+            let paid = pay(&world, "", 1500, named).await;
+            if by_webhook {
+                record(&world, &paid).await;
+            } else {
+                world.check(&gate, "inv-1", "charged: PAID").await;
+            }
+            let collection = world.view("inv-1").collection.expect("a case");
+            assert!(collection.findings[0].as_str().contains(&paid));
+        }
     }
 }
 

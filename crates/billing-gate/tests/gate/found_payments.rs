@@ -37,12 +37,13 @@ async fn a_guests_list_in_a_finding_stops_both_invoices() {
 }
 
 #[tokio::test]
-async fn a_payment_in_a_finding_counts_without_a_search_unless_it_names_another_customer() {
-    let of_ben = format!("{BY_CARD}&metadata[customer_id]=ben");
+async fn a_payment_in_a_finding_counts_without_a_search_unless_it_pays_another_ledgers_debt() {
+    let of_ledger =
+        format!("{BY_CARD}&metadata[customer_id]=ben&metadata[idempotency_key]=pilot.1.inv-1");
     for (how, outcome) in [
         (BY_CARD, "charged earlier: PAID"),
         (BY_DEBIT, "not handled"),
-        (&of_ben, "charged: PAID"),
+        (&of_ledger, "charged: PAID"),
     ] {
         let world = World::with_invoice().await;
         let gate = world.gate(VISA);

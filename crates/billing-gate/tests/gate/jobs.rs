@@ -59,13 +59,12 @@ async fn the_search_and_an_event_agree_on_which_payment_counts() {
     for (fields, counts) in [
         ("cus_ana invoice_id=inv-1", true),
         ("cus_ana order_id=inv-1 customer_id=42", true),
-        ("cus_ben order_id=inv-1 customer_id=42", false),
         ("order_id=inv-1", true),
         (
             "order_id=inv-1 customer_id=42 billingd_customer_id=ana",
             true,
         ),
-        ("cus_ana booking_id=inv-1", false),
+        ("cus_ana invoice_id=unknown booking_id=inv-1", false),
         ("cus_ana invoice_id=inv-1 order_id=inv-2", true),
         ("cus_ana invoice_id=unknown order_id=inv-1", true),
         ("invoice_id=unknown order_id=inv-1", true),
@@ -101,16 +100,21 @@ async fn the_search_and_an_event_agree_on_which_payment_counts() {
 
 #[tokio::test]
 async fn the_search_and_an_event_ask_about_another_customers_payment() {
-    for api in ["payment_intents", "charges"] {
+    for (api, fields) in [
+        ("payment_intents", "cus_ben order_id=inv-1"),
+        ("charges", "cus_ben order_id=inv-1"),
+        ("payment_intents", "cus_ben order_id=inv-1 customer_id=42"),
+        ("charges", "order_id=inv-1 customer_id=42"),
+    ] {
         let (world, gate) = shop(0, None).await;
-        let payment = pay(&world, api, "cus_ben order_id=inv-1").await;
+        let payment = pay(&world, api, fields).await;
         let by_event = world.restored();
         gate.record_payment(&by_event.desk, &payment)
             .await
             .expect("read");
         world.run(&gate, "inv-1").await;
         let statuses = [&world, &by_event].map(|ledger| ledger.status("inv-1"));
-        assert_eq!(statuses, [Review; 2], "{api}");
+        assert_eq!(statuses, [Review; 2], "{api} {fields}");
         assert_eq!(world.total("charges"), 1);
     }
 }

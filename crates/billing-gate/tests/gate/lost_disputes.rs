@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use billing_gate::{Gate, Receipt};
-use billing_types::InvoiceStatus as Status;
+use billing_types::{Collection, InvoiceStatus as Status, PersonReason};
+use serde_json::Value;
 
 use crate::balances::{collect, pay, record, refund, retry};
 use crate::earlier::invoiced;
+use crate::proxy::{Proxy, Script};
 use crate::world::{VISA, World};
 
 async fn decide(world: &World, payment: &str, form: &str) {
@@ -69,6 +71,42 @@ async fn a_disputed_payment_that_no_list_shows_is_read_before_a_charge() {
         world.assert_charged("inv-1", status, 1);
         if status == Status::Pending {
             check_asked(&world, &gate).await;
+        }
+    }
+}
+
+/// Lets each dispute in an answer take three payments back.
+fn bundle(answer: &mut Value) {
+    if answer["object"] == "dispute" {
+        answer["amount"] = 4500.into();
+        answer["balance_transactions"] = serde_json::json!([{"amount": -4500, "currency": "eur"}]);
+    }
+    match answer {
+        Value::Object(fields) => fields.values_mut().for_each(bundle),
+        Value::Array(items) => items.iter_mut().for_each(bundle),
+        _ => {}
+    }
+}
+
+#[tokio::test]
+async fn a_dispute_above_its_payment_needs_a_person_when_it_is_recorded() {
+    for (script, reason) in [
+        (Script::Forward, PersonReason::MoneyReturned),
+        (Script::Edit(bundle), PersonReason::ReconcileFinding),
+    ] {
+        let (world, customer, _) = invoiced(false).await;
+        let proxy = Proxy::start(&world, script).await;
+        let gate = proxy.gate(&world, "stripe", &customer, VISA);
+        world.check_paid_once(&gate, "inv-1").await;
+        let paid = world.reference("inv-1");
+        decide(&world, &paid, "status=lost").await;
+        let recorded = gate.record_payment(&world.desk, &paid).await;
+        assert_eq!(recorded.expect("recorded"), Receipt::Recorded);
+        let collection = world.view("inv-1").collection.expect("a case");
+        assert_eq!(collection.case, Some(Collection::NeedsPerson(reason)));
+        for finding in collection.findings {
+            let words = "has taken 45.00 EUR, but its payment was only 15.00 EUR";
+            assert!(finding.as_str().contains(words), "{finding}");
         }
     }
 }

@@ -29,5 +29,6 @@ mod stripe_types;
 mod tls;
 mod transactions;
 mod transfers;
+mod unnamed;
 mod waits;
 mod world;

@@ -60,6 +60,9 @@ impl RunningCall {
                 invoice: invoice.into_message(),
             }),
             Err(mut error) => {
+                if call.exact_amount && error.reason == Reason::InvoiceDiffers {
+                    Box::pin(self.report_higher_call(&call.debt, &invoice)).await?;
+                }
                 error.replayed =
                     error.reason == Reason::Declined && state.granted_after().is_none();
                 if let Some(decline) = state.progress().decline(&invoice)

@@ -17,6 +17,7 @@ mod error;
 mod event_details;
 mod events;
 mod exact;
+mod higher_call;
 mod instalments;
 mod job_answer;
 mod job_reads;

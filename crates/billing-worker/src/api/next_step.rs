@@ -4,7 +4,7 @@
 use billing_client::v1;
 use billing_explain::facts::{DeclineFacts, InvoiceFacts};
 use billing_gate::{METHOD_BLOCKED, RefusalKind, UNKNOWN_CUSTOMER, refusal_kind};
-use billing_types::{InvoiceStatus, MethodId, Owner, rule};
+use billing_types::{InvoiceStatus, MethodId, Owner, rule, unnamed};
 
 use super::charge_call::{Debt, split_mandate};
 use super::checks::{
@@ -211,6 +211,8 @@ fn step_after_attempts(
         Err(error.advise(CallerAdvice::PayNow))
     } else if code == METHOD_BLOCKED {
         Err(error.advise(CallerAdvice::UseOtherMethod))
+    } else if code == unnamed::CODE {
+        Err(error.advise(CallerAdvice::AskOperator))
     } else {
         Err(error)
     }

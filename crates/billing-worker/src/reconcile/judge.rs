@@ -17,7 +17,9 @@ use billing_types::{DisputeStage, InvoiceId, InvoiceStatus, ObjectId, Reference}
 pub use self::repairs::{HOLD_FOR, RepairAction};
 use super::case::{ChargeWithReturns, InvoiceCase, Unmatched};
 use super::ledger::ComparedInvoice;
-use super::next_step::{OperatorStep, SUBMIT_FOR_HOLD_ADVICE, misplaced_payment_advice};
+use super::next_step::{
+    OperatorStep, SUBMIT_FOR_HOLD_ADVICE, loss_above_payment_advice, misplaced_payment_advice,
+};
 use super::report::{Finding, FindingKind};
 
 /// Derives the findings and repairs of each [`InvoiceCase`]. Its fields are the facts that all
@@ -76,6 +78,7 @@ impl InvoiceJudge {
         let advise = |finding| case.advise(finding, self.step_about_sums(case));
         missing_payments(case)
             .chain(about_sums.into_iter().map(advise))
+            .chain(losses_above_payments(case))
             .chain(self.payable_objects(case))
             .chain(self.unguarded_debit(case))
             .collect()
@@ -318,6 +321,20 @@ fn missing_payments(case: &InvoiceCase) -> impl Iterator<Item = Finding> {
         if let Unmatched::OfInvoice(other) = unmatched {
             finding.advice = Some(misplaced_payment_advice(reference, other));
         }
+        Some(finding)
+    })
+}
+
+/// Returns a finding for each payment whose lost dispute has taken more than the payment.
+///
+/// For example, a bank takes three payments of 50 back with one dispute of the last. The ledger
+/// then shows 50 as due, and two invoices as paid.
+fn losses_above_payments(case: &InvoiceCase) -> impl Iterator<Item = Finding> {
+    case.charges.iter().filter_map(|known| {
+        let detail = case.unanswered_loss(known)?;
+        let finding = case.finding(FindingKind::Returned, &[known.charge.reference()], detail);
+        let mut finding = finding.advise(OperatorStep::Explain);
+        finding.advice = Some(loss_above_payment_advice(case.id.as_ref()?));
         Some(finding)
     })
 }

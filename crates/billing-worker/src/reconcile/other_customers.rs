@@ -45,7 +45,7 @@ impl InvoiceCase {
         let detail = format!(
             "charged {} to {}, whom the ledger does not know as customer {}",
             known.money(known.charge.amount_minor),
-            known.paid_by.at_provider().unwrap_or_default(),
+            known.paid_by.customer().unwrap_or_default(),
             bill.map_or("", |bill| bill.customer.as_str())
         );
         self.finding(FindingKind::NotPaid, &[known.charge.reference()], detail)

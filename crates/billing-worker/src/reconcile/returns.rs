@@ -53,6 +53,23 @@ impl InvoiceCase {
             .map(|(returned, _)| returned)
     }
 
+    /// Says that a lost dispute of the charge has taken more than the charge. `None` also if an
+    /// operator has struck the dispute, or has let billingd charge the invoice again since.
+    pub fn unanswered_loss(&self, known: &ChargeWithReturns) -> Option<String> {
+        self.final_returns(known).find_map(|(dispute, entry)| {
+            let is_counted = entry?.void_reason() == VoidReason::Unspecified;
+            let is_charged_since = self
+                .ledger
+                .entries
+                .iter()
+                .skip_while(|entry| entry.id.as_str() != dispute.id.as_str())
+                .any(|later| later.own && later.kind == EntryKind::Payment);
+            dispute
+                .loss_above(&known.charge)
+                .filter(|_| is_counted && !is_charged_since)
+        })
+    }
+
     /// Returns the charge's refunds and lost disputes that count only by an operator's word. Once
     /// the ledger hears that the provider shows one, it can no longer be undone.
     pub fn unconfirmed_returns<'a>(

@@ -62,7 +62,8 @@ impl Row for Retried {
 
 /// Retries the named invoices, or the invoices that `--status` and `--customer` select, and says
 /// first which payment method each uses. A selection needs a confirmation, and skips FAILED
-/// invoices with a struck or disputed payment, and invoices in the hour after an undo.
+/// invoices with a struck or disputed payment, invoices in the hour after an undo, and those for
+/// which a retry would answer a question.
 pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Problem> {
     let Retry {
         invoice_ids,
@@ -100,7 +101,14 @@ pub async fn run(mut context: Context<'_, '_>, retry: Retry) -> Result<Exit, Pro
         open,
         struck,
         just_corrected,
+        maybe_paid,
     } = found;
+    if maybe_paid > 0 {
+        context.say(&format!(
+            "skipped {} whose customer has paid the amount due without naming an invoice; to charge one anyway, pass its id",
+            counted(maybe_paid, "invoice")
+        ));
+    }
     if just_corrected > 0 {
         context.say(&format!(
             "skipped {} with an undo or a correction in the last hour; to charge one now, pass its id",
@@ -209,6 +217,8 @@ struct MatchingInvoices {
     struck: u64,
     /// How many were skipped in the hour after an undo or a correction.
     just_corrected: u64,
+    /// How many were skipped because a payment without an invoice id may have paid them.
+    maybe_paid: u64,
 }
 
 async fn find(
@@ -227,6 +237,8 @@ async fn find(
             // charge.
         } else if state.deferral().is_some() {
             // Its customer has promised the money, so only a retry by id schedules a charge.
+        } else if !state.unnamed_payments().is_empty() {
+            found.maybe_paid += 1;
         } else if failed && state.lost_a_payment() {
             found.struck += 1;
         } else if state.grace_ms() > 0 {

@@ -176,15 +176,15 @@ impl RawCharge {
         })
     }
 
-    /// Converts a listed charge into a `Payment`. One that names no invoice counts as ended. Fails
-    /// for an unknown status.
+    /// Converts a listed charge into a `Payment`. Fails for an unknown status, unless the charge
+    /// names no invoice.
     pub fn payment(&self, keys: &InvoiceKeys) -> Result<Payment, String> {
         let names = keys.names(&self.metadata, id_of(&self.customer).as_deref());
         let state = match self.state() {
-            _ if names.invoice.is_empty() => PaymentState::Ended,
             Ok(ProviderAnswer::Charged(charged)) => PaymentState::Charged(charged),
             Ok(ProviderAnswer::Refused(_)) => PaymentState::Ended,
             Ok(ProviderAnswer::Processing(_)) => PaymentState::Processing,
+            _ if names.invoice.is_empty() => PaymentState::Ended,
             Ok(other) => return Err(format!("{} is unexpectedly {other:?}", self.id)),
             Err(why) => return Err(why),
         };

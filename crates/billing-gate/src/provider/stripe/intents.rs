@@ -137,17 +137,18 @@ impl RawIntent {
         }
     }
 
-    /// Converts a listed PaymentIntent into a `Payment`. A successful one that names no invoice
-    /// counts as ended. Fails for an unknown status.
+    /// Converts a listed PaymentIntent into a `Payment`. Fails for an unknown status.
     pub fn payment(&self, keys: &InvoiceKeys) -> Result<Payment, String> {
         let names = keys.names(&self.metadata, self.customer.as_deref());
         let state = match self.status.as_str() {
-            // The gate only records payments that name an invoice, so the amount of others need not
-            // be readable.
-            "succeeded" if names.invoice.is_empty() => PaymentState::Ended,
             "succeeded" => {
                 let currency = self.currency.to_uppercase();
-                PaymentState::Charged(charged(&self.id, self.amount_received, &currency)?)
+                match charged(&self.id, self.amount_received, &currency) {
+                    Ok(charged) => PaymentState::Charged(charged),
+                    // It names no invoice, and cannot have an invoice's amount.
+                    Err(_) if names.invoice.is_empty() => PaymentState::Ended,
+                    Err(why) => return Err(why),
+                }
             }
             "requires_action" if self.awaits_transfer() => {
                 if self.is_part_paid() {

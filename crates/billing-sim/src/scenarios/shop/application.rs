@@ -79,6 +79,10 @@ pub struct Application {
     /// Such a job asks for exact amounts. For these debts it was refused, and names the whole
     /// invoice.
     partly_paid: BTreeSet<usize>,
+    /// The lowest exact amount for which a job has asked about each debt.
+    lowest_call: BTreeMap<usize, u64>,
+    /// The debts for which a job's call may have come after one with a lower amount.
+    pub has_higher_call: BTreeSet<usize>,
     pub forms: Vec<Form>,
     running: Vec<RunningCall>,
     /// The number of calls about each debt.
@@ -163,6 +167,14 @@ impl Application {
         call.caller_retries = self.caller_retries;
         let is_exact = self.caller_retries && too_much == 0 && !self.partly_paid.contains(&nth);
         call.exact_amount = is_exact;
+        if is_exact {
+            let may_overtake = self.is_calling_about(nth);
+            let lowest = self.lowest_call.entry(nth).or_insert(amount);
+            if amount > *lowest || (amount < *lowest && may_overtake) {
+                self.has_higher_call.insert(nth);
+            }
+            *lowest = amount.min(*lowest);
+        }
         // As with a timestamp, no two calls have the same details.
         call.set_metadata("call", &self.calls.entry(nth).or_default().to_string())?;
         let charge = move |api: Api| {

@@ -398,6 +398,7 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
     match reason {
         PersonReason::Question => ending.step().is_some(),
         PersonReason::OpenDispute => payments().any(|payment| !payment.open_disputes.is_empty()),
+        PersonReason::RepeatDiffers => shop.application.has_higher_call.contains(&nth),
         PersonReason::MoneyReturned => has_loss || has_fee_left,
         PersonReason::Failed => {
             has_loss
@@ -454,6 +455,10 @@ fn take_step(shop: &mut Shop, nth: usize, reason: PersonReason) -> Result<()> {
         PersonReason::OpenDispute,
     ];
     if waits.contains(&reason) {
+        return Ok(());
+    }
+    if reason == PersonReason::RepeatDiffers {
+        shop.ask(nth, Request::AcceptRepeats);
         return Ok(());
     }
     if reason == PersonReason::Held && !debt.has_bad_row {

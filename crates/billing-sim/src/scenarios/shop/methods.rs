@@ -79,8 +79,8 @@ pub struct Block {
 
 impl Block {
     /// Checks a worker's request with this method, under a lease that was granted at `granted`. If
-    /// the method was blocked by then, `records` must show that an operator or a call has asked for
-    /// this invoice's charge since.
+    /// the method was blocked by then, `records` must show that an operator has asked for this
+    /// invoice's charge since.
     pub fn check_use(
         &self,
         invoice: &str,
@@ -94,7 +94,7 @@ impl Block {
                 AuditEvent::Requeued { reason } | AuditEvent::RetriedNow { reason } => {
                     is_by_operator(reason.as_ref())
                 }
-                what => *what == AuditEvent::ChargeRequested,
+                _ => false,
             });
         if is_asked || granted <= self.seen_at {
             return Ok(());

@@ -79,6 +79,8 @@ pub enum Request {
         id: String,
         was_gift: bool,
     },
+    /// Says that a job's calls for a higher amount are checked.
+    AcceptRepeats,
     /// Says that the row's higher amount is owed.
     AcceptRise(u64),
     /// Says that this amount is still owed after a restore.
@@ -194,6 +196,9 @@ impl Request {
             Request::ExplainRefund { id, was_gift } => {
                 let explain = v1::ExplainRefundAction::new(invoice, id, *was_gift);
                 act(Action::ExplainRefund(explain)).await
+            }
+            Request::AcceptRepeats => {
+                act(Action::AcceptRepeats(v1::AcceptRepeatsAction::new(invoice))).await
             }
             Request::AcceptRise(amount) => {
                 let accept = v1::AcceptRiseAction::new(invoice, amount.cast_signed());

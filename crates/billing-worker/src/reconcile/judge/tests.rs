@@ -77,6 +77,44 @@ fn a_restore_invents_no_debt() -> Result<()> {
     ")
 }
 
+#[test]
+fn a_dispute_above_its_payment_is_a_finding_until_the_invoice_is_charged_again() -> Result<()> {
+    for (lost, is_charged_again, count) in [(50, false, 0), (150, false, 1), (150, true, 0)] {
+        let (judge, mut case) = read_ledger("FAILED owed=50 a=50")?;
+        let mut message = case.ledger.into_message();
+        let entries = &mut message.balance.get_or_insert_default().entries;
+        let mut entry = entries[0].clone();
+        entry.own = true;
+        let mut dispute = v1::Entry::default();
+        dispute.entry_id = "du_1".to_owned();
+        dispute.payment_id = "a".to_owned();
+        dispute.amount_minor = lost;
+        dispute.set_kind(v1::EntryKind::Dispute);
+        entries.push(dispute);
+        if is_charged_again {
+            entry.entry_id = "b".to_owned();
+            entries.push(entry);
+        }
+        case.ledger = message.into();
+        read_provider("a=50", &mut case)?;
+        case.charges[0].returns.push(ProviderReturn::new(
+            "du_1".parse()?,
+            "a".parse()?,
+            ReturnKind::Dispute,
+            0,
+            lost.unsigned_abs(),
+            ReturnState::Final,
+        ));
+        let findings = judge.findings(&case);
+        assert_eq!(findings.len(), count, "{lost}: {findings:?}");
+        for finding in findings {
+            assert!(finding.detail.contains("its payment was only 0.50 EUR"));
+            assert_eq!(describe(finding), "Returned: Explain");
+        }
+    }
+    Ok(())
+}
+
 fn check(table: &str) -> Result<()> {
     for line in table.trim().lines() {
         let (sides, expected) = line.split_once("=>").context("no result")?;

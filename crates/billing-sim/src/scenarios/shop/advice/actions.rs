@@ -21,6 +21,7 @@ impl InvoiceReview<'_, '_> {
                 self.ask(Request::Confirm { key, entry });
             }
             Action::Requeue { .. } => self.ask(Request::RequeueAsAdvised),
+            Action::AcceptRepeats { .. } => self.ask(Request::AcceptRepeats),
             Action::Cancel { .. } => self.ask(Request::CancelAsAdvised),
             Action::Confirm { entry, .. } => {
                 let key = self.shop.newest_key(debt)?;
@@ -131,9 +132,9 @@ impl InvoiceReview<'_, '_> {
             | Action::StrikeOnOther { .. }
             | Action::ReplaceEntry { .. }
             | Action::AcceptNewSums { .. }
-            | Action::AcceptRepeats { .. }
             | Action::MendEntries { .. }
             | Action::ChargeUnderOwnId
+            | Action::BillRest { .. }
             | Action::AnswerOther { .. }
             | Action::UseNewerVersion { .. } => {
                 return Err(self.cannot_follow(format!("nothing calls for {action:?}")));

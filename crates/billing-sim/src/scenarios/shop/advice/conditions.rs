@@ -87,7 +87,8 @@ impl InvoiceReview<'_, '_> {
                 void.was_reissued && (lacks_money || void.moved.values().any(|sum| *sum > 0))
             }
             Condition::MoneyGoesBack { void } => shop.standing(self.debt_named(void)?).price == 0,
-            // The shop makes no charge of its own, has no instalments, and is never upgraded.
+            // The shop makes no charge of its own, has no instalments, and is never upgraded. It
+            // drops a higher amount that has come too late.
             Condition::HolderMaySend { .. }
             | Condition::PaymentRunning { .. }
             | Condition::PendingSucceeded { .. }
@@ -97,6 +98,7 @@ impl InvoiceReview<'_, '_> {
             | Condition::PaysOnlyOther { .. }
             | Condition::OtherCountsWrongly { .. }
             | Condition::CallWasForOtherDebt { .. }
+            | Condition::RestUnbilled { .. }
             | Condition::SumsDiffer { .. } => false,
         })
     }

@@ -98,7 +98,8 @@ impl Shop<'_> {
                 findings: findings.iter().filter(names_it).collect(),
                 row_open: self.row_open(nth)?,
                 is_shown: self.customer_of(nth).is_shown(),
-                is_ordinary: self.customer_of(nth).is_ordinary,
+                is_ordinary: self.customer_of(nth).is_ordinary
+                    && !self.application.has_higher_call.contains(&nth),
             })
         };
         self.live_debts().into_iter().map(ending).collect()
