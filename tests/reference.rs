@@ -17,6 +17,8 @@ use prost_types::{
 };
 
 const REWRITE: &str = "make debug && UPDATE_GOLDEN=1 cargo test --locked --test reference";
+/// The page describes a flag only once if so many commands take it with the same meaning.
+const COMMON_FLAG_USES_MIN: usize = 3;
 const PROGRAMS: [&str; 4] = [
     "billingctl",
     "billing-worker",
@@ -707,10 +709,38 @@ fn billingctl() -> Result<String> {
         .split_once("\nExit codes:\n")
         .context("no exit codes")?;
     page += &format!("```text\nExit codes:\n{}\n```\n\n", after.trim_end());
+    let mut uses = BTreeMap::new();
+    count_flags("billingctl", "", &mut uses)?;
+    let mut common: Vec<_> = uses
+        .into_iter()
+        .filter(|(flag, count)| *count >= COMMON_FLAG_USES_MIN && !global.contains(flag))
+        .map(|(flag, _)| flag)
+        .collect();
+    // A command only names a common flag, so the table may have only one meaning for each name.
+    common.dedup_by(|later, earlier| later.0 == earlier.0);
+    page += "Several commands take these flags, and name them after \"Also\":\n\n";
+    page += &arguments(&common);
     for (command, _) in help.list("Commands") {
-        page += &command_section("billingctl", command, &global)?;
+        page += &command_section("billingctl", command, &global, &common)?;
     }
     Ok(page)
+}
+
+/// Counts for each flag, with its description, the commands at or below `words` that take it.
+fn count_flags(
+    program: &str,
+    words: &str,
+    uses: &mut BTreeMap<(String, String), usize>,
+) -> Result<()> {
+    let help = Help::read(program, words)?;
+    let rows = help.lists.values().flatten();
+    for flag in rows.filter(|(name, _)| name.starts_with('-')) {
+        *uses.entry(flag.clone()).or_default() += 1;
+    }
+    for (command, _) in help.list("Commands") {
+        count_flags(program, &format!("{words} {command}"), uses)?;
+    }
+    Ok(())
 }
 
 fn worker() -> Result<String> {
@@ -767,13 +797,19 @@ fn program(
     }
     let shared: Vec<_> = help.lists.into_values().flatten().collect();
     for (command, _) in commands {
-        page += &command_section(name, &command, &shared)?;
+        page += &command_section(name, &command, &shared, &[])?;
     }
     Ok(page)
 }
 
-/// Describes a command and its subcommands, without the options in `shared`.
-fn command_section(program: &str, words: &str, shared: &[(String, String)]) -> Result<String> {
+/// Describes a command and its subcommands, without the options in `shared`. Only names those in
+/// `common`, which the page describes once.
+fn command_section(
+    program: &str,
+    words: &str,
+    shared: &[(String, String)],
+    common: &[(String, String)],
+) -> Result<String> {
     let help = Help::read(program, words)?;
     let level = "#".repeat(1 + words.split(' ').count());
     let mut text = format!("{level} {words}\n\n{}\n\n", help.about);
@@ -781,18 +817,22 @@ fn command_section(program: &str, words: &str, shared: &[(String, String)]) -> R
     if commands.is_empty() {
         let usage = format!("{}\n\n{}", help.usage, help.after);
         text += &format!("```text\n{}\n```\n\n", usage.trim_end());
-        let own: Vec<_> = help
+        let (named, own): (Vec<_>, Vec<_>) = help
             .lists
             .values()
             .flatten()
             .filter(|row| !shared.contains(row))
-            .collect();
+            .partition(|row| common.contains(row));
         if !own.is_empty() {
             text += &arguments(own);
         }
+        if !named.is_empty() {
+            let flags: Vec<_> = named.iter().map(|(name, _)| code(name)).collect();
+            text += &format!("Also {}.\n\n", flags.join(", "));
+        }
     }
     for (command, _) in commands {
-        text += &command_section(program, &format!("{words} {command}"), shared)?;
+        text += &command_section(program, &format!("{words} {command}"), shared, common)?;
     }
     Ok(text)
 }

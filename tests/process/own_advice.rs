@@ -141,7 +141,15 @@ pub fn explain(cluster: &Cluster, id: &str) -> Result<String> {
 }
 
 fn expect_no_worker(text: &str) -> Result<()> {
-    for word in ["worker", "Stripe", "webhook", "payers file", "PUT", "LIVE"] {
+    for word in [
+        "worker",
+        "Stripe",
+        "webhook",
+        "payers file",
+        "PUT",
+        "LIVE",
+        "Begin",
+    ] {
         ensure!(!text.contains(word), "{word} in: {text}");
     }
     Ok(())
@@ -164,7 +172,7 @@ pub fn follow(cluster: &Cluster, id: &str, cue: &str, status: &str) -> Result<()
 
 /// Waits until "not charged" needs only its confirmation, and answers the question in a terminal.
 async fn answer_not_charged(cluster: &Cluster, id: &str, answer: &str) -> Result<Finished> {
-    let line = advised(cluster, id, "search again; otherwise")?;
+    let line = advised(cluster, id, "search again\n")?;
     let is_asked = async || {
         let refused = shell(cluster, &line)?;
         Ok(refused.expect(1, &["app/1", "in a terminal"]).is_ok())
@@ -203,6 +211,8 @@ async fn an_unknown_outcome_ends_with_one_payment() -> Result<()> {
     let json = ["\"own_charge\": {", "\"holder\": \"app/1\""];
     billingctl(&cluster, "invoice get lost -o json", 0, &json).await?;
 
+    let steps = ["\n  1. if your provider shows", "\n  2. otherwise, if"];
+    billingctl(&cluster, "invoice explain found", 0, &steps).await?;
     let charged = advised(&cluster, "found", "under any key or none")?;
     shell(&cluster, &charged.replace("PAYMENT_ID", "pay_0"))?.expect(0, &["PAID"])?;
     let declined = answer_not_charged(&cluster, "lost", "n").await?;
@@ -264,7 +274,7 @@ async fn no_refund_is_advised_before_the_question_about_separate_money() -> Resu
     let paid = advised(&cluster, "short", "under a new reference")?;
     follow(&cluster, "short", "10.00 EUR is still owed", "FAILED")?;
     shell(&cluster, &paid.replace("AMOUNT", "70.00"))?.expect(0, &["10.00 EUR"])?;
-    follow(&cluster, "short", "For the operator: ", "PENDING")?;
+    follow(&cluster, "short", "once the customer can pay", "PENDING")?;
     let rest = charge.amount_minor(1_000);
     let state = app
         .charge_as(&cluster, "short", rest, Fate::Charged)
@@ -463,4 +473,19 @@ async fn the_steps_after_a_restore_charge_each_invoice_once() -> Result<()> {
     app.charge(&cluster, "new-never", Fate::Charged).await?;
     assert_eq!(app.taken("new-never"), [TOTAL]);
     cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_refusal_names_a_command_in_place_of_a_method() -> Result<()> {
+    let (_folder, cluster) = start_cluster(1, &[]).await?;
+    let submit = "printf '%s\\n' invoice_id,customer_id,amount_minor,currency inv,cus-1,4900,EUR \
+                  | billingctl invoice submit -";
+    shell(&cluster, submit)?.expect(0, &[])?;
+    let command = "under the same id with `billingctl invoice submit --correct-attempted`";
+    for debt in ["50.00 --customer cus-1", "49.00 --customer cus-2"] {
+        let run = format!("billingctl charge run inv --currency EUR --total {debt} -- true 2>&1");
+        let refusal = shell(&cluster, &run)?.expect(1, &[command])?;
+        ensure!(!refusal.contains("StateDebts"), "{refusal}");
+    }
+    Ok(())
 }

@@ -801,15 +801,19 @@ async fn the_steps_after_a_restore_block_the_running_debits() -> Result<()> {
     let step = step
         .replace("PAYMENT_ID", "pay-typed-1")
         .replace("ID", "typed");
-    shop.ctl(&step, 1, &["lacks invoice typed", "call Begin"])
+    shop.ctl(&step, 1, &["lacks invoice typed", "call charge_once"])
         .await?;
     let by_invoice = "pay-exported-1,pending,TODAY,80.00,EUR,,exported,";
-    shop.load(&[by_invoice], 1, &["lacks invoice exported", "call Begin"])
-        .await?;
+    shop.load(
+        &[by_invoice],
+        1,
+        &["lacks invoice exported", "call charge_once"],
+    )
+    .await?;
     let mut lines = shop.lines();
     lines.retain(|line| !line.contains("typed"));
     shop.write(&lines)?;
-    shop.ctl(LOAD, 1, &["has the reference", "call Begin"])
+    shop.ctl(LOAD, 1, &["has the reference", "call charge_once"])
         .await?;
     for id in ["typed", "exported"] {
         let send = |_| async { Ok(ChargeOutcome::not_sent("charges are not allowed")) };

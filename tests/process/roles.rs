@@ -331,7 +331,7 @@ async fn a_clerk_decides_about_money_at_any_node_and_reports_no_payment() -> Res
         ("invoice cancel inv-2 --reason duplicate", 0, ""),
         ("invoice requeue inv-2 --reason mistake", 0, ""),
         ("invoice history inv-2", 0, "clerk (127.0.0.1)"),
-        ("invoice generate 1 --submit", 2, "needs the role gate"),
+        ("invoice generate 1 --submit", 2, "this needs the role gate"),
         ("cluster allow-charges --evidence none", 2, "role operator"),
         (PAUSE, 2, "role operator"),
     ] {

@@ -4,8 +4,8 @@
 use billing_proto::v1::{self, InvoiceStatus, PersonReason};
 use billing_types::{AuditEvent, Finality, IdempotencyKey, Resolution};
 
-use crate::advice::advice_for;
 use crate::advice::commands::{await_dispute, correct_total, record_pending};
+use crate::advice::{Advice, advice_for};
 use crate::audience::Audience;
 use crate::facts::{EntryFacts, InvoiceFacts};
 use crate::own_payment::permission;
@@ -83,13 +83,7 @@ pub(crate) fn need(
     reason: PersonReason,
 ) -> Option<String> {
     state.own_charge()?;
-    let id = quoted(state.invoice_id());
-    let otherwise = format!(
-        "if the customer pays another way: billingctl invoice paid {id} --reference TEXT --amount \
-         AMOUNT; to give it up: billingctl invoice cancel {id} --reason TEXT"
-    );
     let has_lost_attempts = is_about_lost_attempts(&state.reason);
-    let pending = record_pending(state.invoice_id(), None, None);
     Some(match (reason, audience) {
         (_, Audience::Operator) if state.asks_about_pending() => advice_for(state),
         (_, Audience::Clerk) if state.asks_about_pending() => {
@@ -99,8 +93,8 @@ pub(crate) fn need(
             "Wait until the newer charge has an outcome, and then read the new advice.".to_owned()
         }
         (PersonReason::MoneyReturned, Audience::Operator) if state.open_attempt.is_some() => {
-            "let the application call Begin for it, until the newer charge has an outcome; then \
-             read the new advice"
+            "let the application call charge_once for it, until the newer charge has an outcome; \
+             then read the new advice"
                 .to_owned()
         }
         (PersonReason::MoneyReturned, Audience::Clerk) => {
@@ -110,51 +104,100 @@ pub(crate) fn need(
              owed, and the customer agrees."
                 .to_owned()
         }
-        // The ledger refuses "charged" for the id of a struck payment, unless that is pending.
-        (PersonReason::MoneyReturned, Audience::Operator) => format!(
-            "first look at your provider, which may present a debit again by itself; if it is \
-             collecting or has collected money for this invoice that does not count here: \
-             {pending}; then read the new advice; otherwise, only if {} are still owed and the \
-             customer agrees to a new charge: billingctl invoice retry {id}; the application's \
-             next Begin then charges it; {otherwise}",
-            state.amount_text(state.open_minor())
-        ),
         (PersonReason::Failed, Audience::Clerk) if has_lost_attempts => {
             "Several charges had no answer, and the customer may have paid each of them. Ask your \
              operator to search the provider's records. Do not retry or ask for a transfer before \
              that."
                 .to_owned()
         }
-        (PersonReason::Failed, Audience::Operator) if has_lost_attempts => format!(
-            "the look-up may have missed payments, so search your provider for this invoice \
-             yourself; for each payment that has succeeded: billingctl charge resolve {id} \
-             --charged PAYMENT_ID --evidence TEXT; for each that is still running: {pending}; if \
-             you find any, have the look-up corrected; only if you find none, and the provider \
-             answers again: billingctl invoice retry {id}"
-        ),
         (PersonReason::Failed, Audience::Clerk) => {
             "Ask the customer for a transfer, or for another payment method. Retry once your \
              application can charge the customer."
                 .to_owned()
         }
-        (PersonReason::Failed, Audience::Operator) => format!(
-            "once the customer can pay, with another payment method after a final decline: \
-             billingctl invoice retry {id}; the application's next Begin then charges it; \
-             {otherwise}"
-        ),
-        (PersonReason::ApplicationSilent, Audience::Operator) => format!(
-            "let the application call Begin for it, and read its log if it does so already: Begin \
-             refuses another total without a higher version; {otherwise}"
-        ),
         (PersonReason::InvoiceChanged, Audience::Operator) => changed(state)?,
-        (PersonReason::Stalled, Audience::Operator) if !state.is_leased => stalled(state),
         (PersonReason::OpenDispute, Audience::Operator) if state.step().is_none() => {
             format!(
                 "answer the dispute at the provider before its deadline; {}",
                 await_dispute(None, true)
             )
         }
+        (_, Audience::Operator) => operator_steps(state, reason)?.line(),
+        (_, Audience::Clerk) => return None,
+    })
+}
+
+/// Returns the ways in which an operator can deal with this reason. None: it has no such list.
+pub(crate) fn operator_steps(state: &InvoiceFacts, reason: PersonReason) -> Option<Advice> {
+    state.own_charge()?;
+    let id = quoted(state.invoice_id());
+    let pending = record_pending(state.invoice_id(), None, None);
+    let retry = format!("billingctl invoice retry {id}");
+    let then_charged = "the application's next charge_once then charges it";
+    let other_way = format!(
+        "if the customer pays another way: billingctl invoice paid {id} --reference TEXT --amount \
+         AMOUNT"
+    );
+    let give_up = format!("to give it up: billingctl invoice cancel {id} --reason TEXT");
+    let (background, choices) = match reason {
+        // The ledger refuses "charged" for the id of a struck payment, unless that is pending.
+        PersonReason::MoneyReturned => (
+            Some("first look at your provider, which may present a debit again by itself"),
+            vec![
+                format!(
+                    "if it is collecting or has collected money for this invoice that does not \
+                     count here: {pending}; then read the new advice"
+                ),
+                format!(
+                    "otherwise, only if {} are still owed and the customer agrees to a new charge: \
+                     {retry}; {then_charged}",
+                    state.amount_text(state.open_minor())
+                ),
+                other_way,
+                give_up,
+            ],
+        ),
+        PersonReason::Failed if is_about_lost_attempts(&state.reason) => (
+            Some(
+                "the look-up may have missed payments, so search your provider for this invoice \
+                 yourself",
+            ),
+            vec![
+                format!(
+                    "for each payment that has succeeded: billingctl charge resolve {id} --charged \
+                     PAYMENT_ID --evidence TEXT; for each that is still running: {pending}; if you \
+                     find any, have the look-up corrected"
+                ),
+                format!("only if you find none, and the provider answers again: {retry}"),
+            ],
+        ),
+        PersonReason::Failed => (
+            None,
+            vec![
+                format!(
+                    "once the customer can pay, with another payment method after a final decline: \
+                     {retry}; {then_charged}"
+                ),
+                other_way,
+                give_up,
+            ],
+        ),
+        PersonReason::ApplicationSilent => (
+            None,
+            vec![
+                "let the application call charge_once for it, and read its log if it does so \
+                 already: billingd refuses another total without a higher version"
+                    .to_owned(),
+                other_way,
+                give_up,
+            ],
+        ),
+        PersonReason::Stalled if !state.is_leased => return Some(stalled(state)),
         _ => return None,
+    };
+    Some(Advice {
+        background: background.map(str::to_owned),
+        choices,
     })
 }
 
@@ -197,26 +240,38 @@ fn changed(state: &InvoiceFacts) -> Option<String> {
     })
 }
 
-fn stalled(state: &InvoiceFacts) -> String {
-    let call = if state.awaits_look_up() {
-        "its application has not looked the payment up for a day: let it call Begin for it, and \
-         read its log if it does so already, because the look-up may fail"
-    } else {
-        "let the application call Begin for it, which continues the charge with the same key"
+fn stalled(state: &InvoiceFacts) -> Advice {
+    let Some(attempt) = &state.open_attempt else {
+        let only = "its application has got no charge through for a day: find the cause in the \
+                    invoice's reason and the application's log, and let it call charge_once again; \
+                    do not charge the customer by hand";
+        return Advice {
+            background: None,
+            choices: vec![only.to_owned()],
+        };
     };
-    match &state.open_attempt {
-        Some(attempt) => format!(
-            "{call}; if your provider shows that the payment has succeeded: billingctl charge \
-             resolve {} --key {} --charged PAYMENT_ID --evidence TEXT; if it is still running: {}; \
-             do not charge the customer by hand",
-            quoted(state.invoice_id()),
-            quoted(&attempt.idempotency_key),
-            record_pending(state.invoice_id(), Some(&attempt.idempotency_key), None)
-        ),
-        None => "its application has got no charge through for a day: find the cause in the \
-                 invoice's reason and the application's log, and let it call Begin again; do not \
-                 charge the customer by hand"
-            .to_owned(),
+    let call = if state.awaits_look_up() {
+        "its application has not looked the payment up for a day: let it call charge_once for it, \
+         and read its log if it does so already, because the look-up may fail"
+    } else {
+        "let the application call charge_once for it, which continues the charge with the same key"
+    };
+    let id = state.invoice_id();
+    let key = &attempt.idempotency_key;
+    Advice {
+        background: Some(format!("{call}; do not charge the customer by hand")),
+        choices: vec![
+            format!(
+                "if your provider shows that the payment has succeeded: billingctl charge resolve \
+                 {} --key {} --charged PAYMENT_ID --evidence TEXT",
+                quoted(id),
+                quoted(key)
+            ),
+            format!(
+                "if it is still running: {}",
+                record_pending(id, Some(key), None)
+            ),
+        ],
     }
 }
 

@@ -28,6 +28,60 @@ const TECHNICAL_WORDS: [&str; 6] = [
     "worker",
 ];
 
+/// The parts of refusals that name a gRPC method, each with what a person would type or has typed.
+const METHOD_PHRASES: [(&str, &str); 9] = [
+    (
+        "call AllowCharges",
+        "run `billingctl cluster allow-charges`",
+    ),
+    (" or StateDebts", ""),
+    (
+        "with StateDebts",
+        "with `billingctl invoice submit --correct-attempted`",
+    ),
+    (
+        "only Begin and Finish of OwnChargeService",
+        "only charge_once and `billingctl charge run`",
+    ),
+    ("attempt of BeginCharge", "attempt of a worker"),
+    (
+        "one that Begin has returned",
+        "one that `billingctl invoice explain` shows",
+    ),
+    (
+        "as BeginCharge returned it",
+        "as `billingctl invoice get` shows it",
+    ),
+    (
+        "one that AcquireLease returned",
+        "one that `billingctl lease acquire` printed",
+    ),
+    (
+        "as AcquireLease returned it",
+        "as `billingctl lease acquire` printed it",
+    ),
+];
+
+/// Replaces the gRPC methods in the text of a refusal by commands.
+pub(crate) fn with_commands(refusal: &str) -> String {
+    let mut text = refusal.to_owned();
+    for (method, command) in METHOD_PHRASES {
+        text = text.replace(method, command);
+    }
+    text
+}
+
+/// Leaves out the gRPC method with which a node's demand for a role begins. Any other message stays
+/// as it is.
+pub fn without_method(message: &str) -> String {
+    match message.split_once(" needs the role ") {
+        Some((method, roles)) if method.starts_with(char::is_uppercase) => {
+            format!("this needs the role {roles}")
+        }
+        _ => message.to_owned(),
+    }
+}
+
 /// Returns the payment that follows [`HOLD_REASON`]. The ledger has no other record of that payment.
 pub fn held_payment(reason: &str) -> Option<&str> {
     let rest = reason.strip_prefix(HOLD_REASON)?.strip_prefix(": ")?;

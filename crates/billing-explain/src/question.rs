@@ -91,7 +91,7 @@ pub fn question(state: &InvoiceFacts) -> String {
             ),
             None => "an upgrade has changed its sums".to_owned(),
         },
-        Cause::Unreported => "its application may have charged the customer".to_owned(),
+        Cause::Unreported => "the outcome of its application's charge is unknown".to_owned(),
         // The review's reason says "charged a second time", which is the very question.
         Cause::SurplusReport => {
             format!("{quoted_entry} may be too much, or another name of a recorded payment")

@@ -3,7 +3,7 @@
 use billing_proto::convert::timestamp;
 use billing_types::{Rejection, WallTime};
 
-use crate::prose::about_action;
+use crate::prose::{about_action, with_commands};
 use crate::text::{customer_name, moment, money, span, time};
 
 /// The currencies of the two amounts that a refusal compares. The refusal itself names none. Empty:
@@ -81,8 +81,10 @@ pub fn in_words_with(rejection: &Rejection, currencies: Currencies<'_>) -> Strin
             span(*apart_ms)
         ),
         Rejection::InvalidArgument { field, bound } => {
-            about_action(field, bound, currencies.recorded).unwrap_or_else(|| rejection.to_string())
+            about_action(field, bound, currencies.recorded)
+                .unwrap_or_else(|| with_commands(&rejection.to_string()))
         }
+        Rejection::ChargesNotAllowed => with_commands(&rejection.to_string()),
         other => other.to_string(),
     }
 }

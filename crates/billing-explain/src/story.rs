@@ -1,6 +1,8 @@
 //! The state and the audit records of an invoice as sentences for a clerk. They say "billingd"
 //! and "charge", and leave out workers, attempts, leases, tokens and keys.
 
+use std::iter;
+
 use billing_proto::v1::{self, InvoiceStatus};
 use billing_types::{
     ActionKind, AuditEvent, AuditRecord, CHAIN_START, EntryKind, FencingToken, Reference,
@@ -8,7 +10,7 @@ use billing_types::{
 };
 use jiff::tz::TimeZone;
 
-use crate::advice::advice_for;
+use crate::advice::{Advice, advice_for};
 use crate::audience::Audience;
 use crate::books;
 use crate::cause::Cause;
@@ -501,7 +503,7 @@ fn standing(audience: Audience, state: &InvoiceFacts) -> String {
         }
         InvoiceStatus::Charging => "A charge is in progress.".into(),
         InvoiceStatus::InDoubt => {
-            "A charge has no clear outcome yet. The customer may have paid.".into()
+            "The outcome of a charge is unknown. The customer may have paid.".into()
         }
         InvoiceStatus::Waiting if state.awaits_debt() => {
             format!(
@@ -614,6 +616,34 @@ pub fn next_step(audience: Audience, state: &InvoiceFacts, now_ms: u64, zone: &T
     ];
     let sentences: Vec<_> = sentences.into_iter().flatten().collect();
     sentences.join(" ")
+}
+
+/// Returns an operator's [`next_step`] as lines. Advice with several choices becomes a numbered
+/// list. No line of it ends with a full stop, which could be copied with a command.
+pub fn next_step_lines(state: &InvoiceFacts, now_ms: u64, zone: &TimeZone) -> Vec<String> {
+    let text = next_step(Audience::Operator, state, now_ms, zone);
+    let own_steps = state
+        .person_reason()
+        .and_then(|reason| own_charge::operator_steps(state, reason));
+    let listed = iter::once(Advice::new(Audience::Operator, state))
+        .chain(own_steps)
+        .filter(|advice| advice.choices.len() > 1)
+        .find_map(|advice| Some((text.split_once(&advice.line())?, advice)));
+    let Some(((before, after), advice)) = listed else {
+        return vec![text];
+    };
+    let lead = match advice.background {
+        Some(background) => format!("{before}{background}:"),
+        None => before.trim_end().to_owned(),
+    };
+    let mut lines = vec![lead];
+    let numbered = (1..).zip(advice.choices);
+    lines.extend(numbered.map(|(number, choice)| format!("  {number}. {choice}")));
+    let after = after.trim_start_matches([';', ' ']);
+    if !after.is_empty() {
+        lines.push(after.to_owned());
+    }
+    lines
 }
 
 /// Says where a transfer for an unpaid row belongs. If it is typed into billingd as well, it can

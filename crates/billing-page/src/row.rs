@@ -97,7 +97,7 @@ fn why(state: &InvoiceFacts) -> String {
             "billingd cancels the payment.".into()
         }
         // `reason` may belong to an earlier attempt.
-        InvoiceStatus::InDoubt => "The charge has no clear outcome yet.".into(),
+        InvoiceStatus::InDoubt => "The outcome of the charge is unknown.".into(),
         InvoiceStatus::Waiting => waits_for(state).into(),
         InvoiceStatus::Paid if sums.gap > 0 => {
             format!("Since a restore, no entry covers {}.", text(sums.gap))

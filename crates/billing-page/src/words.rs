@@ -26,7 +26,7 @@ pub fn group_name(group: ReportGroup) -> &'static str {
         ReportGroup::Open => "Not charged yet",
         // A chargeback or a voided payment also makes an invoice FAILED, without any decline.
         ReportGroup::Declined => "Failed or retrying",
-        ReportGroup::InDoubt => "In doubt or review",
+        ReportGroup::InDoubt => "Unknown outcome or review",
         ReportGroup::ToRefund => "To refund",
         ReportGroup::Gap => "Lost in a restore",
         ReportGroup::Awaiting => "Unapplied payments",

@@ -318,7 +318,7 @@ impl Config {
             let charges = if bootstrap.no_prior_charges {
                 "no prior charges"
             } else {
-                "charges are refused until AllowCharges"
+                "charges are refused until `billingctl cluster allow-charges`"
             };
             lines.push((
                 "# bootstraps a new cluster".into(),

@@ -4,7 +4,7 @@
 use std::io;
 
 use billing_env::MissingPrograms;
-use billing_explain::refusal::in_words;
+use billing_explain::{prose::without_method, refusal::in_words};
 use billing_proto::Failure;
 use billing_proto::status::NO_MAJORITY;
 use billing_types::Rejection;
@@ -208,7 +208,7 @@ fn status_text(status: &Status) -> String {
     }
     match status.message() {
         "" => status.code().description().to_owned(),
-        message => message.to_owned(),
+        message => without_method(message),
     }
 }
 

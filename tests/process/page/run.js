@@ -27,7 +27,7 @@ test("markup stays text, and every view is accessible and fits a phone", async (
   const page = await open(t, "/", { timezoneId: "Asia/Tokyo" });
   await sees(page, "answer its question");
   await sees(page, /Read at .* (JST|\+09)/);
-  await sees(page, "The charge has no clear outcome yet");
+  await sees(page, "The outcome of the charge is unknown");
   await checkAccessible(page);
   await search(page, "Müller GmbH");
   await sees(page, "Nothing found");

@@ -30,6 +30,17 @@ impl Advice {
             choices: texts(audience, &choices(state), state.currency_code()),
         }
     }
+
+    /// Returns the background and all choices in one line.
+    pub(crate) fn line(&self) -> String {
+        let parts: Vec<&str> = self
+            .background
+            .iter()
+            .chain(&self.choices)
+            .map(String::as_str)
+            .collect();
+        parts.join("; ")
+    }
 }
 
 fn texts(audience: Audience, choices: &[Choice], currency: &str) -> Vec<String> {
@@ -88,13 +99,7 @@ fn text(audience: Audience, lead: Lead, choice: &Choice, currency: &str) -> Stri
 /// Returns what an operator does about the invoice's question, with the `billingctl` commands. The
 /// text begins in lower case and has no full stop. Empty: the invoice asks no question.
 pub fn advice_for(state: &InvoiceFacts) -> String {
-    let advice = Advice::new(Audience::Operator, state);
-    let parts: Vec<_> = advice
-        .background
-        .into_iter()
-        .chain(advice.choices)
-        .collect();
-    parts.join("; ")
+    Advice::new(Audience::Operator, state).line()
 }
 
 /// As [`advice_for`], for an invoice of which only this step is known.

@@ -190,8 +190,8 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
         ),
         Action::ForceRelease => (
             "Force release",
-            "The holder loses its lease. An open attempt is then in doubt, and the next worker \
-             continues it.",
+            "The holder loses its lease. An open attempt then has an unknown outcome, and no new \
+             attempt begins until that is known.",
         ),
         Action::Cancel => (
             "Cancel invoice",

@@ -104,7 +104,7 @@ pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Ma
                 h2 { "Money" }
                 p.note {
                     "The month is in UTC, after refunds and chargebacks. Open includes what has "
-                    "failed or is in doubt."
+                    "failed or has an unknown outcome."
                 }
             }
             @match report {

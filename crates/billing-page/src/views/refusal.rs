@@ -1,6 +1,6 @@
 //! Tells a clerk why an action was not made, and whether anything has changed.
 
-use billing_explain::prose::is_technical;
+use billing_explain::prose::{is_technical, without_method};
 use billing_explain::refusal::{Currencies, in_words_with};
 use billing_explain::text::clean;
 use billing_proto::Failure;
@@ -105,7 +105,7 @@ fn split_outcome(saved: &[String], unsaved: &[String], failure: &Failure) -> Str
 fn failure_notice(title: &str, lead: &str, failure: &Failure, currency: &str) -> Markup {
     let cause = sentence(&match failure {
         Failure::Rejected(rejection) => rejection_in_words(rejection, currency),
-        Failure::NotApplied(status) | Failure::Unknown(status) => status.message().to_owned(),
+        Failure::NotApplied(status) | Failure::Unknown(status) => without_method(status.message()),
     });
     let notice = |cause: &str| banner("bad", title, format!("{lead} {cause}").trim(), html! {});
     html! {

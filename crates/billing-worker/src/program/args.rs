@@ -59,7 +59,8 @@ pub struct Args {
         value_name = "N"
     )]
     concurrency: u16,
-    /// Exit when no submitted invoice is due, in doubt, or leased by another worker.
+    /// Exit when no submitted invoice is due, has an unknown outcome, or is leased by another
+    /// worker.
     #[arg(long)]
     until_empty: bool,
     /// Charge only for calls of the HTTP API. Due invoices and scheduled retries wait.

@@ -143,7 +143,7 @@ fn explain(ending: Ending, totals: &Totals) -> u8 {
         }
         Ending::Unfinished { in_doubt: true } => {
             tracing::warn!(
-                "some invoices are in doubt, and their next attempt is later than --patience allows: billingctl charge list --in-doubt"
+                "some invoices have an unknown outcome, and their next attempt is later than --patience allows: billingctl charge list --in-doubt"
             );
             return REFUSED_OR_UNFINISHED;
         }
@@ -169,7 +169,7 @@ async fn stop_on_signals(mut signals: Signals, stopper: Arc<Stopper>) {
     stopper.stop();
     signals.next().await;
     eprintln!(
-        "billing-worker: ended at once; another worker continues the charges that are in doubt"
+        "billing-worker: ended at once; another worker continues the charges with an unknown outcome"
     );
     std::process::exit(FAILED.into());
 }

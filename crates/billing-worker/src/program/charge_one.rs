@@ -89,7 +89,7 @@ fn sentence(tried: &TriedCharge) -> String {
             format!("{charge} succeeded, with payment {payment}. A worker has yet to record it.")
         }
         SumKind::Running => format!("{charge} has begun."),
-        SumKind::InDoubt => format!("{charge} is in doubt."),
+        SumKind::InDoubt => format!("{charge} has an unknown outcome."),
         SumKind::Declined => format!("{charge} was declined."),
         SumKind::Rejected => format!("{charge} was rejected, and no bank was asked."),
         SumKind::HeldBack => format!("{charge} is held back."),

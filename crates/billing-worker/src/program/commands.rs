@@ -39,7 +39,7 @@ Examples:
 Signals: after SIGTERM or Ctrl-C the worker claims nothing more, finishes the charges that have begun (--grace), and releases \
 its other leases. Its API answers reads until the end. After a second signal it exits at once.
 
-Exit codes: 0 done, or stopped by a signal; 1 some invoices need an operator, or are in doubt for longer than --patience, or the \
+Exit codes: 0 done, or stopped by a signal; 1 some invoices need an operator, or have an unknown outcome for longer than --patience, or the \
 cluster denies the worker; 2 failed.";
 
 /// The fields of `Args` that may also follow a subcommand.

@@ -41,7 +41,7 @@ pub enum Charge {
     /// The flags select some of these statuses. For each invoice in REVIEW the column NEXT shows
     /// the command that ends it. To find all work, use `invoice list --needs-person`.
     List {
-        /// Charges with an open attempt that no worker is working on.
+        /// Charges with the status IN_DOUBT: the outcome is unknown, and no client holds the lease.
         #[arg(long)]
         in_doubt: bool,
         /// Charges that an operator must decide.

@@ -167,7 +167,7 @@ async fn next_decision(cluster: &Cluster, invoice_id: &str, now: InvoiceStatus) 
             if state.awaits_total() {
                 return Some(advice_for(&state));
             }
-            let next = "its application charges it at its next Begin, and needs no retry";
+            let next = "its application charges it at its next charge_once, and needs no retry";
             state.has_own_charges().then(|| next.to_owned())
         }
         _ => None,

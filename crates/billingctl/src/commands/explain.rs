@@ -31,7 +31,9 @@ pub async fn run(
     };
     let zone = &context.streams.local_time_zone;
     let events = story::events(&records, &state, zone);
-    let next = story::next_step(&state, context.env.clock.wall_ms(), zone);
+    let now_ms = context.env.clock.wall_ms();
+    let next = story::next_step(&state, now_ms, zone);
+    let next_lines = story::next_step_lines(&state, now_ms, zone);
     let commands: Vec<_> = [own_charge::correction(&state), story::undoable(&state)]
         .into_iter()
         .flatten()
@@ -44,7 +46,7 @@ pub async fn run(
                 .iter()
                 .map(|event| event.cells().join("  "))
                 .collect();
-            printer.paragraphs(&[&summary, &events, &[next], &commands])?;
+            printer.paragraphs(&[&summary, &events, &next_lines, &commands])?;
         }
         Format::Csv => printer.rows("events", events, false, "")?,
         Format::Json | Format::Jsonl | Format::Name => {

@@ -231,10 +231,10 @@ fn doubt(status: &v1::GetStatusResponse, looked_up: u64) -> Check {
             "doubt",
             format!("{looked_up} IN_DOUBT, which their application looks up"),
         ),
-        0 => Check::ok("doubt", "no charge is in doubt"),
+        0 => Check::ok("doubt", "no invoice is IN_DOUBT"),
         count => Check::warn(
             "doubt",
-            format!("{count} IN_DOUBT: an attempt is open and no client holds its lease"),
+            format!("{count} IN_DOUBT: the outcome is unknown, and no client holds the lease"),
             "the program that charges each invoice continues its attempt or looks it up: is that running? billingctl charge list --in-doubt",
         ),
     }

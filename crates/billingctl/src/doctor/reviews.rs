@@ -114,13 +114,13 @@ pub fn checks(status: &GetStatusResponse, reviews: &Reviews) -> [Check; 2] {
         ),
     };
     let review = match (unanswered.as_slice(), unread) {
-        ([], 0) => Check::ok("review", "no unanswered charge waits for an operator"),
+        ([], 0) => Check::ok("review", "no unknown outcome waits for an operator"),
         ([], unread) => Check::warn(
             "review",
             format!("{unread} more in REVIEW"),
             "billingctl charge list --review --limit 0",
         ),
-        (unanswered, _) => waiting("review", Level::Warn, unanswered, "an unanswered charge"),
+        (unanswered, _) => waiting("review", Level::Warn, unanswered, "an unknown outcome"),
     };
     [alarms, review]
 }

@@ -3,7 +3,7 @@
 use billing_explain::audience::Audience;
 use billing_explain::journal::action_name;
 use billing_explain::story::{self, Event};
-pub use billing_explain::story::{events, summary};
+pub use billing_explain::story::{events, next_step_lines, summary};
 use jiff::tz::TimeZone;
 
 use super::{

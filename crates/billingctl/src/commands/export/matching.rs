@@ -15,8 +15,9 @@ use crate::{
 };
 
 /// The next step for news that needs its invoice.
-pub const STATE_FIRST: &str = "if your application charges it, let it call Begin for this invoice \
-    while charges are paused or not allowed yet, which only states the invoice, and then repeat this";
+pub const STATE_FIRST: &str = "if your application charges it, let it call charge_once for this \
+    invoice while charges are paused or not allowed yet, which only states the invoice, and then \
+    repeat this";
 const CORRECT: &str = "correct the file, or --columns";
 /// No provider is taken to cut a key or a reference to fewer characters.
 pub const CUT_CHARS_MIN: usize = 10;
@@ -274,7 +275,7 @@ impl<'a> Matcher<'a> {
             let what = match known.invoices.get(invoice) {
                 None if may_be_own || is_pending => format!("the ledger lacks invoice {invoice}"),
                 Some(state) if state.attempts == 0 && (may_be_own || is_pending) => {
-                    format!("no application has called Begin for invoice {invoice}")
+                    format!("no application has called charge_once for invoice {invoice}")
                 }
                 None | Some(_) => continue,
             };
