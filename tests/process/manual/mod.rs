@@ -266,6 +266,12 @@ async fn the_leases_page_works_alone() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
+async fn the_daily_work_page_works_alone() -> Result<()> {
+    check("", &[DAILY_WORK]).await
+}
+
+#[tokio::test]
 #[ignore = "needs jq"]
 async fn the_http_leases_page_works_alone() -> Result<()> {
     if !require_command("jq", &["--version"]) {
