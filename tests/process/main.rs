@@ -4,6 +4,7 @@
 mod api;
 mod badinput;
 mod balances;
+mod changed_ids;
 mod charge_look_up;
 mod charge_one;
 mod charge_run;

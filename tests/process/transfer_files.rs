@@ -62,3 +62,38 @@ async fn no_transfer_is_dropped_for_its_reference_in_silence() -> Result<()> {
     assert_eq!(charged(&test).await?, [6000]);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_typed_transfer_does_not_count_again_under_the_text_of_the_bank() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    let invoices = "a,ana,8000,EUR\nb,ben,8000,EUR\nc,cy,8000,EUR\nd,di,8000,EUR";
+    ctl(&test, &submit(&test, invoices)?, 0, &[])?;
+    for typed in [
+        "a --reference 'transfer 1' --amount 40.00 --date 2025-11-27",
+        // Without a date, the money may have come on any earlier day.
+        "b --reference 'transfer 2' --amount 40.00",
+        "c --reference 'transfer 3' --amount 30.00 --date 2025-11-26",
+        // As after a run of the file that was interrupted.
+        "d --reference s4 --amount 20.00 --date 2025-11-27",
+    ] {
+        ctl(&test, &format!("invoice paid {typed}"), 0, &[])?;
+    }
+    let statement = "2025-11-27,s1,,40.00,a\n2025-11-27,s2,,40.00,b\n2025-11-27,s3,,30.00,c\n\
+                     2025-11-27,s4,,20.00,d\n2025-11-27,s5,,20.00,d";
+    let command = format!("{} --columns amount=Credit", load(&test, statement)?);
+    let dry_run = command.replace("--yes", "--dry-run");
+    ctl(&test, &dry_run, 1, &["already as 'transfer 1'"])?;
+    let advice = "invoice paid b --reference s2 --amount '40.00 EUR' --date 2025-11-27";
+    let words = [
+        "already as 'transfer 1'",
+        advice,
+        "2 lines were not recorded",
+    ];
+    ctl(&test, &command, 1, &words)?;
+
+    // Ben has really paid twice.
+    ctl(&test, advice, 0, &[])?;
+    ctl(&test, &command, 1, &["1 line was not recorded"])?;
+    assert_eq!(charged(&test).await?, [4000, 2000, 4000]);
+    Ok(())
+}

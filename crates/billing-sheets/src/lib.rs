@@ -8,6 +8,9 @@ mod columns;
 mod currencies;
 mod dates;
 mod header;
+#[cfg(feature = "workbooks")]
+mod hidden_rows;
+mod id_values;
 mod lines;
 mod name_search;
 mod options;
@@ -28,6 +31,7 @@ pub use columns::{CUSTOMER_ID, Column, Heading, INVOICE_ID, Mapping};
 pub use currencies::{currencies, has_other_meaning};
 pub use dates::{DateOrder, date, split_offset, split_time};
 pub use header::Header;
+pub use id_values::{IdValue, IdValues};
 pub use lines::open_file;
 pub use name_search::NameSearch;
 pub use options::{Encoding, Options, Unreadable};

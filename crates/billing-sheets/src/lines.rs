@@ -65,6 +65,8 @@ pub struct Lines<R> {
     number: u64,
     decoded_bytes: u64,
     pub is_workbook: bool,
+    /// The rows that the workbook does not show, in ascending order.
+    hidden_rows: Vec<u64>,
     after_carriage_return: bool,
     /// A terminal reports its end only once.
     ended: bool,
@@ -78,8 +80,11 @@ impl<R: Read> Lines<R> {
         let mut start = Vec::new();
         (&mut input).take(SIGNATURE_BYTES).read_to_end(&mut start)?;
         let is_workbook = start.starts_with(b"PK\x03\x04");
+        let mut hidden_rows = Vec::new();
         if is_workbook {
-            start = read_workbook(start.chain(&mut input), options)?.into_bytes();
+            let (text, hidden) = read_workbook(start.chain(&mut input), options)?;
+            start = text.into_bytes();
+            hidden_rows = hidden;
         } else if let Some(format) = other_format(&start) {
             return Err(Unreadable::Refused(format!(
                 "the file is {format}; save the table as \"CSV UTF-8\""
@@ -101,9 +106,15 @@ impl<R: Read> Lines<R> {
             number: 0,
             decoded_bytes: 0,
             is_workbook,
+            hidden_rows,
             after_carriage_return: false,
             ended: false,
         })
+    }
+
+    /// Whether the line with this number is a row that its workbook does not show.
+    pub fn is_hidden(&self, number: u64) -> bool {
+        self.hidden_rows.binary_search(&number).is_ok()
     }
 
     /// Returns the next line, or `None` at the end of the file. Decodes a line that is not UTF-8 as
@@ -175,7 +186,7 @@ fn other_format(start: &[u8]) -> Option<&'static str> {
 }
 
 #[cfg(not(feature = "workbooks"))]
-fn read_workbook(_: impl Read, _: &Options) -> Result<String, Unreadable> {
+fn read_workbook(_: impl Read, _: &Options) -> Result<(String, Vec<u64>), Unreadable> {
     Err(Unreadable::Refused(
         "this program reads no workbooks".to_owned(),
     ))

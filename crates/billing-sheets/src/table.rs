@@ -32,6 +32,8 @@ pub struct Row<const N: usize> {
     pub all: Vec<String>,
     /// The line ends before one of the columns that the header has.
     pub is_short: bool,
+    /// The workbook does not show the row: it is hidden, filtered out, collapsed, or has no height.
+    pub is_hidden: bool,
 }
 
 /// A row without data, such as a title or a total. It is not an error.
@@ -229,6 +231,7 @@ impl<R: Read, const N: usize> Table<R, N> {
                     .places
                     .iter()
                     .any(|place| *place >= Some(all.len())),
+                is_hidden: self.records.lines.is_hidden(line),
                 all: record.cells.unwrap_or_default(),
             }),
             Err(reason) => {

@@ -11,7 +11,9 @@ use calamine::{Reader, SheetType, SheetVisible, Xlsx};
 use quick_xml::events::Event;
 use zip::ZipArchive;
 
-use crate::{Options, Unreadable, quoted, text::listed, workbook_cells::cell_text};
+use crate::{
+    Options, Unreadable, hidden_rows::hidden_rows, quoted, text::listed, workbook_cells::cell_text,
+};
 
 const PACKED_BYTES_MAX: u64 = 64 << 20;
 /// Also bounds the text of the cells, because many cells can refer to one long string.
@@ -56,16 +58,18 @@ fn check_size(bytes: u64, bytes_max: u64, of: &str) -> Result<(), Refusal> {
 }
 
 /// Returns one sheet as tab-separated text: the sheet that `options` names, or the only visible one
-/// with a value. Refuses a workbook that is damaged or too large, and a formula without a result.
-pub fn read(input: impl Read, options: &Options) -> Result<String, Unreadable> {
+/// with a value. Also returns the numbers of its hidden rows, in ascending order. Refuses a workbook
+/// that is damaged or too large, and a formula without a result.
+pub fn read(input: impl Read, options: &Options) -> Result<(String, Vec<u64>), Unreadable> {
     let mut packed = Vec::new();
     input.take(PACKED_BYTES_MAX + 1).read_to_end(&mut packed)?;
-    let text = check_archive(&packed).and_then(|()| {
+    let read = check_archive(&packed).and_then(|()| {
         let mut workbook = Xlsx::new(Cursor::new(&packed[..]))?;
         let sheet = choose_sheet(&mut workbook, options)?;
-        sheet_text(&mut workbook, &sheet)
+        let text = sheet_text(&mut workbook, &sheet)?;
+        Ok((text, hidden_rows(&packed, &sheet)?))
     });
-    text.map_err(|Refusal(reason)| Unreadable::Refused(reason))
+    read.map_err(|Refusal(reason)| Unreadable::Refused(reason))
 }
 
 /// Unpacks every part without keeping it. This also verifies the checksums.

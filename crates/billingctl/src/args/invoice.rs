@@ -293,9 +293,14 @@ pub enum Invoice {
 pub struct Submit {
     /// The CSV or .xlsx file. `-` reads stdin.
     pub file: PathBuf,
-    /// Only check the file, and report broken lines and totals.
+    /// Only check the file, and report broken lines and totals. If a cluster answers, also look for
+    /// ids that a spreadsheet has changed.
     #[arg(long)]
     pub dry_run: bool,
+    /// An invoice that is owed by itself, although its id looks like what a spreadsheet makes of
+    /// another's, as 2026.1 does beside 2026.10. May be repeated.
+    #[arg(long, value_name = "ID")]
+    pub separate_invoice: Vec<String>,
     /// Also correct unpaid invoices that have a charge attempt or an entry. The amount is the
     /// whole debt: billingd deducts the recorded payments and credit notes from it. An invoice that
     /// your application charges itself can also get another customer, until it has money.

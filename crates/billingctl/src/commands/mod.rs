@@ -11,6 +11,7 @@ mod bulk;
 mod cancel;
 mod cancellation;
 mod certificates;
+mod changed_ids;
 mod charge;
 mod cluster;
 mod completion;

@@ -14,6 +14,7 @@ use billing_types::{Currency, InvoiceId, Money, release::TOTALS};
 use futures::{StreamExt, TryStreamExt};
 
 use super::{
+    changed_ids::ChangedIds,
     context::{CALLS_AT_ONCE, Context, zone_note},
     lines::{Input, RefusedLine, Reporter, broken_json, unreadable},
 };
@@ -49,7 +50,8 @@ struct Report {
     /// Those of `submitted` that replaced an earlier version.
     corrected: u64,
     unchanged: u64,
-    /// By the cluster, or settled in the file while the cluster would still charge the invoice.
+    /// By the cluster, for an id that a spreadsheet may have changed, or settled in the file while
+    /// the cluster would still charge the invoice.
     refused: u64,
     /// Lines that are not an invoice.
     broken: u64,
@@ -117,6 +119,9 @@ impl Report {
                 ("refused", refused.to_string()),
             ]
         };
+        if dry_run && refused > 0 {
+            lines.push(("refused", refused.to_string()));
+        }
         lines.push(("broken", broken.to_string()));
         if skipped > 0 {
             lines.push(("skipped", skipped.to_string()));
@@ -321,6 +326,18 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
     {
         progress.say(&format!("{}: {note}\n", clean(&name)));
     }
+    let mut changed_ids = ChangedIds::in_file(&mut invoices, &args.separate_invoice)
+        .map_err(|error| refused(error.into()))?;
+    match compare_ids(context.cluster, &mut changed_ids).await {
+        Ok(()) => {}
+        // A dry run needs no cluster.
+        Err(_) if dry_run => progress.say(&format!(
+            "{}: no cluster could be read, so the ids are not compared with submitted invoices\n",
+            clean(&name)
+        )),
+        Err(problem) => return Err(problem),
+    }
+    let mut changed_ids = changed_ids.refusals();
     let reporter = Reporter::new(name.clone(), progress, format);
     let mut submission = Submission::new((!dry_run).then_some(context.cluster), reporter);
     submission.correct_attempted = args.correct_attempted;
@@ -328,6 +345,10 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
     for outcome in invoices {
         match outcome {
             Ok(LineOutcome::Invoice(line)) => {
+                if let Some(refused) = changed_ids.remove(&line.number) {
+                    submission.refused(refused);
+                    continue;
+                }
                 if dry_run && let Some(terms) = terms(&line.invoice, now.time_zone()) {
                     let anomalies = &mut submission.report.anomalies;
                     anomalies.add(&line.invoice.invoice_id, terms);
@@ -380,6 +401,15 @@ pub async fn file(mut context: Context<'_, '_>, args: Submit) -> Result<Exit, Pr
         return Err(Problem::refused(differences.join("\n"), next));
     }
     verdict
+}
+
+/// Calls the cluster only if the file has an id that a spreadsheet may have changed.
+async fn compare_ids(cluster: &Cluster, changed_ids: &mut ChangedIds) -> Result<(), Problem> {
+    if changed_ids.needs_ledger() {
+        let client = cluster.client().await?;
+        changed_ids.compare_with_ledger(&client).await?;
+    }
+    Ok(())
 }
 
 /// Runs `invoice generate N --submit`.

@@ -5,6 +5,7 @@ mod currency_columns;
 mod export;
 mod generate;
 mod headings;
+mod ignored_balances;
 mod items;
 mod notation;
 mod open_statuses;

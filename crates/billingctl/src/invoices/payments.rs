@@ -207,6 +207,13 @@ fn payment(
     date: Option<Date>,
 ) -> Result<Payment, String> {
     let [invoice_id, reference, amount, _, _, currency] = &row.cells;
+    if row.is_hidden {
+        return Err(
+            "the row is hidden or filtered out: show the row if its money has come and is \
+                    not recorded yet, or else delete it"
+                .to_owned(),
+        );
+    }
     InvoiceId::new(invoice_id).map_err(|bound| wrong(invoice_id, &bound))?;
     Reference::new(reference).map_err(|bound| wrong(reference, &bound))?;
     Ok(Payment {

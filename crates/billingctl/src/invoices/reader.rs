@@ -17,6 +17,7 @@ use super::{
     columns::{AMOUNT, COLUMNS, CUSTOMER, Cells, DUE_AT, TRANSACTION_TYPE},
     currency_columns::CurrencyColumns,
     headings::Kind,
+    ignored_balances::IgnoredBalances,
     items::{Rule, Terms},
     notation::{Notation, SuggestedFlags},
     open_statuses::OpenStatuses,
@@ -120,6 +121,7 @@ pub struct InvoiceLines<R> {
     statuses: OpenStatuses,
     currencies: CurrencyColumns,
     unread: UnreadColumns,
+    ignored_balances: IgnoredBalances,
     /// None: the operator has said that the file has no totals.
     total_rows: Option<TotalRows>,
     company_currency: Option<Currency>,
@@ -173,6 +175,7 @@ impl<R: Read> InvoiceLines<R> {
             .filter(|(place, _)| !settlement.reads(*place) || settlement.is_status(*place));
         let lines = InvoiceLines {
             unread: UnreadColumns::new(unread),
+            ignored_balances: IgnoredBalances::new(header, &sheet.ignore_column),
             currencies: CurrencyColumns::new(header, sheet),
             statuses,
             first_line: None,
@@ -338,12 +341,16 @@ impl<R: Read> InvoiceLines<R> {
             }
             (
                 Entry::Row(Row {
-                    line, cells, all, ..
+                    line,
+                    cells,
+                    all,
+                    is_hidden,
+                    ..
                 }),
                 _,
             ) => {
                 let id = cells[0].clone();
-                let content = match self.content(&cells, &all) {
+                let content = match self.content(&cells, &all, is_hidden) {
                     Ok(content) => content,
                     Err(NotOwed::Settled(cause)) => Content::Settled { id, cause },
                     Err(NotOwed::NotInOpen(cause)) => Content::NotInOpen { id, cause },
@@ -424,8 +431,14 @@ impl<R: Read> InvoiceLines<R> {
         Ok(Content::Broken { ids, reason })
     }
 
-    /// `all` are the cells of the whole row, `cells` those of the columns.
-    fn content(&mut self, cells: &Cells, all: &[String]) -> Result<Content, NotOwed> {
+    /// `all` are the cells of the whole row, `cells` those of the columns. A hidden row is refused
+    /// only if it would be charged, because people often filter the paid rows out.
+    fn content(
+        &mut self,
+        cells: &Cells,
+        all: &[String],
+        is_hidden: bool,
+    ) -> Result<Content, NotOwed> {
         let [
             id,
             customer,
@@ -502,6 +515,13 @@ impl<R: Read> InvoiceLines<R> {
         let parse = |text: &str| self.notation.signed_amount(text, currency).ok();
         let owed = self.settlement.owed(amount, status, all, parse)?;
         self.statuses.check(status, transaction_type)?;
+        self.ignored_balances.check(all)?;
+        if is_hidden {
+            return Err(NotOwed::Unclear(format!(
+                "the row of invoice {id} is hidden or filtered out: show the row if it is to be \
+                 charged, or else delete it; that does not stop an invoice that was submitted before"
+            )));
+        }
         let is_debit = debit_mark.is_empty()
             || is_one_of(OWED, debit_mark)
             || mark_pairs().any(|(debit, _)| is_mark(debit, debit_mark));

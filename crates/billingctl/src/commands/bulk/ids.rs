@@ -57,6 +57,12 @@ fn entries(input: impl Read, options: &Options) -> Result<Vec<Entry<InvoiceId>>,
             )));
         }
         entries.push(match entry? {
+            Entry::Row(row) if row.is_hidden => Entry::Broken(Broken {
+                line: row.line,
+                reason: "the row is hidden or filtered out: show the row if its invoice is meant \
+                         too, or else delete it"
+                    .to_owned(),
+            }),
             Entry::Row(Row {
                 line, cells: [id], ..
             }) => match InvoiceId::new(&id) {

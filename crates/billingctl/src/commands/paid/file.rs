@@ -11,7 +11,7 @@ use billing_proto::v1::{InvoiceStatus, act_request};
 use billing_sheets::Totals;
 use futures::StreamExt;
 
-use super::transfers::{Invoices, Transfer, total};
+use super::transfers::{Invoices, References, Transfer, total};
 use crate::{
     args::{PaymentSheet, Selection},
     cluster::Cluster,
@@ -114,10 +114,11 @@ pub async fn run(
         context.say(&format!("{name}: {note}"));
     }
     let invoices = Invoices::read(context.cluster, &read.good).await?;
+    let in_file = References::of(&read.good);
     let mut payments = Vec::new();
     let mut refused = Vec::new();
     for line in read.good {
-        match invoices.transfer(line, &now) {
+        match invoices.transfer(line, &in_file, &now) {
             Ok(payment) => payments.push(payment),
             Err(line) => refused.push(line),
         }

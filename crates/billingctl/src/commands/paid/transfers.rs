@@ -3,13 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use billing_explain::balance::entry_amount;
 use billing_explain::entry::{TypedEntry, check_against_balance, typed_date};
 use billing_explain::facts::EntryFacts;
 use billing_explain::slips::slips;
 use billing_proto::v1::{EntryKind, RecordAction, RecordEntryRequest};
 use billing_sheets::{TimeArg, Totals};
-use billing_types::Currency;
-use jiff::ZonedDateTime;
+use billing_types::{Currency, Money};
+use jiff::{Timestamp, ZonedDateTime, civil::Date};
 
 use crate::{
     cluster::Cluster,
@@ -63,6 +64,25 @@ pub fn total(transfers: &[Transfer]) -> Totals {
     total
 }
 
+/// The references of a file's lines, by invoice.
+pub struct References(BTreeMap<String, BTreeSet<String>>);
+
+impl References {
+    pub fn of(lines: &[Payment]) -> References {
+        let mut by_invoice = BTreeMap::<_, BTreeSet<_>>::new();
+        for line in lines {
+            let references = by_invoice.entry(line.invoice_id.clone()).or_default();
+            references.insert(line.reference.clone());
+        }
+        References(by_invoice)
+    }
+
+    fn has(&self, invoice_id: &str, entry: &EntryFacts) -> bool {
+        let references = self.0.get(invoice_id);
+        references.is_some_and(|references| references.contains(entry.id.as_str()))
+    }
+}
+
 /// The invoices that a file names, by id. None: they were not read.
 pub struct Invoices(Option<BTreeMap<String, InvoiceFacts>>);
 
@@ -94,10 +114,16 @@ impl Invoices {
         self.0.as_ref()?.get(id)
     }
 
-    /// Returns the line's request. `now` has the time zone of its date.
-    pub fn transfer(&self, line: Payment, now: &ZonedDateTime) -> Result<Transfer, RefusedLine> {
+    /// Returns the line's request. `in_file` are the references of its file, and `now` has the time
+    /// zone of its date.
+    pub fn transfer(
+        &self,
+        line: Payment,
+        in_file: &References,
+        now: &ZonedDateTime,
+    ) -> Result<Transfer, RefusedLine> {
         let state = self.get(&line.invoice_id);
-        let action = action(&line, state, now).map_err(|message| RefusedLine {
+        let action = action(&line, state, in_file, now).map_err(|message| RefusedLine {
             line: line.line,
             invoice_id: line.invoice_id.clone(),
             reason: message.what,
@@ -127,6 +153,7 @@ fn new_money(state: &InvoiceFacts, entry: &RecordEntryRequest) -> Option<(u64, C
 fn action(
     line: &Payment,
     state: Option<&InvoiceFacts>,
+    in_file: &References,
     now: &ZonedDateTime,
 ) -> Result<RecordAction, Message> {
     let date = line
@@ -172,7 +199,59 @@ fn action(
             "a further transfer needs a reference of its own",
         ));
     }
+    if state.entry(&line.reference).is_none() {
+        check_not_recorded(line, money, state, in_file, now)?;
+    }
     Ok(action)
+}
+
+/// Fails if the invoice may have this money already, under another reference. For example, a clerk
+/// has typed 40 as "transfer 4711", and the bank's statement has them as "SEPA 88213".
+///
+/// An entry that another line of the file names is other money, because the file shows both. So a
+/// file with two transfers of 40 on one day can be run again after an interruption.
+fn check_not_recorded(
+    line: &Payment,
+    money: Money,
+    state: &InvoiceFacts,
+    in_file: &References,
+    now: &ZonedDateTime,
+) -> Result<(), Message> {
+    let day = line.date.unwrap_or(now.date());
+    let Some(known) = state.receipts().find(|entry| {
+        u128::from(entry.amount) == u128::from(money.minor)
+            && may_have_come_on(entry, day, now)
+            && !in_file.has(&line.invoice_id, entry)
+    }) else {
+        return Ok(());
+    };
+    let what = format!(
+        "this may be the money that is recorded already as {}, with {}",
+        quoted(known.id.as_str()),
+        entry_amount(known)
+    );
+    let next = format!(
+        "if it is, delete this line; only if the money has come twice: billingctl invoice paid {} \
+         --reference {} --amount {} --date {day}",
+        quoted(&line.invoice_id),
+        quoted(&line.reference),
+        quoted(&money.to_string())
+    );
+    Err(Message::new(what, next))
+}
+
+/// An entry that a person has typed without a day may have come on any day until it was typed.
+fn may_have_come_on(entry: &EntryFacts, day: Date, now: &ZonedDateTime) -> bool {
+    if let Some(typed) = entry.day {
+        return typed.to_string() == day.to_string();
+    }
+    let at = entry
+        .at
+        .and_then(|at| Timestamp::from_millisecond(at.0.cast_signed()).ok());
+    let Some(recorded) = at.map(|at| now.time_zone().to_datetime(at).date()) else {
+        return true;
+    };
+    day == recorded || (entry.kind == EntryKind::Transfer && day < recorded)
 }
 
 /// An entry without a typed day has the time of its recording, which is after its money came.

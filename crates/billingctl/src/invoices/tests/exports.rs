@@ -161,3 +161,18 @@ fn a_list_of_billingctl_is_submitted_with_its_open_amounts() {
     let owed = "new=1250 part=600 credited=1100 older=1250";
     check_owed(file, "--amounts minor", owed);
 }
+
+#[test]
+fn an_ignored_balance_of_zero_keeps_its_invoice_out() {
+    for (heading, cell, expected) in [
+        ("Balance", "0,00", "b=5000 ? \"Balance\" is \"0,00\""),
+        ("Saldo", "- €", "b=5000 ? may be paid"),
+        ("amount_due", "$0.00", "b=5000 ? may be paid"),
+        // The advice for an invoice that is owed.
+        ("Balance", "", "a=12000 b=5000"),
+        ("previous_balance", "0.00", "a=12000 b=5000"),
+    ] {
+        let file = format!("invoice_id;customer_id;amount;{heading}\na;c;120;{cell}\nb;c;50;170");
+        check_owed(file, &format!("--ignore-column {heading}"), expected);
+    }
+}

@@ -5,6 +5,7 @@ use std::io::{Cursor, Write};
 use zip::{ZipWriter, write::SimpleFileOptions};
 
 use super::{exports::check_owed, read};
+use crate::invoices::read_payments;
 
 const RELATIONS: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
 
@@ -55,6 +56,10 @@ fn workbook(sheets: &[&str], format: &str) -> Vec<u8> {
 
 /// A header, and these cells in row 3. A number after `~` has style 1.
 fn sheet(cells: &str) -> String {
+    row("", "invoice_id customer_id amount due_at") + &row("r='3'", cells)
+}
+
+fn row(attributes: &str, cells: &str) -> String {
     let cell = |text: &str| match text.split_at(1) {
         ("~", number) => format!("<c s='1'><v>{number}</v></c>"),
         ("=", formula) => format!("<c><f>{formula}</f><v/></c>"),
@@ -62,9 +67,8 @@ fn sheet(cells: &str) -> String {
         _ if text.parse::<f64>().is_ok() => format!("<c><v>{text}</v></c>"),
         _ => format!("<c t='inlineStr'><is><t>{text}</t></is></c>"),
     };
-    let row = |cells: &str| cells.split(' ').map(cell).collect::<String>();
-    let header = row("invoice_id customer_id amount due_at");
-    format!("<row>{header}</row><row r='3'>{}</row>", row(cells))
+    let cells: String = cells.split(' ').map(cell).collect();
+    format!("<row {attributes}>{cells}</row>")
 }
 
 #[test]
@@ -125,4 +129,61 @@ fn a_small_workbook_cannot_claim_much_memory() {
         file[entry.expect("a directory") + 24..][..4].copy_from_slice(&declared.to_le_bytes());
         check_owed(file, "", expected);
     }
+}
+
+#[test]
+fn a_row_that_the_clerk_cannot_see_is_not_charged() {
+    // The attributes of the rows of the invoices `b` and `c`.
+    for (second, third, expected) in [
+        ("hidden='0' ht='12'", "", "a=100 b=200 c=300"),
+        ("outlineLevel='1'", "", "a=100 b=200 c=300"),
+        ("hidden='1'", "", "a=100 c=300 ? invoice b is hidden"),
+        (
+            "r='7' hidden='true'",
+            "",
+            "a=100 c=300 ? invoice b is hidden",
+        ),
+        ("ht='0' customHeight='1'", "", "a=100 c=300 ? is hidden"),
+        (
+            "outlineLevel='1'",
+            "collapsed='1'",
+            "a=100 c=300 ? is hidden",
+        ),
+    ] {
+        let rows = [
+            row("", "invoice_id customer_id amount"),
+            row("", "a x 1"),
+            row(second, "b x 2"),
+            row(third, "c x 3"),
+        ];
+        check_owed(workbook(&[&rows.concat()], ""), "", expected);
+    }
+}
+
+#[test]
+fn only_a_hidden_row_that_would_be_charged_is_refused() {
+    let rows = |hidden: &str| {
+        let header = row("", "invoice_id customer_id amount status");
+        header + &row("", "a x 1 open") + &row("hidden='1'", hidden)
+    };
+    let paid = rows("b x 2 paid");
+    let open = rows("b x 2 open");
+    let both = workbook(&[&open, &paid], "");
+    check_owed(&both, "--sheet S1", "a=100");
+    check_owed(&both, "--sheet S0", "a=100 ? invoice b is hidden");
+    // A hidden item keeps its whole invoice out.
+    let item = workbook(&[&rows("a x 2 open")], "");
+    check_owed(item, "--items sum", "? invoice a is left out");
+}
+
+#[test]
+fn a_hidden_transfer_is_not_recorded() {
+    let rows = row("", "invoice_id reference") + &row("hidden='1'", "a t1") + &row("", "b t2");
+    let file = workbook(&[&rows], "");
+    let today = jiff::civil::date(2026, 12, 31);
+    let read = read_payments(&file[..], &Default::default(), &Default::default(), today);
+    let read = read.expect("a header");
+    assert_eq!(read.good.len(), 1);
+    assert_eq!(read.good[0].invoice_id, "b");
+    assert!(read.broken[0].reason.contains("is hidden"));
 }
