@@ -4,8 +4,8 @@ use crate::database::{Database, Dialect};
 use crate::error::{Error, setup_error};
 
 /// Each query returns: schema, table, column, type, "1" if unique, "1" if the table needs no schema
-/// before its name, "1" if the role may read the column, "1" if an INSERT must set it. The
-/// parameter is a table's name, or empty for all.
+/// before its name, "1" if the role may read the column, "1" if an INSERT must set it, "1" if it
+/// allows NULL. The parameter is a table's name, or empty for all.
 const POSTGRES_COLUMNS: &str = "
     SELECT n.nspname::text, c.relname::text, a.attname::text,
         CASE t.typtype WHEN 'd' THEN format_type(t.typbasetype, t.typtypmod) WHEN 'e' THEN 'enum'
@@ -14,7 +14,8 @@ const POSTGRES_COLUMNS: &str = "
             AND i.indnkeyatts = 1 AND i.indkey[0] = a.attnum AND i.indpred IS NULL)::int::text,
         pg_table_is_visible(c.oid)::int::text,
         has_column_privilege(c.oid, a.attnum, 'SELECT')::int::text,
-        (a.attnotnull AND NOT a.atthasdef AND a.attidentity = '')::int::text
+        (a.attnotnull AND NOT a.atthasdef AND a.attidentity = '')::int::text,
+        (NOT a.attnotnull)::int::text
     FROM pg_class c
     JOIN pg_namespace n ON n.oid = c.relnamespace
     JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
@@ -28,7 +29,8 @@ const SQLITE_COLUMNS: &str = "
             OR EXISTS (SELECT 1 FROM pragma_index_list(t.name) i WHERE i.\"unique\" AND NOT i.partial
                 AND (SELECT group_concat(cid) FROM pragma_index_info(i.name)) = c.cid || ''),
         1, 1, (c.\"notnull\" OR c.pk > 0) AND c.dflt_value IS NULL AND c.hidden = 0
-            AND NOT (c.pk = 1 AND lower(c.type) = 'integer')
+            AND NOT (c.pk = 1 AND lower(c.type) = 'integer'),
+        NOT c.\"notnull\"
     FROM sqlite_schema t, pragma_table_xinfo(t.name) c
     WHERE t.type = 'table' AND t.rootpage > 0 AND $1 IN ('', t.name)
     ORDER BY 2, c.cid";
@@ -36,7 +38,7 @@ const MYSQL_COLUMNS: &str = "
     SELECT NULL, c.table_name, c.column_name,
         CASE WHEN c.data_type IN ('enum', 'set') THEN c.data_type ELSE lower(c.column_type) END,
         u.column_name IS NOT NULL, 1, c.privileges LIKE '%select%',
-        c.is_nullable = 'NO' AND c.column_default IS NULL AND c.extra = ''
+        c.is_nullable = 'NO' AND c.column_default IS NULL AND c.extra = '', c.is_nullable = 'YES'
     FROM information_schema.columns c
     LEFT JOIN (SELECT DISTINCT CAST(table_name AS binary) AS table_name, min(column_name) AS column_name
         FROM information_schema.statistics WHERE table_schema = database() AND non_unique = 0
@@ -70,6 +72,7 @@ pub struct Column {
     pub readable: bool,
     /// It allows no NULL and has no default.
     pub required: bool,
+    pub nullable: bool,
 }
 
 impl TableSchema {
@@ -92,6 +95,7 @@ impl TableSchema {
                     unique: text(&row[4]) == "1",
                     readable: text(&row[6]) == "1",
                     required: text(&row[7]) == "1",
+                    nullable: text(&row[8]) == "1",
                 });
                 TableSchema {
                     dialect,

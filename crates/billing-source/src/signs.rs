@@ -222,6 +222,7 @@ mod tests {
                     unique: false,
                     readable: true,
                     required: false,
+                    nullable: true,
                 };
                 assert_eq!(ColumnSign::of(&column), sign, "{name}");
             }

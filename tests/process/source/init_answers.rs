@@ -7,6 +7,7 @@ use billing_core::Currency;
 use super::shop::{Billing, Shop, on_all_databases};
 
 on_all_databases!(
+    a_draft_that_needs_null_in_a_column_without_it_fails,
     #[ignore = "long"]
     a_draft_has_a_total_where_on_paid_raises_a_paid_amount,
     #[ignore = "long"]
@@ -156,4 +157,20 @@ async fn a_draft_takes_no_money_back_that_stays_in_its_lines(shop: Shop) -> Resu
     assert_eq!(shop.count("amount_paid = total").await?, 2);
     assert_eq!(billing.statuses("1").await?, "Failed");
     Ok(())
+}
+
+async fn a_draft_that_needs_null_in_a_column_without_it_fails(shop: Shop) -> Result<()> {
+    shop.admin(
+        "CREATE TABLE invoices (id integer PRIMARY KEY, customer_id integer, total decimal(7,2),
+            currency char(3), payment_date date NOT NULL DEFAULT '2020-01-01')",
+    )
+    .await?;
+    let words = ["can select no row", "--columns due=payment_date"];
+    init(&shop, "", 2, &words)?;
+    shop.sql("INSERT INTO invoices VALUES (1, 1, 80.5, 'EUR', '2020-01-09')")
+        .await?;
+    for flags in ["", "--confirm=owed", "--skip=payment_date"] {
+        init(&shop, flags, 2, &words)?;
+    }
+    init(&shop, "--columns=due=payment_date", 2, &["paid"])
 }

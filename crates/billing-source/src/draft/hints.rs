@@ -459,6 +459,7 @@ mod tests {
                     unique: false,
                     readable: true,
                     required: false,
+                    nullable: true,
                 };
                 assert_eq!(Hint::of(&column), hint, "{name}");
             }
