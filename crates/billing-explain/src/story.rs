@@ -723,10 +723,7 @@ fn outlook(
         InvoiceStatus::InDoubt if state.has_own_charges() => {
             next_charge_sentence(state, now_ms, zone)
         }
-        InvoiceStatus::InDoubt => format!(
-            "billingd asks the provider {}. Do not ask the customer to pay again.",
-            next_charge(state, now_ms, zone)
-        ),
+        InvoiceStatus::InDoubt => look_up_sentences(state, &next_charge(state, now_ms, zone)),
         InvoiceStatus::Waiting if !state.pending_payments().is_empty() => {
             "Your application reports the outcome, and no further charge begins before that. Do \
              not ask the customer to pay again."
@@ -735,10 +732,7 @@ fn outlook(
         InvoiceStatus::Waiting if state.has_payment_form() => {
             "If no payment comes, billingd closes the form, and the earlier status returns.".into()
         }
-        InvoiceStatus::Waiting => {
-            "billingd asks the provider for the outcome. Do not ask the customer to pay again."
-                .into()
-        }
+        InvoiceStatus::Waiting => look_up_sentences(state, "for the outcome"),
         InvoiceStatus::Paid => "billingd does not charge the customer again.".into(),
         InvoiceStatus::Cancelled if state.source.is_some() => format!(
             "No charge follows. If it is open in your database and should be charged: {reopen}"
@@ -746,6 +740,32 @@ fn outlook(
         InvoiceStatus::Cancelled => format!("No charge follows. To charge it after all: {reopen}"),
         InvoiceStatus::Unspecified => "Use the billingctl of the cluster's version.".into(),
     })
+}
+
+/// Says who finds out what became of the open attempt. `when` ends the sentence about a look-up.
+fn look_up_sentences(state: &InvoiceFacts, when: &str) -> String {
+    let attempt = state.open_attempt.as_ref();
+    // The ledger does not record whether a worker has begun the attempt. These are signs of one.
+    let has_worker = state.source.is_some() || state.order.is_some() || state.object.is_some();
+    let outlook = match attempt {
+        _ if state.has_own_charges() => "Your application reports the outcome.".to_owned(),
+        Some(attempt) if !attempt.can_look_up => {
+            let repeat = if attempt.is_open && attempt.send_within_ms > 0 {
+                " The program that began it may repeat its request with the same key."
+            } else {
+                ""
+            };
+            format!(
+                "The provider cannot be asked about this charge.{repeat} Unless its outcome is \
+                 reported, the invoice goes to a person, who looks for the payment at the provider."
+            )
+        }
+        _ if has_worker => format!("billingd asks the provider {when}."),
+        _ => format!(
+            "A worker, or the application that began the charge, can ask the provider {when}."
+        ),
+    };
+    format!("{outlook} Do not ask the customer to pay again.")
 }
 
 /// Says why the invoice needs a person, and what that person does. None: it needs none.
@@ -766,4 +786,27 @@ fn need(audience: Audience, state: &InvoiceFacts, now_ms: u64, zone: &TimeZone) 
     }
     let case = case_sentence(audience, state, now_ms, zone)?;
     Some(format!("{case} {step}"))
+}
+
+#[test]
+fn no_look_up_is_promised_that_cannot_happen() {
+    use billing_proto::v1;
+    for status in [InvoiceStatus::InDoubt, InvoiceStatus::Waiting] {
+        for (can_look_up, source, words) in [
+            (false, "", "cannot be asked"),
+            (false, "shop", "cannot be asked"),
+            (true, "", "the application that began the charge, can ask"),
+            (true, "shop", "billingd asks the provider"),
+        ] {
+            let mut read = v1::InvoiceBalance::default();
+            source.clone_into(&mut read.source);
+            let invoice = read.invoice.get_or_insert_default();
+            invoice.set_status(status);
+            let attempt = invoice.open_attempt.get_or_insert_default();
+            attempt.terms.get_or_insert_default().can_look_up = can_look_up;
+            let next = next_step(Audience::Operator, &read.into(), 0, &TimeZone::UTC);
+            assert!(next.contains(words), "{next}");
+            assert!(next.contains("Do not ask the customer to pay"), "{next}");
+        }
+    }
 }

@@ -247,6 +247,8 @@ pub struct AttemptFacts {
     pub send_within_ms: u64,
     /// The time until a look-up at the provider can prove that no money has moved.
     pub look_up_in_ms: u64,
+    /// False: the attempt's terms say that its provider cannot be asked about a charge.
+    pub can_look_up: bool,
 }
 
 /// What the ledger asks an operator to do. The default is no step.

@@ -284,6 +284,7 @@ fn attempt(attempt: &v1::ChargeAttempt) -> AttemptFacts {
         is_open: attempt.state() == v1::AttemptState::Open,
         send_within_ms: attempt.send_within_ms,
         look_up_in_ms: attempt.look_up_in_ms,
+        can_look_up: attempt.terms.as_ref().is_none_or(|terms| terms.can_look_up),
     }
 }
 
