@@ -6,7 +6,7 @@ use billing_types::{
     AccountId, AmountMinor, BeginPayment, ClaimWork, Command, Currency, EntryKind, EntryView,
     FencingToken, IdempotencyKey, InvoiceId, InvoiceStatus, InvoiceView, LostDispute,
     ObjectToClose, OutOfBounds, ProviderAccount, ProviderId, RecordEntry, Reference, Rejection,
-    ReportReading, ReportRise, ReportRow, ReportVoidRow, SourceId,
+    ReportReading, ReportReadingWithLines, ReportRise, ReportRow, ReportVoidRow, SourceId,
 };
 
 use crate::convert::{
@@ -154,12 +154,13 @@ fn row_command(id: &str, row: v1::Row, source: SourceId) -> Result<Command, OutO
     if let Some(reading) = &row.reading {
         let reading = reading.try_into()?;
         let invoice = row.invoice.ok_or(OutOfBounds::new("invoice", "set"))?;
-        return Ok(Command::ReportReading(Box::new(ReportReading {
+        let report = ReportReading {
             submit: invoice.try_into()?,
             source,
             version: row.version,
             reading,
-        })));
+        };
+        return reading_command(report, &row.payment_lines);
     }
     if !row.raised {
         return Ok(Command::ReportRow(Box::new(report_row(row, source)?)));
@@ -170,6 +171,24 @@ fn row_command(id: &str, row: v1::Row, source: SourceId) -> Result<Command, OutO
         report: report_row(row, source)?,
         accepted_max: accepted_max.map_or(0, AmountMinor::get),
     })))
+}
+
+fn reading_command(
+    report: ReportReading,
+    lines: &[v1::PaymentLine],
+) -> Result<Command, OutOfBounds> {
+    if lines.is_empty() {
+        return Ok(Command::ReportReading(Box::new(report)));
+    }
+    if lines.len() > ENTRIES_MAX {
+        return Err(OutOfBounds::new("payment_lines", "at most 64 lines"));
+    }
+    let lines = lines
+        .iter()
+        .map(TryInto::try_into)
+        .collect::<Result<_, _>>()?;
+    let with = ReportReadingWithLines { report, lines };
+    Ok(Command::ReportReadingWithLines(Box::new(with)))
 }
 
 fn report_row(row: v1::Row, source: SourceId) -> Result<ReportRow, OutOfBounds> {
@@ -198,11 +217,21 @@ fn report_row(row: v1::Row, source: SourceId) -> Result<ReportRow, OutOfBounds> 
 ///
 /// Fails unless the invoice has an open row. The row must count the payment already, or the payment
 /// must be in review. In review, one of billingd's own payments must also be disputed. Also fails
-/// for an invoice that follows the readings of its row, because the ledger would ignore the report.
+/// if the report would not last: the ledger ignores it for an invoice that has or needs a total, and
+/// a worker replaces it if the table lists its payments.
 pub fn row_counting(found: &v1::InvoiceBalance, entry_id: &str) -> Result<v1::Row, OutOfBounds> {
-    let mut books = found.journal.iter().flat_map(|journal| &journal.books);
-    if books.any(|books| books.reading.is_some()) {
+    let books = found
+        .journal
+        .as_ref()
+        .and_then(|journal| journal.books.as_ref());
+    if books.is_some_and(|books| books.reading.is_some() || books.needs_total) {
         let bound = "that of a row which neither has nor needs a total: state the total instead";
+        return Err(OutOfBounds::new("invoice_id", bound));
+    }
+    if books.is_some_and(|books| books.lists_payments) {
+        let bound = "that of a table without the query `payments`, whose next scan would take this \
+                     answer back: let that query list the payment under its reference, or state the \
+                     total instead, with `invoice answer --total --other-money`";
         return Err(OutOfBounds::new("invoice_id", bound));
     }
     if found.source.is_empty() || found.row_closed || found.row_open_minor == 0 {

@@ -2,10 +2,13 @@
 
 use billing_types::limits::ENTRIES_MAX;
 use billing_types::{
-    AmountMinor, BooksView, OutOfBounds, Reference, RowReading, RowSums, RowTotal,
+    AmountMinor, BooksView, Detail, OutOfBounds, PaymentLine, Reference, RowReading, RowSums,
+    RowTotal,
 };
 
-use crate::convert::{amount_or_none, in_field, timestamp, wall_time};
+use crate::convert::{
+    amount_or_none, in_field, text_or_empty, timestamp, value_or_none, wall_time,
+};
 use crate::v1;
 
 /// Reads an amount that may be 0.
@@ -67,6 +70,26 @@ impl From<&RowReading> for v1::RowReading {
     }
 }
 
+impl TryFrom<&v1::PaymentLine> for PaymentLine {
+    type Error = OutOfBounds;
+    fn try_from(line: &v1::PaymentLine) -> Result<Self, OutOfBounds> {
+        let reference = value_or_none(&line.reference, Detail::new);
+        Ok(Self {
+            reference: reference.map_err(in_field("payment_lines"))?,
+            amount: line.amount_minor,
+        })
+    }
+}
+
+impl From<&PaymentLine> for v1::PaymentLine {
+    fn from(line: &PaymentLine) -> Self {
+        Self {
+            reference: text_or_empty(line.reference.as_ref()),
+            amount_minor: line.amount,
+        }
+    }
+}
+
 impl From<&BooksView> for v1::Books {
     fn from(books: &BooksView) -> Self {
         Self {
@@ -83,6 +106,8 @@ impl From<&BooksView> for v1::Books {
             awaits_reading: books.awaits_reading,
             changed_at: books.changed_at.map(timestamp),
             highest_total_minor: books.highest_total.cast_signed(),
+            lists_payments: books.lists_payments,
+            payment_lines: books.payment_lines.iter().map(Into::into).collect(),
         }
     }
 }
@@ -105,6 +130,12 @@ impl From<&v1::Books> for BooksView {
         view.differs = books.differs;
         view.highest_total = books.highest_total_minor.unsigned_abs();
         view.overrides_row = books.overrides_row;
+        view.lists_payments = books.lists_payments;
+        view.payment_lines = books
+            .payment_lines
+            .iter()
+            .filter_map(|line| line.try_into().ok())
+            .collect();
         view.awaits_reading = books.awaits_reading;
         view.changed_at = books
             .changed_at

@@ -236,12 +236,25 @@ impl TryFrom<v1::RegisterSourceRequest> for RegisterSource {
     }
 }
 
+/// Translates a RegisterSource to its command.
+pub fn register_command(request: v1::RegisterSourceRequest) -> Result<Command, OutOfBounds> {
+    let lists_payments = request.source.iter().any(|source| source.lists_payments);
+    let register = RegisterSource::try_from(request)?;
+    Ok(if lists_payments {
+        Command::RegisterSourceWithPayments(register)
+    } else {
+        Command::RegisterSource(register)
+    })
+}
+
+/// Leaves `lists_payments` false, which the ledger stores apart.
 impl From<&RegisteredSource> for v1::RegisteredSource {
     fn from(source: &RegisteredSource) -> Self {
         Self {
             name: source.name.to_string(),
             identity: source.identity.to_string(),
             former_name: text_or_empty(source.former_name.as_ref()),
+            lists_payments: false,
         }
     }
 }

@@ -12,6 +12,12 @@ use crate::source::shop::{Billing, Shop};
 
 /// Reports a row whose application has booked `paid` of `total`, as a worker does.
 pub async fn read_row(client: &Client, id: &str, total: i64, paid: i64) -> Result<()> {
+    let row = reading(client, id, total, paid).await?;
+    client.report_rows("shop", vec![row]).await?;
+    Ok(())
+}
+
+async fn reading(client: &Client, id: &str, total: i64, paid: i64) -> Result<v1::Row> {
     let known = client.get_balances(&[id], false).await?.pop().flatten();
     let journal = known.and_then(|known| known.journal);
     let mut row = v1::Row::new(invoice(id, id, total));
@@ -22,8 +28,7 @@ pub async fn read_row(client: &Client, id: &str, total: i64, paid: i64) -> Resul
     sums.total_minor = total;
     sums.paid_minor = paid;
     sums.other_minor = paid;
-    client.report_rows("shop", vec![row]).await?;
-    Ok(())
+    Ok(row)
 }
 
 /// Adds a row of 80.00 EUR that has a payment of 80.00 EUR, and as much other money.
@@ -149,5 +154,33 @@ async fn the_movements_say_that_they_lack_a_transfer_which_the_application_has_b
         billing.charge_all(0, &[]).await?;
         billingctl(&billing.cluster, "invoice movements", 0, &[words]).await?;
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_web_ui_shows_the_payments_of_a_row_as_text() -> Result<()> {
+    let test = TestBed::with_http(1, &[]).await?;
+    let cluster = &test.cluster;
+    add_row_paid_twice(&cluster.client, "7").await?;
+    let mut line = v1::PaymentLine::default();
+    line.reference = "<b>transfer 4711".to_owned();
+    line.amount_minor = Some(7_999);
+    let mut row = reading(&cluster.client, "7", 8_000, 8_000).await?;
+    row.payment_lines = vec![line];
+    cluster.client.report_rows("shop", vec![row]).await?;
+
+    let request = Request::new("GET /invoice?id=7");
+    let page = request.send(&cluster.http_address(1)).await?.ok()?.body;
+    let (_, table) = page
+        .split_once("id=\"payment-lines\"")
+        .context("the lines")?;
+    assert!(table.contains("&lt;b&gt;transfer 4711"), "{table}");
+    assert!(table.contains("79.99 EUR"), "{table}");
+    assert!(!page.contains("<b>transfer"), "{page}");
+
+    // A later reading without lines leaves none behind.
+    read_row(&cluster.client, "7", 8_000, 9_000).await?;
+    let invoice = json_of(cluster, "invoice get 7").await?;
+    assert_eq!(invoice["journal"]["books"]["payment_lines"], json!([]));
     Ok(())
 }

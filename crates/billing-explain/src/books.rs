@@ -2,16 +2,28 @@
 //! has, and what follows from a total. See docs/internals/totals.md.
 
 use billing_proto::v1::{NextStepKind, StateTotalAction};
+use billing_types::limits::ENTRIES_MAX;
 use billing_types::{InvoiceStatus, RowTotal};
 
 use crate::facts::InvoiceFacts;
-use crate::text::money;
+use crate::movements::signed_money;
+use crate::text::{in_quotes, money};
 
 /// One sum in both books, in minor units. `None`: that book does not have it.
 pub struct Comparison {
     pub label: &'static str,
     pub in_row: Option<u64>,
     pub in_ledger: Option<u64>,
+}
+
+/// One payment as the invoice's row lists it.
+pub struct ListedPayment {
+    /// The table's own text. Empty: the line has none.
+    pub reference: String,
+    /// Formatted with its currency. `None`: the table gives no amount.
+    pub amount: Option<String>,
+    /// The ledger has an entry with this very reference.
+    pub is_recorded: bool,
 }
 
 impl InvoiceFacts {
@@ -47,7 +59,7 @@ impl InvoiceFacts {
     }
 
     /// Returns what the row asked for when a worker last reported it.
-    pub(crate) fn open_in_row(&self) -> u64 {
+    pub fn open_in_row(&self) -> u64 {
         match self.books().and_then(|books| books.reading.as_ref()) {
             Some(reading) => reading.open,
             None if self.row_closed => 0,
@@ -94,7 +106,68 @@ pub fn side_by_side(state: &InvoiceFacts) -> Vec<Comparison> {
     .collect()
 }
 
-/// Says [`side_by_side`] in one clause. `None`: the node shows no books.
+/// Returns the payments that the row listed when a worker last read it. A reading without lines, as
+/// from a file without the query `total`, has only their ids.
+pub fn listed_payments(state: &InvoiceFacts) -> Vec<ListedPayment> {
+    let Some(books) = state.books() else {
+        return Vec::new();
+    };
+    let listed = |reference: &str, minor: Option<i64>| ListedPayment {
+        reference: reference.to_owned(),
+        amount: minor.map(|minor| signed_money(minor.into(), state.currency_code())),
+        is_recorded: state.entry(reference).is_some(),
+    };
+    if books.payment_lines.is_empty() {
+        let ids = books.reading.iter().flat_map(|reading| &reading.listed);
+        return ids.map(|id| listed(id.as_str(), None)).collect();
+    }
+    books
+        .payment_lines
+        .iter()
+        .map(|line| {
+            let reference = line.reference.as_ref().map_or("", |text| text.as_str());
+            listed(reference, line.amount)
+        })
+        .collect()
+}
+
+/// Whether the row may have more payments than these, because a worker reports only so many.
+pub fn may_list_more(payments: &[ListedPayment]) -> bool {
+    payments.len() >= ENTRIES_MAX
+}
+
+/// Says [`listed_payments`] in one clause. `None`: the row has shown none.
+fn listed_clause(state: &InvoiceFacts) -> Option<String> {
+    let payments = listed_payments(state);
+    if payments.is_empty() {
+        return None;
+    }
+    let describe = |payment: &ListedPayment| {
+        let name = match payment.reference.as_str() {
+            "" => "a line without a reference".to_owned(),
+            reference => in_quotes(reference),
+        };
+        let amount = payment
+            .amount
+            .as_ref()
+            .map(|amount| format!(" with {amount}"));
+        let entry = if payment.is_recorded { "an" } else { "no" };
+        format!(
+            "{name}{} ({entry} entry in billingd)",
+            amount.unwrap_or_default()
+        )
+    };
+    let mut parts: Vec<_> = payments.iter().map(describe).collect();
+    if may_list_more(&payments) {
+        parts.push("and perhaps more".to_owned());
+    }
+    Some(format!(
+        "your database lists these payments: {}",
+        parts.join(", ")
+    ))
+}
+
+/// Says [`side_by_side`] and [`listed_payments`] in one clause. `None`: the node shows no books.
 pub(crate) fn both_books(state: &InvoiceFacts) -> Option<String> {
     state.books()?;
     let comparisons = side_by_side(state);
@@ -105,11 +178,15 @@ pub(crate) fn both_books(state: &InvoiceFacts) -> Option<String> {
             .collect();
         parts.join(", ")
     };
-    Some(format!(
+    let sums = format!(
         "your database last showed: {}; billingd has: {}",
         book(|line| line.in_row),
         book(|line| line.in_ledger)
-    ))
+    );
+    Some(match listed_clause(state) {
+        Some(payments) => format!("{sums}; {payments}"),
+        None => sums,
+    })
 }
 
 /// Says who has given the total and the other money.

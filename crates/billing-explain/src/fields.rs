@@ -6,7 +6,7 @@ use billing_proto::{
     convert::timestamp,
     v1::{self, GetInvoiceResponse, InvoiceStatus},
 };
-use billing_types::{Balance, BooksView, RowReading, RowTotal, WallTime};
+use billing_types::{Balance, BooksView, PaymentLine, RowReading, RowTotal, WallTime};
 use jiff::tz::TimeZone;
 use prost_types::Timestamp;
 
@@ -130,12 +130,21 @@ impl From<&RowReading> for Json {
     }
 }
 
+impl From<&PaymentLine> for Json {
+    fn from(line: &PaymentLine) -> Json {
+        object! {
+            reference: line.reference.as_ref().map(|text| text.as_str()), amount_minor: line.amount,
+        }
+    }
+}
+
 impl From<&BooksView> for Json {
     fn from(books: &BooksView) -> Json {
         object! {
             total: books.total.as_ref(), reading: books.reading.as_ref(),
             needs_total: books.needs_total, differs: books.differs,
             overrides_row: books.overrides_row, highest_total_minor: books.highest_total,
+            payment_lines: Json::List(books.payment_lines.iter().map(Json::from).collect()),
         }
     }
 }

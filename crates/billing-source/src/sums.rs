@@ -2,10 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use billing_types::Currency;
+use billing_types::limits::ENTRIES_MAX;
+use billing_types::{Currency, Detail, PaymentLine};
 
 use crate::database::Cells;
 use crate::row::{Row, Unit, exact_amount, wrong};
+
+/// People see this much of a payment's reference.
+const REFERENCE_SHOWN_CHARS_MAX: usize = 200;
 
 /// A row's sums, in minor units.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -75,6 +79,29 @@ impl Row {
         Ok(Some(sums))
     }
 
+    /// Returns the results of `payments` for people: sorted, and at most [`ENTRIES_MAX`]. Empty if
+    /// the row has no sums.
+    pub fn payment_lines(&self, currency: Currency) -> Vec<PaymentLine> {
+        let Some(raw) = &self.raw.sums else {
+            return Vec::new();
+        };
+        let line = |cells: &Cells| {
+            let reference = cells.first().and_then(Option::as_deref);
+            let amount = cells.get(1).and_then(Option::as_deref);
+            PaymentLine {
+                reference: reference.and_then(shown_reference),
+                amount: amount
+                    .filter(|_| raw.has_line_amounts)
+                    .and_then(|text| signed_amount(text, raw.unit, currency).ok()),
+            }
+        };
+        let mut lines: Vec<_> = raw.lines.iter().map(line).collect();
+        // Without ORDER BY, the database may return them in another order each time.
+        lines.sort_by_key(|line| (line.reference.as_ref().map(Detail::to_string), line.amount));
+        lines.truncate(ENTRIES_MAX);
+        lines
+    }
+
     /// Whether the row's total is negative, as that of a credit note among the invoices.
     pub(crate) fn has_negative_total(&self) -> bool {
         let results = self.raw.sums.iter().flat_map(|raw| &raw.totals);
@@ -101,6 +128,23 @@ impl Row {
             to.clone_into(id);
         }
     }
+}
+
+/// Shortens a reference, and replaces each character that the ledger would refuse by a space.
+fn shown_reference(text: &str) -> Option<Detail> {
+    let is_accepted = |c: char| Detail::new(&c.to_string()).is_ok();
+    let shown: String = text
+        .chars()
+        .take(REFERENCE_SHOWN_CHARS_MAX)
+        .map(|c| {
+            if c.is_ascii_graphic() || is_accepted(c) {
+                c
+            } else {
+                ' '
+            }
+        })
+        .collect();
+    Detail::new(&shown).ok()
 }
 
 /// Converts a number that may be zero or negative to minor units, without rounding.

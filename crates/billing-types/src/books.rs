@@ -7,7 +7,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{Reference, WallTime};
+use crate::ids::{Detail, Reference, WallTime};
 
 /// The fact that makes a row an ordinary invoice. The newest one replaces the last.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +60,15 @@ pub struct RowSums {
     pub is_short: bool,
 }
 
+/// One result of the query `payments`. People see it as evidence, and no rule reads it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PaymentLine {
+    /// The table's own text, which need not be a valid id. None: it is empty or NULL.
+    pub reference: Option<Detail>,
+    /// Negative for money that went back. None: the query gives no amounts.
+    pub amount: Option<i64>,
+}
+
 /// What the ledger keeps beside the journal about the comparison with the row.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Books {
@@ -95,6 +104,10 @@ pub struct BooksView {
     pub changed_at: Option<WallTime>,
     /// The highest amount that the row or the ledger has shown. A clerk may state no higher total.
     pub highest_total: u64,
+    /// A worker has registered the invoice's source with the query `payments`.
+    pub lists_payments: bool,
+    /// The lines of the newest reading. Empty also if its worker has sent none.
+    pub payment_lines: Vec<PaymentLine>,
 }
 
 impl BooksView {

@@ -47,7 +47,7 @@ pub use own_payment::{
     QuestionPayment, ReportPayment, ResolveByExport,
 };
 pub use replacement::RestoredCluster;
-pub use rows::{ReportReading, ReportRise, ReportVoidRow};
+pub use rows::{ReportReading, ReportReadingWithLines, ReportRise, ReportVoidRow};
 
 /// One change to the ledger. docs/internals/ledger.md has the rules. The log stores a variant by
 /// its position, so a new one goes to the end.
@@ -166,6 +166,9 @@ pub enum Command {
     PaymentsChecked(u64),
     ChangeOwnInvoice(Box<ChangeOwnInvoice>),
     BootstrapNamed(Box<BootstrapNamed>),
+    /// Like [`Command::RegisterSource`], for a source that has the query `payments`.
+    RegisterSourceWithPayments(RegisterSource),
+    ReportReadingWithLines(Box<ReportReadingWithLines>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

@@ -13,7 +13,7 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::books::Books;
+use crate::books::{Books, PaymentLine};
 use crate::collection::{Deferral, PersonReason, TriedMethods, Unpaid, UnpaidCause, WorkerGroup};
 use crate::command::RestoredCluster;
 use crate::command::finding::OpenFinding;
@@ -21,7 +21,7 @@ use crate::debt::{Awaited, FormerPayer, RegisteredSource, Sharing, Stated, StopR
 use crate::entry::Row;
 use crate::ids::{
     AmountMinor, ClusterTime, Detail, FencingToken, InvoiceId, ObjectId, Reference, RetryInMs,
-    WallTime,
+    SourceId, WallTime,
 };
 use crate::journal::Fact;
 use crate::legacy_entry::{Decision, Entry, KeptPayment};
@@ -188,6 +188,8 @@ extension! {
         version: Box<OwnVersion> = 47, since 7;
         /// A digest of the id of each retry that its application has asked for.
         retry_ids: Vec<u64> = 48, since 7;
+        /// Set if the newest reading of the row has come with payment lines.
+        payment_lines: Vec<PaymentLine> = 49, since 7;
     }
 }
 
@@ -253,6 +255,8 @@ extension! {
         unchecked_payments: UncheckedPayments = 10, since 7;
         /// The random part of the ledger's name.
         drawn_name: u64 = 11, since 7;
+        /// The sources whose `billing.toml` has the query `payments`.
+        sources_with_payments: Vec<SourceId> = 12, since 7;
     }
 }
 

@@ -41,7 +41,7 @@ pub use audit::{
     AuditEvent, AuditRecord, BrokenChain, CHAIN_START, ChainHash, PersonNeeded, chain_hash,
     verify_chain,
 };
-pub use books::{BooksView, RowReading, RowSums, RowTotal};
+pub use books::{BooksView, PaymentLine, RowReading, RowSums, RowTotal};
 pub use collection::{
     Collection, CollectionFilter, CollectionView, Deferral, PersonReason, TriedMethods, Unfinished,
     Unpaid, UnpaidCause,

@@ -73,6 +73,9 @@ pub const TOTALS: u32 = 6;
 /// The first release in which an own payment can be pending.
 pub const OWN_PAYMENTS: u32 = 7;
 
+/// The first release in which the ledger keeps the payment lines of a row.
+pub const PAYMENT_LINES: u32 = 7;
+
 /// The newest release that this program understands.
 pub const RELEASE: u32 = RELEASES.len() as u32;
 

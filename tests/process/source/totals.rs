@@ -7,6 +7,7 @@ use billing_testkit::harness::invoice;
 
 use super::balances::DECLINED;
 use super::shop::{Billing, Shop, on_all_databases};
+use crate::common::billingctl;
 
 on_all_databases!(
     #[ignore = "long"]
@@ -602,4 +603,101 @@ async fn reconcile_takes_no_payment_of_a_files_invoice_for_a_deposit() -> Result
         .run("--until-empty --skip-earlier-payments", 0, &["charged=1 "])
         .await?;
     billing.run(RECONCILE, 1, &["80.00 EUR too much"]).await
+}
+
+#[tokio::test]
+async fn an_answer_that_the_query_payments_would_take_back_is_refused() -> Result<()> {
+    // The application has the transfer under another text, or under none.
+    for reference in ["'4711'", "NULL"] {
+        let shop = Shop::sqlite()?;
+        let billing = declined(&shop, File::WithoutTotal).await?;
+        shop.sql(&format!(
+            "UPDATE invoices SET paid = 3000;
+            INSERT INTO payments VALUES (1, 3000, {reference})"
+        ))
+        .await?;
+        billing.charge_all(0, &[]).await?;
+        billing
+            .operator("invoice paid 1 --reference t4711 --amount 30.00")
+            .await?;
+        let cluster = &billing.cluster;
+        let advice = billingctl(cluster, "invoice explain 1", 0, &["--other-money"]).await?;
+        assert!(!advice.contains("source counted"), "{advice}");
+        let counted = "source counted 1 --reference t4711";
+        billingctl(cluster, counted, 1, &["would take this answer back"]).await?;
+
+        billing.state_total("1", 8000, 0).await?;
+        billing.charge_all(0, &[]).await?;
+        let invoice = cluster.client.get_balance("1", false).await?;
+        assert_eq!(invoice.balance.context("a balance")?.due_minor, 5000);
+        assert_eq!(billing.question().await?, None);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn reconcile_names_a_paid_row_that_has_fallen_before_its_booking() -> Result<()> {
+    for discount in [1100, 0] {
+        let shop = Shop::sqlite()?;
+        let billing = declined(&shop, File::WithoutTotal).await?;
+        billing.state_total("1", 8000, 0).await?;
+        let (payment, _) = billing.pay_in_shop(8000).await?;
+        billing
+            .record("1", EntryKind::Payment, &payment, 8000)
+            .await?;
+        shop.sql(&format!("UPDATE invoices SET total = total - {discount}"))
+            .await?;
+        billing
+            .charge_all(1, &["book it in the application"])
+            .await?;
+        book(&shop, &payment, 8000).await?;
+        let fix = format!("{RECONCILE} --fix");
+        if discount == 0 {
+            billing.run(&fix, 0, &[]).await?;
+            continue;
+        }
+        // Neither a repair nor a scan ends the difference.
+        for _ in 0..2 {
+            let words = ["has asked for 69.00 EUR", "invoice answer 1 --total"];
+            billing.run(&fix, 1, &words).await?;
+            billing.charge_all(0, &[]).await?;
+            let invoice = billing.cluster.client.get_balance("1", false).await?;
+            assert!(invoice.person_reason().is_some());
+        }
+        billing.state_total("1", 6900, 0).await?;
+        billing.charge_all(0, &[]).await?;
+        assert_eq!(billing.statuses("1").await?, "Review+1100");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_question_whether_money_came_twice_shows_the_payments_of_the_row() -> Result<()> {
+    let shop = Shop::sqlite()?;
+    open_shop(&shop, File::WithTotal, VISA).await?;
+    shop.edit_mapping(
+        "SELECT reference FROM",
+        "SELECT reference, cents AS amount FROM",
+    )?;
+    let billing = Billing::start(&shop).await?;
+    billing.charge_all(0, &["charged=1 "]).await?;
+    // Too long for an id of the ledger.
+    let decorated = format!("pi_1:cus_1@pk_{}", "x".repeat(130));
+    book(&shop, &decorated, 5000).await?;
+    shop.sql(
+        "UPDATE invoices SET paid = paid + 3000;
+        INSERT INTO payments VALUES (1, 3000, NULL)",
+    )
+    .await?;
+    billing.run(&format!("{RECONCILE} --fix"), 1, &[]).await?;
+    let words = [
+        "really came twice",
+        "with 80.00 EUR (an entry in billingd)",
+        &format!("{decorated}\" with 50.00 EUR (no entry in billingd)"),
+        "a line without a reference with 30.00 EUR",
+    ];
+    for command in ["invoice explain 1", "invoice get 1"] {
+        billingctl(&billing.cluster, command, 0, &words).await?;
+    }
+    Ok(())
 }

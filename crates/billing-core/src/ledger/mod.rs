@@ -401,12 +401,14 @@ impl Ledger {
             Command::ReportRise(rise) => {
                 self.on_invoice(&rise.report.submit.invoice, &**rise, Self::report_rise)
             }
-            Command::ReportReading(report) => self.report_reading(report),
+            Command::ReportReading(report) => self.report_reading(report, &[]),
+            Command::ReportReadingWithLines(with) => self.report_reading(&with.report, &with.lines),
             Command::ReportVoidRow(report) => self.report_void_row(report),
             Command::RecordMoney(money) => self.record_money(money),
             Command::RecordCustomerPayment(report) => self.record_customer_payment(report),
             Command::SplitPayment(split) => self.split_payment(split, false),
-            Command::RegisterSource(register) => self.register_source(register),
+            Command::RegisterSource(register) => self.register_source(register, false),
+            Command::RegisterSourceWithPayments(register) => self.register_source(register, true),
             Command::StateDebt(debt) => self.state_debt(debt),
             Command::StateOpenAmount(debt) => self.state_open_amount(debt),
             Command::ReportMissingMethod(submit) => self.report_missing_method(submit),

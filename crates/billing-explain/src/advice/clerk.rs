@@ -100,7 +100,7 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
         Action::BookInTable { .. } => "book that, and billingd reads the new amount".to_owned(),
         Action::ListInTable { payment, .. } => format!(
             "wait until billingd has read your database, which must list the payment as {} if it \
-             lists any",
+             lists any. If it cannot, enter the total, and leave this payment out of the other money",
             name(payment)
         ),
         Action::ReopenRow { .. } => "open the invoice again in your database".to_owned(),

@@ -187,10 +187,12 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             format!("let the application repeat its call{or_row}")
         }
         Action::BookInTable { .. } => "book that, and a worker reads the new amount".to_owned(),
-        Action::ListInTable { payment, .. } => format!(
+        Action::ListInTable { invoice, payment } => format!(
             "wait until a worker has read the row, and let the query `payments` in billing.toml list \
-             {} if there is one",
-            name(payment)
+             {} if there is one. If it cannot, state the total, and leave this payment out of the \
+             other money: {}",
+            name(payment),
+            answer(invoice, "--total AMOUNT --other-money AMOUNT")
         ),
         Action::ReopenRow { .. } => "open the row again".to_owned(),
         Action::CorrectRow { .. } => "correct the row".to_owned(),

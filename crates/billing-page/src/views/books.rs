@@ -1,7 +1,7 @@
 //! The money of an invoice as tables: its entries, and for a row of the user's database both books.
 
 use billing_explain::balance::{entry_amount, entry_date, entry_remarks};
-use billing_explain::books::{origin, side_by_side};
+use billing_explain::books::{listed_payments, may_list_more, origin, side_by_side};
 use billing_explain::facts::InvoiceFacts;
 use billing_explain::text::clean;
 use billing_proto::v1::EntryKind;
@@ -11,7 +11,7 @@ use maud::{Markup, html};
 use super::table::payment_link;
 use crate::words::{capitalized, entry_name};
 
-/// Renders the row's sums beside the ledger's.
+/// Renders the row's sums beside the ledger's, and the payments that the row lists.
 pub fn both_books(state: &InvoiceFacts) -> Markup {
     html! {
         table #books .preview {
@@ -32,6 +32,39 @@ pub fn both_books(state: &InvoiceFacts) -> Markup {
                     }
                 }
             }
+        }
+        (payments_in_row(state))
+    }
+}
+
+/// Renders nothing if the row has shown no payments.
+fn payments_in_row(state: &InvoiceFacts) -> Markup {
+    let payments = listed_payments(state);
+    html! {
+        @if !payments.is_empty() {
+            table #payment-lines {
+                thead { tr { th { "Payment in your database, as last read" } th.number { "Amount" } } }
+                tbody {
+                    @for payment in &payments {
+                        tr {
+                            td {
+                                @if payment.reference.is_empty() { span.soft { "No reference" } }
+                                @else { bdi { (clean(&payment.reference)) } }
+                                small {
+                                    @if payment.is_recorded { "billingd has an entry" }
+                                    @else { "billingd has no entry" }
+                                    " with this reference"
+                                }
+                            }
+                            td.number {
+                                @if let Some(amount) = &payment.amount { (amount) }
+                                @else { span.soft { "Not known" } }
+                            }
+                        }
+                    }
+                }
+            }
+            @if may_list_more(&payments) { p.note { "Your database may list more payments." } }
         }
     }
 }

@@ -187,6 +187,10 @@ fn ledger_response(ledger: &Ledger) -> v1::GetLedgerResponse {
     response.charges_allowed = ledger.charges_allowed();
     response.live = ledger.is_live();
     response.has_test_attempts = ledger.has_test_attempts();
-    response.sources = ledger.sources().iter().map(Into::into).collect();
+    for source in ledger.sources() {
+        let mut registered = v1::RegisteredSource::from(source);
+        registered.lists_payments = ledger.lists_payments(&source.name);
+        response.sources.push(registered);
+    }
     response
 }

@@ -9,10 +9,9 @@ use billing_core::{
     Act, AllowCharges, AnswerLookUp, AttachProviderObject, BeginCharge, BeginPayment, CancelDebt,
     CancelInvoice, ClaimInvoices, CloseSession, Command, Evidence, ForceRelease, ForgetObject,
     GiveBack, HoldInvoice, InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt,
-    OutOfBounds, OwnChargeState, PauseProvider, PostponeInvoice, RegisterSource, ReleaseLease,
-    RenewLease, Reply, ReportLostChange, ReportPayment, ReportRepeat, ReportUnpaid, RequeueInvoice,
-    ResolveByExport, ResolveCharge, RetryInvoice, RetryWithNewMethod, SettleCharge, SplitPayment,
-    StrikePayment,
+    OutOfBounds, OwnChargeState, PauseProvider, PostponeInvoice, ReleaseLease, RenewLease, Reply,
+    ReportLostChange, ReportPayment, ReportRepeat, ReportUnpaid, RequeueInvoice, ResolveByExport,
+    ResolveCharge, RetryInvoice, RetryWithNewMethod, SettleCharge, SplitPayment, StrikePayment,
 };
 use billing_proto::{debt, own_charge, request, status, v1};
 use futures::future::BoxFuture;
@@ -162,7 +161,7 @@ ledger_requests! {
         Reply::Done => v1::EndFindingResponse::default();
 
     RegisterSourceRequest => RegisterSourceResponse, |_| CLIENT,
-        |request, _| RegisterSource::try_from(request).map(Command::RegisterSource),
+        |request, _| billing_proto::debt::register_command(request),
         Reply::Done => v1::RegisterSourceResponse::default();
 
     CancelInvoiceRequest => CancelInvoiceResponse, |_| OPERATOR,

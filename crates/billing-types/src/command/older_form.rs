@@ -73,6 +73,8 @@ impl Command {
                 Self::Bootstrap(named.within.bootstrap)
             }
             Self::BootstrapNamed(named) => Self::BootstrapWithin(named.within),
+            Self::RegisterSourceWithPayments(register) => Self::RegisterSource(register),
+            Self::ReportReadingWithLines(with) => Self::ReportReading(Box::new(with.report)),
             // The reply says that nothing was given back. The client then repeats its Begin.
             Self::GiveBack(_) => Self::Tick,
             // Waiting is safe for every command.

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ReportRow, SubmitInvoice};
-use crate::books::RowReading;
+use crate::books::{PaymentLine, RowReading};
 use crate::ids::{InvoiceId, SourceId};
 
 /// A row asks for more than its invoice's entries explain. Safe to repeat.
@@ -36,4 +36,11 @@ pub struct ReportReading {
     /// not stated. The other money rests on the entries of that version, so the ledger ignores another.
     pub version: u32,
     pub reading: RowReading,
+}
+
+/// A reading of a row that lists payments. Safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportReadingWithLines {
+    pub report: ReportReading,
+    pub lines: Vec<PaymentLine>,
 }

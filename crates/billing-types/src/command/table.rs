@@ -388,4 +388,14 @@ command_table! {
         release: 7, work: Ongoing, calls: [],
         token: NONE, reads: (), sessions: (),
     }
+    // The method `RegisterSource` sends it.
+    RegisterSourceWithPayments(_) {
+        release: 7, work: Ongoing, calls: [],
+        token: NONE, reads: (), sessions: (),
+    }
+    // The method `ReportRows` sends it.
+    ReportReadingWithLines(with) {
+        release: 7, work: if with.report.reading.open == 0 { Ongoing } else { New }, calls: [],
+        token: NONE, reads: with.report.submit.invoice, sessions: (),
+    }
 }

@@ -77,6 +77,8 @@ pub enum OperatorStep {
     /// Stop the workers and repeat all lost changes, unless `recover` has also run before charges
     /// were allowed.
     RepeatLostChanges,
+    /// State the total and the other money of a paid row, as the user's books have them.
+    StateTotal,
 }
 
 impl OperatorStep {
@@ -100,6 +102,7 @@ impl OperatorStep {
             OperatorStep::RepeatCorrection => "repeat its corrections, splits and decisions since the backup, then compare again".to_owned(),
             OperatorStep::CheckLostChange => format!("nodes before 0.5 cannot hold this invoice, so before you allow charges, repeat each statement, transfer, credit note and cancellation that your books show since the backup; compare: billingctl invoice explain {id}"),
             OperatorStep::Explain => format!("compare the provider's records with: billingctl invoice explain {id}"),
+            OperatorStep::StateTotal => format!("look up in your books what the customer must pay in all, and the money that has come without an entry in billingd. billingd then says whether anything is to be refunded: billingctl invoice answer {id} --total AMOUNT --other-money AMOUNT"),
             OperatorStep::RestoreRow => "restore the row with its id".to_owned(),
             OperatorStep::CorrectRow => "if the row was changed by mistake, change the row back to the invoice that was charged. Otherwise leave it, and compare the payments with your books".to_owned(),
             OperatorStep::IdentifyRow => format!("if the row is another debt, change nothing. If it is the same, record what has paid it, or open the row again, or: billingctl invoice cancel {id} --reason TEXT"),

@@ -26,8 +26,8 @@ const POLL_EVERY: Duration = Duration::from_millis(500);
 
 /// Returns the differences between the ledger and the database, and changes neither. Compares the
 /// invoices in `paid`, the PENDING and FAILED ones, all due rows, and all rows that a worker has
-/// marked as paid or that other money or a share has paid lately. Workers get `wait` to write the
-/// results that are missing.
+/// marked as paid, that other money or a share has paid lately, or whose books differ. Workers get
+/// `wait` to write the results that are missing.
 pub async fn compare_rows(
     (client, gate, source): (&Client, &Gate, &Source),
     paid: BTreeSet<String>,
@@ -62,7 +62,7 @@ pub async fn compare_rows(
             note(plans);
         }
     }
-    let mut pages = pin!(rows.plan_paid_without_own_entry());
+    let mut pages = pin!(rows.plan_paid_for_comparison());
     while let Some(plans) = pages.try_next().await? {
         note(plans);
     }
@@ -215,6 +215,10 @@ fn finding(planned: &RowPlan, gate: &Gate) -> Option<Finding> {
             return found(NotBooked, detail, OperatorStep::RunWorker);
         }
         RowStep::Book if row.state == RowState::Paid => &RowQuestion::LossNotInRow,
+        // Other money has paid the invoice, so a worker has nothing to book.
+        RowStep::Nothing if is_paid && row.owed && invoice?.has_differing_books() => {
+            &RowQuestion::differs_although_paid(invoice?)
+        }
         // A file without `on_paid` still returns the rows that an earlier ledger has paid.
         _ if matches!(ledger, InLedger::Nothing) && has_booked_payment(row) => {
             &RowQuestion::LedgerLacksPayment
@@ -253,6 +257,7 @@ fn finding(planned: &RowPlan, gate: &Gate) -> Option<Finding> {
             return Some(finding);
         }
         RowQuestion::OpenAlthoughPaid => (NotBooked, OperatorStep::BookPayment),
+        RowQuestion::DiffersAlthoughPaid(_) => (OtherAmount, OperatorStep::StateTotal),
         RowQuestion::SumsChanged => (OtherAmount, OperatorStep::Fix),
         RowQuestion::LossNotInRow => (BookedOnly, OperatorStep::ReopenRow),
         RowQuestion::UpgradeNeeded if !row.owed => (BookedOnly, OperatorStep::RunWorker),

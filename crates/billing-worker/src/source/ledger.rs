@@ -91,6 +91,11 @@ impl InLedger {
 }
 
 impl StatedInvoice {
+    /// Whether a worker has reported that the row asks for another amount than is due.
+    pub fn has_differing_books(&self) -> bool {
+        self.facts.books().is_some_and(|books| books.differs)
+    }
+
     pub fn has_status(&self, status: InvoiceStatus) -> bool {
         self.facts.status == Some(status)
     }

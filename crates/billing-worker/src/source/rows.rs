@@ -228,9 +228,9 @@ impl<'a> RowPlanner<'a> {
     }
 
     /// Yields the plans of the PAID invoices that have only other money or shares of another
-    /// invoice's payment, and are no history yet. The provider does not name them, and the table of
-    /// results need not mark their rows as paid.
-    pub fn plan_paid_without_own_entry(
+    /// invoice's payment, or whose books differ, and are no history yet. The provider does not name
+    /// them, and the table of results need not mark their rows as paid.
+    pub fn plan_paid_for_comparison(
         self,
     ) -> impl Stream<Item = Result<Vec<RowPlan>, SourceError>> + Send + 'a {
         let now_ms = self.client.env().clock.wall_ms();
@@ -238,7 +238,8 @@ impl<'a> RowPlanner<'a> {
             ledger.stated().is_some_and(|invoice| {
                 let facts = &invoice.facts;
                 let shares = facts.receipts().filter(|entry| entry.split_from.is_some());
-                shares.count() == facts.payments.len() && !is_history(invoice, now_ms)
+                let lacks_own_entry = shares.count() == facts.payments.len();
+                (lacks_own_entry || invoice.has_differing_books()) && !is_history(invoice, now_ms)
             })
         })
     }

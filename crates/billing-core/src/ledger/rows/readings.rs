@@ -6,7 +6,7 @@
 
 use super::accepted_amount::highest_accepted;
 use crate::audit::AuditEvent;
-use crate::books::{Books, BooksView, RowReading, RowTotal};
+use crate::books::{Books, BooksView, PaymentLine, RowReading, RowTotal};
 use crate::collection::UnpaidCause;
 use crate::command::{ReportReading, StateDebt, SubmitInvoice};
 use crate::debt::{Owner, Stated};
@@ -35,11 +35,18 @@ impl Ledger {
     /// Creates or corrects the invoice of a row, and stores the reading. Ignores a reading that rests
     /// on another version of the invoice. Refuses an invoice of an application or of another table,
     /// and another customer or currency once the invoice has an attempt or an entry.
-    pub(crate) fn report_reading(&mut self, report: &ReportReading) -> Result<Reply, Rejection> {
+    pub(crate) fn report_reading(
+        &mut self,
+        report: &ReportReading,
+        lines: &[PaymentLine],
+    ) -> Result<Reply, Rejection> {
         let id = &report.submit.invoice;
         let reading = &report.reading;
         if reading.listed.len() > ENTRIES_MAX {
             return Err(invalid("listed_ids", "at most 64 ids"));
+        }
+        if lines.len() > ENTRIES_MAX {
+            return Err(invalid("payment_lines", "at most 64 lines"));
         }
         let known = self.invoice(id);
         let stated = known.filter(|known| known.submission.is_some());
@@ -65,6 +72,7 @@ impl Ledger {
             let is_known = invoice
                 .books()
                 .is_some_and(|books| books.reading == *reading)
+                && invoice.payment_lines() == lines
                 && invoice.check_source(&report.source).is_ok();
             if reply == UNCHANGED && is_known && !ledger.awaits_reading(invoice, &invoice.account())
             {
@@ -76,7 +84,9 @@ impl Ledger {
                     let what = AuditEvent::RowChanged { open: reading.open };
                     ledger.append_audit(what, Some(id), FencingToken::NONE, None);
                 }
-                invoice.change().store_reading(&report.source, reading);
+                let changed = invoice.change();
+                changed.store_reading(&report.source, reading);
+                changed.extension.payment_lines = (!lines.is_empty()).then(|| lines.to_vec());
                 ledger.take_reading(invoice, is_free);
                 ledger.compare_books(invoice);
             });
@@ -266,7 +276,8 @@ impl Ledger {
 
     /// Returns what readers see of both books, or None if the invoice comes from no table.
     pub(crate) fn books_view(&self, invoice: &Invoice, account: &Account) -> Option<BooksView> {
-        if invoice.extension.row.is_none() || !self.takes_totals() {
+        let row = invoice.extension.row.as_ref()?;
+        if !self.takes_totals() {
             return None;
         }
         let books = invoice.books();
@@ -280,6 +291,8 @@ impl Ledger {
         view.overrides_row = invoice.overrides_row(account);
         view.awaits_reading = self.awaits_reading(invoice, account);
         view.changed_at = journal.and_then(|journal| journal.last()?.recorded_at);
+        view.lists_payments = self.lists_payments(&row.source);
+        view.payment_lines = invoice.payment_lines().to_vec();
         Some(view)
     }
 }
@@ -287,6 +300,10 @@ impl Ledger {
 impl Invoice {
     pub(crate) fn books(&self) -> Option<&Books> {
         self.extension.books.as_deref()
+    }
+
+    fn payment_lines(&self) -> &[PaymentLine] {
+        self.extension.payment_lines.as_deref().unwrap_or_default()
     }
 
     /// Whether a worker has asked for the total, and the ledger has none yet.

@@ -45,13 +45,40 @@ impl Ledger {
         self.extension.sources.as_deref().unwrap_or_default()
     }
 
-    /// Ties the name of a source to a table. Refuses a name that belongs to another table, unless
-    /// the command names that table as the one to replace. Also refuses more than [`SOURCES_MAX`]
-    /// names. A repeat changes nothing.
+    /// Whether a worker has last registered this source with the query `payments`.
+    #[must_use]
+    pub fn lists_payments(&self, source: &SourceId) -> bool {
+        let names = self.extension.sources_with_payments.as_deref();
+        names.unwrap_or_default().contains(source)
+    }
+
+    /// Registers a source, and notes whether it has the query `payments`.
     pub(crate) fn register_source(
         &mut self,
         register: &RegisterSource,
+        lists_payments: bool,
     ) -> Result<Reply, Rejection> {
+        let reply = self.tie_name_to_table(register)?;
+        let name = &register.source.name;
+        if self.lists_payments(name) != lists_payments {
+            let mut names = self
+                .extension
+                .sources_with_payments
+                .take()
+                .unwrap_or_default();
+            names.retain(|known| known != name);
+            if lists_payments {
+                names.push(name.clone());
+            }
+            self.extension.sources_with_payments = (!names.is_empty()).then_some(names);
+        }
+        Ok(reply)
+    }
+
+    /// Ties the name of a source to a table. Refuses a name that belongs to another table, unless
+    /// the command names that table as the one to replace. Also refuses more than [`SOURCES_MAX`]
+    /// names. A repeat changes nothing.
+    fn tie_name_to_table(&mut self, register: &RegisterSource) -> Result<Reply, Rejection> {
         let new = &register.source;
         let is_named = |reference: &Reference| {
             *reference == new.identity || Some(reference) == register.replaces_identity.as_ref()

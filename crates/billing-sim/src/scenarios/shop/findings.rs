@@ -32,6 +32,7 @@ impl InvoiceReview<'_, '_> {
             OperatorStep::RepeatCorrection => self.shop.restate(debt, in_ledger.revision)?,
             OperatorStep::DecideVoidRow if is_given_up => self.answer_for_void_row()?,
             OperatorStep::CheckBooking { reference } => self.check_booking(reference)?,
+            OperatorStep::StateTotal => self.state_total_unasked()?,
             OperatorStep::RestoreRow => self.shop.publish(debt)?,
             OperatorStep::CheckVoidRow if excess > 0 => {
                 let payment = own_payments.next().context("no payment")?;

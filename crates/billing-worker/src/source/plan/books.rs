@@ -7,7 +7,7 @@
 use billing_client::v1::{self, NextStepKind};
 use billing_explain::facts::EntryFacts;
 use billing_source::{Debt, Row, RowState, RowSums};
-use billing_types::{BooksView, InvoiceStatus, Reference, RowReading, StopReason, rule};
+use billing_types::{BooksView, Currency, InvoiceStatus, Reference, RowReading, StopReason, rule};
 
 use super::{
     InvoiceAndRow, PlanSetup, RowQuestion, RowStep, counted_ids, has_id, is_listed,
@@ -28,7 +28,7 @@ pub(super) fn first_report(
     };
     let reading = first_reading(setup, row, debt, &sums);
     let mut report = v1::Row::new(open_row_report(row, debt, &[]).invoice.unwrap_or_default());
-    set_reading(&mut report, &reading);
+    set_reading(&mut report, &reading, row, debt.currency);
     Ok(RowStep::Report(report))
 }
 
@@ -49,7 +49,7 @@ pub(super) fn add_reading_of_paid_row(
             open: 0,
             ..first_reading(setup, row, debt, &sums)
         };
-        set_reading(report, &reading);
+        set_reading(report, &reading, row, debt.currency);
     }
 }
 
@@ -64,11 +64,12 @@ fn first_reading(setup: &PlanSetup, row: &Row, debt: &Debt, sums: &RowSums) -> R
     }
 }
 
-fn set_reading(report: &mut v1::Row, reading: &RowReading) {
+fn set_reading(report: &mut v1::Row, reading: &RowReading, row: &Row, currency: Currency) {
     if let Some(sums) = reading.sums.filter(|sums| sums.total > 0) {
         report.invoice.get_or_insert_default().amount_minor = sums.total.cast_signed();
     }
     report.reading = Some(reading.into());
+    report.payment_lines = row.payment_lines(currency).iter().map(Into::into).collect();
 }
 
 /// Returns the ids in the order in which the ledger stores them.
@@ -188,6 +189,9 @@ impl InvoiceAndRow<'_> {
         if !has_new_total && self.has_money_to_book(&reading) {
             return Ok(RowStep::Book);
         }
+        if !has_new_total && self.has_closed_over_difference(books, &reading) {
+            return Err(RowQuestion::differs_although_paid(invoice));
+        }
         let report = self.reading_report(&reading);
         let is_news = has_new_total || self.is_news(books, &reading, &report);
         if is_news && setup.may_change_ledger && !self.rise_awaits_attempt(books, &reading) {
@@ -234,6 +238,36 @@ impl InvoiceAndRow<'_> {
         self.check_not_reopened_after_failure()
     }
 
+    /// Returns the currency of the row's amounts. A closed row may name none.
+    fn currency(self) -> Currency {
+        self.row
+            .debt
+            .as_ref()
+            .unwrap_or(&self.invoice.debt)
+            .currency
+    }
+
+    /// Whether a paid invoice's row has closed while the books differed, and gives no sums that could
+    /// explain the difference. A report of the closed row would end it, and nobody would be told.
+    ///
+    /// For example, 80 are paid, and the row falls to 69 before it books them. If it had still asked
+    /// for 80, the booking would explain everything.
+    fn has_closed_over_difference(self, books: &BooksView, reading: &RowReading) -> bool {
+        let facts = &self.invoice.facts;
+        let Some(last) = books.reading.as_ref().filter(|_| books.differs) else {
+            return false;
+        };
+        let unlisted = facts
+            .receipts()
+            .filter(|entry| !last.listed.contains(&entry.id));
+        let not_in_row: i64 = unlisted.map(|entry| facts.kept_minor(entry)).sum();
+        self.invoice.has_status(InvoiceStatus::Paid)
+            && !facts.awaits_total()
+            && reading.open == 0
+            && reading.sums.is_none()
+            && last.open.cast_signed() != not_in_row
+    }
+
     /// Returns what the row shows. Fails if its values are invalid, or it may be another debt.
     fn reading(self, books: &BooksView) -> Result<RowReading, RowQuestion> {
         let InvoiceAndRow {
@@ -241,7 +275,7 @@ impl InvoiceAndRow<'_> {
             invoice,
             row,
         } = self;
-        let currency = row.debt.as_ref().unwrap_or(&invoice.debt).currency;
+        let currency = self.currency();
         let sums = row.sums(currency).map_err(RowQuestion::Unusable)?;
         let is_covered = sums.as_ref().is_some_and(|sums| sums.paid >= sums.total);
         // A file without `on_paid` still returns the rows that a worker has marked as paid.
@@ -413,7 +447,12 @@ impl InvoiceAndRow<'_> {
                 || bill.customer_id != invoice.debt.customer.as_str()
                 || bill.currency != invoice.debt.currency.as_str()
         });
+        // The lines matter only to a person who is asked.
+        let has_new_lines = books.lists_payments
+            && invoice.facts.awaits_total()
+            && books.payment_lines != self.row.payment_lines(self.currency());
         known != reading
+            || has_new_lines
             || books.awaits_reading
             || has_new_bill
             || invoice.source_name() != setup.name
@@ -453,7 +492,7 @@ impl InvoiceAndRow<'_> {
             .journal
             .as_ref()
             .map_or(0, |journal| journal.version);
-        set_reading(&mut report, reading);
+        set_reading(&mut report, reading, row, self.currency());
         report
     }
 

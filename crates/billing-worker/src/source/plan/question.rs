@@ -5,6 +5,8 @@ use billing_source::Debt;
 use billing_types::Money;
 use jiff::Timestamp;
 
+use crate::source::ledger::StatedInvoice;
+
 /// What to do about a void row whose invoice was paid. `reconcile` gives the same advice. The
 /// ledger has not heard that this row is void and asks no question about it, so it has no choices.
 pub const VOID_ROW_ADVICE: &str = "if your books have the payment as owed, book it in the application. Only if the row was void before the payment, refund it, unless it is disputed";
@@ -81,6 +83,11 @@ pub enum RowQuestion {
     BooksDiffer,
     #[error("it still asks for money, but its invoice is paid")]
     OpenAlthoughPaid,
+    /// With what the row has last asked for.
+    #[error(
+        "its row has asked for {0} although the invoice was paid, so the customer may have paid another sum than was owed"
+    )]
+    DiffersAlthoughPaid(Money),
     #[error("its total or its paid amount has changed since its invoice was finished")]
     SumsChanged,
     #[error("its row does not ask for {0}")]
@@ -135,6 +142,12 @@ pub enum ListedBy {
 }
 
 impl RowQuestion {
+    /// Returns [`RowQuestion::DiffersAlthoughPaid`] for this invoice.
+    pub fn differs_although_paid(invoice: &StatedInvoice) -> Self {
+        let asked = Money::new(invoice.facts.open_in_row(), invoice.debt.currency);
+        Self::DiffersAlthoughPaid(asked)
+    }
+
     /// Returns who puts the row among the things that need a person.
     pub fn listing(&self) -> ListedBy {
         match self {
@@ -168,6 +181,7 @@ impl RowQuestion {
             Self::MayBeSubmitted(_)
             | Self::VoidWithPayment(_)
             | Self::SumsChanged
+            | Self::DiffersAlthoughPaid(_)
             | Self::ClosedWithoutPayment(_)
             | Self::VoidWithoutPayment(_)
             | Self::CorrectionNotInRow(..)
@@ -251,10 +265,13 @@ impl RowQuestion {
             Self::OpenAlthoughPaid => {
                 "`billingctl invoice explain` shows what has paid it. If that money has come, book it in the application. If not, undo its entry or total"
             }
+            Self::DiffersAlthoughPaid(_) => {
+                "compare it with your books, and run `billingctl invoice answer` with --total and --other-money"
+            }
             Self::SumsChanged => "run `billing-worker reconcile --fix --since 30d`",
             Self::AsksLess(_) => "correct the row, or cancel the invoice",
             Self::MayCount(_) => {
-                "make sure that the application has booked it. Then let `payments` list it. Without that query, and only if the customer still owes the row's whole amount, run `billingctl source counted`"
+                "make sure that the application has booked it. Then let `payments` list it, or run `billingctl invoice answer` with --total and --other-money. Without that query, and only if the customer still owes the row's whole amount, run `billingctl source counted`"
             }
             Self::Overpaid { .. } => {
                 "if the application has closed the row for that payment, let `state` or `payments` name it. Otherwise see `billingctl invoice get` for the refund"
