@@ -173,6 +173,10 @@ fn an_ignored_balance_of_zero_keeps_its_invoice_out() {
         ("previous_balance", "0.00", "a=12000 b=5000"),
     ] {
         let file = format!("invoice_id;customer_id;amount;{heading}\na;c;120;{cell}\nb;c;50;170");
-        check_owed(file, &format!("--ignore-column {heading}"), expected);
+        check_owed(
+            file,
+            &format!("--columns amount=amount --ignore-column {heading}"),
+            expected,
+        );
     }
 }
