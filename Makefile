@@ -274,11 +274,12 @@ model: ## search every order of events around one invoice for a double charge, a
 
 WITH_PEERS = PATH="$(CURDIR)/target/peers/usr/bin:$(CURDIR)/target/peers/usr/sbin:$$PATH"
 
-bench: build bench-binary $(if $(filter all peers own-charges failover,$(firstword $(BENCH))),peers) ## every figure of docs/performance.md, in half an hour (BENCH='pairs --rounds 1' measures one thing)
+bench: build bench-binary $(if $(filter all peers own-charges failover,$(firstword $(BENCH))),peers) ## every figure of docs/performance.md, in three quarters of an hour (BENCH='pairs --rounds 1' measures one thing)
 	@$(WITH_PEERS) target/release/billing-bench $(BENCH) --json target/bench.json
 
-bench-cost: build bench-binary ## fails if a lease costs the nodes a fifth more CPU time than in the last release
+bench-cost: build bench-binary ## fails if a lease costs the nodes a fifth more CPU time than in the last release, or if the cost of a charge grows with the ledger
 	@target/release/billing-bench pairs --ways plain --callers 16,256 --rounds 9 --against last --fail-at-cost 1.2
+	@target/release/billing-bench growth --paid 100000,300000 --fail-at-cost 1.4
 
 bench-pace: build bench-binary ## charges a second at Stripe's rate limits, with one worker and with three (PACE='--workers 8')
 	@target/release/billing-bench pace $(PACE) --json target/bench-pace.json

@@ -117,11 +117,16 @@ impl Load {
         std::mem::replace(&mut *window, next).end()
     }
 
-    /// Lets every caller finish its operation. Fails when one has failed.
-    pub async fn stop(mut self) -> Result<()> {
-        self.stop.store(true, Ordering::Relaxed);
+    /// Waits until the callers have nothing left to do. Fails when one has failed.
+    pub async fn until_done(mut self) -> Result<()> {
         let ended = &mut self.ended;
         ended.await.context("the load thread panicked")?
+    }
+
+    /// Lets every caller finish its operation. Fails when one has failed.
+    pub async fn stop(self) -> Result<()> {
+        self.stop.store(true, Ordering::Relaxed);
+        self.until_done().await
     }
 }
 

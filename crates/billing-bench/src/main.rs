@@ -62,14 +62,16 @@ struct Args {
 
 #[derive(Debug, Parser)]
 enum Bench {
-    /// Every figure of docs/performance.md, in half an hour. Needs etcd, NATS and PostgreSQL
+    /// Every figure of docs/performance.md, in three quarters of an hour. Needs etcd, NATS and PostgreSQL
     All,
     /// Acquire and release pairs: by plain calls, over the Pipeline, and a hundred at once
     Pairs(pairs::Args),
     /// The same load on billingd, etcd and NATS, turn by turn
     Peers(pairs::ArgsWithPeers),
-    /// Begin and Finish around no provider call, beside two transactions on etcd
+    /// Begin and Finish around no provider call on a filled ledger, beside two transactions on etcd
     OwnCharges(own_charges::Args),
+    /// What an own charge costs the nodes while the ledger grows
+    Growth(own_charges::growth::Args),
     /// Live workers with default settings at a sandbox with Stripe's rate limits; one round
     Pace(pace::Args),
     /// A charge through the HTTP API, idle and beside a long queue, and as one request sent directly
@@ -97,8 +99,9 @@ enum Bench {
 }
 
 /// The measurements of `all`, as their command lines.
-const ALL: [&str; 12] = [
-    "own-charges --callers 1,16,64,256",
+const ALL: [&str; 13] = [
+    "own-charges --callers 1,64,256",
+    "growth --paid 100000,300000,1000000",
     "pace --workers 1 --invoices 1200",
     "api --idle-calls 10 --busy-calls 50",
     "burst --calls 750",
@@ -182,6 +185,7 @@ async fn measure(common: &CommonArgs, bench: &Bench) -> Result<Report> {
         Bench::Pairs(args) => pairs::run(common, args, &[]).await,
         Bench::Peers(args) => pairs::run(common, &args.load, &args.peers).await,
         Bench::OwnCharges(args) => own_charges::run(common, args).await,
+        Bench::Growth(args) => own_charges::growth::run(common, args).await,
         Bench::Pace(args) => pace::run(common, args).await,
         Bench::Api(args) => api::run(common, args).await,
         Bench::Burst(args) => api::run_burst(common, args).await,

@@ -1,0 +1,122 @@
+//! Decides which invoice each caller charges next, and checks that only new invoices are charged.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+use parking_lot::Mutex;
+
+use super::chargers::{Charger, Invoice, Way, scrambled};
+use crate::load::{Caller, Load, Operation, Size};
+use crate::stats::Latencies;
+
+const CONNECTIONS: usize = 8;
+/// The callers that fill a ledger.
+const FILLING_CALLERS: usize = 256;
+/// In a monthly run, one of this many calls meets a new invoice.
+pub const CALLS_PER_NEW_INVOICE: u64 = 10;
+
+/// The invoices of one ledger, which are charged in the order of their numbers. Clones share them.
+#[derive(Clone, Default)]
+pub struct Invoices {
+    /// The number of the next new invoice.
+    next: Arc<AtomicU64>,
+    /// Counts the calls, to give each an id.
+    calls: Arc<AtomicU64>,
+}
+
+/// What callers do.
+#[derive(Clone)]
+pub enum Work {
+    /// They charge new invoices until the ledger has this many.
+    New { until: u64 },
+    /// Most calls meet one of the first `paid` invoices.
+    MonthlyRun {
+        paid: u64,
+        latencies: Arc<Mutex<LatenciesByKind>>,
+    },
+}
+
+#[derive(Default)]
+pub struct LatenciesByKind {
+    pub new: Latencies,
+    pub paid: Latencies,
+}
+
+impl Invoices {
+    /// How many are paid, while no caller is at work.
+    pub fn paid(&self) -> u64 {
+        self.next.load(Ordering::Relaxed)
+    }
+
+    /// Charges new invoices until `until` are paid.
+    pub async fn fill(&self, way: Way, endpoints: Vec<String>, until: u64) -> Result<()> {
+        let work = Work::New { until };
+        let invoices = self.clone();
+        let open = move || invoices.callers(way, endpoints, FILLING_CALLERS, work);
+        Load::start(open).await?.until_done().await
+    }
+
+    pub async fn callers(
+        self,
+        way: Way,
+        endpoints: Vec<String>,
+        count: usize,
+        work: Work,
+    ) -> Result<Vec<impl Caller>> {
+        let size = Size::of(count, CONNECTIONS);
+        // Each of these chargers has a connection to every node.
+        let connections = match way {
+            Way::Plain => size.connections.div_ceil(endpoints.len()),
+            Way::Client | Way::Etcd => size.connections,
+        };
+        let mut chargers = Vec::new();
+        for _ in 0..connections {
+            chargers.push(Charger::connect(way, &endpoints).await?);
+        }
+        let mut callers = Vec::new();
+        for mut charger in chargers.iter().cycle().take(count).cloned() {
+            let invoices = self.clone();
+            let work = work.clone();
+            callers.push(async move || invoices.call(&mut charger, &work).await);
+        }
+        Ok(callers)
+    }
+
+    async fn call(&self, charger: &mut Charger, work: &Work) -> Result<Operation> {
+        let call = self.calls.fetch_add(1, Ordering::Relaxed);
+        let (number, is_new) = match work {
+            Work::New { until } => match self.take_new(*until) {
+                Some(number) => (number, true),
+                None => return Ok(Operation::NothingLeft),
+            },
+            Work::MonthlyRun { .. } if call.is_multiple_of(CALLS_PER_NEW_INVOICE) => {
+                (self.next.fetch_add(1, Ordering::Relaxed), true)
+            }
+            Work::MonthlyRun { paid, .. } => (scrambled(call) % paid, false),
+        };
+        let began = Instant::now();
+        let was_charged = charger.charge(&Invoice::numbered(number), call).await?;
+        ensure!(
+            was_charged == is_new,
+            "invoice {number}: new is {is_new}, and charged is {was_charged}"
+        );
+        if let Work::MonthlyRun { latencies, .. } = work {
+            let mut latencies = latencies.lock();
+            if is_new {
+                latencies.new.record(began.elapsed());
+            } else {
+                latencies.paid.record(began.elapsed());
+            }
+        }
+        Ok(Operation::Done(1))
+    }
+
+    fn take_new(&self, until: u64) -> Option<u64> {
+        let following = |next| (next < until).then_some(next + 1);
+        self.next
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, following)
+            .ok()
+    }
+}
