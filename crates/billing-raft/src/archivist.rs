@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use billing_core::limits::AUDIT_CHUNK_RECORDS;
-use billing_core::release::COMPRESSED_ARCHIVE;
+use billing_core::release::{COMPRESSED_ARCHIVE, SORTED_RUNS};
 use billing_core::{
     Archived, ArchivedAudit, ArchivedInvoice, AuditRecord, ChainHash, CustomerId, InvoiceId,
     Ledger, ListPlace, SearchKey, Sums,
@@ -300,6 +300,21 @@ impl Archivist {
         let _ = written.wait_for(|written| *written >= queued).await;
     }
 
+    /// Reads those of the invoice records with these numbers that this node has. Waits for
+    /// the queued records only if one of the numbers is not written yet.
+    pub async fn own_records(&self, numbers: Vec<u64>) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+        let queued = self.queued();
+        let count = numbers.len();
+        let read =
+            move |archive: &Archive| archive.get_each(ArchiveTable::Invoices, &numbers, usize::MAX);
+        let found = self.blocking(read.clone()).await?;
+        if found.len() == count {
+            return Ok(found);
+        }
+        self.written(queued).await;
+        self.blocking(read).await
+    }
+
     /// Waits until the queued records are written, but not for long: the disk may be full.
     pub async fn try_flush(&self) {
         // The caller reads the records that the archive has by then.
@@ -555,11 +570,14 @@ impl Archivist {
     }
 }
 
-/// Starts to compress once the upgrade is finished. Until then an operator may go back to a version
-/// that cannot read compressed records.
+/// Starts to use a newer format once the upgrade is finished. Until then an operator may go back to
+/// a version that cannot read it.
 fn follow_release(archive: &Archive, ledger: &Ledger) {
     if ledger.release_in_use() >= COMPRESSED_ARCHIVE {
         archive.start_compressing();
+    }
+    if ledger.release_in_use() >= SORTED_RUNS {
+        archive.start_writing_runs();
     }
 }
 
@@ -786,6 +804,31 @@ mod tests {
             follow_release(&archive, &ledger);
             assert_eq!(archive.compresses(), compresses, "release {release}");
         }
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn a_read_waits_only_for_a_record_that_is_not_written() -> Result<(), StoreError> {
+        let folder = tempfile::tempdir().expect("a folder");
+        let archive = disk_in(folder.path())?.archive;
+        let invoice = |number| ArchivedInvoice {
+            number,
+            invoice: InvoiceId::new(&format!("inv-{number}")).expect("an id"),
+            status: InvoiceStatus::Paid,
+            record: vec![7],
+        };
+        let rows = rows_of(Archived::Invoice(invoice(1)));
+        archive.append(&rows, ArchivePosition::default())?;
+        let archivist = Archivist::new(archive, Offload::Inline, FailStop::new(|_| {}));
+        archivist.push(vec![invoice(2)], Vec::new());
+
+        let written = std::pin::pin!(archivist.own_records(vec![1]));
+        assert!(futures::poll!(written).is_ready());
+        let mut queued = std::pin::pin!(archivist.own_records(vec![1, 2]));
+        assert!(futures::poll!(&mut queued).is_pending());
+        let running = tokio::spawn(archivist.clone().run());
+        assert_eq!(queued.await?.len(), 2);
+        running.abort();
         Ok(())
     }
 

@@ -76,6 +76,9 @@ pub const OWN_PAYMENTS: u32 = 7;
 /// The first release in which the ledger keeps the payment lines of a row.
 pub const PAYMENT_LINES: u32 = 7;
 
+/// The first release whose nodes write the index of their archive in sorted runs.
+pub const SORTED_RUNS: u32 = 7;
+
 /// The newest release that this program understands.
 pub const RELEASE: u32 = RELEASES.len() as u32;
 

@@ -3,7 +3,8 @@
 use redb::{ReadTransaction, TableDefinition};
 
 use super::health::ArchiveStage;
-use super::{Archive, ArchiveTable, NAMES, NAMES_BY_KEY, SUMS, indexed_in, open, position_in};
+use super::names::{NAMES, NAMES_BY_KEY};
+use super::{Archive, ArchiveTable, SUMS, indexed_in, open, position_in};
 use crate::StoreError;
 
 /// One step reads about this much. Each entry counts as [`ENTRY_COST_BYTES`] more than it has.
@@ -42,9 +43,11 @@ impl Archive {
         self.read(ArchiveStage::Salvaging, |transaction| {
             let next = match table {
                 0..3 => self.check_rows(transaction, ArchiveTable::ALL[*table], from)?,
-                3 => check_keys(transaction, NAMES, from)?,
-                4 => check_keys(transaction, NAMES_BY_KEY, from)?,
+                3 => check_keys(transaction, NAMES.tree, from)?,
+                4 => check_keys(transaction, NAMES_BY_KEY.tree, from)?,
                 5 => check_keys(transaction, SUMS, from)?,
+                6 => check_keys(transaction, NAMES.runs, from)?,
+                7 => check_keys(transaction, NAMES_BY_KEY.runs, from)?,
                 _ => {
                     position_in(transaction)?;
                     indexed_in(transaction)?;
@@ -91,11 +94,11 @@ fn check_keys<V: redb::Value>(
     };
     let mut bytes = 0;
     for entry in stored.range(from..)? {
-        let (key, _) = entry?;
+        let (key, value) = entry?;
         if bytes >= STEP_BYTES {
             return Ok(Some(key.value().to_vec()));
         }
-        bytes += key.value().len() + ENTRY_COST_BYTES;
+        bytes += key.value().len() + V::as_bytes(&value.value()).as_ref().len() + ENTRY_COST_BYTES;
     }
     Ok(None)
 }

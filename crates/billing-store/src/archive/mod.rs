@@ -3,8 +3,9 @@
 //! index that is derived from them.
 //!
 //! This file reads and writes rows. A *row* here is one archived record, and `records` has its
-//! stored form. The other files deal with damage: `blocks` and `check` find it, `database` replaces
-//! the damaged file, `salvage` finds its intact rows, and `repair` fills the new one.
+//! stored form. `search` finds rows in the index, which `names` and `runs` store. The other files
+//! deal with damage: `blocks` and `check` find it, `database` replaces the damaged file, `salvage`
+//! finds its intact rows, and `repair` fills the new one.
 //!
 //! Every call may block. A call that meets damage begins a repair (`archive/repair.rs`), and fails
 //! with [`StoreError::ArchiveDamaged`] if it needs what the new file does not have yet.
@@ -14,19 +15,22 @@ mod check;
 mod database;
 pub(crate) mod files;
 pub(crate) mod health;
-mod index_scan;
+mod names;
 mod records;
 mod repair;
+mod runs;
 mod salvage;
+mod search;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::ops::{Bound, Range};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use redb::{
     Database, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition,
@@ -36,13 +40,14 @@ use redb::{
 use self::database::ArchiveDatabase;
 use self::files::{ARCHIVE, ArchiveFolder};
 use self::health::ArchiveStage;
+use self::names::{Destination, NAMES, NAMES_BY_KEY};
 use crate::DiskSpace;
 use crate::StoreError;
 use crate::codec::{self, FolderSeed, KIND_ARCHIVED};
 use crate::file_system::durable_files::FileLock;
 
 pub use check::ArchiveCheckCursor;
-pub use index_scan::IndexEntry;
+pub use search::{ArchivedNames, IndexEntry};
 
 /// Audit records that are kept. Older ones are removed, 1,024 at a time.
 pub const AUDIT_KEPT_MAX: u64 = 100_000_000;
@@ -62,21 +67,14 @@ const AUDIT_REMOVED_PER_WRITE: usize = 32;
 const FREE_SPACE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Rows that one call of [`Archive::search_back`] reads.
 const ROWS_SEARCHED_MAX: usize = 10_000;
-/// Names that one call reads, to find those with a tag.
-const NAMES_READ_MAX: usize = 100_000;
 /// The pages that redb keeps in memory.
 const CACHE_BYTES: usize = 16 * 1024 * 1024;
 
 type RowTable = TableDefinition<'static, u64, &'static [u8]>;
-type NameTable = TableDefinition<'static, &'static [u8], u8>;
 type PositionTable = TableDefinition<'static, u8, u64>;
 const INVOICES: RowTable = TableDefinition::new("invoices");
 const AUDIT: RowTable = TableDefinition::new("audit");
 const AUDIT_FILTERS: RowTable = TableDefinition::new("audit filters");
-/// The tags of invoices. A key is the name, a zero byte and the number of the record.
-const NAMES: NameTable = TableDefinition::new("names");
-/// Like [`NAMES`], with one of [`IndexFields::keys`] and a zero byte before each name.
-const NAMES_BY_KEY: NameTable = TableDefinition::new("names by key");
 /// The [`ArchiveSum`] of each name in [`IndexFields::amounts`]. See [`INDEXED_INVOICES`].
 const SUMS: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("sums 3");
 /// The number up to which each table is complete.
@@ -189,10 +187,10 @@ pub struct IndexFields {
 
 impl IndexFields {
     /// The entries of the row with this number in [`NAMES_BY_KEY`].
-    fn names(&self, number: u64) -> impl Iterator<Item = (Vec<u8>, u8)> {
+    fn names(&self, number: u64) -> impl Iterator<Item = Bytes> {
         self.keys
             .iter()
-            .map(move |key| (name_key(Some(key), &self.name, number), self.tag))
+            .map(move |key| names::entry(Some(key), &self.name, number, self.tag))
     }
 }
 
@@ -226,6 +224,8 @@ pub struct Archive {
     is_stuck: Arc<AtomicBool>,
     /// See [`Archive::start_compressing`].
     compresses: Arc<AtomicBool>,
+    /// See [`Archive::start_writing_runs`].
+    writes_runs: Arc<AtomicBool>,
     /// How long a simulated disk needs before it begins to write.
     #[cfg(feature = "sim")]
     delay: Option<(Arc<dyn billing_env::Clock>, Duration)>,
@@ -269,6 +269,7 @@ impl Archive {
             seed,
             is_stuck: Arc::default(),
             compresses: Arc::default(),
+            writes_runs: Arc::default(),
             #[cfg(feature = "sim")]
             delay: None,
         }
@@ -283,6 +284,21 @@ impl Archive {
     /// Whether [`Archive::start_compressing`] was called.
     pub fn compresses(&self) -> bool {
         self.compresses.load(Ordering::Relaxed)
+    }
+
+    /// Writes the index in sorted runs from now on, until the archive is dropped. Versions before
+    /// 0.7 would miss those entries, so call this only once the upgrade is finished.
+    pub fn start_writing_runs(&self) {
+        self.writes_runs.store(true, Ordering::Relaxed);
+    }
+
+    fn destination(&self) -> Destination {
+        if self.writes_runs.load(Ordering::Relaxed) {
+            let may_merge = self.has_space_to_index();
+            Destination::Run { may_merge }
+        } else {
+            Destination::Tree
+        }
     }
 
     /// Waits until the disk has space for a megabyte of records. Await this before
@@ -441,7 +457,25 @@ impl Archive {
         rows: &[ArchiveRow],
     ) -> Result<(), redb::Error> {
         let sealed: Vec<_> = rows.iter().map(|row| self.seal(row)).collect();
-        insert_sealed(transaction, &sealed)
+        self.insert_sealed(transaction, &sealed)
+    }
+
+    fn insert_sealed(
+        &self,
+        transaction: &WriteTransaction,
+        rows: &[SealedRow],
+    ) -> Result<(), redb::Error> {
+        for table in ArchiveTable::ALL {
+            let mut stored = transaction.open_table(table.rows())?;
+            for row in rows.iter().filter(|row| row.table == table) {
+                stored.insert(row.number, row.record.as_slice())?;
+            }
+        }
+        let entries = rows
+            .iter()
+            .filter(|row| row.table == ArchiveTable::Invoices)
+            .map(|row| names::entry(None, &row.name, row.number, row.tag));
+        NAMES.insert(transaction, self.destination(), entries.collect())
     }
 
     /// Removes the audit rows that are too far below `newest`, with their keys. A node that has
@@ -455,7 +489,7 @@ impl Archive {
         let oldest = newest.saturating_sub(AUDIT_KEPT_MAX);
         let mut stored = transaction.open_table(AUDIT)?;
         let mut filters = transaction.open_table(AUDIT_FILTERS)?;
-        let mut names = transaction.open_table(NAMES_BY_KEY)?;
+        let mut entries = Vec::new();
         for _ in 0..AUDIT_REMOVED_PER_WRITE {
             let first = stored.first()?.map(|(number, _)| number.value());
             let Some(number) = first.filter(|first| *first < oldest) else {
@@ -467,11 +501,9 @@ impl Archive {
                 Some(record) => derive(table, &self.unseal(table, number, record.value())?),
                 None => None,
             };
-            for (name, _) in derived.unwrap_or_default().names(number) {
-                names.remove(name.as_slice())?;
-            }
+            entries.extend(derived.unwrap_or_default().names(number));
         }
-        Ok(())
+        NAMES_BY_KEY.remove(transaction, entries)
     }
 
     /// Adds up to `max` further rows of the table to the index, and returns how many.
@@ -514,7 +546,7 @@ impl Archive {
             let complete = transaction.open_table(POSITION)?;
             last = last.max(complete.get(0)?.map_or(0, |number| number.value()));
         }
-        insert_names(transaction, NAMES_BY_KEY, names)?;
+        NAMES_BY_KEY.insert(transaction, self.destination(), names)?;
         let mut stored = transaction.open_table(SUMS)?;
         for (name, added) in sums {
             let before = stored
@@ -663,95 +695,6 @@ impl Archive {
         })
     }
 
-    /// The numbers of up to `max` indexed audit rows below `before` that have this key, from the
-    /// highest down. Fails during a repair.
-    pub fn audit_with(&self, key: &[u8], before: u64, max: usize) -> Result<Vec<u64>, StoreError> {
-        self.read(ArchiveStage::Whole, |transaction| {
-            let tables = open(transaction, NAMES_BY_KEY)?.zip(open(transaction, AUDIT)?);
-            let Some((names, rows)) = tables else {
-                return Ok(Vec::new());
-            };
-            // An earlier release removes old rows without their keys.
-            let oldest = rows.first()?.map_or(0, |(number, _)| number.value());
-            let [from, to] = [oldest.min(before), before].map(|at| name_key(Some(key), &[], at));
-            let mut numbers = Vec::new();
-            for found in names.range(from.as_slice()..to.as_slice())?.rev().take(max) {
-                let (name, _) = found?;
-                numbers.extend(name.value().last_chunk().copied().map(u64::from_be_bytes));
-            }
-            Ok(numbers)
-        })
-    }
-
-    /// Returns up to `max` distinct index keys ([`IndexFields::keys`]) that begin with `prefix`, in
-    /// order. Fails during a repair.
-    pub fn keys(&self, prefix: &[u8], max: usize) -> Result<Vec<Vec<u8>>, StoreError> {
-        self.read(ArchiveStage::Whole, |transaction| {
-            let Some(stored) = open(transaction, NAMES_BY_KEY)? else {
-                return Ok(Vec::new());
-            };
-            let mut keys = Vec::new();
-            let mut from = prefix.to_vec();
-            while keys.len() < max
-                && let Some((entry, _)) = stored.range(from.as_slice()..)?.next().transpose()?
-                && let Some(key) = entry.value().split(|byte| *byte == 0).next()
-                && key.starts_with(prefix)
-            {
-                from = [key, &[1]].concat();
-                keys.push(key.to_vec());
-            }
-            Ok(keys)
-        })
-    }
-
-    /// Returns a page of archived invoices whose names come after `after`, sorted by name. With
-    /// `key`, only the indexed invoices that have it. With `tag`, only the invoices that have it.
-    ///
-    /// The page ends after `max` records, or after 100,000 were read, so it may be short or empty.
-    /// All records of one name stay on one page, even beyond `max`.
-    pub fn names(
-        &self,
-        key: Option<&[u8]>,
-        after: &[u8],
-        tag: Option<u8>,
-        max: usize,
-    ) -> Result<ArchivedNames, StoreError> {
-        let after = name_key(key, after, u64::MAX);
-        let (table, prefix) = match key {
-            Some(key) => (NAMES_BY_KEY, [key, &[0]].concat()),
-            None => (NAMES, Vec::new()),
-        };
-        let needed = key.map_or(ArchiveStage::Indexing, |_| ArchiveStage::Whole);
-        self.read(needed, |transaction| {
-            let mut names = ArchivedNames::default();
-            let Some(stored) = open(transaction, table)? else {
-                return Ok(names);
-            };
-            let above = (Bound::Excluded(after.as_slice()), Bound::Unbounded);
-            for (nth, found) in stored.range::<&[u8]>(above)?.enumerate() {
-                let (entry, found_tag) = found?;
-                let Some(entry) = entry.value().strip_prefix(prefix.as_slice()) else {
-                    break;
-                };
-                let Some((name, number)) = entry.split_last_chunk::<8>() else {
-                    continue;
-                };
-                let name = name.strip_suffix(&[0]).unwrap_or(name).to_vec();
-                let full = names.found.len() >= max || nth >= NAMES_READ_MAX;
-                // An invoice may have several records, and they stay on one page.
-                if full && names.read_to.as_ref() != Some(&name) {
-                    return Ok(names);
-                }
-                names.read_to = Some(name.clone());
-                if tag.is_none_or(|tag| tag == found_tag.value()) {
-                    names.found.push((name, u64::from_be_bytes(*number)));
-                }
-            }
-            names.read_to = None;
-            Ok(names)
-        })
-    }
-
     /// Returns a [`StoreError::Damaged`] that says that record `number` is missing. Checks nothing,
     /// and begins no repair.
     pub fn lacks(&self, number: u64) -> StoreError {
@@ -762,49 +705,6 @@ impl Archive {
     pub fn damaged(&self, what: &str) -> StoreError {
         StoreError::damaged(&*self.location, what.to_owned())
     }
-}
-
-/// A page of [`Archive::names`].
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct ArchivedNames {
-    /// The name and the record number of each invoice.
-    pub found: Vec<(Vec<u8>, u64)>,
-    /// The next page begins after this name. `None`: there is none.
-    pub read_to: Option<Vec<u8>>,
-}
-
-fn name_key(key: Option<&[u8]>, name: &[u8], number: u64) -> Vec<u8> {
-    match key {
-        Some(key) => [key, &[0], name, &[0], &number.to_be_bytes()].concat(),
-        None => [name, &[0], &number.to_be_bytes()].concat(),
-    }
-}
-
-fn insert_sealed(transaction: &WriteTransaction, rows: &[SealedRow]) -> Result<(), redb::Error> {
-    for table in ArchiveTable::ALL {
-        let mut stored = transaction.open_table(table.rows())?;
-        for row in rows.iter().filter(|row| row.table == table) {
-            stored.insert(row.number, row.record.as_slice())?;
-        }
-    }
-    let named = rows
-        .iter()
-        .filter(|row| row.table == ArchiveTable::Invoices)
-        .map(|row| (name_key(None, &row.name, row.number), row.tag));
-    insert_names(transaction, NAMES, named.collect())
-}
-
-fn insert_names(
-    transaction: &WriteTransaction,
-    table: NameTable,
-    mut names: Vec<(Vec<u8>, u8)>,
-) -> Result<(), redb::Error> {
-    names.sort_unstable(); // Neighbours share a page.
-    let mut stored = transaction.open_table(table)?;
-    for (name, tag) in &names {
-        stored.insert(name.as_slice(), tag)?;
-    }
-    Ok(())
 }
 
 /// Opens a table for reading. Returns `None` if nothing was written to it yet.

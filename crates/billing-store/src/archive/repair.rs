@@ -12,8 +12,7 @@ use super::health::{ArchiveHealth, ArchiveStage, RepairObstacle};
 use super::salvage;
 use super::{
     AUDIT, Archive, ArchivePosition, ArchiveRow, ArchiveTable, DeriveIndexFields, FREE_BYTES_MIN,
-    INVOICES, IndexFields, SealedRow, advance, commit, insert_sealed, open, position_in,
-    retry_after_damage,
+    INVOICES, IndexFields, SealedRow, advance, commit, open, position_in, retry_after_damage,
 };
 use crate::codec::ENVELOPE_BYTES;
 use crate::{DiskSpace, StoreError};
@@ -140,7 +139,9 @@ impl Archive {
                 }
             }
             if !rows.is_empty() {
-                commit(database, |transaction| insert_sealed(transaction, &rows))?;
+                commit(database, |transaction| {
+                    self.insert_sealed(transaction, &rows)
+                })?;
             }
             self.repair.lock().salvaged = if end < length {
                 (found, nth, end)

@@ -5,13 +5,20 @@ use std::fs;
 use super::*;
 
 /// Without a cache, so that each read meets the file as it is.
-fn open_in(folder: &Path, seed: u32) -> Result<Archive, StoreError> {
+fn open_before_upgrade(folder: &Path, seed: u32) -> Result<Archive, StoreError> {
     let files = Box::new(ArchiveFolder {
         path: folder.to_owned(),
         _lock: crate::file_system::durable_files::lock(folder)?,
     });
     let database = ArchiveDatabase::open(files, ARCHIVE.into(), FolderSeed(seed), 0)?;
     Ok(Archive::new(database, FolderSeed(seed)))
+}
+
+/// As after a finished upgrade.
+fn open_in(folder: &Path, seed: u32) -> Result<Archive, StoreError> {
+    let archive = open_before_upgrade(folder, seed)?;
+    archive.start_writing_runs();
+    Ok(archive)
 }
 
 fn row(number: u64, name: &str, value: &str) -> ArchiveRow {
@@ -113,8 +120,8 @@ fn an_index_of_version_0_4_is_built_again_and_keeps_its_own_position() -> Result
     archive.append(&[invoice(1, "ana may"), invoice(2, "ana")], NOWHERE)?;
     archive.write(|transaction| {
         transaction.open_table(INDEXED)?.insert(0, 2)?;
-        let name = name_key(Some(b"ana"), b"inv-00001", 1);
-        insert_names(transaction, NAMES_BY_KEY, vec![(name, 0)])
+        let entry = names::entry(Some(b"ana"), b"inv-00001", 1, 0);
+        NAMES_BY_KEY.insert(transaction, Destination::Tree, vec![entry])
     })?;
     assert_eq!(archive.indexed()?.invoices, 0);
 
@@ -213,6 +220,54 @@ fn old_audit_rows_are_removed_with_their_keys() -> Result<(), StoreError> {
     assert_eq!(archive.audit_with(b"ana", u64::MAX, 9)?, [1_025]);
     assert_eq!(archive.keys(b"", 9)?, [b"ana".as_slice(), b"cleo"]);
     assert_eq!(archive.get(ArchiveTable::AuditFilters, 1)?, None);
+    Ok(())
+}
+
+#[test]
+fn searches_join_the_entries_from_before_and_after_the_upgrade() -> Result<(), StoreError> {
+    let folder = tempfile::tempdir().expect("a folder");
+    let archive = open_before_upgrade(folder.path(), 7)?;
+    let append = |number: u64, name: &str| {
+        let audit = ArchiveRow {
+            table: ArchiveTable::Audit,
+            ..row(number, "", " log")
+        };
+        let rows = [row(number, name, &format!("{name} ana by-{name}")), audit];
+        let position = ArchivePosition {
+            invoices: 0,
+            audit: number,
+        };
+        archive.append_and_index(&rows, position, derive)
+    };
+    append(1, "b")?;
+    append(2, "d")?;
+    let has_runs = archive.read(ArchiveStage::Whole, |transaction| {
+        Ok(open(transaction, NAMES.runs)?.is_some()
+            || open(transaction, NAMES_BY_KEY.runs)?.is_some())
+    })?;
+    assert!(!has_runs, "an earlier release must find every entry");
+
+    archive.start_writing_runs();
+    // A restarted node stores row 2 again.
+    for (number, name) in (2..).zip(["d", "c", "a", "e", "b"]) {
+        append(number, name)?;
+    }
+    let by_name = [4, 1, 6, 3, 2, 5];
+    assert_eq!(numbers(&archive, "ana")?, by_name);
+    let names = archive.names(None, b"", None, 9)?.found;
+    assert!(names.iter().map(|(_, number)| number).eq(&by_name));
+    assert_eq!(archive.keys(b"by-", 3)?, [b"by-a", b"by-b", b"by-c"]);
+    assert_eq!(archive.audit_with(b"log", 5, 3)?, [4, 3, 2]);
+    let each = archive.names_of_each(&[b"by-b".into(), b"by-x".into()], 9)?;
+    assert_eq!(each[0].found, [(b"b".into(), 1), (b"b".into(), 6)]);
+    assert_eq!(each[1], ArchivedNames::default());
+
+    let position = ArchivePosition {
+        invoices: 0,
+        audit: AUDIT_KEPT_MAX + 7,
+    };
+    archive.append_and_index(&[invoice(7, "ben")], position, derive)?;
+    assert!(archive.keys(b"log", 9)?.is_empty());
     Ok(())
 }
 

@@ -50,9 +50,7 @@ impl PeerArchives {
     pub async fn records(&self, numbers: BTreeSet<u64>) -> Result<Vec<ArchivedRecord>, StoreError> {
         let archivist = &self.archivist;
         let table = ArchiveTable::Invoices;
-        archivist.written(archivist.queued()).await;
-        let wanted: Vec<_> = numbers.iter().copied().collect();
-        let own = archivist.blocking(move |archive| archive.get_each(table, &wanted, usize::MAX));
+        let own = archivist.own_records(numbers.iter().copied().collect());
         let mut found: BTreeMap<_, _> = own.await?.into_iter().collect();
         let mut missing: Vec<_> = numbers.into_iter().collect();
         missing.retain(|number| !found.contains_key(number));

@@ -304,12 +304,15 @@ impl PaymentCheck<'_> {
 /// Returns those payments whose id the archive's index has for another invoice, or may have.
 fn with_archived_id(
     archive: &Archive,
-    payments: Vec<HeldPayment>,
+    mut payments: Vec<HeldPayment>,
 ) -> Result<Vec<HeldPayment>, StoreError> {
+    payments.sort_by(|one, other| one.id.cmp(&other.id));
+    let keys: Vec<_> = payments
+        .iter()
+        .map(|payment| invoice_key(&SearchKey::Reference(payment.id.clone())))
+        .collect();
     let mut known = Vec::new();
-    for payment in payments {
-        let key = invoice_key(&SearchKey::Reference(payment.id.clone()));
-        let names = archive.names(Some(&key), b"", None, 1)?;
+    for (payment, names) in payments.into_iter().zip(archive.names_of_each(&keys, 1)?) {
         let own = payment.invoice.as_str().as_bytes();
         if names.read_to.is_some() || names.found.iter().any(|(name, _)| name != own) {
             known.push(payment);
