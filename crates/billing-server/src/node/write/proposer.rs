@@ -106,6 +106,7 @@ pub(crate) async fn run(
         let batch = releases::as_every_node_understands(&node, batch);
         let batch = disk_limit.refuse_if_full(&node, batch);
         let batch = memory_limit.refuse_if_full(&node, batch);
+        let batch = record_retry.take_archived_begins(batch);
         if batch.is_empty() {
             continue;
         }

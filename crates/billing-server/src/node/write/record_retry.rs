@@ -5,12 +5,12 @@
 //! The ledger answers such a command with `RecordNeeded`, and changes nothing. An invoice's
 //! *record* is its encoded state in the archive on the disk.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use billing_core::{Actor, ArchivedRecord, Command, Reply, WithRecords};
 use tokio::sync::oneshot;
 
-use super::proposals::{Answer, PendingAnswer, ProposalQueue, await_answers};
+use super::proposals::{Answer, PendingAnswer, ProposalQueue, QueuedCommand, await_answers};
 use crate::node::disk::peer_archives::PeerArchives;
 use crate::raft::bounds::BATCH_BYTES_MAX;
 use crate::raft::error::CallError;
@@ -18,6 +18,8 @@ use crate::raft::runtime::spawn;
 
 /// A command with its records, without its frame. More would not fit into a log entry.
 const PART_BYTES_MAX: usize = BATCH_BYTES_MAX - 4 * 1024;
+/// The records of one batch that are read together. Further ones are read for each command.
+const READ_TOGETHER_MAX: usize = 1_024;
 
 #[derive(Clone)]
 pub(crate) struct RecordRetry {
@@ -26,18 +28,36 @@ pub(crate) struct RecordRetry {
 }
 
 impl RecordRetry {
+    /// Takes each Begin on an archived invoice out of the batch, and proposes it with its record. So
+    /// it passes the log once. A monthly run has many of them.
+    pub fn take_archived_begins(&self, mut batch: Vec<QueuedCommand>) -> Vec<QueuedCommand> {
+        let needs_record = |queued: &mut QueuedCommand| {
+            let command = &queued.command;
+            matches!(
+                command,
+                Command::BeginOwnCharge(_) | Command::BeginOwnAttempt(_)
+            ) && !self.numbers_needed(command).is_empty()
+        };
+        let begins = batch
+            .extract_if(.., needs_record)
+            .map(|queued| ((queued.actor, queued.command), queued.reply));
+        self.repeat(begins.collect());
+        batch
+    }
+
     /// Spawns a task that proposes these commands again, in order, each with the archived records
-    /// that it needs, and sends the answers to their callers. The ledger has answered each with
-    /// [`Reply::RecordNeeded`].
+    /// that it needs, and sends the answers to their callers. None of them has changed the ledger.
     pub fn repeat(&self, commands: Vec<((Actor, Command), oneshot::Sender<Answer>)>) {
         if commands.is_empty() {
             return;
         }
         let record_retry = self.clone();
         spawn(async move {
+            let all = commands.iter().map(|((_, command), _)| command);
+            let at_hand = record_retry.read_together(all).await;
             let mut proposed = Vec::with_capacity(commands.len());
             for ((actor, command), reply) in commands {
-                proposed.push((record_retry.propose(actor, command).await, reply));
+                proposed.push((record_retry.propose(actor, command, &at_hand).await, reply));
             }
             for (pending, reply) in proposed {
                 // Fails when the caller has given up.
@@ -46,30 +66,52 @@ impl RecordRetry {
         });
     }
 
+    fn numbers_needed(&self, command: &Command) -> BTreeSet<u64> {
+        let state = self.copies.peers.node.replica.state();
+        state
+            .ledger
+            .records_needed(without_records(command))
+            .collect()
+    }
+
+    /// Returns those records of the commands that one read of this node's disk finds, by number.
+    async fn read_together(
+        &self,
+        commands: impl Iterator<Item = &Command>,
+    ) -> BTreeMap<u64, Vec<u8>> {
+        let numbers = commands.flat_map(|command| self.numbers_needed(command));
+        let numbers: BTreeSet<_> = numbers.take(READ_TOGETHER_MAX).collect();
+        let read = self
+            .copies
+            .archivist
+            .own_records(numbers.into_iter().collect());
+        // After an error, each command reads its own records, and reports what goes wrong.
+        read.await.unwrap_or_default().into_iter().collect()
+    }
+
     /// Proposes the command with the records that it needs, in one or several parts.
     async fn propose(
         &self,
         actor: Actor,
         command: Command,
+        at_hand: &BTreeMap<u64, Vec<u8>>,
     ) -> Result<Vec<Result<PendingAnswer, CallError>>, CallError> {
-        // Such a command has changed nothing, so it can be proposed anew.
-        let command = match command {
-            Command::WithRecords(with) => with.command,
-            command => command,
+        let numbers = self.numbers_needed(&command);
+        let record = |&number| {
+            let record = at_hand.get(&number)?.clone();
+            Some(ArchivedRecord { number, record })
         };
-        let node = &self.copies.peers.node;
-        let numbers: BTreeSet<u64> = {
-            let state = node.replica.state();
-            state.ledger.records_needed(&command).collect()
+        let records = match numbers.iter().map(record).collect() {
+            Some(records) => records,
+            None => self.copies.records(numbers).await.map_err(|error| {
+                let refused = CallError::not_applied(error.to_string());
+                if error.is_fatal() {
+                    self.copies.peers.node.fail_stop.trip(error);
+                }
+                refused
+            })?,
         };
-        let records = self.copies.records(numbers).await.map_err(|error| {
-            let refused = CallError::not_applied(error.to_string());
-            if error.is_fatal() {
-                node.fail_stop.trip(error);
-            }
-            refused
-        })?;
-        Ok(divide(command, records)
+        Ok(divide(without_records(&command).clone(), records)
             .into_iter()
             .map(|part| self.proposals.push(actor.clone(), part))
             .collect())
@@ -98,6 +140,14 @@ impl RecordRetry {
             }
         }
         Ok(Ok(Reply::Each(each)))
+    }
+}
+
+/// Returns the command as its caller has sent it. Records that it has brought were outdated.
+fn without_records(command: &Command) -> &Command {
+    match command {
+        Command::WithRecords(with) => &with.command,
+        command => command,
     }
 }
 
