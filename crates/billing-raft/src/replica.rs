@@ -2,7 +2,7 @@
 //! the proposer use it.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use billing_core::{ClusterTime, Ledger};
 use tokio::sync::{Notify, watch};
@@ -46,6 +46,8 @@ pub struct AppliedState {
     /// Counts the leases that expired in entries that this process proposed as the leader. So no
     /// other node counts them too, and neither does a replay of the log.
     pub expired_leases: u64,
+    /// The hash of the current state, once it was asked for. [`Replica::state_mut`] forgets it.
+    current_hash: OnceLock<[u8; 32]>,
     samples: VecDeque<StateHash>,
     noted: Option<u64>,
     hash_due: watch::Sender<u64>,
@@ -61,6 +63,7 @@ impl AppliedState {
             hashes: VecDeque::new(),
             failed_self_checks: 0,
             expired_leases: 0,
+            current_hash: OnceLock::new(),
             samples: VecDeque::new(),
             noted: None,
             hash_due: watch::Sender::new(0),
@@ -71,7 +74,7 @@ impl AppliedState {
     pub fn hash(&self) -> StateHash {
         StateHash {
             index: self.applied_index().unwrap_or(0),
-            hash: self.ledger.state_hash(),
+            hash: *self.current_hash.get_or_init(|| self.ledger.state_hash()),
         }
     }
 
@@ -167,7 +170,9 @@ impl Replica {
     /// has panicked.
     pub fn state_mut(&self) -> RwLockWriteGuard<'_, AppliedState> {
         let state = self.state.write();
-        state.unwrap_or_else(|poisoned| self.apply_panicked(poisoned))
+        let mut state = state.unwrap_or_else(|poisoned| self.apply_panicked(poisoned));
+        state.current_hash.take();
+        state
     }
 
     /// The ledger may be half changed, so the node ends instead of serving it.
