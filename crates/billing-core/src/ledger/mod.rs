@@ -37,7 +37,6 @@ mod sharing;
 pub(crate) mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use billing_leases::SessionTable;
 use serde::{Deserialize, Serialize};
@@ -62,11 +61,11 @@ use crate::rejection::Rejection;
 use crate::release::{Formats, JOURNAL};
 use crate::reply::{Alarm, Applied, ArchivedAudit, ArchivedInvoice, Reply};
 use crate::rule;
-use crate::table::Table;
 use legacy::Addition;
 use record::archive::Archive;
 use record::audit_log::AuditLog;
 use record::index::Index;
+use record::invoice_table::InvoiceTable;
 use record::snapshot::FORMAT_OLDEST;
 use record::state::{IndexEntries, Invoice};
 
@@ -133,7 +132,7 @@ pub struct Ledger {
     scalars: Scalars,
     sessions: SessionTable,
     /// The invoices in memory, and the ids that are only leased.
-    invoices: Table<Arc<Invoice>>,
+    invoices: InvoiceTable,
     /// The paused providers, each with the operator's reason.
     paused: BTreeMap<ProviderId, Evidence>,
     /// Set while charges are paused at all providers, with the name that stands for all of them.
@@ -255,7 +254,7 @@ impl Ledger {
             config,
             scalars: Scalars::default(),
             sessions: SessionTable::default(),
-            invoices: Table::default(),
+            invoices: InvoiceTable::default(),
             paused: BTreeMap::new(),
             charges_paused: None,
             release: 1,
@@ -346,6 +345,7 @@ impl Ledger {
             .collect();
         self.archive_settled();
         self.archive_excess_audit(time_before);
+        self.pack_again(batch);
         self.finish(time_before);
         Applied {
             results,
@@ -524,6 +524,19 @@ impl Ledger {
         Reply::Each(results.collect())
     }
 
+    /// Packs the settled invoices that these commands have only read.
+    fn pack_again(&mut self, batch: &[(Actor, Command)]) {
+        if self.index.settled.is_empty() {
+            return;
+        }
+        for id in batch
+            .iter()
+            .flat_map(|(_, command)| command.invoices_read())
+        {
+            self.invoices.pack(id);
+        }
+    }
+
     /// Updates the state hash if many records have changed. In debug builds, checks the invariants.
     fn finish(&mut self, time_before: ClusterTime) {
         debug_assert!(
@@ -603,7 +616,7 @@ impl Ledger {
     }
 
     fn invoice(&self, id: &InvoiceId) -> Option<&Invoice> {
-        self.invoices.get(id).map(Arc::as_ref)
+        self.invoices.get(id)
     }
 
     /// Removes the record of an id that was only leased, once it has no lease and no waiter.

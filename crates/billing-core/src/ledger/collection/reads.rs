@@ -38,7 +38,8 @@ impl Ledger {
     /// finished. So a caller can pause after a fixed amount of work. Call it on a copy of the ledger.
     pub fn unfinished(&self) -> impl Iterator<Item = Option<Unfinished<'_>>> {
         let workers = self.workers();
-        self.invoices.values().map(move |invoice| {
+        self.invoices.plain_values().map(move |invoice| {
+            let invoice = invoice?;
             let case = self.collection(invoice, &workers, self.wall_earliest())?;
             let mut unfinished = Unfinished::new(&invoice.id, case, invoice.balance().due);
             unfinished.awaits_customer_since = case
@@ -58,7 +59,8 @@ impl Ledger {
     ) -> impl Iterator<Item = Option<(&InvoiceId, Option<Collection>)>> {
         let workers = self.workers();
         let wall = wall.max(self.wall_earliest());
-        self.invoices.values().map(move |invoice| {
+        self.invoices.plain_values().map(move |invoice| {
+            let invoice = invoice?;
             let case = self.collection(invoice, &workers, wall);
             invoice.has_news(case).then_some((&invoice.id, case))
         })
@@ -67,7 +69,8 @@ impl Ledger {
     /// Whether the invoice's due date or deferral is still ahead by the ledger's own time.
     #[must_use]
     pub fn is_due_later(&self, id: &InvoiceId) -> bool {
-        self.invoice(id)
+        self.invoices
+            .peek(id)
             .is_some_and(|invoice| invoice.not_before() > self.wall_earliest())
     }
 
@@ -75,7 +78,7 @@ impl Ledger {
     pub fn person_reasons(&self) -> impl Fn(&InvoiceId) -> Option<PersonReason> {
         let workers = self.workers();
         move |id| {
-            self.collection(self.invoice(id)?, &workers, self.wall_earliest())?
+            self.collection(self.invoices.get_plain(id)?, &workers, self.wall_earliest())?
                 .reason()
         }
     }
@@ -99,7 +102,8 @@ impl Ledger {
                 invoice.awaits_new_method(self.wall_latest()).is_some()
             }
         };
-        self.scan(self.ids_after(after), limit, |invoice| {
+        self.scan(self.ids_after(after), limit, |id| {
+            let invoice = self.invoices.get_plain(id)?;
             matches(invoice).then(|| self.view(invoice))
         })
     }

@@ -217,12 +217,11 @@ impl Ledger {
         self.extension = LedgerExtension::default();
         self.extension.totals_since = totals_since;
         if self.release >= BALANCES {
-            let attempts = self
-                .invoices
-                .values()
-                .flat_map(|invoice| invoice.slot.attempts());
-            for terms in attempts.filter_map(|attempt| attempt.terms.as_ref()) {
-                note_mode(&mut self.extension, terms);
+            for invoice in self.invoices.values() {
+                let attempts = invoice.slot.attempts().iter();
+                for terms in attempts.filter_map(|attempt| attempt.terms.as_ref()) {
+                    note_mode(&mut self.extension, terms);
+                }
             }
         }
     }

@@ -1,6 +1,8 @@
 //! Lets an application read, cancel and retry its invoice, and record a transfer or a credit note.
 //! Leaves the money to the rules that every invoice has. See docs/internals/own-invoices.md.
 
+use std::borrow::Cow;
+
 use crate::collection::Collection;
 use crate::command::{
     CancelDebt, CancelInvoice, ChangeOwnInvoice, OwnChange, OwnEntry, RecordEntry, RetryInvoice,
@@ -10,8 +12,8 @@ use crate::digest::{Tag, digest};
 use crate::entry::EntryKind;
 use crate::ids::{Evidence, InvoiceId, Reference};
 use crate::ledger::Ledger;
-use crate::ledger::record::archive::unpack;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::packed::unpack;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::{LOST_ATTEMPTS_MAX, OWN_RETRIES_MAX};
 use crate::own_invoice::OwnInvoiceView;
@@ -130,7 +132,8 @@ impl Ledger {
 
     /// Refuses an invoice in memory that workers charge, or may charge.
     pub fn check_not_of_workers(&self, id: &InvoiceId) -> Result<(), Rejection> {
-        self.invoice(id).map_or(Ok(()), Invoice::check_is_own)
+        let known = self.invoices.peek(id);
+        known.map_or(Ok(()), |invoice| invoice.check_is_own())
     }
 
     /// Returns what an application sees of its invoice. `archived` is its record, if it has left the
@@ -140,14 +143,14 @@ impl Ledger {
         id: &InvoiceId,
         archived: Option<&[u8]>,
     ) -> Result<OwnInvoiceView, Rejection> {
-        let archived = archived.and_then(unpack);
-        let known = archived.as_ref().or(self.invoice(id));
+        let archived = archived.and_then(unpack).map(Cow::Owned);
+        let known = archived.or_else(|| self.invoices.peek(id));
         let Some(invoice) = known.filter(|invoice| !invoice.is_lease_only()) else {
             let invoice = id.clone();
             return Err(Rejection::NotFound { invoice });
         };
         invoice.check_is_own()?;
-        Ok(self.own_invoice_of(invoice))
+        Ok(self.own_invoice_of(&invoice))
     }
 
     fn own_invoice_of(&self, invoice: &Invoice) -> OwnInvoiceView {

@@ -8,7 +8,7 @@ use crate::journal::FactKind;
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::query::listing::SearchKey;
-use crate::ledger::record::archive::unpack;
+use crate::ledger::record::packed::unpack;
 use crate::ledger::record::state::Invoice;
 use crate::payment_check::{HeldPayment, UncheckedPayments};
 use crate::reply::Reply;
@@ -82,7 +82,7 @@ impl Ledger {
     /// Returns the payments of an invoice, or None if it is unknown or archived.
     #[must_use]
     pub fn held_payments(&self, id: &InvoiceId) -> Option<Vec<HeldPayment>> {
-        self.invoice(id).map(Invoice::held_payments)
+        Some(self.invoices.peek(id)?.held_payments())
     }
 }
 

@@ -31,7 +31,8 @@ impl Ledger {
             more_after: None,
         };
         let page = |since: fn(&Invoice) -> Option<WallTime>| {
-            self.scan(self.index.listed(status).iter_after(after), PAGE_MAX, since)
+            let ids = self.index.listed(status).iter_after(after);
+            self.scan(ids, PAGE_MAX, |id| since(self.invoice(id)?))
         };
         match status {
             InvoiceStatus::Paid | InvoiceStatus::Cancelled => only(None),

@@ -19,7 +19,6 @@ impl Ledger {
     /// Whether the invoice is in memory, and matches the filter.
     #[must_use]
     pub fn is_match(&self, filter: &InvoiceFilter, id: &InvoiceId) -> bool {
-        self.invoice(id)
-            .is_some_and(|invoice| filter.matches(invoice))
+        self.matching(filter, id).is_some()
     }
 }

@@ -6,7 +6,7 @@ use super::listing::SearchKey;
 use crate::day::Day;
 use crate::ids::{InvoiceId, WallTime};
 use crate::ledger::Ledger;
-use crate::ledger::record::archive::unpack;
+use crate::ledger::record::packed::unpack;
 use crate::ledger::record::state::Invoice;
 use crate::limits::PAGE_MAX;
 use crate::query::{InvoiceMovements, MovementFilter, Period};
@@ -69,7 +69,7 @@ impl Ledger {
         after: Option<&InvoiceId>,
         limit: usize,
     ) -> ScanPage<InvoiceMovements> {
-        let select = |invoice: &Invoice| select(filter, invoice);
+        let select = |id: &InvoiceId| self.movements_of(filter, id);
         let keys = movement_keys(filter);
         if keys.is_empty() {
             return self.scan(self.ids_after(after), limit, select);
@@ -91,7 +91,7 @@ impl Ledger {
         filter: &MovementFilter,
         id: &InvoiceId,
     ) -> Option<InvoiceMovements> {
-        select(filter, self.invoice(id)?)
+        select(filter, &*self.invoices.peek(id)?)
     }
 
     /// Whether an invoice in memory has a movement without a date.

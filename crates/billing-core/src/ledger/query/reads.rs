@@ -1,5 +1,7 @@
 //! Reads: single records, pages of records, counts and the audit log. Changes nothing.
 
+use std::borrow::Cow;
+
 use super::listing::{Group, Listing, SearchKey};
 use crate::audit::{AuditEvent, AuditRecord, ChainHash};
 use crate::command::ProviderAccount;
@@ -58,6 +60,12 @@ impl InvoiceFilter {
             && self
                 .group
                 .is_none_or(|(_, group)| !Group::DUE.contains(&group))
+    }
+
+    /// Whether a PAID or CANCELLED invoice may match.
+    fn wants_settled(&self) -> bool {
+        let is_settled = |status| matches!(status, InvoiceStatus::Paid | InvoiceStatus::Cancelled);
+        !self.unpaid && self.status.is_none_or(is_settled)
     }
 
     /// Whether the invoice matches every field that is set. The record of a removed debt, which
@@ -183,7 +191,8 @@ impl Ledger {
         limit: usize,
     ) -> ScanPage<ObjectToClose> {
         let ids = self.index.closing.iter_after(after).map(|(id, ())| id);
-        self.scan(ids, limit, |invoice| {
+        self.scan(ids, limit, |id| {
+            let invoice = self.invoice(id)?;
             let object = invoice.object_to_close()?;
             let own = ProviderAccount {
                 provider: object.provider.clone(),
@@ -244,21 +253,33 @@ impl Ledger {
     /// Like [`Ledger::invoice_view`], and None if the invoice does not match the filter.
     #[must_use]
     pub fn invoice_if(&self, filter: &InvoiceFilter, id: &InvoiceId) -> Option<InvoiceView> {
-        let invoice = self.invoice(id).filter(|invoice| filter.matches(invoice))?;
-        Some(self.view(invoice))
+        Some(self.view(&*self.matching(filter, id)?))
+    }
+
+    /// Returns the invoice if it is in memory, and matches the filter.
+    pub(super) fn matching(
+        &self,
+        filter: &InvoiceFilter,
+        id: &InvoiceId,
+    ) -> Option<Cow<'_, Invoice>> {
+        let invoice = if filter.wants_settled() {
+            self.invoices.peek(id)?
+        } else {
+            Cow::Borrowed(self.invoices.get_plain(id)?)
+        };
+        filter.matches(&invoice).then_some(invoice)
     }
 
     /// Returns the invoice's current lease, or None if it is free.
     #[must_use]
     pub fn lease(&self, id: &InvoiceId) -> Option<LeaseView> {
-        self.invoice(id)
-            .and_then(|invoice| self.lease_view(invoice))
+        self.lease_view(self.invoices.get_plain(id)?)
     }
 
     /// Returns the token of the invoice's current lease, and when it was granted.
     #[must_use]
     pub fn lease_grant(&self, id: &InvoiceId) -> Option<(FencingToken, WallTime)> {
-        let lease = self.invoice(id)?.slot.lease()?;
+        let lease = self.invoices.get_plain(id)?.slot.lease()?;
         Some((lease.token, lease.granted_wall))
     }
 
@@ -298,8 +319,8 @@ impl Ledger {
             listed(InvoiceStatus::Processing),
             listed(InvoiceStatus::Charging),
         );
-        self.scan(leased, limit, |invoice| {
-            let lease = self.lease_view(invoice)?;
+        self.scan(leased, limit, |id| {
+            let lease = self.lease(id)?;
             holder
                 .is_none_or(|holder| lease.holder == *holder)
                 .then_some(lease)
@@ -334,7 +355,7 @@ impl Ledger {
         after: Option<&InvoiceId>,
         limit: usize,
     ) -> ScanPage<InvoiceView> {
-        let show = |invoice: &Invoice| filter.matches(invoice).then(|| self.view(invoice));
+        let show = |id: &InvoiceId| self.invoice_if(filter, id);
         if let Some(key) = filter.key() {
             let ids = self
                 .index
@@ -359,7 +380,7 @@ impl Ledger {
         &self,
         ids: impl Iterator<Item = &'a InvoiceId>,
         limit: usize,
-        show: impl Fn(&Invoice) -> Option<T>,
+        show: impl Fn(&InvoiceId) -> Option<T>,
     ) -> ScanPage<T> {
         let mut rows = Vec::new();
         let mut last: Option<&InvoiceId> = None;
@@ -369,7 +390,7 @@ impl Ledger {
                 return ScanPage { rows, more_after };
             }
             last = Some(id);
-            rows.extend(self.invoice(id).and_then(&show));
+            rows.extend(show(id));
         }
         ScanPage {
             rows,

@@ -10,7 +10,8 @@ use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
 
-use super::state::{IndexEntries, Invoice, Notes};
+use super::packed::{PackedFields, unpack};
+use super::state::IndexEntries;
 use crate::command::{ArchivedRecord, Command, WithRecords};
 use crate::ids::{ClusterTime, InvoiceId};
 use crate::key_set::KeySet;
@@ -165,28 +166,6 @@ impl Archive {
     }
 }
 
-/// Encodes a record for the archive: the invoice, its notes, and its extensions if it has any.
-fn pack(invoice: &Invoice) -> Vec<u8> {
-    let packed = match invoice.extensions() {
-        None => postcard::to_allocvec(&(invoice, &invoice.notes)),
-        Some(extensions) => postcard::to_allocvec(&(invoice, &invoice.notes, extensions)),
-    };
-    // Fails only for a sequence of unknown length, which no record has.
-    packed.expect("a record is packed into memory")
-}
-
-/// Decodes what `pack` wrote. Returns None unless the bytes are an invoice that can be archived.
-pub(crate) fn unpack(record: &[u8]) -> Option<Invoice> {
-    let ((mut invoice, notes), rest): ((Invoice, Option<Box<Notes>>), _) =
-        postcard::take_from_bytes(record).ok()?;
-    invoice.notes = notes;
-    let whole = rest.is_empty() || {
-        let (extensions, rest) = postcard::take_from_bytes(rest).ok()?;
-        rest.is_empty() && invoice.extend(&extensions)
-    };
-    (whole && invoice.index_entries(ClusterTime(0)).settled.is_some()).then_some(invoice)
-}
-
 impl ArchivedInvoice {
     /// Reads a record that was stored. None: these bytes are no archived record.
     #[must_use]
@@ -261,7 +240,6 @@ impl Ledger {
             self.context
                 .put_back
                 .push((invoice.id.clone(), archived.number));
-            invoice.indexed = invoice.index_entries(self.scalars.now);
             let nothing = IndexEntries::default();
             self.index.update(&invoice.id, nothing, invoice.indexed);
             let listing = Listing::of(&invoice);
@@ -308,7 +286,7 @@ impl Ledger {
                         number: self.archive.totals.last,
                         invoice: id.clone(),
                         status: invoice.status(),
-                        record: pack(&invoice),
+                        record: PackedFields::of(&invoice).into_bytes(),
                     });
                     self.archive.totals.last
                 }

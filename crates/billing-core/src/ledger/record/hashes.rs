@@ -20,7 +20,7 @@ impl Ledger {
         let mut sum = self.digests;
         // A record that was removed and created again may be listed twice.
         for id in self.stale.iter().collect::<BTreeSet<_>>() {
-            if let Some(invoice) = self.invoice(id).filter(|invoice| invoice.stale) {
+            if let Some(invoice) = self.invoices.get_plain(id).filter(|invoice| invoice.stale) {
                 let fresh = invoice.digest_of(&mut scratch);
                 sum = sum.wrapping_sub(invoice.digest).wrapping_add(fresh);
             }
@@ -65,13 +65,16 @@ impl Ledger {
         }
     }
 
-    /// Hashes all changed records again, and updates `Ledger::digests`.
+    /// Hashes all changed records again, and updates `Ledger::digests`. Packs those that are settled.
     pub(crate) fn rehash_stale(&mut self) {
         let mut scratch = std::mem::take(&mut self.context.scratch);
         let stale = std::mem::take(&mut self.stale);
         let mut sum = self.digests;
         for id in &stale {
-            if self.invoice(id).is_some_and(|invoice| invoice.stale)
+            if self
+                .invoices
+                .get_plain(id)
+                .is_some_and(|invoice| invoice.stale)
                 && let Some(shared) = self.invoices.get_mut(id)
             {
                 let invoice = Arc::make_mut(shared);
@@ -79,6 +82,7 @@ impl Ledger {
                 sum = sum.wrapping_sub(invoice.digest).wrapping_add(fresh);
                 invoice.digest = fresh;
                 invoice.stale = false;
+                self.invoices.pack(id);
             }
         }
         self.sessions.rehash();

@@ -25,8 +25,8 @@ impl Ledger {
             "time went back from {time_before} to {now}"
         );
         for id in &self.context.invoices {
-            if let Some(invoice) = self.invoice(id) {
-                self.check_invoice(invoice)?;
+            if let Some(invoice) = self.invoices.peek(id) {
+                self.check_invoice(&invoice)?;
             }
         }
         invariants::check_changed_sessions(self)?;
@@ -36,10 +36,11 @@ impl Ledger {
     /// Checks all records, compares all indexes with them, and computes the state hash from
     /// scratch.
     pub fn check_invariants(&self) -> Result<(), Broken> {
-        let slots = || self.invoices.values().map(|invoice| &invoice.slot);
+        let invoices: Vec<_> = self.invoices.values().collect();
+        let slots = || invoices.iter().map(|invoice| &invoice.slot);
         invariants::check_tokens(slots())?;
         let mut wanted = Index::default();
-        for invoice in self.invoices.values() {
+        for invoice in &invoices {
             self.check_invoice(invoice)?;
             must!(
                 self.archive.number(&invoice.id).is_none(),
@@ -65,7 +66,7 @@ impl Ledger {
             return self.check_invariants();
         }
         for invoice in self.invoices.values() {
-            self.check_invoice(invoice)?;
+            self.check_invoice(&invoice)?;
         }
         invariants::check_sessions(self)?;
         self.check_deadlines()

@@ -1,6 +1,7 @@
 //! Holds the ledger's records, and indexes, hashes, stores and checks them. Decides no command.
 //!
 //! - `state.rs` defines the record of an invoice. Its lease and attempts are a `Slot`.
+//! - `invoice_table.rs` holds the invoices, the paid ones in the form of `packed.rs`.
 //! - `invoice_handle.rs` is how a rule changes an invoice. `index.rs` has the indexes.
 //! - `hashes.rs` computes the state hash, by which replicas are compared.
 //! - `snapshot.rs` writes and reads snapshots. `archive.rs` moves old invoices out of memory.
@@ -13,5 +14,7 @@ pub(super) mod hashes;
 pub(super) mod index;
 pub(super) mod invariants;
 pub(super) mod invoice_handle;
+pub(super) mod invoice_table;
+pub(super) mod packed;
 pub(super) mod snapshot;
 pub(super) mod state;

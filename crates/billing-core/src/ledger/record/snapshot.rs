@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::archive::{Archive, Totals};
 use super::audit_log::AuditLog;
 use super::index::LaneQueues;
+use super::invoice_table::Record;
 use super::state::{DueKey, IndexEntries, Invoice, Lane};
 use crate::audit::ChainHash;
 use crate::cow::CowMap;
@@ -131,8 +132,7 @@ impl<W: Write> PartWriter<'_, W> {
 
     /// Adds one record. Call `close` before a record of another kind.
     fn push<T: Serialize>(&mut self, kind: PartKind, record: &T) -> io::Result<()> {
-        self.body = postcard::to_extend(record, std::mem::take(&mut self.body))
-            .map_err(io::Error::other)?;
+        self.append(record)?;
         self.close_if_full(kind)
     }
 
@@ -140,6 +140,36 @@ impl<W: Write> PartWriter<'_, W> {
     fn push_packed(&mut self, kind: PartKind, records: &[u8]) -> io::Result<()> {
         self.body.extend_from_slice(records);
         self.close_if_full(kind)
+    }
+
+    /// Adds the id of an invoice and its `fields`, if it has them.
+    fn push_of<T: Serialize>(
+        &mut self,
+        kind: PartKind,
+        id: &InvoiceId,
+        fields: Option<T>,
+    ) -> io::Result<()> {
+        fields.map_or(Ok(()), |fields| self.push(kind, &(id, fields)))
+    }
+
+    /// Like `push_of`, for fields that are packed already.
+    fn push_packed_of(
+        &mut self,
+        kind: PartKind,
+        id: &InvoiceId,
+        fields: Option<&[u8]>,
+    ) -> io::Result<()> {
+        let Some(fields) = fields else {
+            return Ok(());
+        };
+        self.append(id)?;
+        self.push_packed(kind, fields)
+    }
+
+    fn append<T: Serialize>(&mut self, value: &T) -> io::Result<()> {
+        self.body =
+            postcard::to_extend(value, std::mem::take(&mut self.body)).map_err(io::Error::other)?;
+        Ok(())
     }
 
     fn close_if_full(&mut self, kind: PartKind) -> io::Result<()> {
@@ -253,14 +283,7 @@ impl Ledger {
             parts.push_packed(PartKind::Ended, &packed)?;
         }
         parts.close(PartKind::Ended)?;
-        // In the order of their ids, so that the reader can append to its index.
-        let invoices = || self.ids_after(None).filter_map(|id| self.invoice(id));
-        debug_assert_eq!(invoices().count(), self.invoices.len());
-        parts.add(PartKind::Invoices, invoices())?;
-        let noted = invoices().filter_map(|invoice| Some((&invoice.id, invoice.notes.as_ref()?)));
-        parts.add(PartKind::Notes, noted)?;
-        let extended = invoices().filter_map(|invoice| Some((&invoice.id, invoice.extensions()?)));
-        parts.add(PartKind::Extensions, extended)?;
+        self.write_invoices(&mut parts)?;
         parts.add(PartKind::Sessions, self.sessions.open_sessions())?;
         if self.release > 1 {
             parts.add(PartKind::Archive, [&self.archive.totals])?;
@@ -283,6 +306,46 @@ impl Ledger {
             write_part(parts.to, PartKind::Audit, packed)?;
         }
         write_part(parts.to, PartKind::End, &self.state_hash())
+    }
+
+    /// Writes the invoices, then their notes, and then their extensions.
+    fn write_invoices<W: Write>(&self, parts: &mut PartWriter<'_, W>) -> io::Result<()> {
+        // In the order of their ids, so that the reader can append to its index.
+        let records: Vec<_> = self
+            .ids_after(None)
+            .filter_map(|id| self.invoices.record(id))
+            .collect();
+        debug_assert_eq!(records.len(), self.invoices.len());
+        let kind = PartKind::Invoices;
+        for record in &records {
+            match record {
+                Record::Plain(invoice) => parts.push(kind, invoice)?,
+                Record::Packed(packed) => parts.push_packed(kind, packed.fields.invoice())?,
+            }
+        }
+        parts.close(kind)?;
+        let kind = PartKind::Notes;
+        for record in &records {
+            match record {
+                Record::Plain(invoice) => {
+                    parts.push_of(kind, &invoice.id, invoice.notes.as_ref())?
+                }
+                Record::Packed(packed) => {
+                    parts.push_packed_of(kind, &packed.id, packed.fields.notes())?
+                }
+            }
+        }
+        parts.close(kind)?;
+        let kind = PartKind::Extensions;
+        for record in &records {
+            match record {
+                Record::Plain(invoice) => parts.push_of(kind, &invoice.id, invoice.extensions())?,
+                Record::Packed(packed) => {
+                    parts.push_packed_of(kind, &packed.id, packed.fields.extensions())?
+                }
+            }
+        }
+        parts.close(kind)
     }
 
     /// Reads what [`Ledger::write_to`] wrote, and no byte more. Checks every record, the invariants
@@ -398,7 +461,7 @@ fn read_parts(
             PartKind::Extensions => {
                 while !body.is_empty() {
                     let (id, extensions) = read_record(&mut body)?;
-                    loader.amend(&id, |invoice| invoice.extend(&extensions))?;
+                    loader.amend(&id, |invoice| invoice.extend(extensions))?;
                 }
             }
             PartKind::Sessions => {
@@ -571,7 +634,7 @@ impl SnapshotLoader {
         let mut lasting = Vec::new();
         let mut settled = Vec::new();
         let mut due = BTreeMap::<Lane, Vec<(DueKey, InvoiceId)>>::new();
-        for id in std::mem::take(&mut self.invoices) {
+        for id in self.invoices.iter().cloned() {
             let invoice = ledger
                 .invoices
                 .get_mut(&id)
@@ -631,6 +694,9 @@ impl SnapshotLoader {
         ledger.check_after_load()?;
         if ledger.state_hash().as_slice() != state_hash {
             return Err(BadSnapshot::Hash);
+        }
+        for id in &self.invoices {
+            ledger.invoices.pack(id);
         }
         Ok(ledger)
     }

@@ -18,7 +18,6 @@ use crate::ids::{
 };
 use crate::rejection::Rejection;
 use crate::reply::{InvoiceStatus, ReviewReason};
-use crate::table::Keyed;
 
 /// An invoice, or an id that is only leased. In the second case the record is removed when the
 /// lease ends, unless a charge was reported for the id.
@@ -66,22 +65,12 @@ pub struct Invoice {
     pub(crate) touched: u64,
 }
 
-impl Keyed for Invoice {
-    type Key = InvoiceId;
-    fn key(&self) -> &InvoiceId {
-        &self.id
-    }
-    fn hash(key: &InvoiceId) -> u64 {
-        <InvoiceId as Keyed>::hash(key)
-    }
-}
-
 /// The extensions of an invoice and of its attempts. Snapshots, the archive and the state hash keep
 /// them beside the invoice, and only if a field is set.
-#[derive(PartialEq, Serialize, Deserialize)]
-pub(crate) struct Extensions {
-    invoice: InvoiceExtension,
-    attempts: Vec<(AttemptNumber, AttemptExtension)>,
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Extensions<I = InvoiceExtension, A = AttemptExtension> {
+    invoice: I,
+    attempts: Vec<(AttemptNumber, A)>,
 }
 
 /// Remarks of the operator, the worker or the provider.
@@ -258,32 +247,36 @@ impl Invoice {
 
     /// Returns the extensions of the invoice and its attempts for storage, or None if no field is
     /// set.
-    pub(super) fn extensions(&self) -> Option<Extensions> {
+    pub(super) fn extensions(&self) -> Option<Extensions<&InvoiceExtension, &AttemptExtension>> {
         self.extensions_release()?;
-        let extended = self
+        let attempts = self
             .slot
             .attempts()
             .iter()
-            .filter(|attempt| attempt.extension.min_release().is_some());
+            .filter(|attempt| attempt.extension.min_release().is_some())
+            .map(|attempt| (attempt.number, &attempt.extension));
         Some(Extensions {
-            invoice: self.extension.clone(),
-            attempts: extended
-                .map(|attempt| (attempt.number, attempt.extension.clone()))
-                .collect(),
+            invoice: &self.extension,
+            attempts: attempts.collect(),
         })
     }
 
     /// Restores what [`Invoice::extensions`] returned. Returns false if `stored` does not fit this
     /// invoice.
     #[must_use]
-    pub(crate) fn extend(&mut self, stored: &Extensions) -> bool {
-        self.extension = stored.invoice.clone();
-        for (number, stored) in &stored.attempts {
-            if let Some(extension) = self.slot.extension_mut(*number) {
-                *extension = stored.clone();
+    pub(crate) fn extend(&mut self, stored: Extensions) -> bool {
+        self.extension = stored.invoice;
+        let mut numbers = Vec::new();
+        for (number, stored) in stored.attempts {
+            if let Some(extension) = self.slot.extension_mut(number) {
+                *extension = stored;
             }
+            numbers.push(number);
         }
-        self.extensions().as_ref() == Some(stored)
+        self.extensions().is_some_and(|now| {
+            let extended = now.attempts.iter().map(|(number, _)| number);
+            extended.eq(&numbers)
+        })
     }
 
     /// Whether a client holds the lease.

@@ -4,6 +4,7 @@
 pub(crate) mod audit_records;
 pub(crate) mod damage;
 mod older_forms;
+mod packing;
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
