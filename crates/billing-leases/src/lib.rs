@@ -1,4 +1,4 @@
-//! Keeps one lease and one open attempt for each invoice.
+//! Keeps one lease and one unresolved attempt for each invoice.
 //!
 #![doc = include_str!("../README.md")]
 
