@@ -22,6 +22,7 @@ const GROWING: &[&str] = &[
     "billing/v1/collection.proto",
     "billing/v1/node.proto",
     "billing/v1/own_charge.proto",
+    "billing/v1/own_charge_stream.proto",
     "billing/v1/replacement.proto",
     "billing/v1/holder.proto",
 ];

@@ -244,6 +244,22 @@ impl From<Status> for Failure {
     }
 }
 
+impl From<Status> for v1::ChargeStreamError {
+    fn from(status: Status) -> Self {
+        Self {
+            code: status.code().into(),
+            message: status.message().to_owned(),
+            details: status.details().to_vec(),
+        }
+    }
+}
+
+impl From<v1::ChargeStreamError> for Status {
+    fn from(error: v1::ChargeStreamError) -> Self {
+        Status::with_details(error.code.into(), error.message, error.details.into())
+    }
+}
+
 struct UnreadableRejection;
 
 fn read_rejection(bytes: &[u8]) -> Result<Rejection, UnreadableRejection> {

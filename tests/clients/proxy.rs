@@ -4,15 +4,26 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use billing_proto::status::LEADER_ADDRESS;
-use hyper::body::Incoming;
+use billing_proto::v1::{self, charge_stream_request, charge_stream_response};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use futures::{TryStreamExt, stream};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{Frame, Incoming};
 use hyper::client::conn as client;
 use hyper::server::conn as server;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use prost::Message;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
+
+/// A gRPC message stands behind a flag and its length (u32).
+const MESSAGE_HEAD_BYTES: usize = 5;
+
+type Body = UnsyncBoxBody<Bytes, anyhow::Error>;
 
 #[derive(Clone, Copy)]
 pub enum Protocol {
@@ -50,6 +61,12 @@ pub enum Loss {
     DelayedReplies,
 }
 
+impl Loss {
+    fn is_of_request(self) -> bool {
+        matches!(self, Loss::FirstRequest | Loss::AllRequests)
+    }
+}
+
 #[derive(Default)]
 struct Fault {
     active: Option<(Method, Loss)>,
@@ -57,11 +74,11 @@ struct Fault {
 }
 
 impl Fault {
-    /// Returns the loss for a call of this path.
-    fn hit(&mut self, path: &str) -> Option<Loss> {
-        let (_, loss) = self
-            .active
-            .filter(|(method, _)| Method::of(path) == Some(*method))?;
+    /// Returns the loss for a request or a reply of this method.
+    fn hit(&mut self, method: Option<Method>, is_request: bool) -> Option<Loss> {
+        let (_, loss) = self.active.filter(|(disturbed, loss)| {
+            method == Some(*disturbed) && loss.is_of_request() == is_request
+        })?;
         self.has_hit = true;
         if matches!(loss, Loss::FirstRequest | Loss::FirstReply) {
             self.active = None;
@@ -86,6 +103,7 @@ impl Proxy {
             node: node.to_owned(),
             protocol,
             fault: self.fault.clone(),
+            failed: Arc::default(),
         };
         self.listeners.spawn(async move {
             let mut connections = JoinSet::new();
@@ -118,21 +136,20 @@ struct Route {
     node: String,
     protocol: Protocol,
     fault: watch::Sender<Fault>,
+    /// Closes the connection.
+    failed: Arc<Notify>,
 }
 
 impl Route {
     /// Serves one connection until a call on it fails.
-    async fn serve(self, stream: TcpStream) -> Result<()> {
+    async fn serve(mut self, stream: TcpStream) -> Result<()> {
         stream.set_nodelay(true)?;
-        let failed = Arc::new(Notify::new());
+        self.failed = Arc::default();
         let service = service_fn(|request| {
             let route = self.clone();
-            let failed = Arc::clone(&failed);
             async move {
-                route
-                    .pass_on(request)
-                    .await
-                    .inspect_err(|_| failed.notify_one())
+                let passed = route.pass_on(request).await;
+                passed.inspect_err(|_| route.failed.notify_one())
             }
         });
         let stream = TokioIo::new(stream);
@@ -153,31 +170,82 @@ impl Route {
         // HTTP/2 would only reset the call's stream.
         tokio::select! {
             biased;
-            () = failed.notified() => Ok(()),
+            () = self.failed.notified() => Ok(()),
             ended = connection => Ok(ended?),
         }
     }
 
-    async fn pass_on(&self, request: Request<Incoming>) -> Result<Response<Incoming>> {
-        let mut loss = None;
-        self.fault
-            .send_modify(|fault| loss = fault.hit(request.uri().path()));
-        ensure!(!matches!(
-            loss,
-            Some(Loss::FirstRequest | Loss::AllRequests)
-        ));
-        let mut response = self.call_node(request).await?;
-        ensure!(!matches!(loss, Some(Loss::FirstReply | Loss::AllReplies)));
-        if loss == Some(Loss::DelayedReplies) {
-            let mut changes = self.fault.subscribe();
-            changes.wait_for(|fault| fault.active.is_none()).await?;
-        }
+    async fn pass_on(&self, request: Request<Incoming>) -> Result<Response<Body>> {
+        let path = request.uri().path();
+        let mut response = if path.ends_with("/ChargeStream") {
+            let request = request.map(|body| self.disturb_each::<v1::ChargeStreamRequest>(body));
+            let response = self.call_node(request).await?;
+            response.map(|body| self.disturb_each::<v1::ChargeStreamResponse>(body))
+        } else {
+            let method = Method::of(path);
+            self.disturb(method, true).await?;
+            let response = self.call_node(request.map(boxed)).await?;
+            self.disturb(method, false).await?;
+            response.map(boxed)
+        };
         // With this address, a client would go around the proxy.
         response.headers_mut().remove(LEADER_ADDRESS);
         Ok(response)
     }
 
-    async fn call_node(&self, request: Request<Incoming>) -> Result<Response<Incoming>> {
+    /// Fails if this request or reply is lost, and waits while it is delayed.
+    async fn disturb(&self, method: Option<Method>, is_request: bool) -> Result<()> {
+        let mut loss = None;
+        self.fault
+            .send_modify(|fault| loss = fault.hit(method, is_request));
+        if loss == Some(Loss::DelayedReplies) {
+            let mut changes = self.fault.subscribe();
+            changes.wait_for(|fault| fault.active.is_none()).await?;
+        } else {
+            ensure!(loss.is_none());
+        }
+        Ok(())
+    }
+
+    /// Treats each message of a stream like the request or the reply of a call.
+    fn disturb_each<M: Streamed>(&self, body: Incoming) -> Body {
+        let state = (self.clone(), body, BytesMut::new());
+        let frames = stream::try_unfold(state, |(route, mut body, mut received)| async move {
+            let frame = route.next_frame::<M>(&mut body, &mut received).await?;
+            anyhow::Ok(frame.map(|frame| (frame, (route, body, received))))
+        });
+        let failed = Arc::clone(&self.failed);
+        StreamBody::new(TryStreamExt::inspect_err(frames, move |_| {
+            failed.notify_one()
+        }))
+        .boxed_unsync()
+    }
+
+    /// Returns the next whole message, or the trailers.
+    async fn next_frame<M: Streamed>(
+        &self,
+        body: &mut Incoming,
+        received: &mut BytesMut,
+    ) -> Result<Option<Frame<Bytes>>> {
+        loop {
+            if let Some(encoded) = take_message(received) {
+                let mut message = M::decode(encoded)?;
+                self.disturb(message.method(), M::IS_REQUEST).await?;
+                message.hide_leader();
+                let mut framed = vec![0];
+                framed.put_u32(message.encoded_len().try_into()?);
+                message.encode(&mut framed)?;
+                return Ok(Some(Frame::data(framed.into())));
+            }
+            match body.frame().await.transpose()?.map(Frame::into_data) {
+                Some(Ok(data)) => received.put(data),
+                Some(Err(trailers)) => return Ok(Some(trailers)),
+                None => return Ok(None),
+            }
+        }
+    }
+
+    async fn call_node(&self, request: Request<Body>) -> Result<Response<Incoming>> {
         let stream = TcpStream::connect(&self.node).await?;
         stream.set_nodelay(true)?;
         let stream = TokioIo::new(stream);
@@ -194,5 +262,57 @@ impl Route {
                 Ok(sender.send_request(request).await?)
             }
         }
+    }
+}
+
+fn boxed(body: Incoming) -> Body {
+    body.map_err(anyhow::Error::from).boxed_unsync()
+}
+
+/// Removes the first gRPC message from `received`, if all of it is there.
+fn take_message(received: &mut BytesMut) -> Option<BytesMut> {
+    let [_, length @ ..] = *received.first_chunk::<MESSAGE_HEAD_BYTES>()?;
+    let length = u32::from_be_bytes(length) as usize;
+    if received.len() < MESSAGE_HEAD_BYTES + length {
+        return None;
+    }
+    received.advance(MESSAGE_HEAD_BYTES);
+    Some(received.split_to(length))
+}
+
+/// A message of `ChargeStream`, on which the Rust client sends Begin and Finish.
+trait Streamed: Message + Default + 'static {
+    const IS_REQUEST: bool;
+
+    fn method(&self) -> Option<Method>;
+
+    fn hide_leader(&mut self) {}
+}
+
+impl Streamed for v1::ChargeStreamRequest {
+    const IS_REQUEST: bool = true;
+
+    fn method(&self) -> Option<Method> {
+        match self.request.as_ref()? {
+            charge_stream_request::Request::Begin(_) => Some(Method::Begin),
+            charge_stream_request::Request::Finish(_) => Some(Method::Finish),
+            _ => None,
+        }
+    }
+}
+
+impl Streamed for v1::ChargeStreamResponse {
+    const IS_REQUEST: bool = false;
+
+    fn method(&self) -> Option<Method> {
+        match self.result.as_ref()? {
+            charge_stream_response::Result::Begin(_) => Some(Method::Begin),
+            charge_stream_response::Result::Finish(_) => Some(Method::Finish),
+            _ => None,
+        }
+    }
+
+    fn hide_leader(&mut self) {
+        self.leader_address.clear();
     }
 }

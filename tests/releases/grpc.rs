@@ -11,7 +11,7 @@ use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use crate::{facts::Facts, table::RELEASES};
 
 /// These files have `non_exhaustive` messages and enums, which may grow.
-const GROWING: [&str; 9] = [
+const GROWING: [&str; 10] = [
     "billing/v1/journal.proto",
     "billing/v1/debt.proto",
     "billing/v1/balance.proto",
@@ -19,6 +19,7 @@ const GROWING: [&str; 9] = [
     "billing/v1/collection.proto",
     "billing/v1/node.proto",
     "billing/v1/own_charge.proto",
+    "billing/v1/own_charge_stream.proto",
     "billing/v1/replacement.proto",
     "billing/v1/holder.proto",
 ];

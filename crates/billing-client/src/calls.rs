@@ -5,7 +5,7 @@
 //! fails or is refused does not change that, so the call then ends with [`Failure::Unknown`],
 //! unless its request gets the same response each time.
 
-use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
+use std::{borrow::Borrow, collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
 use billing_env::{BootTime, BoxFuture, Clock, MonoTime, within};
 use billing_proto::status::NO_MAJORITY;
@@ -226,16 +226,14 @@ impl Client {
         Req: Clone,
         Sent: Future<Output = Result<Response<Resp>, Status>>,
     {
-        let nodes = &self.inner.nodes;
         let attempt = |node: Arc<Node>, timeout| {
             let sent = send(node.channel.clone(), request.clone());
             async move { self.attempt_unary(method, &node, timeout, sent).await }
         };
-        self.attempts(method, repeat, limits, || nodes.next(), attempt)
-            .await
+        self.attempts(method, repeat, limits, attempt).await
     }
 
-    /// As [`Client::call`], over the node's Pipeline if it has one. A `Repeat::Freely` request that
+    /// As [`Client::call`], over a shared stream if the node has it. A `Repeat::Freely` request that
     /// does not wait for a lease also moves to a new leader as soon as one is known, without
     /// waiting for the old leader's time-out.
     pub(crate) async fn call_pipelined<R: Pipelined>(
@@ -244,26 +242,30 @@ impl Client {
         limits: TimeLimits,
         request: R,
     ) -> Result<Reply<R::Response>, Failure> {
-        let nodes = &self.inner.nodes;
-        let request = &request;
-        // Leaving a node makes the attempt's outcome unknown. A request that waits for a lease is
-        // slow even at a healthy leader.
-        let may_leave = repeat == Repeat::Freely && !request.delivery().may_wait;
+        self.call_copies::<R, _>(repeat, limits, || &request).await
+    }
+
+    /// As [`Client::call_pipelined`]. `next_copy` returns the request for each attempt.
+    pub(crate) async fn call_copies<R: Pipelined, C: Borrow<R>>(
+        &self,
+        repeat: Repeat,
+        limits: TimeLimits,
+        next_copy: impl Fn() -> C,
+    ) -> Result<Reply<R::Response>, Failure> {
+        let next_copy = &next_copy;
         let attempt = |node: Arc<Node>, timeout| async move {
+            let copy = next_copy();
+            let request: &R = copy.borrow();
+            // Leaving a node makes the attempt's outcome unknown. A request that waits for a lease
+            // is slow even at a healthy leader.
+            let may_leave = repeat == Repeat::Freely && !request.delivery().may_wait;
             tokio::select! {
                 biased;
                 attempt = self.attempt_pipelined(&node, timeout, request) => attempt,
                 () = self.replaced(&node), if may_leave => Attempt::left(R::METHOD, &node),
             }
         };
-        self.attempts(
-            R::METHOD,
-            repeat,
-            limits,
-            || nodes.next_pipelined(),
-            attempt,
-        )
-        .await
+        self.attempts(R::METHOD, repeat, limits, attempt).await
     }
 
     /// As [`Client::call_pipelined`] with the default time limits, for a request that is safe to
@@ -299,7 +301,7 @@ impl Client {
         }
     }
 
-    /// Falls back to a call of its own if this node or this client uses no Pipeline.
+    /// Falls back to a call of its own if this node or this client uses no such stream.
     async fn attempt_pipelined<R: Pipelined>(
         &self,
         node: &Node,
@@ -309,7 +311,9 @@ impl Client {
         let nodes = &self.inner.nodes;
         let clock = &*self.inner.env.clock;
         let begun_at = clock.monotonic();
-        if let Some(pipe) = &node.pipe {
+        if nodes.shares_streams()
+            && let Some(pipe) = R::slot(node).get(&node.channel)
+        {
             let delivery = request.delivery();
             let message = request.clone().wrap();
             match pipe.call(clock, message, delivery, timeout).await {
@@ -331,12 +335,12 @@ impl Client {
                         Failure::NotApplied(not_applied(format!("{late}; it was never sent")))
                     });
                 }
-                PipeResult::Unsupported => nodes.has_no_pipe(node),
+                PipeResult::Unsupported => R::slot(node).set_unsupported(),
             }
         }
         let left = time_left(clock, begun_at, timeout);
         let sent = request.clone().call(node.channel.clone());
-        // In a box: it takes several KB, and requests over the Pipeline need none of it.
+        // In a box: it takes several KB, and requests over a stream need none of it.
         Box::pin(self.attempt_unary(R::METHOD, node, left, sent)).await
     }
 
@@ -369,7 +373,6 @@ impl Client {
         method: &'static str,
         repeat: Repeat,
         limits: TimeLimits,
-        next_node: impl Fn() -> Arc<Node>,
         attempt: impl Fn(Arc<Node>, Duration) -> Sent,
     ) -> Result<Reply<Resp>, Failure>
     where
@@ -392,7 +395,7 @@ impl Client {
                 Repeat::Freely | Repeat::DoubtingRefusals => left.min(limits.attempt),
                 Repeat::Never => left,
             };
-            let node = next_node();
+            let node = nodes.next();
             let sent_at = clock.boottime();
             let first_sent_at = *first_sent_at.get_or_insert(sent_at);
             let Attempt {

@@ -97,6 +97,7 @@ mod same_cluster;
 mod same_ledger;
 mod seqs;
 mod session;
+mod streams;
 mod unary;
 mod wait;
 mod watch;

@@ -1,6 +1,5 @@
 //! Chooses the node for each attempt of a call: the leader if it is known, else the next configured
-//! endpoint. Keeps the connections, each with a Pipeline (one gRPC stream that many requests share)
-//! where the node has one.
+//! endpoint. Keeps the connections, each with the gRPC streams that many requests share.
 //!
 //! Does not use tonic's load balancer, which takes a dead endpoint for a ready one.
 
@@ -18,9 +17,10 @@ use tonic::{
 
 use crate::{
     access::Channel,
-    pipe::Pipe,
+    pipe::PipeSlot,
     same_cluster::{ClusterFolder, Target},
     same_ledger::LedgerName,
+    streams::{ChargeStream, Pipeline},
 };
 
 /// Nodes whose connections are kept. Beyond that, addresses learned from responses are forgotten;
@@ -106,7 +106,7 @@ impl Avoidance {
 pub(crate) struct ConnectionOptions {
     /// Connections to each node.
     pub count: usize,
-    /// Whether requests share a Pipeline on each connection.
+    /// Whether requests share streams on each connection.
     pub pipelined: bool,
     /// See [`crate::ClientBuilder::trace_parent`].
     pub trace_parent: fn() -> Option<String>,
@@ -114,55 +114,20 @@ pub(crate) struct ConnectionOptions {
 
 /// The connections to one node.
 struct Connections {
-    all: Vec<Connection>,
+    all: Vec<Arc<Node>>,
     /// Index of the connection that was used last.
     last_used: usize,
-    /// False once the node has said that it has no Pipeline. Asked again after a reconnect, since
-    /// the node may have been upgraded.
-    pipelined: bool,
     generation: u64,
-}
-
-struct Connection {
-    /// For calls that do not go over a Pipeline.
-    plain: Arc<Node>,
-    /// The same connection with its Pipeline, which is opened on first use and again after it
-    /// ended.
-    pipelined: Option<Arc<Node>>,
-}
-
-impl Connection {
-    fn pipelined(&mut self) -> Arc<Node> {
-        let node = self
-            .pipelined
-            .take()
-            .filter(|node| node.has_open_pipe())
-            .unwrap_or_else(|| {
-                Arc::new(Node {
-                    address: self.plain.address.clone(),
-                    channel: self.plain.channel.clone(),
-                    pipe: Some(Pipe::open(self.plain.channel.clone())),
-                    generation: self.plain.generation,
-                })
-            });
-        self.pipelined = Some(node.clone());
-        node
-    }
 }
 
 /// The node and connection that one attempt uses.
 pub(crate) struct Node {
     pub address: Arc<str>,
     pub channel: Channel,
-    pub pipe: Option<Pipe>,
+    pub pipeline: PipeSlot<Pipeline>,
+    pub charge_stream: PipeSlot<ChargeStream>,
     /// Tells this connection from later ones to the same address.
     generation: u64,
-}
-
-impl Node {
-    fn has_open_pipe(&self) -> bool {
-        self.pipe.as_ref().is_some_and(|pipe| !pipe.has_ended())
-    }
 }
 
 impl Nodes {
@@ -223,20 +188,15 @@ impl Nodes {
         state.leader.as_ref().map(|leader| *leader == node.address)
     }
 
-    /// Returns the node for the next attempt, without its Pipeline: the known leader, or else the
-    /// next endpoint that has not failed recently.
+    /// Whether the next request may go over a shared stream.
+    pub fn shares_streams(&self) -> bool {
+        // A request on a stream has no headers, so it cannot continue a trace.
+        self.options.pipelined && (self.options.trace_parent)().is_none()
+    }
+
+    /// Returns the node for the next attempt: the known leader, or else the next endpoint that has
+    /// not failed recently.
     pub fn next(&self) -> Arc<Node> {
-        self.choose(false)
-    }
-
-    /// As [`Nodes::next`], with the connection's Pipeline, which is opened if needed. Returns no
-    /// Pipeline if the node has none, the client uses none, or the call is traced.
-    pub fn next_pipelined(&self) -> Arc<Node> {
-        // A request on a Pipeline has no headers, so it cannot continue a trace.
-        self.choose(self.options.pipelined && (self.options.trace_parent)().is_none())
-    }
-
-    fn choose(&self, pipelined: bool) -> Arc<Node> {
         let mut state = self.state.lock();
         if !state.avoided.is_empty() {
             let now = self.env.clock.monotonic();
@@ -248,13 +208,13 @@ impl Nodes {
             Some(leader) => leader.clone(),
             None => state.next_endpoint(self.env.clock.monotonic()),
         };
-        self.connection(&mut state, address, pipelined)
+        self.connection(&mut state, address)
     }
 
     /// Returns a channel to the node at this address, whether it leads or not. Unless the address
     /// is an endpoint, its calls check that the node is of this cluster.
     pub fn at(&self, address: &str) -> Channel {
-        let node = self.connection(&mut self.state.lock(), Arc::from(address), false);
+        let node = self.connection(&mut self.state.lock(), Arc::from(address));
         let mut channel = node.channel.clone();
         if channel.target == Target::Leader {
             channel.target = Target::Member;
@@ -262,12 +222,7 @@ impl Nodes {
         channel
     }
 
-    fn connection(
-        &self,
-        state: &mut RoutingState,
-        address: Arc<str>,
-        pipelined: bool,
-    ) -> Arc<Node> {
+    fn connection(&self, state: &mut RoutingState, address: Arc<str>) -> Arc<Node> {
         if state.connected.len() >= ADDRESSES_MAX && !state.connected.contains_key(&address) {
             let RoutingState {
                 connected,
@@ -287,44 +242,23 @@ impl Nodes {
                 } else {
                     Target::Leader
                 };
-                let connection = || Connection {
-                    plain: Arc::new(Node {
+                let connection = || {
+                    Arc::new(Node {
                         address: address.clone(),
                         channel: self.channel(address, target),
-                        pipe: None,
+                        pipeline: PipeSlot::default(),
+                        charge_stream: PipeSlot::default(),
                         generation: *generations,
-                    }),
-                    pipelined: None,
+                    })
                 };
                 Connections {
                     all: (0..self.options.count).map(|_| connection()).collect(),
                     last_used: 0,
-                    pipelined: true,
                     generation: *generations,
                 }
             });
         connections.last_used = (connections.last_used + 1) % connections.all.len();
-        let connection = &mut connections.all[connections.last_used];
-        if pipelined && connections.pipelined {
-            connection.pipelined()
-        } else {
-            connection.plain.clone()
-        }
-    }
-
-    /// Records that the node has no Pipeline, or does not take this request over it. From now on
-    /// each request goes there as a unary call.
-    pub fn has_no_pipe(&self, node: &Node) {
-        let mut state = self.state.lock();
-        if let Some(connections) = state.connected.get_mut(&node.address)
-            && connections.generation == node.generation
-        {
-            connections.pipelined = false;
-            connections
-                .all
-                .iter_mut()
-                .for_each(|connection| connection.pipelined = None);
-        }
+        connections.all[connections.last_used].clone()
     }
 
     /// Connects with the first call. Must be called inside a tokio runtime, on which the connection
@@ -472,7 +406,7 @@ mod tests {
     use billing_proto::v1::{self, pipeline_request::Request as PipelineRequest};
 
     use super::*;
-    use crate::pipe::{Delivery, PipeResult};
+    use crate::pipe::{Delivery, Pipe, PipeResult};
 
     fn nodes() -> Nodes {
         let options = ConnectionOptions {
@@ -490,26 +424,28 @@ mod tests {
         )
     }
 
+    fn pipeline(nodes: &Nodes) -> Option<Arc<Pipe<Pipeline>>> {
+        let node = nodes.next();
+        node.pipeline.get(&node.channel)
+    }
+
     #[tokio::test]
     async fn calls_share_a_pipeline_until_it_ends() {
         let nodes = nodes();
-        let first = nodes.next_pipelined();
-        assert!(Arc::ptr_eq(&first, &nodes.next_pipelined()));
-        assert!(nodes.next().pipe.is_none(), "for calls of their own");
+        let node = nodes.next();
+        let open = || pipeline(&nodes).expect("the node has not refused a Pipeline");
+        let first = open();
+        assert!(Arc::ptr_eq(&first, &open()));
         // No server listens at this address, so the stream ends and the request fails.
-        let Some(pipe) = &first.pipe else {
-            panic!("`next_pipelined` returned a node without a Pipeline");
-        };
         let request = PipelineRequest::GetLease(v1::GetLeaseRequest::default());
         let timeout = Duration::from_secs(60);
-        let result = pipe
+        let result = first
             .call(&*nodes.env.clock, request, Delivery::default(), timeout)
             .await;
         assert!(matches!(result, PipeResult::Failed(_)));
-        let next = nodes.next_pipelined();
-        assert!(!Arc::ptr_eq(&first, &next), "a new stream");
-        assert_eq!(
-            first.generation, next.generation,
+        assert!(!Arc::ptr_eq(&first, &open()), "a new stream");
+        assert!(
+            Arc::ptr_eq(&node, &nodes.next()),
             "over the same connection"
         );
     }
@@ -517,12 +453,12 @@ mod tests {
     #[tokio::test]
     async fn a_node_without_a_pipeline_is_tried_again_after_a_reconnect() {
         let nodes = nodes();
-        let node = nodes.next_pipelined();
-        nodes.has_no_pipe(&node);
-        assert!(nodes.next_pipelined().pipe.is_none());
+        let node = nodes.next();
+        node.pipeline.set_unsupported();
+        assert!(pipeline(&nodes).is_none());
         nodes.failed(&node);
         assert!(
-            nodes.next_pipelined().pipe.is_some(),
+            pipeline(&nodes).is_some(),
             "the node may have been upgraded"
         );
     }

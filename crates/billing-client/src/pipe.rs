@@ -1,4 +1,4 @@
-//! One Pipeline stream to one node, shared by many requests. Each response carries its request's
+//! One stream to one node, shared by many requests. Each response carries its request's
 //! tag.
 //!
 //! Keep-alives are sent before all other requests. When the stream ends, a request that the
@@ -16,20 +16,15 @@ use billing_env::{Clock, within};
 use billing_proto::{
     Failure,
     status::{not_applied, queue_full},
-    v1::{
-        self, lease_service_client::LeaseServiceClient,
-        pipeline_request::Request as PipelineRequest,
-        pipeline_response::Result as PipelineResponse,
-    },
 };
 use futures::{Stream, stream};
 use parking_lot::Mutex;
-use prost::Message;
 use tokio::sync::oneshot;
 use tonic::{Code, Status, metadata::MetadataMap};
 
 use crate::{
     access::{Channel, denies},
+    streams::{StreamKind, Tagged},
     unary::missing,
 };
 
@@ -40,11 +35,50 @@ const QUEUED_MAX: usize = 16_384;
 const UNANSWERED_MAX: usize = 2_048;
 /// The largest message that a node accepts. A larger one would break the stream for all its
 /// requests.
-const REQUEST_BYTES_MAX: usize = 4 << 20;
+const REQUEST_BYTES_MAX: usize = 512 << 10;
+/// The longest encoding of a tag.
+const TAG_BYTES_MAX: usize = 11;
+
+/// A connection's stream of one kind. It is opened on first use, and again after it has ended.
+pub(crate) struct PipeSlot<K: StreamKind>(Mutex<SlotState<K>>);
+
+enum SlotState<K: StreamKind> {
+    Unused,
+    Opened(Arc<Pipe<K>>),
+    /// A new connection asks again, since the node may have been upgraded.
+    Unsupported,
+}
+
+impl<K: StreamKind> Default for PipeSlot<K> {
+    fn default() -> Self {
+        Self(Mutex::new(SlotState::Unused))
+    }
+}
+
+impl<K: StreamKind> PipeSlot<K> {
+    /// Returns the open stream, or None if the node has no such stream.
+    pub fn get(&self, channel: &Channel) -> Option<Arc<Pipe<K>>> {
+        let mut state = self.0.lock();
+        match &*state {
+            SlotState::Opened(pipe) if !pipe.has_ended() => Some(pipe.clone()),
+            SlotState::Opened(_) | SlotState::Unused => {
+                let pipe = Arc::new(Pipe::open(channel.clone()));
+                *state = SlotState::Opened(pipe.clone());
+                Some(pipe)
+            }
+            SlotState::Unsupported => None,
+        }
+    }
+
+    /// Records that the node has no such stream, or does not take some request over it.
+    pub fn set_unsupported(&self) {
+        *self.0.lock() = SlotState::Unsupported;
+    }
+}
 
 /// The handle on the stream. The stream ends when the handle is dropped.
-pub(crate) struct Pipe {
-    shared: Arc<SharedPipe>,
+pub(crate) struct Pipe<K: StreamKind> {
+    shared: Arc<SharedPipe<K>>,
 }
 
 /// How one request ended.
@@ -52,13 +86,13 @@ pub(crate) struct Pipe {
     clippy::large_enum_variant,
     reason = "nearly every request ends with a response, and a box would cost each an allocation"
 )]
-pub(crate) enum PipeResult {
+pub(crate) enum PipeResult<K: StreamKind> {
     Response {
-        response: PipelineResponse,
+        response: K::Result,
         /// The leader's address. Empty when the node leads itself or knows no leader.
         leader_address: String,
     },
-    /// The node's release has no Pipeline, or does not accept this kind of request on it. Nothing
+    /// The node's release has no such stream, or does not accept this kind of request on it. Nothing
     /// was applied.
     Unsupported,
     TimedOut {
@@ -67,6 +101,8 @@ pub(crate) enum PipeResult {
     },
     Failed(Failure),
 }
+
+type PendingResult<K> = oneshot::Receiver<PipeResult<K>>;
 
 /// How a request is queued and cancelled.
 #[derive(Clone, Copy, Default)]
@@ -77,19 +113,17 @@ pub(crate) struct Delivery {
     pub may_wait: bool,
 }
 
-#[derive(Default)]
-struct SharedPipe {
-    state: Mutex<PipeState>,
+struct SharedPipe<K: StreamKind> {
+    state: Mutex<PipeState<K>>,
 }
 
-#[derive(Default)]
-struct PipeState {
+struct PipeState<K: StreamKind> {
     /// Not taken by the connection yet. Both queues are ordered by tag.
-    urgent: VecDeque<Queued>,
-    others: VecDeque<Queued>,
+    urgent: VecDeque<Queued<K>>,
+    others: VecDeque<Queued<K>>,
     /// Tags of sent requests whose callers gave up: the node is to cancel them.
     cancelled: VecDeque<u64>,
-    sent: BTreeMap<u64, Caller>,
+    sent: BTreeMap<u64, Caller<K>>,
     /// How many of `sent` cannot wait for a lease; at most `UNANSWERED_MAX`.
     unanswered: usize,
     tag_last: u64,
@@ -102,15 +136,16 @@ struct PipeState {
     end: Option<StreamEnd>,
 }
 
-struct Queued {
-    message: v1::PipelineRequest,
-    caller: Caller,
+struct Queued<K: StreamKind> {
+    tag: u64,
+    request: K::Request,
+    caller: Caller<K>,
 }
 
 /// Waits for the result of one request.
-struct Caller {
+struct Caller<K: StreamKind> {
     may_wait: bool,
-    result: oneshot::Sender<PipeResult>,
+    result: oneshot::Sender<PipeResult<K>>,
 }
 
 /// Why the stream ended.
@@ -122,16 +157,17 @@ enum StreamEnd {
     Broken(Status),
 }
 
-impl Pipe {
+impl<K: StreamKind> Pipe<K> {
     /// Opens the stream in the background; requests may be queued at once. Must be called inside a
     /// tokio runtime, on which the stream then runs.
-    pub fn open(channel: Channel) -> Pipe {
-        let shared = Arc::new(SharedPipe::default());
+    fn open(channel: Channel) -> Self {
+        let state = Mutex::new(PipeState::new());
+        let shared = Arc::new(SharedPipe { state });
         tokio::spawn(run_stream(shared.clone(), channel));
         Pipe { shared }
     }
 
-    pub fn has_ended(&self) -> bool {
+    fn has_ended(&self) -> bool {
         self.shared.state.lock().end.is_some()
     }
 
@@ -142,10 +178,10 @@ impl Pipe {
     pub async fn call(
         &self,
         clock: &dyn Clock,
-        request: PipelineRequest,
+        request: K::Request,
         delivery: Delivery,
         timeout: Duration,
-    ) -> PipeResult {
+    ) -> PipeResult<K> {
         let shared = &self.shared;
         let (tag, result) = match shared.queue(request, delivery) {
             Ok(queued) => queued,
@@ -163,7 +199,7 @@ impl Pipe {
             }
             // The stream's task ended with its runtime.
             Some(Err(_)) => {
-                let gone = Status::unavailable("the task of the Pipeline stream has ended");
+                let gone = Status::unavailable("the task of the stream has ended");
                 PipeResult::Failed(Failure::Unknown(gone))
             }
             None => {
@@ -176,20 +212,20 @@ impl Pipe {
     }
 }
 
-impl Drop for Pipe {
+impl<K: StreamKind> Drop for Pipe<K> {
     fn drop(&mut self) {
         self.shared.change(|state| state.closing = true);
     }
 }
 
 /// A request whose caller still waits. Gives the request up when the caller's future is dropped.
-struct PendingRequest<'a> {
-    shared: &'a SharedPipe,
+struct PendingRequest<'a, K: StreamKind> {
+    shared: &'a SharedPipe<K>,
     tag: u64,
     open: bool,
 }
 
-impl Drop for PendingRequest<'_> {
+impl<K: StreamKind> Drop for PendingRequest<'_, K> {
     fn drop(&mut self) {
         if self.open {
             self.shared.give_up(self.tag);
@@ -197,9 +233,9 @@ impl Drop for PendingRequest<'_> {
     }
 }
 
-impl SharedPipe {
+impl<K: StreamKind> SharedPipe<K> {
     /// Changes the state, and wakes the connection if there is a message for it.
-    fn change<T>(&self, change: impl FnOnce(&mut PipeState) -> T) -> T {
+    fn change<T>(&self, change: impl FnOnce(&mut PipeState<K>) -> T) -> T {
         let mut state = self.state.lock();
         let changed = change(&mut state);
         let writer = if state.has_work() {
@@ -216,14 +252,10 @@ impl SharedPipe {
 
     fn queue(
         &self,
-        request: PipelineRequest,
+        request: K::Request,
         delivery: Delivery,
-    ) -> Result<(u64, oneshot::Receiver<PipeResult>), Box<PipeResult>> {
-        let message = v1::PipelineRequest {
-            tag: u64::MAX, // The tag with the longest encoding.
-            request: Some(request),
-        };
-        let bytes = message.encoded_len();
+    ) -> Result<(u64, PendingResult<K>), Box<PipeResult<K>>> {
+        let bytes = TAG_BYTES_MAX + K::bytes(&request);
         if bytes > REQUEST_BYTES_MAX {
             let large = format!("the request has {bytes} bytes, at most {REQUEST_BYTES_MAX} fit");
             let failure = Failure::NotApplied(Status::out_of_range(large));
@@ -245,12 +277,15 @@ impl SharedPipe {
             } else {
                 &mut state.others
             };
-            let message = v1::PipelineRequest { tag, ..message };
             let caller = Caller {
                 may_wait: delivery.may_wait,
                 result: sender,
             };
-            queue.push_back(Queued { message, caller });
+            queue.push_back(Queued {
+                tag,
+                request,
+                caller,
+            });
             Ok((tag, result))
         })
     }
@@ -267,7 +302,7 @@ impl SharedPipe {
                 return false;
             }
             for queue in [&mut state.urgent, &mut state.others] {
-                if let Ok(at) = queue.binary_search_by_key(&tag, |queued| queued.message.tag) {
+                if let Ok(at) = queue.binary_search_by_key(&tag, |queued| queued.tag) {
                     queue.remove(at);
                     return true;
                 }
@@ -285,12 +320,12 @@ impl SharedPipe {
     }
 
     /// Hands a response to its caller.
-    fn received(&self, response: v1::PipelineResponse) {
-        let v1::PipelineResponse {
+    fn received(&self, response: K::Incoming) {
+        let Tagged {
             tag,
             result,
             mut leader_address,
-        } = response;
+        } = K::parse(response);
         let sent = self.change(|state| {
             let sent = state.sent.remove(&tag)?;
             if !sent.may_wait {
@@ -306,11 +341,7 @@ impl SharedPipe {
         // No entry: the caller gave up before.
         if let Some(sent) = sent {
             let result = match result {
-                Some(PipelineResponse::Error(error))
-                    if error.code == i32::from(Code::Unimplemented) =>
-                {
-                    PipeResult::Unsupported
-                }
+                Some(result) if K::is_unimplemented(&result) => PipeResult::Unsupported,
                 Some(response) => PipeResult::Response {
                     response,
                     leader_address,
@@ -341,7 +372,22 @@ impl SharedPipe {
     }
 }
 
-impl PipeState {
+impl<K: StreamKind> PipeState<K> {
+    fn new() -> Self {
+        Self {
+            urgent: VecDeque::new(),
+            others: VecDeque::new(),
+            cancelled: VecDeque::new(),
+            sent: BTreeMap::new(),
+            unanswered: 0,
+            tag_last: 0,
+            writer: None,
+            leader_address: None,
+            closing: false,
+            end: None,
+        }
+    }
+
     fn has_work(&self) -> bool {
         self.closing
             || self.end.is_some()
@@ -350,15 +396,16 @@ impl PipeState {
             || (!self.others.is_empty() && self.unanswered < UNANSWERED_MAX)
     }
 
-    fn next(&mut self) -> Option<v1::PipelineRequest> {
-        if let Some(cancelled_tag) = self.cancelled.pop_front() {
+    fn next(&mut self) -> Option<K::Outgoing> {
+        if let Some(cancel) = self.cancelled.pop_front().and_then(K::cancel) {
             self.tag_last += 1;
-            return Some(v1::PipelineRequest {
-                tag: self.tag_last,
-                request: Some(PipelineRequest::Cancel(v1::CancelRequest { cancelled_tag })),
-            });
+            return Some(K::tagged(self.tag_last, cancel));
         }
-        let Queued { message, caller } = match self.urgent.pop_front() {
+        let Queued {
+            tag,
+            request,
+            caller,
+        } = match self.urgent.pop_front() {
             Some(queued) => queued,
             None if self.unanswered < UNANSWERED_MAX => self.others.pop_front()?,
             None => return None,
@@ -366,14 +413,14 @@ impl PipeState {
         if !caller.may_wait {
             self.unanswered += 1;
         }
-        self.sent.insert(message.tag, caller);
-        Some(message)
+        self.sent.insert(tag, caller);
+        Some(K::tagged(tag, request))
     }
 }
 
 impl StreamEnd {
     /// The result of a request that the connection had taken.
-    fn for_sent(&self) -> PipeResult {
+    fn for_sent<K: StreamKind>(&self) -> PipeResult<K> {
         match self {
             StreamEnd::Unsupported => PipeResult::Unsupported,
             StreamEnd::NotOpened(status) => PipeResult::Failed(Failure::from(status.clone())),
@@ -382,7 +429,7 @@ impl StreamEnd {
     }
 
     /// The result of a request that the connection had not taken yet: it was not applied.
-    fn for_unsent(&self) -> PipeResult {
+    fn for_unsent<K: StreamKind>(&self) -> PipeResult<K> {
         match self {
             StreamEnd::Unsupported => PipeResult::Unsupported,
             // Keeps its source, by which calls.rs sees that no connection was made.
@@ -404,9 +451,9 @@ impl StreamEnd {
 }
 
 /// Opens the stream and hands its responses to their callers until it ends.
-async fn run_stream(shared: Arc<SharedPipe>, channel: Channel) {
+async fn run_stream<K: StreamKind>(shared: Arc<SharedPipe<K>>, channel: Channel) {
     let requests = requests(shared.clone());
-    let end = match LeaseServiceClient::new(channel).pipeline(requests).await {
+    let end = match K::open(channel, requests).await {
         Ok(response) => {
             shared.opened(response.metadata());
             let mut responses = response.into_inner();
@@ -427,7 +474,9 @@ async fn run_stream(shared: Arc<SharedPipe>, channel: Channel) {
 }
 
 /// The stream from which the connection takes its messages.
-fn requests(shared: Arc<SharedPipe>) -> impl Stream<Item = v1::PipelineRequest> + Send + 'static {
+fn requests<K: StreamKind>(
+    shared: Arc<SharedPipe<K>>,
+) -> impl Stream<Item = K::Outgoing> + Send + 'static {
     stream::poll_fn(move |cx| {
         let mut state = shared.state.lock();
         if let Some(next) = state.next() {

@@ -1,11 +1,11 @@
-//! The requests that share a node's Pipeline stream: how each is put into the stream's messages,
-//! and how it is sent to a node that has no Pipeline.
+//! The requests that share a stream to a node: how each is put into the stream's messages, and how
+//! it is sent to a node that has no such stream.
 
 use billing_proto::{
     Failure,
     v1::{
-        self, keep_alive_response, lease_service_client::LeaseServiceClient,
-        pipeline_request::Request as PipelineRequest,
+        self, charge_stream_request, charge_stream_response, keep_alive_response,
+        lease_service_client::LeaseServiceClient, pipeline_request::Request as PipelineRequest,
         pipeline_response::Result as PipelineResponse,
     },
 };
@@ -13,23 +13,28 @@ use tonic::{Response, Status};
 
 use crate::{
     access::Channel,
-    pipe::Delivery,
+    nodes::Node,
+    pipe::{Delivery, PipeSlot},
+    streams::{ChargeStream, Pipeline, StreamKind},
     unary::{self, CallFuture, Unary, missing},
 };
 
-/// A request that can travel over a Pipeline.
+/// A request that can travel over a shared stream.
 pub(crate) trait Pipelined: Clone + Send + Sync + 'static {
     /// The method's name, for messages and logs.
     const METHOD: &'static str;
     type Response: Send + 'static;
+    type Stream: StreamKind;
+
+    fn slot(node: &Node) -> &PipeSlot<Self::Stream>;
 
     fn delivery(&self) -> Delivery {
         Delivery::default()
     }
 
-    fn wrap(self) -> PipelineRequest;
+    fn wrap(self) -> <Self::Stream as StreamKind>::Request;
 
-    fn unwrap(response: PipelineResponse) -> Result<Self::Response, Failure>;
+    fn unwrap(response: <Self::Stream as StreamKind>::Result) -> Result<Self::Response, Failure>;
 
     /// Sends it as a call of its own.
     fn call(self, channel: Channel) -> CallFuture<Self::Response>;
@@ -42,6 +47,11 @@ macro_rules! pipelined {
         impl Pipelined for v1::$request {
             const METHOD: &'static str = <v1::$request as Unary>::METHOD;
             type Response = <v1::$request as Unary>::Response;
+            type Stream = Pipeline;
+
+            fn slot(node: &Node) -> &PipeSlot<Pipeline> {
+                &node.pipeline
+            }
 
             $(fn delivery(&self) -> Delivery {
                 let may_wait: fn(&Self) -> bool = $may_wait;
@@ -86,11 +96,51 @@ pipelined! {
     SettleChargeRequest, SettleCharge(*);
 }
 
+macro_rules! charge_streamed {
+    ($($request:ident, $kind:ident;)*) => {$(
+        impl Pipelined for v1::$request {
+            const METHOD: &'static str = <v1::$request as Unary>::METHOD;
+            type Response = <v1::$request as Unary>::Response;
+            type Stream = ChargeStream;
+
+            fn slot(node: &Node) -> &PipeSlot<ChargeStream> {
+                &node.charge_stream
+            }
+
+            fn wrap(self) -> charge_stream_request::Request {
+                charge_stream_request::Request::$kind(self)
+            }
+
+            fn unwrap(result: charge_stream_response::Result) -> Result<Self::Response, Failure> {
+                match result {
+                    charge_stream_response::Result::$kind(response) => Ok(response),
+                    charge_stream_response::Result::Error(error) => Err(Status::from(error).into()),
+                    _ => Err(missing("result of the request's kind")),
+                }
+            }
+
+            fn call(self, channel: Channel) -> CallFuture<Self::Response> {
+                unary::call(channel, &self)
+            }
+        }
+    )*};
+}
+
+charge_streamed! {
+    BeginRequest, Begin;
+    FinishRequest, Finish;
+}
+
 /// One keep-alive. At a node without a Pipeline it has a short KeepAlive stream of its own, so that
 /// it can go to another node and be repeated like any other call.
 impl Pipelined for v1::KeepAliveRequest {
     const METHOD: &'static str = "KeepAlive";
     type Response = v1::Session;
+    type Stream = Pipeline;
+
+    fn slot(node: &Node) -> &PipeSlot<Pipeline> {
+        &node.pipeline
+    }
 
     fn delivery(&self) -> Delivery {
         Delivery {

@@ -10,7 +10,7 @@ use billing_proto::status::{LEDGER, NAMED, other_ledger};
 use http::{HeaderMap, HeaderValue, Request};
 use tonic::{Code, Status, body::Body};
 
-/// How the paths of the three services for own charges begin.
+/// How the paths of the services for own charges begin.
 const OWN_SERVICES: &str = "/billing.v1.Own";
 
 /// The name of the client's ledger. Clones share it.

@@ -10,11 +10,12 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 /// The names for a health check; the empty name stands for the whole node.
-pub const SERVICES: [&str; 15] = [
+pub const SERVICES: [&str; 16] = [
     "billing.v1.LeaseService",
     "billing.v1.InvoiceService",
     "billing.v1.ChargeService",
     "billing.v1.OwnChargeService",
+    "billing.v1.OwnChargeStreamService",
     "billing.v1.OwnPaymentService",
     "billing.v1.OwnInvoiceService",
     "billing.v1.BalanceService",

@@ -156,6 +156,9 @@ pub fn may_read_token_hashes(caller: &Principal) -> bool {
 /// change an invoice outside a charge, also refuses a caller without a token or a certificate. An
 /// unknown method is UNIMPLEMENTED.
 pub fn permit(caller: &Principal, method: &str) -> Result<(), Status> {
+    if method == "ChargeStream" {
+        return permit(caller, "Begin");
+    }
     let Some(needed) = roles_for(method) else {
         return Err(Status::unimplemented("this node does not know the method"));
     };

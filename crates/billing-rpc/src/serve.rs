@@ -13,9 +13,9 @@ use billing_proto::v1::{
     debt_service_server as debt, holder_service_server as holder,
     invoice_service_server as invoice, journal_service_server as journal,
     lease_service_server as lease, node_service_server as node,
-    own_charge_service_server as own_charge, own_invoice_service_server as own_invoice,
-    own_payment_service_server as own_payment, replacement_service_server as replacement,
-    report_service_server as report,
+    own_charge_service_server as own_charge, own_charge_stream_service_server as charge_stream,
+    own_invoice_service_server as own_invoice, own_payment_service_server as own_payment,
+    replacement_service_server as replacement, report_service_server as report,
 };
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
@@ -51,6 +51,12 @@ pub type LeaseHandler = Arc<
         >,
 >;
 
+pub type ChargeStreamHandler = Arc<
+    dyn charge_stream::OwnChargeStreamService<
+            ChargeStreamStream = BoxStream<v1::ChargeStreamResponse>,
+        >,
+>;
+
 pub type ClusterHandler = Arc<
     dyn cluster::ClusterService<
             ReadAuditLogStream = BoxStream<v1::ReadAuditLogResponse>,
@@ -73,6 +79,7 @@ pub struct ClientServices {
     pub invoices: Arc<dyn invoice::InvoiceService>,
     pub charges: Arc<dyn charge::ChargeService>,
     pub own_charges: Arc<dyn own_charge::OwnChargeService>,
+    pub charge_streams: ChargeStreamHandler,
     pub own_payments: Arc<dyn own_payment::OwnPaymentService>,
     pub own_invoices: Arc<dyn own_invoice::OwnInvoiceService>,
     pub balances: Arc<dyn balance::BalanceService>,
@@ -104,6 +111,9 @@ pub fn client_routes(services: ClientServices) -> RoutesBuilder {
     add!(charge::ChargeServiceServer::new(services.charges));
     add!(own_charge::OwnChargeServiceServer::new(
         services.own_charges
+    ));
+    add!(charge_stream::OwnChargeStreamServiceServer::new(
+        services.charge_streams
     ));
     add!(own_payment::OwnPaymentServiceServer::new(
         services.own_payments

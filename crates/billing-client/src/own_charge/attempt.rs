@@ -139,7 +139,7 @@ impl Client {
             call: limit,
             ..self.time_limits()
         };
-        let reply = self.call(Repeat::Freely, limits, request).await?;
+        let reply = self.call_pipelined(Repeat::Freely, limits, request).await?;
         reply.value.state.ok_or_else(|| missing("state"))
     }
 

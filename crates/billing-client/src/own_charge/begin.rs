@@ -15,7 +15,7 @@ use crate::balances::{if_known, needs_upgrade};
 use crate::calls::{Repeat, Reply, TimeLimits};
 use crate::client::Client;
 use crate::guard::REISSUES_MAX;
-use crate::unary::{self, Unary, missing};
+use crate::unary::{Unary, missing};
 
 /// The cluster's answer to a Begin.
 pub(super) enum Answer {
@@ -95,17 +95,17 @@ impl Client {
         copies: &AtomicU32,
         limit: Duration,
     ) -> Result<Reply<v1::BeginResponse>, Failure> {
-        let send = |channel, mut copy: v1::BeginRequest| {
+        let next_copy = || {
+            let mut copy = request.clone();
             copy.repeat = copies.fetch_add(1, Ordering::Relaxed) > 0;
-            unary::call(channel, &copy)
+            copy
         };
         let limits = TimeLimits {
             call: limit,
             ..self.time_limits()
         };
-        let method = v1::BeginRequest::METHOD;
-        let reply = self.call_with(method, Repeat::Freely, limits, request, send);
-        if_known(reply.await)?.ok_or_else(|| needs_upgrade(method))
+        let reply = self.call_copies::<v1::BeginRequest, _>(Repeat::Freely, limits, next_copy);
+        if_known(reply.await)?.ok_or_else(|| needs_upgrade(v1::BeginRequest::METHOD))
     }
 
     /// Gives back any permission that a copy of this Begin has got, and returns the invoice's new

@@ -76,18 +76,26 @@ impl Backend {
         request: Request<R>,
     ) -> Result<Response<R::Response>, Status> {
         let caller = Caller::new(request.extensions());
-        let actor = caller.actor(request.get_ref().caller_name());
-        let (command, drawn) = self
-            .command_of(&caller, request.into_inner())
-            .map_err(out_of_bounds)?;
+        let response = self.call_as(&caller, request.into_inner()).await?;
+        Ok(Response::new(response))
+    }
+
+    /// Like [`Backend::call`], for a caller that has the role for the request's method.
+    pub async fn call_as<R: LedgerRequest>(
+        &self,
+        caller: &Caller,
+        request: R,
+    ) -> Result<R::Response, Status> {
+        let actor = caller.actor(request.caller_name());
+        let (command, drawn) = self.command_of(caller, request).map_err(out_of_bounds)?;
         if let Some(name) = billing_rpc::stricter_name(&command) {
             caller.permit(name)?;
         }
         if caller.is_only_charger() {
             Box::pin(self.check_archived_for_charger(&command)).await?;
         }
-        let reply = self.propose_for(&caller, actor, command, drawn).await;
-        Ok(Response::new(R::response(reply?)?))
+        let reply = self.propose_for(caller, actor, command, drawn).await;
+        R::response(reply?)
     }
 
     /// Like [`Caller::check_invoice`], for the invoices that have left the memory.

@@ -11,6 +11,7 @@ mod balance;
 mod batch;
 pub(crate) mod caller;
 mod charge;
+mod charge_stream;
 mod cluster;
 mod collection;
 mod commands;
@@ -77,6 +78,7 @@ pub fn routes(
         invoices: services.clone(),
         charges: services.clone(),
         own_charges: services.clone(),
+        charge_streams: services.clone(),
         own_payments: services.clone(),
         own_invoices: services.clone(),
         balances: services.clone(),

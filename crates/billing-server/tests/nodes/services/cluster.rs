@@ -152,6 +152,7 @@ async fn reflection_names_every_service_in_both_versions() -> Result<()> {
         "billing.v1.LeaseService",
         "billing.v1.NodeService",
         "billing.v1.OwnChargeService",
+        "billing.v1.OwnChargeStreamService",
         "billing.v1.OwnInvoiceService",
         "billing.v1.OwnPaymentService",
         "billing.v1.ReplacementService",

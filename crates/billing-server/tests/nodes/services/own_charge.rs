@@ -7,7 +7,10 @@ use billing_env::Env;
 use billing_proto::v1::begin_response::Answer;
 use billing_proto::v1::finish_request::{Charged, Outcome};
 use billing_proto::v1::own_charge_service_client::OwnChargeServiceClient;
+use billing_proto::v1::own_charge_stream_service_client::OwnChargeStreamServiceClient;
+use billing_proto::v1::{charge_stream_request, charge_stream_response};
 use billing_proto::{Failure, v1};
+use futures::{TryStreamExt, stream};
 use tonic::transport::Channel;
 use tonic::{Code, IntoRequest, Request};
 use v1::ChargeReason;
@@ -159,6 +162,86 @@ async fn an_archived_invoice_stays_paid_and_takes_a_repeated_report() -> Result<
     let state = cluster.finish_own(1, reports[2].clone()).await?;
     assert_eq!(state.reason(), ChargeReason::Paid);
     assert_eq!(state.payment_id, "pay_3");
+    cluster.stop_all().await
+}
+
+#[tokio::test]
+async fn a_begin_on_an_archived_invoice_passes_the_log_once() -> Result<()> {
+    let cluster = Cluster::tuned(1, |config| config.settled_kept = 1).await?;
+    for id in 1..=2 {
+        let request = begin(&format!("inv-{id}"), "ana", id);
+        let granted = permission(cluster.begin_own(1, request).await?)?;
+        let report = charged(&granted.key, granted.token, &format!("pay_{id}"));
+        cluster.finish_own(1, report).await?;
+    }
+    assert_eq!(cluster.archived(1).await?, 1);
+
+    const CALLS: u8 = 40;
+    let last_log = || {
+        cluster
+            .statuses()
+            .filter_map(|status| status.last_log)
+            .sum::<u64>()
+    };
+    let before = last_log();
+    for id in 10..10 + CALLS {
+        let paid = refusal(cluster.begin_own(1, begin("inv-1", "ben", id)).await?)?;
+        assert_eq!(paid.payment_id, "pay_1");
+    }
+    // The leader's ticks add a few entries.
+    let entries = last_log() - before;
+    assert!(entries < 2 * u64::from(CALLS) - 1, "{entries} entries");
+    cluster.stop_all().await
+}
+
+#[tokio::test]
+async fn a_stream_answers_each_request_like_its_call_and_outlasts_a_failed_one() -> Result<()> {
+    use charge_stream_request::Request::{Begin, Finish};
+    use charge_stream_response::Result as Streamed;
+
+    let cluster = Cluster::start(1).await?;
+    let granted = permission(cluster.begin_own(1, begin("inv-1", "ana", 1)).await?)?;
+    permission(cluster.begin_own(1, begin("inv-2", "ana", 2)).await?)?;
+    let mut other_total = begin("inv-2", "ben", 3);
+    other_total.total_minor += 1;
+    let failure = cluster.own_charges(1).begin(other_total.clone()).await;
+    let failure = failure.err().context("another total is refused")?;
+
+    let requests = [
+        None,
+        Some(Begin(other_total)),
+        Some(Begin(begin("inv-3", "ana", 4))),
+        Some(Finish(charged(&granted.key, granted.token, "pay_1"))),
+    ];
+    let tagged = (0..).zip(requests).map(|(tag, request)| {
+        let mut tagged = v1::ChargeStreamRequest::default();
+        tagged.tag = tag;
+        tagged.request = request;
+        tagged
+    });
+    let mut client = OwnChargeStreamServiceClient::new(cluster.channel(1));
+    let responses = client.charge_stream(stream::iter(tagged)).await?;
+    let mut responses: Vec<_> = responses.into_inner().try_collect().await?;
+    responses.sort_by_key(|response| response.tag);
+    let results: Vec<_> = responses.into_iter().filter_map(|one| one.result).collect();
+    let [
+        Streamed::Error(unknown),
+        Streamed::Error(refused),
+        Streamed::Begin(begun),
+        Streamed::Finish(finished),
+    ] = &results[..]
+    else {
+        bail!("{results:?}");
+    };
+    assert_eq!(Code::from(unknown.code), Code::Unimplemented);
+    assert_eq!(Code::from(refused.code), failure.code());
+    assert_matches!(
+        Failure::from(tonic::Status::from(refused.clone())),
+        Failure::Rejected(_)
+    );
+    assert_matches!(&begun.answer, Some(Answer::Permission(_)));
+    let state = finished.state.as_ref().context("a state")?;
+    assert_eq!(state.reason(), ChargeReason::Paid);
     cluster.stop_all().await
 }
 

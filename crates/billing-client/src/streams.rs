@@ -1,0 +1,138 @@
+//! The two kinds of stream that many requests share: how each is opened, and what its messages hold.
+
+use billing_env::BoxFuture;
+use billing_proto::v1::{
+    self, charge_stream_request, charge_stream_response, lease_service_client::LeaseServiceClient,
+    own_charge_stream_service_client::OwnChargeStreamServiceClient, pipeline_request,
+    pipeline_response,
+};
+use futures::Stream;
+use prost::Message;
+use tonic::{Code, Response, Status, Streaming};
+
+use crate::access::Channel;
+
+/// A gRPC method that takes tagged requests, and answers them in any order.
+pub(crate) trait StreamKind: 'static {
+    /// One request, without its tag.
+    type Request: Send;
+    /// Its result, which may be an error.
+    type Result: Send;
+    type Outgoing: Message + 'static;
+    type Incoming: Send;
+
+    fn open(
+        channel: Channel,
+        requests: impl Stream<Item = Self::Outgoing> + Send + 'static,
+    ) -> Opening<Self::Incoming>;
+
+    fn tagged(tag: u64, request: Self::Request) -> Self::Outgoing;
+
+    /// Returns the size of the encoded request.
+    fn bytes(request: &Self::Request) -> usize;
+
+    /// Returns the request that ends the wait of another one. None: no request of this kind waits.
+    fn cancel(tag: u64) -> Option<Self::Request>;
+
+    fn parse(message: Self::Incoming) -> Tagged<Self::Result>;
+
+    /// Whether the node does not know the request's kind.
+    fn is_unimplemented(result: &Self::Result) -> bool;
+}
+
+pub(crate) type Opening<T> = BoxFuture<'static, Result<Response<Streaming<T>>, Status>>;
+
+/// A node's answer to one request.
+pub(crate) struct Tagged<T> {
+    pub tag: u64,
+    pub result: Option<T>,
+    /// Empty when the node leads itself or knows no leader.
+    pub leader_address: String,
+}
+
+/// Carries sessions, leases and the charges of workers.
+pub(crate) struct Pipeline;
+
+impl StreamKind for Pipeline {
+    type Request = pipeline_request::Request;
+    type Result = pipeline_response::Result;
+    type Outgoing = v1::PipelineRequest;
+    type Incoming = v1::PipelineResponse;
+
+    fn open(
+        channel: Channel,
+        requests: impl Stream<Item = Self::Outgoing> + Send + 'static,
+    ) -> Opening<Self::Incoming> {
+        Box::pin(async { LeaseServiceClient::new(channel).pipeline(requests).await })
+    }
+
+    fn tagged(tag: u64, request: Self::Request) -> Self::Outgoing {
+        let request = Some(request);
+        v1::PipelineRequest { tag, request }
+    }
+
+    fn bytes(request: &Self::Request) -> usize {
+        request.encoded_len()
+    }
+
+    fn cancel(cancelled_tag: u64) -> Option<Self::Request> {
+        Some(Self::Request::Cancel(v1::CancelRequest { cancelled_tag }))
+    }
+
+    fn parse(message: Self::Incoming) -> Tagged<Self::Result> {
+        Tagged {
+            tag: message.tag,
+            result: message.result,
+            leader_address: message.leader_address,
+        }
+    }
+
+    fn is_unimplemented(result: &Self::Result) -> bool {
+        matches!(result, Self::Result::Error(error) if error.code == i32::from(Code::Unimplemented))
+    }
+}
+
+/// Carries Begin and Finish.
+pub(crate) struct ChargeStream;
+
+impl StreamKind for ChargeStream {
+    type Request = charge_stream_request::Request;
+    type Result = charge_stream_response::Result;
+    type Outgoing = v1::ChargeStreamRequest;
+    type Incoming = v1::ChargeStreamResponse;
+
+    fn open(
+        channel: Channel,
+        requests: impl Stream<Item = Self::Outgoing> + Send + 'static,
+    ) -> Opening<Self::Incoming> {
+        let mut client = OwnChargeStreamServiceClient::new(channel);
+        Box::pin(async move { client.charge_stream(requests).await })
+    }
+
+    fn tagged(tag: u64, request: Self::Request) -> Self::Outgoing {
+        let mut message = v1::ChargeStreamRequest::default();
+        message.tag = tag;
+        message.request = Some(request);
+        message
+    }
+
+    fn bytes(request: &Self::Request) -> usize {
+        request.encoded_len()
+    }
+
+    fn cancel(_: u64) -> Option<Self::Request> {
+        None
+    }
+
+    fn parse(message: Self::Incoming) -> Tagged<Self::Result> {
+        Tagged {
+            tag: message.tag,
+            result: message.result,
+            leader_address: message.leader_address,
+        }
+    }
+
+    fn is_unimplemented(result: &Self::Result) -> bool {
+        matches!(result, Self::Result::Error(error) if error.code == i32::from(Code::Unimplemented))
+    }
+}
