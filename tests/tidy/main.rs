@@ -273,7 +273,8 @@ const RESTRICTED_WORDS: [(&[&str], &[&str], &str); 8] = [
 const LEDGER_CRATES: [&str; 3] = ["billing-types", "billing-leases", "billing-core"];
 
 /// The other dependencies of those crates. None reads a clock, does I/O or uses randomness.
-const LEDGER_DEPENDENCIES: [&str; 5] = [
+const LEDGER_DEPENDENCIES: [&str; 6] = [
+    "arcstr",
     "blake3",
     "postcard",
     "serde",

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use unicode_normalization::UnicodeNormalization;
 
 use crate::limits::*;
+use crate::shared_text::SharedText;
 
 /// A value outside its bounds. Names the field as the gRPC API does.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
@@ -105,7 +106,7 @@ macro_rules! text_id {
     ($(#[$doc:meta])* $name:ident, $field:literal, $max:expr, $allowed:path, $bound:literal $(, $check:path)?) => {
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub struct $name(Arc<str>);
+        pub struct $name(SharedText);
 
         impl $name {
             /// Refuses a text that is empty or too long, or that breaks this type's rule for its
@@ -115,10 +116,11 @@ macro_rules! text_id {
                     return Err(OutOfBounds::new($field, $bound));
                 }
                 $($check(text)?;)?
-                Ok(Self(Arc::from(text)))
+                Ok(Self(SharedText::from(text)))
             }
 
             #[must_use]
+            #[inline]
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -151,7 +153,7 @@ macro_rules! text_id {
 
         impl<'de> Deserialize<'de> for $name {
             fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-                from.deserialize_str(Text(|text| Self(Arc::from(text))))
+                from.deserialize_str(Text(|text| Self(SharedText::from(text))))
             }
         }
     };
@@ -204,7 +206,7 @@ impl Detail {
     /// Takes a text that the ledger has made of stored values. Like those, it is not checked.
     #[doc(hidden)]
     pub fn stored(text: &str) -> Self {
-        Self(Arc::from(text))
+        Self(SharedText::from(text))
     }
 }
 
@@ -245,7 +247,7 @@ impl InvoiceId {
     /// Takes an id from a stored text. Like every stored value, it is not checked.
     #[doc(hidden)]
     pub fn stored(text: &str) -> Self {
-        Self(Arc::from(text))
+        Self(SharedText::from(text))
     }
 
     /// Returns the text in Unicode's composed form (NFC) with plain spaces, as [`InvoiceId::new`]
@@ -270,7 +272,7 @@ impl Actor {
     /// expired leases, grants to waiters, reviews.
     #[must_use]
     pub fn ledger() -> Self {
-        Self(Arc::from("ledger"))
+        Self(SharedText::from("ledger"))
     }
 }
 
@@ -685,7 +687,7 @@ impl IdempotencyKey {
                 .ok()
                 .and_then(|n| AttemptNumber::new(n).ok())
                 .ok_or_else(out)?,
-            invoice: InvoiceId(Arc::from(&*invoice)),
+            invoice: InvoiceId(SharedText::from(&*invoice)),
         })
     }
 

@@ -32,6 +32,7 @@ pub mod release;
 pub mod reply;
 pub mod row_question;
 pub mod rules;
+mod shared_text;
 pub mod snapshot;
 mod status;
 pub mod unnamed;
