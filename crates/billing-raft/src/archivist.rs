@@ -790,11 +790,16 @@ mod tests {
     }
 
     #[test]
-    fn the_archive_is_compressed_only_after_the_upgrade() -> Result<(), StoreError> {
+    fn the_archive_uses_a_new_format_only_after_its_upgrade() -> Result<(), StoreError> {
         let folder = tempfile::tempdir().expect("a folder");
         let archive = disk_in(folder.path())?.archive;
         let mut ledger = Ledger::new(Config::default());
-        for (release, compresses) in [(4, false), (5, true)] {
+        for (release, compresses, writes_runs) in [
+            (4, false, false),
+            (5, true, false),
+            (6, true, false),
+            (7, true, true),
+        ] {
             let start = Command::StartRelease(FinishUpgrade {
                 release,
                 settled_kept: 1,
@@ -803,6 +808,7 @@ mod tests {
             ledger.apply(Stamp::default(), &[(Actor::ledger(), start)]);
             follow_release(&archive, &ledger);
             assert_eq!(archive.compresses(), compresses, "release {release}");
+            assert_eq!(archive.writes_runs(), writes_runs, "release {release}");
         }
         Ok(())
     }

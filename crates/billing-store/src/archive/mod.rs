@@ -292,10 +292,15 @@ impl Archive {
         self.writes_runs.store(true, Ordering::Relaxed);
     }
 
+    /// Whether [`Archive::start_writing_runs`] was called.
+    pub fn writes_runs(&self) -> bool {
+        self.writes_runs.load(Ordering::Relaxed)
+    }
+
+    /// A nearly full disk has no space for merges, without which the runs would pile up.
     fn destination(&self) -> Destination {
-        if self.writes_runs.load(Ordering::Relaxed) {
-            let may_merge = self.has_space_to_index();
-            Destination::Run { may_merge }
+        if self.writes_runs() && self.has_space_to_index() {
+            Destination::Run
         } else {
             Destination::Tree
         }
@@ -785,5 +790,7 @@ fn retry_after_damage<T>(call: impl Fn() -> Result<T, StoreError>) -> Result<T, 
     }
 }
 
+#[cfg(test)]
+mod interrupted;
 #[cfg(test)]
 mod tests;

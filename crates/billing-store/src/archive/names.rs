@@ -40,10 +40,7 @@ pub(super) const NAMES_BY_KEY: NameSet = NameSet {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Destination {
     Tree,
-    /// A merge needs free space, so it waits while the disk is nearly full.
-    Run {
-        may_merge: bool,
-    },
+    Run,
 }
 
 /// Returns the entry of a row.
@@ -82,13 +79,11 @@ impl NameSet {
                     tree.insert(key, tag)?;
                 }
             }
-            Destination::Run { may_merge } => {
+            Destination::Run => {
                 let mut table = transaction.open_table(self.runs)?;
                 runs::add(&mut table, &entries)?;
-                if may_merge {
-                    let added: usize = entries.iter().map(Bytes::len).sum();
-                    runs::merge(&mut table, MERGED_BYTES_MIN + MERGED_PER_ADDED * added)?;
-                }
+                let added: usize = entries.iter().map(Bytes::len).sum();
+                runs::merge(&mut table, MERGED_BYTES_MIN + MERGED_PER_ADDED * added)?;
             }
         }
         Ok(())

@@ -69,7 +69,7 @@ impl Run {
         }
     }
 
-    /// Returns how many writes the table has had after the last one that belongs to this run.
+    /// Returns the number of writes up to and including the last one of this run.
     fn writes(self) -> u64 {
         (self.number + 1) * RUNS_PER_MERGE.pow(self.level.into())
     }

@@ -11,6 +11,9 @@ use crate::StoreError;
 
 /// Names that one call reads, to find those with a tag.
 const NAMES_READ_MAX: usize = 100_000;
+/// A search for distinct keys reads this many entries, and then skips those of its last key. That
+/// costs about as much.
+const ENTRIES_PER_SEEK: usize = 256;
 
 /// One key of one row.
 #[derive(Clone, Copy, Debug)]
@@ -95,18 +98,24 @@ impl Archive {
         self.read(ArchiveStage::Whole, |transaction| {
             let reader = NAMES_BY_KEY.reader(transaction)?;
             let mut keys: Vec<Vec<u8>> = Vec::new();
-            while keys.len() < max {
+            loop {
                 let from = keys.last().map_or(prefix.to_vec(), |last| above(last));
-                let Some(entry) = reader.entries(&from, None)?.next().transpose()? else {
-                    break;
-                };
-                let key = IndexEntry::parse(&entry)?.key;
-                if !key.starts_with(prefix) {
-                    break;
+                let mut read = 0;
+                for entry in reader.entries(&from, None)?.take(ENTRIES_PER_SEEK) {
+                    let entry = entry?;
+                    let key = IndexEntry::parse(&entry)?.key;
+                    if keys.len() == max || !key.starts_with(prefix) {
+                        return Ok(keys);
+                    }
+                    if keys.last().is_none_or(|last| last != key) {
+                        keys.push(key.to_vec());
+                    }
+                    read += 1;
                 }
-                keys.push(key.to_vec());
+                if read < ENTRIES_PER_SEEK {
+                    return Ok(keys);
+                }
             }
-            Ok(keys)
         })
     }
 
