@@ -450,6 +450,18 @@ mod tests {
         );
     }
 
+    #[test]
+    fn a_stream_ends_with_its_runtime() {
+        let nodes = nodes();
+        let open_on_new_runtime = || {
+            let mut builder = tokio::runtime::Builder::new_current_thread();
+            let runtime = builder.enable_all().build().expect("a runtime");
+            let _entered = runtime.enter();
+            pipeline(&nodes).expect("the node has not refused a Pipeline")
+        };
+        assert!(!Arc::ptr_eq(&open_on_new_runtime(), &open_on_new_runtime()));
+    }
+
     #[tokio::test]
     async fn a_node_without_a_pipeline_is_tried_again_after_a_reconnect() {
         let nodes = nodes();

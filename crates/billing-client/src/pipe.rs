@@ -163,7 +163,7 @@ impl<K: StreamKind> Pipe<K> {
     fn open(channel: Channel) -> Self {
         let state = Mutex::new(PipeState::new());
         let shared = Arc::new(SharedPipe { state });
-        tokio::spawn(run_stream(shared.clone(), channel));
+        tokio::spawn(run_stream(RunningStream(shared.clone()), channel));
         Pipe { shared }
     }
 
@@ -197,11 +197,7 @@ impl<K: StreamKind> Pipe<K> {
                 pending.open = false;
                 result
             }
-            // The stream's task ended with its runtime.
-            Some(Err(_)) => {
-                let gone = Status::unavailable("the task of the stream has ended");
-                PipeResult::Failed(Failure::Unknown(gone))
-            }
+            Some(Err(_)) => task_gone().for_sent(),
             None => {
                 pending.open = false;
                 PipeResult::TimedOut {
@@ -450,8 +446,26 @@ impl StreamEnd {
     }
 }
 
+fn task_gone() -> StreamEnd {
+    StreamEnd::Broken(Status::unavailable("the task of the stream has ended"))
+}
+
+/// Ends the stream if its task is dropped with its runtime. Callers on another runtime then open a
+/// new one.
+struct RunningStream<K: StreamKind>(Arc<SharedPipe<K>>);
+
+impl<K: StreamKind> Drop for RunningStream<K> {
+    fn drop(&mut self) {
+        let has_ended = self.0.state.lock().end.is_some();
+        if !has_ended {
+            self.0.end(task_gone());
+        }
+    }
+}
+
 /// Opens the stream and hands its responses to their callers until it ends.
-async fn run_stream<K: StreamKind>(shared: Arc<SharedPipe<K>>, channel: Channel) {
+async fn run_stream<K: StreamKind>(running: RunningStream<K>, channel: Channel) {
+    let shared = &running.0;
     let requests = requests(shared.clone());
     let end = match K::open(channel, requests).await {
         Ok(response) => {
