@@ -14,7 +14,7 @@ pub mod reply;
 use billing_leases::storage::{cow, digest, table};
 pub use billing_types::*;
 pub use ledger::{
-    Archived, Config, Group, InvoiceFilter, Ledger, ListPlace, Listing, SearchKey, SumKind, Sums,
-    Total, archived_movements, movement_keys, reads_record,
+    ARCHIVED_PER_ENTRY_MAX, Archived, Config, Group, InvoiceFilter, Ledger, ListPlace, Listing,
+    SearchKey, SumKind, Sums, Total, archived_movements, movement_keys, reads_record,
 };
 pub use reply::{Applied, ArchivedAudit, ArchivedInvoice, AttemptViolation, FailedSelfCheck};

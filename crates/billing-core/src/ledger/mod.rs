@@ -77,7 +77,7 @@ pub use crate::snapshot::{BadSnapshot, Broken};
 pub use query::listing::{Group, ListPlace, Listing, SearchKey, SumKind, Sums, Total};
 pub use query::period::{archived_movements, movement_keys};
 pub use query::reads::InvoiceFilter;
-pub use record::archive::reads_record;
+pub use record::archive::{ARCHIVED_PER_ENTRY_MAX, reads_record};
 pub use record::snapshot::Archived;
 
 /// The reply to a submission or charge request that changes nothing.

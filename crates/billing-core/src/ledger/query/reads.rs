@@ -62,12 +62,6 @@ impl InvoiceFilter {
                 .is_none_or(|(_, group)| !Group::DUE.contains(&group))
     }
 
-    /// Whether a PAID or CANCELLED invoice may match.
-    fn wants_settled(&self) -> bool {
-        let is_settled = |status| matches!(status, InvoiceStatus::Paid | InvoiceStatus::Cancelled);
-        !self.unpaid && self.status.is_none_or(is_settled)
-    }
-
     /// Whether the invoice matches every field that is set. The record of a removed debt, which
     /// keeps only an attempt number, never matches.
     pub(crate) fn matches(&self, invoice: &Invoice) -> bool {
@@ -262,11 +256,10 @@ impl Ledger {
         filter: &InvoiceFilter,
         id: &InvoiceId,
     ) -> Option<Cow<'_, Invoice>> {
-        let invoice = if filter.wants_settled() {
-            self.invoices.peek(id)?
-        } else {
-            Cow::Borrowed(self.invoices.get_plain(id)?)
+        let may_match = |status| {
+            filter.may_be_archived() && filter.status.is_none_or(|wanted| wanted == status)
         };
+        let invoice = self.invoices.peek_if(id, may_match)?;
         filter.matches(&invoice).then_some(invoice)
     }
 

@@ -25,7 +25,7 @@ use crate::reply::{ArchivedInvoice, InvoiceStatus, InvoiceView, Reply};
 use crate::rule;
 
 /// How many invoices one log entry archives. More would delay it, so the next log entry continues.
-const ARCHIVED_PER_ENTRY_MAX: usize = 256;
+pub const ARCHIVED_PER_ENTRY_MAX: usize = 256;
 
 /// The pace at which audit records above a lowered bound leave the memory: one chunk in this time.
 /// A million records take a minute on a busy cluster, and a thousand log entries on a quiet one.

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use super::packed::{self, PackedFields};
 use super::state::Invoice;
 use crate::ids::InvoiceId;
+use crate::reply::InvoiceStatus;
 use crate::table::{Keyed, Table};
 
 #[derive(Clone, Default)]
@@ -23,6 +24,7 @@ pub(super) enum Record {
 pub(super) struct PackedInvoice {
     pub id: InvoiceId,
     pub fields: PackedFields,
+    status: InvoiceStatus,
     digest: u128,
     /// Set once a rule has read the invoice.
     unpacked: OnceLock<Arc<Invoice>>,
@@ -81,8 +83,8 @@ impl Record {
 }
 
 impl Invoice {
-    /// Whether the table may pack it: it can be archived, its digest is up to date, and it has nothing
-    /// that [`InvoiceTable::get_plain`] and [`InvoiceTable::plain_values`] are asked for.
+    /// Whether the table may pack it. Searches for leases, for changed records and for needs of a
+    /// person skip packed invoices, so it must have none of these.
     fn may_be_packed(&self) -> bool {
         self.indexed.settled.is_some()
             && !self.stale
@@ -113,6 +115,18 @@ impl InvoiceTable {
     /// Like [`InvoiceTable::get`], and keeps no copy.
     pub fn peek(&self, id: &InvoiceId) -> Option<Cow<'_, Invoice>> {
         self.0.get(id).map(Record::peek)
+    }
+
+    /// Like [`InvoiceTable::peek`], and None for a packed invoice whose status is not wanted.
+    pub fn peek_if(
+        &self,
+        id: &InvoiceId,
+        is_wanted: impl FnOnce(InvoiceStatus) -> bool,
+    ) -> Option<Cow<'_, Invoice>> {
+        match self.0.get(id)? {
+            Record::Packed(packed) if !is_wanted(packed.status) => None,
+            record => Some(record.peek()),
+        }
     }
 
     /// Returns None for a packed invoice. It is PAID or CANCELLED, has no lease or waiter, and needs no
@@ -167,9 +181,22 @@ impl InvoiceTable {
             self.0.insert(Record::Packed(Arc::new(PackedInvoice {
                 id: invoice.id.clone(),
                 fields: PackedFields::of(invoice),
+                status: invoice.status(),
                 digest: invoice.digest,
                 unpacked: OnceLock::new(),
             })));
         }
+    }
+}
+
+#[cfg(test)]
+impl InvoiceTable {
+    /// Counts the invoices that are in memory only as bytes.
+    pub fn packed_count(&self) -> usize {
+        let is_packed = |record: &&Record| match record {
+            Record::Plain(_) => false,
+            Record::Packed(packed) => packed.unpacked.get().is_none(),
+        };
+        self.0.values().filter(is_packed).count()
     }
 }

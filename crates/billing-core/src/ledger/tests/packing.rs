@@ -3,11 +3,7 @@
 use super::*;
 
 fn packed_count(ledger: &Ledger) -> usize {
-    ledger
-        .invoices
-        .plain_values()
-        .filter(Option::is_none)
-        .count()
+    ledger.invoices.packed_count()
 }
 
 fn snapshot(ledger: &Ledger) -> Vec<u8> {
@@ -20,7 +16,8 @@ fn snapshot(ledger: &Ledger) -> Vec<u8> {
 fn packed_invoices_give_the_same_snapshot_hash_and_lists() {
     for mut packed in [busy(), with_balances()] {
         packed.rehash_stale();
-        assert!(packed_count(&packed) > 0);
+        let count = packed_count(&packed);
+        assert!(count > 0);
         let mut plain = packed.clone();
         for id in packed.ids_after(None) {
             plain.invoices.get_mut(id);
@@ -38,7 +35,7 @@ fn packed_invoices_give_the_same_snapshot_hash_and_lists() {
             assert_eq!(list(&packed), list(&plain));
         }
         let loaded = Ledger::read_from(&mut snapshot(&packed).as_slice()).unwrap();
-        assert_eq!(packed_count(&loaded), packed_count(&packed));
+        assert_eq!(packed_count(&loaded), count);
     }
 }
 

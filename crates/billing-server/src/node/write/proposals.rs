@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use billing_core::{Actor, Command, Rejection, Reply};
+use billing_core::{ARCHIVED_PER_ENTRY_MAX, Actor, Command, Rejection, Reply};
 use billing_env::{BoxFuture, Env};
 use futures::future::{MaybeDone, maybe_done};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -258,8 +258,12 @@ impl BatchReader {
             let mut batch = Vec::with_capacity(self.queued().min(BATCH_COMMANDS_MAX) + 1);
             let mut next = self.carried.take();
             let mut sessions = SessionShare::default();
+            let mut with_records = 0;
             while let Some(command) = next {
+                // An invoice that cannot return to the archive within its entry gets a new record.
+                with_records += usize::from(matches!(command.command, Command::WithRecords(_)));
                 if batch.len() == BATCH_COMMANDS_MAX
+                    || with_records > ARCHIVED_PER_ENTRY_MAX
                     || bytes + command.encoded.len() > BATCH_BYTES_MAX
                 {
                     self.carried = Some(command);

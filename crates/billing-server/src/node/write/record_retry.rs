@@ -2,8 +2,8 @@
 //! not have in memory. Only the leader does this: its disk has the records that every replica
 //! needs.
 //!
-//! The ledger answers such a command with `RecordNeeded`, and changes nothing. An invoice's
-//! *record* is its encoded state in the archive on the disk.
+//! The ledger answers such a command with `RecordNeeded`, and changes nothing. For a Begin, the
+//! leader does not wait for that answer. An invoice's *record* is its encoded state in the archive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -143,7 +143,8 @@ impl RecordRetry {
     }
 }
 
-/// Returns the command as its caller has sent it. Records that it has brought were outdated.
+/// Returns the command as its caller has sent it. A command with records is repeated too, if one of
+/// them was outdated.
 fn without_records(command: &Command) -> &Command {
     match command {
         Command::WithRecords(with) => &with.command,
