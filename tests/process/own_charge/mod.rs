@@ -7,6 +7,7 @@ mod months;
 use std::process::Command;
 
 use anyhow::Result;
+use billing_client::{ChargeOutcome, OwnCharge};
 use billing_testkit::harness::own_charges::{Fault, OwnChargeRun, RunOptions, TOTAL_MINOR, Tally};
 use billing_testkit::harness::{Cluster, binary};
 
@@ -41,6 +42,22 @@ async fn a_lease_alone_charges_twice_after_each_crash_and_lost_reply() -> Result
     };
     let what = "both invoices are charged twice";
     run.until(&mut cluster, what, is_charged_twice).await
+}
+
+#[tokio::test]
+async fn an_own_charge_is_the_trial_of_the_go_live_check() -> Result<()> {
+    let (folder, cluster) = start_cluster(1, &[]).await?;
+    let doctor = format!(
+        "billingctl --endpoints {} doctor --go-live",
+        cluster.endpoint(1)
+    );
+    run_in(folder.path(), &doctor)?.expect(1, &["no invoice was charged with real money"])?;
+    let charge = OwnCharge::new("inv-7", 4_900, "EUR", "cus_42");
+    let send = |_| async { Ok(ChargeOutcome::charged("pay_7")) };
+    cluster.client.charge_once(&charge, "ana", send).await?;
+    // Other checks still fail.
+    run_in(folder.path(), &doctor)?.expect(1, &["inv-7 was charged 49.00 EUR as pay_7"])?;
+    Ok(())
 }
 
 /// The run of `make example`, which also kills the leader.

@@ -126,10 +126,12 @@ async fn go_live_checks(
     let client = cluster.client().await?;
     let ledger = client.ledger(false).await?;
     let report = client.report(0, false).await?;
+    // Own charges are neither live nor test attempts.
+    let may_have_trial = ledger.live || !ledger.has_test_attempts;
     let mut trial = None;
     let mut paid = invoices(cluster, survey, InvoiceStatus::Paid)
         .await
-        .take(if ledger.live { READ_MAX } else { 0 });
+        .take(if may_have_trial { READ_MAX } else { 0 });
     while trial.is_none()
         && let Some(invoice) = paid.next().await
     {
