@@ -54,19 +54,11 @@ impl InvoiceCase {
     }
 
     /// Says that a lost dispute of the charge has taken more than the charge. `None` also if an
-    /// operator has struck the dispute, or has let billingd charge the invoice again since.
+    /// operator has struck the dispute. A later charge collects only this invoice's part of the loss.
     pub fn unanswered_loss(&self, known: &ChargeWithReturns) -> Option<String> {
         self.final_returns(known).find_map(|(dispute, entry)| {
             let is_counted = entry?.void_reason() == VoidReason::Unspecified;
-            let is_charged_since = self
-                .ledger
-                .entries
-                .iter()
-                .skip_while(|entry| entry.id.as_str() != dispute.id.as_str())
-                .any(|later| later.own && later.kind == EntryKind::Payment);
-            dispute
-                .loss_above(&known.charge)
-                .filter(|_| is_counted && !is_charged_since)
+            dispute.loss_above(&known.charge).filter(|_| is_counted)
         })
     }
 

@@ -78,8 +78,8 @@ fn a_restore_invents_no_debt() -> Result<()> {
 }
 
 #[test]
-fn a_dispute_above_its_payment_is_a_finding_until_the_invoice_is_charged_again() -> Result<()> {
-    for (lost, is_charged_again, count) in [(50, false, 0), (150, false, 1), (150, true, 0)] {
+fn a_dispute_above_its_payment_is_a_finding_also_after_a_new_charge() -> Result<()> {
+    for (lost, is_charged_again, count) in [(50, false, 0), (150, false, 1), (150, true, 1)] {
         let (judge, mut case) = read_ledger("FAILED owed=50 a=50")?;
         let mut message = case.ledger.into_message();
         let entries = &mut message.balance.get_or_insert_default().entries;
