@@ -94,6 +94,9 @@ async fn a_typed_transfer_does_not_count_again_under_the_text_of_the_bank() -> R
     // Ben has really paid twice.
     ctl(&test, advice, 0, &[])?;
     ctl(&test, &command, 1, &["1 line was not recorded"])?;
+    // A line without a date may be of any day.
+    load(&test, ",s6,,40.00,a")?;
+    ctl(&test, &command, 1, &["already as 'transfer 1'"])?;
     assert_eq!(charged(&test).await?, [4000, 2000, 4000]);
     Ok(())
 }

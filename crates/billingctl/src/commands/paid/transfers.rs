@@ -217,10 +217,11 @@ fn check_not_recorded(
     in_file: &References,
     now: &ZonedDateTime,
 ) -> Result<(), Message> {
-    let day = line.date.unwrap_or(now.date());
     let Some(known) = state.receipts().find(|entry| {
-        u128::from(entry.amount) == u128::from(money.minor)
-            && may_have_come_on(entry, day, now)
+        u128::from(entry.amount) == money.minor
+            && line
+                .date
+                .is_none_or(|day| may_have_come_on(entry, day, now))
             && !in_file.has(&line.invoice_id, entry)
     }) else {
         return Ok(());
@@ -230,12 +231,14 @@ fn check_not_recorded(
         quoted(known.id.as_str()),
         entry_amount(known)
     );
+    let date = line.date.map(|day| format!(" --date {day}"));
     let next = format!(
         "if it is, delete this line; only if the money has come twice: billingctl invoice paid {} \
-         --reference {} --amount {} --date {day}",
+         --reference {} --amount {}{}",
         quoted(&line.invoice_id),
         quoted(&line.reference),
-        quoted(&money.to_string())
+        quoted(&money.to_string()),
+        date.unwrap_or_default()
     );
     Err(Message::new(what, next))
 }
