@@ -123,16 +123,18 @@ impl Account {
     /// Whether transfers have paid a cancelled invoice. Only the merchant knows whether they go back.
     /// A payment at the provider keeps its sum to refund, by which applications refund it.
     pub(crate) fn is_cancelled_debt_paid(&self) -> bool {
-        let is_kept = |line| {
-            self.book
-                .cancellation
-                .is_some_and(|cancelled| cancelled.keeps(line))
-        };
         self.fits_cancelled_debt()
             && self
-                .book
-                .payments()
-                .all(|line| line.is_typed_transfer() || line.left() == 0 || is_kept(line))
+                .payments_after_cancellation()
+                .all(Line::is_typed_transfer)
+    }
+
+    /// Returns the payments and transfers that still have money, and that no cancellation keeps.
+    fn payments_after_cancellation(&self) -> impl Iterator<Item = &Line> {
+        let cancellation = self.book.cancellation;
+        self.book.payments().filter(move |line| {
+            line.left() > 0 && !cancellation.is_some_and(|cancelled| cancelled.keeps(line))
+        })
     }
 }
 
@@ -190,6 +192,14 @@ impl Ledger {
             && account.fits_cancelled_debt()
         {
             refund.kind = NextStepKind::KeepOrRefund;
+            // The question is whether this payment was owed. One from before the cancellation was, so
+            // a true answer about it would keep the excess.
+            let mut late = account.payments_after_cancellation();
+            if !late.any(|line| refund.entry.as_ref() == Some(line.id()))
+                && let Some(newest) = account.payments_after_cancellation().last()
+            {
+                refund.entry = Some(newest.id().clone());
+            }
         }
         let needs_total = self.needs_total(invoice, account);
         let asks = match step.as_ref().map(|step| step.kind) {
