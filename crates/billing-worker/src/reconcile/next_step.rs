@@ -41,6 +41,8 @@ pub enum OperatorStep {
     Explain,
     /// Bring back the row that the database has lost.
     RestoreRow,
+    /// Take the id of a payment that has gone back out of a row that other money has paid.
+    ReplaceReference,
     /// Make the row show the invoice that was charged.
     CorrectRow,
     /// Find out whether a closed row is the debt that a file has submitted under its id.
@@ -103,8 +105,9 @@ impl OperatorStep {
             OperatorStep::CheckLostChange => format!("nodes before 0.5 cannot hold this invoice, so before you allow charges, repeat each statement, transfer, credit note and cancellation that your books show since the backup; compare: billingctl invoice explain {id}"),
             OperatorStep::Explain => format!("compare the provider's records with: billingctl invoice explain {id}"),
             OperatorStep::StateTotal => format!("look up in your books what the customer must pay in all, and the money that has come without an entry in billingd. billingd then says whether anything is to be refunded: billingctl invoice answer {id} --total AMOUNT --other-money AMOUNT"),
+            OperatorStep::ReplaceReference => "leave the row paid, and let it name the payment that has paid it, or none".to_owned(),
             OperatorStep::RestoreRow => "restore the row with its id".to_owned(),
-            OperatorStep::CorrectRow => "if the row was changed by mistake, change the row back to the invoice that was charged. Otherwise leave it, and compare the payments with your books".to_owned(),
+            OperatorStep::CorrectRow => format!("if the row was changed by mistake, change the row back to the invoice that was charged. Otherwise leave it, and compare the payments with your books. If it is the same invoice and the customer has paid too much, state its total, and billingd says what to refund: billingctl invoice answer {id} --total AMOUNT --other-money AMOUNT"),
             OperatorStep::IdentifyRow => format!("if the row is another debt, change nothing. If it is the same, record what has paid it, or open the row again, or: billingctl invoice cancel {id} --reason TEXT"),
             OperatorStep::IdentifySource => "change nothing, because the workers read another database or query under this name. Do what the warning about billing.toml says, then compare again".to_owned(),
             OperatorStep::RunWorker => "run a worker with --source, and read its log".to_owned(),

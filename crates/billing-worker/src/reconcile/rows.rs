@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Result;
 use billing_client::Client;
 use billing_gate::Gate;
-use billing_source::{BATCH_ROWS, RowState, Source};
+use billing_source::{BATCH_ROWS, Row, RowState, Source};
 use billing_types::{InvoiceId, InvoiceStatus};
 use futures::TryStreamExt;
 
@@ -219,6 +219,12 @@ fn finding(planned: &RowPlan, gate: &Gate) -> Option<Finding> {
         RowStep::Nothing if is_paid && row.owed && invoice?.has_differing_books() => {
             &RowQuestion::differs_although_paid(invoice?)
         }
+        RowStep::Nothing if is_paid && names_only_lost_payment(invoice?, row) => {
+            let lost = row.reference.as_ref()?;
+            let detail =
+                format!("the row is paid, but names {lost}, which has gone back or is void");
+            return found(BookedOnly, detail, OperatorStep::ReplaceReference);
+        }
         // A file without `on_paid` still returns the rows that an earlier ledger has paid.
         _ if matches!(ledger, InLedger::Nothing) && has_booked_payment(row) => {
             &RowQuestion::LedgerLacksPayment
@@ -283,6 +289,16 @@ fn finding(planned: &RowPlan, gate: &Gate) -> Option<Finding> {
         _ => return None,
     };
     found(kind, question.to_string(), next_step)
+}
+
+/// Whether a worker has marked the row as paid with a payment that no longer counts, and will not
+/// change that. With a list of bookings and returns, the worker takes the payment out by itself.
+fn names_only_lost_payment(invoice: &StatedInvoice, row: &Row) -> bool {
+    has_booked_payment(row)
+        && row.booked.is_empty()
+        && row.returns.is_empty()
+        && row.names_any(&invoice.struck_in(row))
+        && !invoice.is_payment_named_in(row)
 }
 
 /// Returns the ledger's step once a worker has reported the rise of this invoice's row.

@@ -111,7 +111,8 @@ impl Source {
     ///    need a person.
     /// 3. Submits the new due rows, and with the query `total` also the later ones. It cancels a row that may repeat a paid one which the database
     ///    has lost, and checks each due row whose invoice is PAID or CANCELLED.
-    /// 4. Stores a finding for each due row that it leaves uncharged, and ends the other ones.
+    /// 4. Stores a finding for each due row that it leaves uncharged, and for each row that is gone
+    ///    after a loss. It ends the other findings.
     /// 5. Lets the write-back try its unwritten rows again.
     ///
     /// It logs the rows that need an operator, and passes the rows that lack their result to the
@@ -152,6 +153,11 @@ impl Source {
             last_ended: began,
             rested: Duration::ZERO,
         };
+        let mut uncharged = None;
+        if takes_totals && self.only_row.is_none() {
+            let begun = UnchargedRows::begin(&self.client, self.database.source_name()).await;
+            uncharged = begun.map_err(log_unlisted).ok();
+        }
         for status in UNFINISHED.into_iter().filter(|_| rule!(RowChangesReported)) {
             let mut pages = pin!(reader.plan_listed(status));
             while let Some(plans) = pages.try_next().await? {
@@ -159,6 +165,9 @@ impl Source {
                 self.compare_payers(&plans).await;
                 let plans = self.act(plans, write_back).await?;
                 self.close_objects_of_bad_rows(&plans).await;
+                if let Some(uncharged) = &mut uncharged {
+                    uncharged.note_missing_rows(&plans);
+                }
                 breaks.after(rows).await;
             }
         }
@@ -172,11 +181,6 @@ impl Source {
                 self.act(reader.plan_ids(ids).await?, write_back).await?;
                 breaks.after(ids.len()).await;
             }
-        }
-        let mut uncharged = None;
-        if takes_totals && self.only_row.is_none() {
-            let begun = UnchargedRows::begin(&self.client, self.database.source_name()).await;
-            uncharged = begun.map_err(log_unlisted).ok();
         }
         // A trial with `--limit` leaves the later rows out of the ledger.
         let submits_early =

@@ -1,6 +1,6 @@
 //! Keeps a finding in the ledger for each due row that no worker charges, unless the row is valid
-//! and its invoice needs a person already. A scan stores and ends only these findings, and
-//! `reconcile` only the others.
+//! and its invoice needs a person already. A row that is gone after a loss gets one too. A scan
+//! stores and ends only these findings, and `reconcile` only the others.
 //!
 //! The findings follow from the rows alone, so all workers of a source want the same ones. A scan
 //! that finds them in the ledger writes nothing.
@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use billing_client::Client;
+use billing_source::RowState;
 use billing_types::finding::{ComparedSide, Finding, FindingKey, FindingSubject, OpenFinding};
 use billing_types::limits::UNCHARGED_ROWS_MAX;
 use billing_types::money::grouped;
@@ -65,9 +66,24 @@ impl UnchargedRows {
 
     /// Adds the row if it needs a finding.
     pub fn note(&mut self, planned: &RowPlan) {
-        let Some(question) = unlisted_question(planned, self.now) else {
-            return;
-        };
+        if let Some(question) = unlisted_question(planned, self.now) {
+            self.add(planned, question);
+        }
+    }
+
+    /// Adds each row that is gone although a loss has made money due on its invoice. The application
+    /// may have archived the paid row or given up the debt, so only a person knows what is owed.
+    pub fn note_missing_rows(&mut self, plans: &[RowPlan]) {
+        for planned in plans {
+            if planned.row.state == RowState::Missing
+                && let RowStep::Ask(question @ RowQuestion::LossNotInRow) = &planned.step
+            {
+                self.add(planned, question);
+            }
+        }
+    }
+
+    fn add(&mut self, planned: &RowPlan, question: &RowQuestion) {
         let words = question.with_advice();
         let Ok(id) = InvoiceId::new(&planned.row.id) else {
             return self.count_unlisted(planned.row.id.clone(), words);

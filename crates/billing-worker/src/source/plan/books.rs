@@ -7,7 +7,9 @@
 use billing_client::v1::{self, NextStepKind};
 use billing_explain::facts::EntryFacts;
 use billing_source::{Debt, Row, RowState, RowSums};
-use billing_types::{BooksView, Currency, InvoiceStatus, Reference, RowReading, StopReason, rule};
+use billing_types::{
+    BooksView, Currency, InvoiceStatus, Money, Reference, RowReading, StopReason, rule,
+};
 
 use super::{
     InvoiceAndRow, PlanSetup, RowQuestion, RowStep, counted_ids, has_id, is_listed,
@@ -496,6 +498,20 @@ impl InvoiceAndRow<'_> {
         report
     }
 
+    /// Whether a person's total makes more due than the row asks for, and counts a refund as owed
+    /// again. Other money has no date, so the ledger may take a gift for a returned overpayment.
+    ///
+    /// For example, 24 and 57 pay a row of 81, 30 are refunded as a gift, and a bank takes 27. After
+    /// 24 more, the row asks for 3. With 48 of other money, the ledger has 27 due.
+    fn overrides_row_by_refund(self, books: &BooksView, reading: &RowReading) -> bool {
+        let facts = &self.invoice.facts;
+        let sums = facts.sums();
+        books.overrides_row
+            && (1..sums.due).contains(&reading.open)
+            && facts.other_money() > 0
+            && sums.due > sums.owed.saturating_sub(sums.paid)
+    }
+
     /// Returns the step once the ledger needs no report, or cannot get one now.
     fn step_by_status(
         self,
@@ -523,6 +539,12 @@ impl InvoiceAndRow<'_> {
                 RowQuestion::Raised(invoice.debt_with_amount(reading.open.cast_signed())),
             ),
             Some(InvoiceStatus::Failed) if lacks_failure => Ok(RowStep::Book),
+            Some(InvoiceStatus::Pending | InvoiceStatus::Processing | InvoiceStatus::Failed)
+                if self.overrides_row_by_refund(books, reading) =>
+            {
+                let more = Money::new(due - reading.open, invoice.debt.currency);
+                Err(RowQuestion::RefundMayBeGift(more))
+            }
             // The write-back says why it cannot book, and `reconcile` names the row.
             Some(InvoiceStatus::Paid) if !agrees && !facts.payments.is_empty() => Ok(RowStep::Book),
             // A person's total does not close the row.
@@ -543,6 +565,15 @@ impl InvoiceAndRow<'_> {
             _ if books.total.is_none() => Err(RowQuestion::TotalNeeded),
             _ if facts.names_step(NextStepKind::StateTotal) => Err(RowQuestion::BooksDiffer),
             _ if books.differs && rule!(BooksMustAgree) => Ok(RowStep::Wait),
+            // The ledger overlooks most differences during an attempt. After a loss, one can mean that
+            // a line without an amount hides other money, and that the amount due is too high.
+            _ if !agrees
+                && !is_unreported
+                && facts.open_attempt.is_some()
+                && invoice.has_loss() =>
+            {
+                Err(RowQuestion::DiffersAfterLoss)
+            }
             _ if is_unreported || !agrees || facts.rise().is_some() => Ok(RowStep::Wait),
             // Only an open row has a payer, and takes a booking.
             _ if reading.open == 0 => Err(RowQuestion::AsksLess(

@@ -81,6 +81,13 @@ pub enum RowQuestion {
     UpgradeNeeded,
     #[error("it has differed from the ledger for an hour")]
     BooksDiffer,
+    #[error("money has gone back, and it asks for another amount than is due while a payment runs")]
+    DiffersAfterLoss,
+    /// With the part of the amount due that the row does not ask for.
+    #[error(
+        "{0} more would be due than it asks for, if a refund has returned an overpayment. But billingd does not know whether the other money came before that refund"
+    )]
+    RefundMayBeGift(Money),
     #[error("it still asks for money, but its invoice is paid")]
     OpenAlthoughPaid,
     /// With what the row has last asked for.
@@ -176,6 +183,8 @@ impl RowQuestion {
             | Self::MayRepeat(_)
             | Self::FailedElsewhere
             | Self::ClosedAfterFailure
+            | Self::DiffersAfterLoss
+            | Self::RefundMayBeGift(_)
             | Self::OpenAlthoughPaid
             | Self::ReopenedAfterPayment => ListedBy::Worker,
             Self::MayBeSubmitted(_)
@@ -262,6 +271,12 @@ impl RowQuestion {
             }
             Self::UpgradeNeeded => "upgrade every node",
             Self::BooksDiffer => "`billingctl invoice explain` shows both books, and what to do",
+            Self::RefundMayBeGift(_) => {
+                "if that sum is owed, let the row ask for it. If not, state a total that is lower by that sum: `billingctl invoice answer` with --total and --other-money"
+            }
+            Self::DiffersAfterLoss => {
+                "ask the customer for no money until that payment has ended. billingd then compares both books again"
+            }
             Self::OpenAlthoughPaid => {
                 "`billingctl invoice explain` shows what has paid it. If that money has come, book it in the application. If not, undo its entry or total"
             }
