@@ -128,6 +128,48 @@ async fn a_row_that_only_other_money_has_paid_is_paid_without_a_movement() -> Re
     Ok(())
 }
 
+#[tokio::test]
+async fn people_see_no_amount_in_question_and_programs_still_get_it() -> Result<()> {
+    let test = TestBed::with_http(1, &[]).await?;
+    let cluster = &test.cluster;
+    read_row(&cluster.client, "plain", 5_000, 0).await?;
+    read_row(&cluster.client, "raised", 8_000, 0).await?;
+    let typed = "invoice paid raised --reference t1 --amount 33.00";
+    billingctl(cluster, typed, 0, &["47.00 EUR"]).await?;
+    read_row(&cluster.client, "raised", 9_000, 0).await?;
+
+    let has_amount = |text: &str| text.contains("47.00") || text.contains("97.00");
+    for (line, words) in [
+        ("invoice list", "in question"),
+        ("invoice get raised", "in question"),
+        ("invoice explain raised", "now asks for 90.00 EUR"),
+        ("charge list --review", "in question"),
+    ] {
+        let printed = billingctl(cluster, line, 0, &[words]).await?;
+        assert!(!has_amount(&printed), "{printed}");
+    }
+    for (path, words) in [
+        ("/", "<strong>50.00 EUR</strong>"),
+        ("/invoices", "In question"),
+        ("/invoices?needs=question", "In question"),
+        ("/invoices?customer=raised", "leave out 1 invoice"),
+        ("/invoice?id=raised", "in question"),
+        ("/invoices.csv", ",in question,"),
+    ] {
+        let request = Request::new(&format!("GET {path}"));
+        let page = request.send(&cluster.http_address(1)).await?.ok()?.body;
+        assert!(page.contains(words) && !has_amount(&page), "{path}: {page}");
+    }
+
+    let raised = json_of(cluster, "invoice get raised").await?;
+    assert_eq!(raised["balance"]["due_minor"], 4_700);
+    billingctl(cluster, "invoice list -o csv", 0, &[",4700,"]).await?;
+    let report = cluster.client.report(0, false).await?;
+    let due = report.currencies[0].open_by_age.iter();
+    assert_eq!(due.map(|age| age.amount_minor).sum::<i64>(), 9_700);
+    Ok(())
+}
+
 const QUERIES: &str = r#"amounts = "minor"
     owed = """SELECT id, 'ana' AS customer, total - paid AS amount, 'EUR' AS currency,
         'pm_card_chargeDeclinedExpiredCard' AS payment_method FROM invoices WHERE paid < total"""

@@ -69,7 +69,8 @@ impl InvoiceFacts {
 }
 
 /// Returns the sums of both books. The row's are those of its last report. Without a total, the
-/// ledger's debt is only inferred from the row, so it is left out.
+/// ledger's debt is only inferred from the row, so it is left out. So is an open amount that is in
+/// question.
 pub fn side_by_side(state: &InvoiceFacts) -> Vec<Comparison> {
     let reading = state.books().and_then(|books| books.reading.as_ref());
     let read = reading.and_then(|reading| reading.sums);
@@ -94,7 +95,11 @@ pub fn side_by_side(state: &InvoiceFacts) -> Vec<Comparison> {
             total.map(|total| total.other),
         ),
         ("refunded", None, unless_zero(sums.refunded)),
-        ("open", Some(state.open_in_row()), total.map(|_| sums.due)),
+        (
+            "open",
+            Some(state.open_in_row()),
+            total.and(state.to_collect()).map(i64::unsigned_abs),
+        ),
     ]
     .into_iter()
     .filter(|(_, in_row, in_ledger)| in_row.is_some() || in_ledger.is_some())
@@ -234,6 +239,7 @@ pub fn outcome(state: &InvoiceFacts) -> String {
             "nothing is due, and another question remains".to_owned()
         }
         _ if sums.due == 0 => "nothing is due, and nothing is to be refunded".to_owned(),
+        _ if state.to_collect().is_none() => "another question remains".to_owned(),
         Some(InvoiceStatus::Review) => format!("{due} are due, and another question remains"),
         _ if state.open_in_row() == 0 => {
             format!("{due} are due, which billingd charges only once your database asks for them")

@@ -234,10 +234,20 @@ pub fn reason_step(audience: Audience, reason: PersonReason) -> &'static str {
     }
 }
 
-/// Formats the amounts due of a group: `80.00 EUR + 500 JPY`. Empty: nothing is due.
+/// Formats the amounts due of a group, without those in question: `80.00 EUR + 500 JPY`. Empty:
+/// there is nothing to collect.
 pub fn due_text(group: &v1::CollectionGroup) -> String {
-    let text = |due: &v1::AmountDue| money(due.amount_minor.unsigned_abs().into(), &due.currency);
-    group.due.iter().map(text).collect::<Vec<_>>().join(" + ")
+    let text = |due: &v1::AmountDue| {
+        let in_question = group
+            .due_in_question
+            .iter()
+            .find(|part| part.currency == due.currency)
+            .map_or(0, |part| part.amount_minor);
+        let minor = due.amount_minor.saturating_sub(in_question);
+        (minor > 0).then(|| money(minor.unsigned_abs().into(), &due.currency))
+    };
+    let sums: Vec<_> = group.due.iter().filter_map(text).collect();
+    sums.join(" + ")
 }
 
 /// Returns the report's groups that need a person, one for each reason.
@@ -510,7 +520,6 @@ fn unnamed_payment_step(state: &InvoiceFacts, charge_again: &str) -> String {
         [only] => quoted(only).to_string(),
         _ => "PAYMENT".to_owned(),
     };
-    let open = state.amount_text(state.open_minor());
     let record = if state.source.is_some() {
         "book it only in your application, with its id as the reference".to_owned()
     } else {
@@ -518,7 +527,7 @@ fn unnamed_payment_step(state: &InvoiceFacts, charge_again: &str) -> String {
         format!("billingctl invoice paid {id} --reference {reference}")
     };
     format!(
-        "look {} up at the provider; if such a payment pays the {open} that are still open: \
+        "look {} up at the provider; if such a payment pays what is still open: \
          {record}; only if it is for something else, or is deducted already: {charge_again}",
         payments.join(", ")
     )
@@ -541,7 +550,11 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
         format!("billingctl invoice cancel {id} --reason TEXT")
     };
     let new_method = new_method_step(state, &retry);
-    let open = state.amount_text(state.open_minor());
+    let open = state.to_collect().map_or_else(
+        || "what is then open".to_owned(),
+        |minor| state.amount_text(minor),
+    );
+    let still_owed = state.still_owed();
     // Workers charge a table's invoice only while its row is open, and an application's only after
     // a call.
     let charge_again = if state.source.is_some() {
@@ -575,7 +588,7 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
              {open}: {charge_again}; if they pay another way: {record}; to give it up: {give_up}"
         ),
         PersonReason::MoneyReturned => format!(
-            "the customer may have been refunded; only if {open} are still owed: {charge_again}; \
+            "the customer may have been refunded; only if {still_owed}: {charge_again}; \
              if not: {give_up}"
         ),
         PersonReason::Failed => match (state.unpaid_cause(), decline::remedy(state)) {

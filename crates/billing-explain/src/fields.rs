@@ -26,6 +26,7 @@ use crate::{
     question::question,
     schedule::{next_attempt, next_attempt_in_ms},
     text::{customer_name, decimal, local},
+    to_collect::IN_QUESTION,
 };
 
 impl From<v1::Invoice> for Json {
@@ -480,16 +481,19 @@ impl InvoiceRow {
             major(state.total_minor()),
             major(state.sums().paid.cast_signed()),
             major(state.sums().refunded.cast_signed()),
-            major(state.open_minor()),
+            // An empty cell would let a reader of this file take the whole amount for open.
+            state
+                .to_collect()
+                .map_or_else(|| IN_QUESTION.to_owned(), major),
             major(state.sums().to_refund.cast_signed()),
             due_at.as_ref().map(time).unwrap_or_default(),
             self.payment_date().as_ref().map(time).unwrap_or_default(),
             mode_name(state).to_owned(),
             state.payment_ids().join(", "),
-            match self.reason() {
+            match self.reason_for_people() {
                 _ if state.api_status() == InvoiceStatus::Paid => String::new(),
-                "" => last_decline(state).unwrap_or_default().to_owned(),
-                reason => with_customer_names(reason),
+                reason if reason.is_empty() => last_decline(state).unwrap_or_default().to_owned(),
+                reason => reason,
             },
             payment_day(state),
             state.person_reason().map_or("", reason_label).to_owned(),
@@ -521,6 +525,17 @@ impl InvoiceRow {
         }
     }
 
+    /// As [`InvoiceRow::reason`], with the names of customers. The question comes in its place if
+    /// the invoice needs its total, or shows no open amount.
+    pub fn reason_for_people(&self) -> String {
+        if self.state.awaits_total() {
+            return question(&self.state);
+        }
+        self.state
+            .why_no_amount()
+            .unwrap_or_else(|| with_customer_names(self.reason()))
+    }
+
     /// `LIVE` or `test`. Empty before the first charge attempt.
     pub fn mode(&self) -> String {
         terms(self.state.invoice_message())
@@ -547,9 +562,9 @@ pub fn lines(
     next: String,
     reader: Reader,
 ) -> Vec<(&'static str, String)> {
-    let reason = match reader {
-        Reader::Person => with_customer_names(&state.reason),
-        Reader::Program => state.reason.clone(),
+    let (reason, note) = match reader {
+        Reader::Person => (with_customer_names(&state.reason), state.note_for_people()),
+        Reader::Program => (state.reason.clone(), state.note.clone()),
     };
     let mut lines = vec![
         ("invoice", state.invoice_id().to_owned()),
@@ -571,11 +586,7 @@ pub fn lines(
     if reader == Reader::Program || state.is_on_schedule() || may_begin {
         lines.push(("next attempt", next_attempt(state, now_ms, zone)));
     }
-    lines.extend([
-        ("reason", reason),
-        ("note", state.note.clone()),
-        ("next", next),
-    ]);
+    lines.extend([("reason", reason), ("note", note), ("next", next)]);
     if let Some(invoice) = &state.invoice_message().invoice {
         lines.extend(customer_lines(state, reader));
         lines.push(("due", due(invoice)));
@@ -645,7 +656,7 @@ fn payment_day(state: &InvoiceFacts) -> String {
     day.map(|day| day.to_string()).unwrap_or_default()
 }
 
-/// The other money, where a row's total comes from, and the question for it.
+/// The other money, where a row's total comes from, and the question about the sums.
 fn total_lines(state: &InvoiceFacts) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
     if let Some(total) = state.row_total() {
@@ -659,6 +670,8 @@ fn total_lines(state: &InvoiceFacts) -> Vec<(&'static str, String)> {
     }
     if state.awaits_total() {
         lines.push(("question", question(state)));
+    } else {
+        lines.extend(state.why_no_amount().map(|why| ("question", why)));
     }
     lines
 }
@@ -706,7 +719,7 @@ pub fn customer_lines(state: &InvoiceFacts, reader: Reader) -> Vec<(&'static str
 pub fn sums(state: &InvoiceFacts) -> Vec<(&'static str, String)> {
     let amount = state.total_minor();
     let is_untouched = state.entries.is_empty();
-    let says_more = |&(label, minor): &(&str, i64)| match label {
+    let says_more = |label: &str, minor: i64| match label {
         "owed" => {
             minor != amount - state.sums().credited.cast_signed() && minor != state.open_minor()
         }
@@ -715,22 +728,40 @@ pub fn sums(state: &InvoiceFacts) -> Vec<(&'static str, String)> {
         OTHER_MONEY => false,
         _ => true,
     };
-    [("amount", amount)]
+    let text = |(label, minor): (&'static str, Option<i64>)| match minor {
+        Some(minor) => {
+            (minor > 0 && says_more(label, minor)).then(|| (label, state.amount_text(minor)))
+        }
+        None => (label == "open").then(|| (label, IN_QUESTION.to_owned())),
+    };
+    [("amount", Some(amount))]
         .into_iter()
         .chain(all_sums(state))
-        .filter(|sum| sum.1 > 0 && says_more(sum))
-        .map(|(label, minor)| (label, state.amount_text(minor)))
+        .filter_map(text)
         .collect()
 }
 
-/// Each sum of the balance with its label, in minor units. The order is always the same.
-/// The other money is a part of `paid`.
-pub fn all_sums(state: &InvoiceFacts) -> Vec<(&'static str, i64)> {
+/// Each sum of the balance for people with its label, in minor units. The order is always the same.
+/// The other money is a part of `paid`. None: the sum is in question. What is owed is in question
+/// whenever the open amount is, because one follows from the other.
+pub fn all_sums(state: &InvoiceFacts) -> Vec<(&'static str, Option<i64>)> {
     let balance = state.sums();
-    let sums = SUMS.map(|(_, label, sum)| (label, sum(&balance).cast_signed()));
-    let gap = ("gap", balance.gap.cast_signed());
-    let other = (OTHER_MONEY, state.other_money().cast_signed());
+    let is_in_question = state.to_collect().is_none();
+    let sums = SUMS.map(|(_, label, sum)| {
+        let is_hidden = is_in_question && matches!(label, "owed" | "open");
+        (label, (!is_hidden).then(|| sum(&balance).cast_signed()))
+    });
+    let gap = ("gap", Some(balance.gap.cast_signed()));
+    let other = (OTHER_MONEY, Some(state.other_money().cast_signed()));
     sums.into_iter().chain([gap, other]).collect()
+}
+
+/// Formats a sum of [`all_sums`], also if it is zero.
+pub fn sum_or_question(state: &InvoiceFacts, minor: Option<i64>) -> String {
+    match minor {
+        Some(minor) => state.sum_text(minor.unsigned_abs()),
+        None => IN_QUESTION.to_owned(),
+    }
 }
 
 /// The CSV columns of a balance, with their names: the sums in minor units, the payment date, and

@@ -29,5 +29,6 @@ pub mod schedule;
 pub mod slips;
 pub mod story;
 pub mod text;
+pub mod to_collect;
 
 pub use advice::{advice_for, advice_for_step, strike_advice};

@@ -149,9 +149,9 @@ pub(crate) fn operator_steps(state: &InvoiceFacts, reason: PersonReason) -> Opti
                      count here: {pending}; then read the new advice"
                 ),
                 format!(
-                    "otherwise, only if {} are still owed and the customer agrees to a new charge: \
+                    "otherwise, only if {} and the customer agrees to a new charge: \
                      {retry}; {then_charged}",
-                    state.amount_text(state.open_minor())
+                    state.still_owed()
                 ),
                 other_way,
                 give_up,

@@ -114,6 +114,15 @@ pub(crate) fn review_reason(note: &str) -> Option<ReviewReason> {
         .find(|reason| first == reason.to_string() || first == note::review_reason(*reason))
 }
 
+/// Returns the note without its part that names the amount due.
+pub(crate) fn without_amount_due(note: &str) -> String {
+    let parts: Vec<_> = note
+        .split("; ")
+        .filter(|part| !part.starts_with("still due: "))
+        .collect();
+    parts.join("; ")
+}
+
 /// Whether the note has nothing but the code of a decline. A released CSV column leaves it out.
 pub(crate) fn has_only_decline(note: &str) -> bool {
     note.starts_with(DECLINED)

@@ -124,7 +124,7 @@ fn review_clause(state: &InvoiceFacts) -> String {
         .receipts()
         .any(|receipt| receipt.kind == EntryKind::Transfer);
     match state.review_reason {
-        None => state.note.clone(),
+        None => state.note_for_people(),
         Some(reason) if has_transfer || reason == ReviewReason::AttemptNotOpen => {
             plain_reason(reason)
         }

@@ -479,8 +479,12 @@ pub fn status_sentence(audience: Audience, state: &InvoiceFacts) -> String {
     let mut sentences = vec![standing(audience, state)];
     sentences.extend(own_payment::sentences(audience, state));
     let standing = sentences.join(" ");
-    if state.awaits_total() && state.api_status() != InvoiceStatus::Review {
+    if state.api_status() == InvoiceStatus::Review {
+        standing
+    } else if state.awaits_total() {
         format!("{standing} It needs a decision: {}", question(state))
+    } else if let Some(why) = state.why_no_amount() {
+        format!("{standing} Its open amount is in question: {why}")
     } else {
         standing
     }
@@ -555,9 +559,10 @@ fn balance_sentences(state: &InvoiceFacts) -> Vec<String> {
     } else {
         balance.paid
     };
+    let to_collect = state.to_collect().map_or(0, i64::unsigned_abs);
     let open = match state.entries.as_slice() {
-        [] => unless_all(balance.due),
-        _ => balance.due,
+        [] => unless_all(to_collect),
+        _ => to_collect,
     };
     let parts = [
         ("Credit notes lower it by", balance.credited),
@@ -584,10 +589,10 @@ pub fn open_at_provider(state: &InvoiceFacts) -> Option<String> {
         object => format!("payment {object}"),
     };
     if state.is_withdrawn() && state.api_status() != InvoiceStatus::Review {
-        let then = match (state.attempt_outdated, state.open_minor()) {
-            (true, 1..) => format!(
+        let then = match (state.attempt_outdated, state.to_collect()) {
+            (true, Some(open @ 1..)) => format!(
                 " Then it charges the open amount of {}.",
-                state.amount_text(state.open_minor())
+                state.amount_text(open)
             ),
             _ => String::new(),
         };

@@ -109,6 +109,7 @@ impl Api {
         let mut request = v1::GetReportRequest::default();
         request.stale_ok = true;
         request.days = days;
+        request.without_amounts_in_question = true;
         Ok(self.reports().get_report(request).await?.into_inner())
     }
 

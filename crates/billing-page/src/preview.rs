@@ -119,7 +119,8 @@ pub fn form_version(request: &Request<'_>, preview: Option<&Preview>) -> String 
         // No sum shows money in another currency, or money that waits for its invoice.
         let mut amounts: Vec<_> = after.standing_entries().map(entry_amount).collect();
         amounts.sort();
-        let figures = (after.invoice_message().status, all_sums(after), amounts);
+        let sums = (all_sums(after), after.open_minor());
+        let figures = (after.invoice_message().status, sums, amounts);
         version_of((after.invoice_id(), invoice_version(before), figures))
     };
     let shown = preview.map(|invoices| invoices.iter().map(result).collect::<Vec<_>>());

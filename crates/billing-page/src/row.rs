@@ -10,6 +10,7 @@ use billing_explain::own_payment::why_listed;
 use billing_explain::question::question;
 use billing_explain::story::waits_for;
 use billing_explain::text::{NameSearch, clean, customer_name, folded, short};
+use billing_explain::to_collect::IN_QUESTION;
 use billing_proto::v1::InvoiceStatus;
 use jiff::tz::TimeZone;
 
@@ -23,7 +24,7 @@ pub struct Row<'a> {
     pub customer: String,
     /// The open amount if it is a part of the invoice's amount, and otherwise that amount.
     pub amount: String,
-    /// `open of 900.00 EUR`, if `amount` is only a part.
+    /// `open of 900.00 EUR`, if `amount` is only a part. The total, if `amount` is in question.
     pub part_of: String,
     pub status: InvoiceStatus,
     /// `Paid 2026-12-01`
@@ -42,12 +43,18 @@ impl<'a> Row<'a> {
     /// `zone` decides the day of a payment. A due date is in UTC.
     pub fn new(state: &'a InvoiceFacts, zone: &TimeZone) -> Row<'a> {
         let status = state.api_status();
-        let open = state.open_minor();
         let mut amount = state.total_text();
         let mut part_of = String::new();
-        if open > 0 && open != state.total_minor() {
-            part_of = format!("open of {amount}");
-            amount = state.amount_text(open);
+        match state.to_collect() {
+            Some(open) if open > 0 && open != state.total_minor() => {
+                part_of = format!("open of {amount}");
+                amount = state.amount_text(open);
+            }
+            Some(_) => {}
+            None => {
+                part_of = format!("total {amount}");
+                amount = capitalized(IN_QUESTION);
+            }
         }
         let paid_label = match status {
             InvoiceStatus::Paid => "Paid",
@@ -84,6 +91,9 @@ fn labelled_day(label: &str, time: &str) -> String {
 
 /// Says why the invoice has its status, as far as its state tells. Empty: there is nothing to add.
 fn why(state: &InvoiceFacts) -> String {
+    if let Some(why) = state.why_no_amount() {
+        return capitalized(&why);
+    }
     let sums = state.sums();
     let text = |minor: u64| state.amount_text(minor.cast_signed());
     match state.api_status() {

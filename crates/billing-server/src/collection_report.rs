@@ -16,6 +16,7 @@ struct Group<'a> {
     count: u64,
     awaiting_customer: u64,
     due: BTreeMap<Currency, u64>,
+    due_in_question: BTreeMap<Currency, u64>,
     oldest: BTreeSet<(Option<WallTime>, &'a InvoiceId)>,
 }
 
@@ -50,6 +51,10 @@ impl<'a> Group<'a> {
         if let Some(currency) = found.currency.filter(|_| found.due > 0) {
             let sum = self.due.entry(currency).or_default();
             *sum = sum.saturating_add(found.due);
+            if found.is_due_in_question {
+                let sum = self.due_in_question.entry(currency).or_default();
+                *sum = sum.saturating_add(found.due);
+            }
         }
         self.oldest.insert((found.due_at, found.invoice));
         if self.oldest.len() > OLDEST_MAX {
@@ -74,6 +79,7 @@ impl<'a> Group<'a> {
         group.count = self.count;
         group.awaiting_customer = self.awaiting_customer;
         group.due = self.due.into_iter().map(amount_due).collect();
+        group.due_in_question = self.due_in_question.into_iter().map(amount_due).collect();
         group.oldest_due_at = self.oldest.iter().find_map(|(at, _)| *at).map(timestamp);
         group.oldest_invoice_ids = self.oldest.iter().map(|(_, id)| id.to_string()).collect();
         group

@@ -228,6 +228,8 @@ pub struct Unfinished<'a> {
     pub currency: Option<Currency>,
     /// The amount due, in minor units.
     pub due: u64,
+    /// `due` is in question, so people are not shown it: see [`crate::sums_question`].
+    pub is_due_in_question: bool,
     /// None: the invoice was never submitted.
     pub due_at: Option<WallTime>,
     /// Set if it needs a person only because its customer must act: when that wait has begun.
@@ -244,6 +246,7 @@ impl<'a> Unfinished<'a> {
             case,
             currency: None,
             due,
+            is_due_in_question: false,
             due_at: None,
             awaits_customer_since: None,
         }

@@ -35,6 +35,7 @@ pub mod rules;
 mod shared_text;
 pub mod snapshot;
 mod status;
+pub mod sums_question;
 pub mod unnamed;
 mod unpaid_cause;
 

@@ -144,9 +144,9 @@ test("a reference stays text, and a refund is advised in the invoice's currency"
 test("the other steps end their reviews as the form has shown", async (t) => {
   const page = await open(t, "/");
   for (const [id, action, fields, row, status] of [
-    ["other-sum", "Confirm the entry", { reason: "agreed" }, "Owed 80.00 70.00", "PAID"],
-    ["dollars", "Void an entry", { reason: "not ours" }, "Open 80.00 80.00", "FAILED"],
-    ["row", "The payment is already deducted", {}, "Open 20.00 50.00", "PENDING"],
+    ["other-sum", "Confirm the entry", { reason: "agreed" }, "Owed in question 70.00", "PAID"],
+    ["dollars", "Void an entry", { reason: "not ours" }, "Open in question 80.00", "FAILED"],
+    ["row", "The payment is already deducted", {}, "Open in question 50.00", "PENDING"],
     ["half", "The payment is already deducted", {}, "Open 0.00 50.00", "PENDING"],
     ["short", "Record a transfer", { amount: "20.00", reference: "lost" }, "Paid 60.00 80.00", "PAID"],
     ["above", "Enter the invoice amount", { amount: "85.00" }, "Owed 80.00 85.00", "PAID"],

@@ -280,9 +280,10 @@ fn amount(request: &Request<'_>, preview: &Preview) -> String {
             before.amount_text(step.amount.cast_signed())
         }
         Action::StateTotal => after.total_text(),
+        Cancel if before.to_collect().is_none() => String::new(),
         Cancel => before.amount_text(before.uncancelled_minor()),
         Counted | Requeue | Retry | RetryWithNewMethod | RetryWithDefault => {
-            after.amount_text(after.open_minor())
+            after.amount_text(after.to_collect().unwrap_or(0))
         }
         Correct | KeepPayment => {
             let entry = request.form.picked_entry(after);

@@ -2,7 +2,7 @@
 
 use billing_explain::books::outcome;
 use billing_explain::facts::InvoiceFacts;
-use billing_explain::fields::all_sums;
+use billing_explain::fields::{all_sums, sum_or_question};
 use billing_explain::text::{clean, money};
 use billing_types::limits::CORRECTION_GRACE_MS;
 use maud::{Markup, html};
@@ -36,14 +36,20 @@ pub fn balances(request: &Request<'_>, preview: Option<&Preview>) -> Markup {
             @if begins_grace(before, after) {
                 div.previewed {
                     (banner("warn", "Nothing is charged for an hour.",
-                        &format!("{} are then open on invoice {}, so finish your corrections in \
-                                  that time.",
-                            after.amount_text(after.open_minor()), after.invoice_id()),
+                        &format!("{} then open on invoice {}, so finish your corrections in \
+                                  that time.", then_open(after), after.invoice_id()),
                         html! {}))
                 }
             }
         }
         @if let Some(rest) = rest_of_split(request) { p.previewed { (clean(&rest)) } }
+    }
+}
+
+fn then_open(after: &InvoiceFacts) -> String {
+    match after.to_collect() {
+        Some(open) => format!("{} are", after.amount_text(open)),
+        None => "More money may be".to_owned(),
     }
 }
 
@@ -77,11 +83,11 @@ fn rest_of_split(request: &Request<'_>) -> Option<String> {
 /// no sums.
 pub fn balance(before: &InvoiceFacts, after: Option<&InvoiceFacts>) -> Markup {
     let newest = after.unwrap_or(before);
-    let text = |minor: i64| money(minor.unsigned_abs().into(), newest.currency_code());
+    let text = |minor| sum_or_question(newest, minor);
     let sums = all_sums(before)
         .into_iter()
         .zip(all_sums(newest))
-        .filter(|(old, new)| old.1 > 0 || new.1 > 0);
+        .filter(|(old, new)| old.1 != Some(0) || new.1 != Some(0));
     html! {
         table.preview {
             thead { tr {

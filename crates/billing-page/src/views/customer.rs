@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use billing_explain::fields::all_sums;
-use billing_explain::text::{clean, customer_id, customer_name, grouped, money};
+use billing_explain::text::{clean, counted, customer_id, customer_name, grouped, money};
 use billing_proto::v1;
 use billing_types::limits::PAGE_MAX;
 use maud::{Markup, html};
@@ -26,6 +26,7 @@ pub async fn totals(visit: &Visit<'_>, selection: &Selection) -> Result<Markup, 
     let mut token = String::new();
     let mut count = 0_u64;
     let mut tests = 0_u64;
+    let mut in_question = 0_u64;
     for _ in 0..TOTALLED_PAGES_MAX {
         let (invoices, next) = selection
             .read(&visit.api, PAGE_MAX as u32, &token, true)
@@ -37,9 +38,10 @@ pub async fn totals(visit: &Visit<'_>, selection: &Selection) -> Result<Markup, 
                 .entry(state.currency_code().to_owned())
                 .or_insert_with(zeros);
             for (total, (_, minor)) in total.iter_mut().zip(&sums) {
-                total.1 += u128::from(minor.unsigned_abs());
+                total.1 += u128::from(minor.map_or(0, i64::unsigned_abs));
             }
             count += 1;
+            in_question += u64::from(state.to_collect().is_none());
             tests += u64::from(visit.ledger.live && state.is_test());
         }
         token = next;
@@ -54,6 +56,12 @@ pub async fn totals(visit: &Visit<'_>, selection: &Selection) -> Result<Markup, 
             section #totals .card {
                 h2 { "Totals of this list " span.count { (grouped(count)) } }
                 @if tests > 0 { p.note { "They include the invoices that are marked Test." } }
+                @if in_question > 0 {
+                    p.note {
+                        "Owed and Open leave out " (counted(in_question, "invoice"))
+                        " with an amount in question."
+                    }
+                }
                 @for (currency, sums) in &totals {
                     dl.sums {
                         @for (label, sum) in sums {

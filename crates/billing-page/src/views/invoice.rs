@@ -127,7 +127,7 @@ fn technical_details(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -
             dl.facts {
                 @for (label, value) in details { (fact(label, &value)) }
                 (fact("Reason", &Audience::Operator.reason(&state.reason)))
-                (fact("Note", &state.note))
+                (fact("Note", &state.note_for_people()))
             }
             div.buttons {
                 @for action in &offers.technical { (button(visit, *action, state.invoice_id())) }

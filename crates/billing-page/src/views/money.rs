@@ -1,4 +1,4 @@
-//! The sums of each currency. A sum of zero is not shown.
+//! The sums of each currency. A group without invoices is not shown.
 
 use std::cmp::Reverse;
 
@@ -37,10 +37,10 @@ struct Sum<'a> {
 }
 
 impl<'a> Sum<'a> {
-    /// `None`: the sum is zero.
+    /// `None`: the group is empty. If all its amounts are in question, the sum is zero.
     fn of(report: &'a CurrencyReport, group: ReportGroup) -> Option<Sum<'a>> {
         let total = report.totals.iter().find(|total| total.group() == group)?;
-        (total.amount_minor != 0).then_some(Sum {
+        (total.count > 0 || total.amount_minor != 0).then_some(Sum {
             group,
             currency: &report.currency,
             count: total.count,
@@ -74,7 +74,11 @@ impl<'a> Sum<'a> {
     fn link(&self) -> Markup {
         html! {
             a href=(self.url()) {
-                strong { (money(self.minor.into(), self.currency)) } " "
+                strong {
+                    @if self.minor == 0 { "In question" }
+                    @else { (money(self.minor.into(), self.currency)) }
+                }
+                " "
                 small {
                     (grouped(self.count))
                     span.unit { @if self.count == 1 { " invoice" } @else { " invoices" } }
@@ -104,7 +108,7 @@ pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Ma
                 h2 { "Money" }
                 p.note {
                     "The month is in UTC, after refunds and chargebacks. Open includes what has "
-                    "failed or has an unknown outcome."
+                    "failed or has an unknown outcome, and no amount that is in question."
                 }
             }
             @match report {

@@ -113,7 +113,7 @@ fn sum_at_stake(state: &InvoiceFacts) -> String {
     } else if to_refund > 0 && state.cause() != Some(Cause::PaidAlthoughCancelled) {
         format!("{} too much", state.amount_text(to_refund))
     } else if state.open_minor() > 0 {
-        state.amount_text(state.open_minor())
+        state.to_collect_text()
     } else {
         format!("{} paid", state.amount_text(state.net_paid_minor()))
     }
@@ -170,7 +170,8 @@ pub fn tabs(groups: &[CollectionGroup], chosen: PersonReason) -> Markup {
             p #step {
                 (reason_sentence(Audience::Clerk, chosen)) " "
                 strong { (reason_step(Audience::Clerk, chosen)) }
-                @if !group.due.is_empty() { small { "Open: " (due_text(group)) } }
+                @let due = due_text(group);
+                @if !due.is_empty() { small { "Open: " (due) } }
             }
         }
     }

@@ -128,7 +128,7 @@ impl<'a> Chart<'a> {
 fn by_age(currencies: &[CurrencyReport]) -> Markup {
     let rows: Vec<_> = currencies
         .iter()
-        .filter(|report| report.open_by_age.iter().any(|age| age.count > 0))
+        .filter(|report| report.open_by_age.iter().any(|age| age.amount_minor > 0))
         .collect();
     let Some(ages) = rows.first().map(|report| &report.open_by_age) else {
         return html! {};
@@ -166,9 +166,12 @@ fn by_age(currencies: &[CurrencyReport]) -> Markup {
     }
 }
 
-/// None: no invoice of this currency has that age.
+/// None: there is nothing of that age to collect in this currency.
 fn age_total(report: &CurrencyReport, nth: usize) -> Option<&AgeTotal> {
-    report.open_by_age.get(nth).filter(|age| age.count > 0)
+    report
+        .open_by_age
+        .get(nth)
+        .filter(|age| age.amount_minor > 0)
 }
 
 /// Names a range of ages, which ends where the `next` one begins.

@@ -1,5 +1,6 @@
 //! ReportService. Answers from the indexes of the ledger and of this node's archive.
 
+use billing_core::limits::PAGE_MAX;
 use billing_core::{Currency, CustomerId, Day, Group, InvoiceFilter, Ledger, OutOfBounds, Sums};
 use billing_proto::v1::report_service_server::ReportService;
 use billing_proto::{balance, request, status, v1};
@@ -20,6 +21,18 @@ const DAYS_MAX: u32 = 366;
 const AGES: [Option<u32>; 5] = [None, Some(0), Some(31), Some(61), Some(91)];
 const REPLACE_NODE: &str = "do not restart it, it may not start again. Make a backup, then \
     replace the node while it runs: billingd join --help";
+
+/// Reads every invoice in memory, so `ledger` must be a copy. Lets other tasks run after each page.
+async fn leave_out_amounts_in_question(ledger: &Ledger, sums: &mut Sums) {
+    for (nth, listing) in ledger.listings_in_question().enumerate() {
+        if let Some(listing) = listing {
+            sums.leave_out_due(&listing);
+        }
+        if (nth + 1).is_multiple_of(PAGE_MAX) {
+            tokio::task::yield_now().await;
+        }
+    }
+}
 
 #[tonic::async_trait]
 impl ReportService for Services {
@@ -51,17 +64,26 @@ impl ReportService for Services {
         let read = self
             .backend
             .read(request.stale_ok, |ledger| match ledger.sums() {
-                Some(sums) => Ok(show(ledger, sums)),
-                None => Err(Box::new(ledger.clone())),
+                Some(sums) if !request.without_amounts_in_question => Ok(show(ledger, sums)),
+                sums => Err((Box::new(ledger.clone()), sums)),
             })
             .await?;
         let (currencies, sums) = match read.value {
             Ok(shown) => shown,
-            // Only the first report after a start or an installed snapshot reads the disk.
-            Err(copy) => {
-                self.check_indexed(copy.archive_last()).await?;
-                let sums = self.backend.node.archivist().sums((*copy).clone()).await;
-                show(&copy, sums.map_err(disk_failed)?)
+            Err((copy, sums)) => {
+                let mut sums = match sums {
+                    Some(sums) => sums,
+                    // Only the first report after a start or an installed snapshot reads the disk.
+                    None => {
+                        self.check_indexed(copy.archive_last()).await?;
+                        let sums = self.backend.node.archivist().sums((*copy).clone()).await;
+                        sums.map_err(disk_failed)?
+                    }
+                };
+                if request.without_amounts_in_question {
+                    leave_out_amounts_in_question(&copy, &mut sums).await;
+                }
+                show(&copy, sums)
             }
         };
         let mut response = v1::GetReportResponse::default();

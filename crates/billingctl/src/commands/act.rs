@@ -3,7 +3,7 @@
 
 use billing_client::{Client, Failure, Rejection};
 use billing_explain::{
-    fields::all_sums,
+    fields::{all_sums, sum_or_question},
     question::question,
     refusal::{Currencies, in_words_with},
     story::open_at_provider,
@@ -25,7 +25,7 @@ use crate::{
         story::next_step,
     },
     refusal::explained,
-    text::{money, quoted, span},
+    text::{quoted, span},
 };
 
 /// Sends an action without a confirmation, and returns the invoice's new status.
@@ -248,7 +248,7 @@ fn changes(before: &InvoiceFacts, after: &InvoiceFacts) -> Vec<String> {
         Some(_) => status(state.invoice_message().status),
         None => "unknown".to_owned(),
     };
-    let sum = |minor: i64| money(minor.unsigned_abs().into(), after.currency_code());
+    let sum = |minor| sum_or_question(after, minor);
     let mut changes = Vec::new();
     if before.status != after.status {
         changes.push(format!("{} -> {}", status_of(before), status_of(after)));

@@ -211,7 +211,7 @@ async fn say_methods(
 struct MatchingInvoices {
     /// FAILED, or waiting for the next attempt.
     invoice_ids: Vec<String>,
-    /// Their open amounts.
+    /// Their open amounts, without those in question.
     open: Totals,
     /// How many FAILED invoices were skipped because of a struck or disputed payment.
     struck: u64,
@@ -246,7 +246,7 @@ async fn find(
         } else if failed || state.next_attempt_in_ms > 0 {
             found.invoice_ids.push(state.invoice_id().to_owned());
             if let Some(currency) = state.currency {
-                let open = state.open_minor().unsigned_abs();
+                let open = state.to_collect().map_or(0, i64::unsigned_abs);
                 found.open.add(state.invoice_id(), open, currency);
             }
         }

@@ -100,8 +100,11 @@ impl Needs {
     fn check(&self, group: &CollectionGroup) -> Check {
         let reason = group.reason();
         let mut parts = vec![counted(group.count, "invoice")];
+        let due = due_text(group);
+        if !due.is_empty() {
+            parts.push(format!("{due} open"));
+        }
         if !group.due.is_empty() {
-            parts.push(format!("{} open", due_text(group)));
             let since = group.oldest_due_at.as_ref().map(|at| date(&time(at)));
             parts.extend(since.map(|since| format!("due since {since}")));
         }

@@ -129,7 +129,7 @@ fn waiting(check: &'static str, level: Level, invoices: &[&InvoiceFacts], why: &
     let named = invoices.iter().take(NAMED_MAX);
     let notes = named
         .clone()
-        .map(|invoice| format!("{} ({})", invoice.invoice_id(), invoice.note));
+        .map(|invoice| format!("{} ({})", invoice.invoice_id(), invoice.note_for_people()));
     let mut next: Vec<String> = named
         .map(|invoice| format!("{}: {}", invoice.invoice_id(), advice_for(invoice)))
         .collect();

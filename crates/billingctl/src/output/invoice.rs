@@ -24,7 +24,7 @@ pub struct ChargeRow(pub InvoiceFacts);
 
 impl ChargeRow {
     /// `amounts` stand between the key and the provider.
-    fn cells_with<const N: usize>(&self, amounts: [String; N]) -> Vec<String> {
+    fn cells_with<const N: usize>(&self, amounts: [String; N], note: String) -> Vec<String> {
         let ChargeRow(state) = self;
         let numbered =
             |attempt: &v1::ChargeAttempt| format!("{} {}", attempt.number, attempt_state(attempt));
@@ -42,7 +42,7 @@ impl ChargeRow {
         cells.extend([
             terms(sent).map(account).unwrap_or_default(),
             pending.map_or(attempt.provider_object, |first| first.payment_id.clone()),
-            state.note.clone(),
+            note,
             advice_for(state),
         ]);
         cells
@@ -70,16 +70,13 @@ impl Row for ChargeRow {
     ];
     fn cells(&self) -> Vec<String> {
         let ChargeRow(state) = self;
-        self.cells_with([state.total_text(), state.amount_text(state.open_minor())])
+        let amounts = [state.total_text(), state.to_collect_text()];
+        self.cells_with(amounts, state.note_for_people())
     }
     fn csv_cells(&self) -> Vec<String> {
         let ChargeRow(state) = self;
-        let mut cells = self.cells_with([state
-            .invoice_message()
-            .invoice
-            .as_ref()
-            .map(amount)
-            .unwrap_or_default()]);
+        let submitted = state.invoice_message().invoice.as_ref().map(amount);
+        let mut cells = self.cells_with([submitted.unwrap_or_default()], state.note.clone());
         let sums = [state.open_minor(), state.sums().to_refund.cast_signed()];
         cells.extend(sums.map(|sum| sum.to_string()));
         cells.push(state.amount_text(state.amount_minor()));

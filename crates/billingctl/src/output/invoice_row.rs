@@ -1,9 +1,8 @@
 //! The table of `invoice list`. Its CSV and JSON are in [`billing_explain::fields`].
 
-use billing_explain::prose::with_customer_names;
 use billing_explain::{
     collection::case_name, decline::last_decline, fields::InvoiceRow, invoice::due,
-    question::question, schedule::next_attempt_in_ms,
+    schedule::next_attempt_in_ms,
 };
 
 use super::{
@@ -38,17 +37,12 @@ impl Row for InvoiceRow {
         let sent = state.invoice_message();
         let invoice = sent.invoice.clone().unwrap_or_default();
         let lease = sent.lease.as_ref();
-        let reason = if state.awaits_total() {
-            question(state)
-        } else {
-            with_customer_names(self.reason())
-        };
         vec![
             state.invoice_id().to_owned(),
             status(sent.status),
             self.mode(),
             state.total_text(),
-            state.amount_text(state.open_minor()),
+            state.to_collect_text(),
             customer_name(&invoice.customer_id),
             due(&invoice),
             match (state.payment_day(), self.payment_date()) {
@@ -63,7 +57,7 @@ impl Row for InvoiceRow {
                 _ => date(&self.next_attempt_at().unwrap_or_default()),
             },
             lease.map(|lease| lease.holder.clone()).unwrap_or_default(),
-            short(&reason, REASON_CHARS_LISTED),
+            short(&self.reason_for_people(), REASON_CHARS_LISTED),
         ]
     }
 

@@ -3,12 +3,16 @@
 //! All reads use the ledger's own wall time, so they agree. That time stands still in an idle
 //! cluster, until the leader finds with [`Ledger::unannounced`] that it makes a difference.
 
-use crate::collection::{Collection, CollectionFilter, CollectionView, PersonReason, Unfinished};
+use crate::collection::{
+    Collection, CollectionFilter, CollectionView, PersonReason, Unfinished, UnpaidCause,
+};
 use crate::ids::{InvoiceId, WallTime};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::state::Invoice;
 use crate::reply::{InvoiceView, ScanPage};
+use crate::sums_question::OpenMatters;
+use crate::unnamed;
 
 impl Ledger {
     /// Returns what clients see of the invoice's collection, or None until the upgrade that begins
@@ -45,10 +49,33 @@ impl Ledger {
             unfinished.awaits_customer_since = case
                 .reason()
                 .and_then(|reason| invoice.awaits_customer_since(reason));
+            unfinished.is_due_in_question = self.are_sums_in_question(invoice);
             unfinished.currency = invoice.currency();
             unfinished.due_at = invoice.submission.as_ref().map(|debt| debt.due_at);
             Some(unfinished)
         })
+    }
+
+    /// Whether people are shown a question about the invoice, in place of its amount due.
+    pub(crate) fn are_sums_in_question(&self, invoice: &Invoice) -> bool {
+        let is_held =
+            invoice.extension.unpaid.map(|unpaid| unpaid.cause) == Some(UnpaidCause::Held);
+        let reason = invoice
+            .notes
+            .as_ref()
+            .and_then(|notes| notes.reason.as_ref());
+        let matters = OpenMatters {
+            has_unnamed_payment: is_held
+                && reason.is_some_and(|reason| !unnamed::payments_in(reason.as_str()).is_empty()),
+            step: self.next_step_for_readers(invoice).map(|step| step.kind),
+            has_finding: invoice.extension.has_finding.is_some(),
+            is_changed: invoice.asks_about_version()
+                && invoice.open_matter() == Some(PersonReason::InvoiceChanged),
+            books_differ: invoice
+                .books()
+                .is_some_and(|books| books.differs_since.is_some()),
+        };
+        matters.sums_question().is_some()
     }
 
     /// Like [`Ledger::unfinished`], with the invoices that [`crate::Command::AnnounceNeeds`] would

@@ -81,6 +81,15 @@ impl Ledger {
         }
     }
 
+    /// Returns the next step of [`Ledger::money_view`].
+    pub(crate) fn next_step_for_readers(&self, invoice: &Invoice) -> Option<InvoiceNextStep> {
+        if invoice.has_journal() {
+            self.shown_step(invoice, &invoice.account())
+        } else {
+            self.next_step_v4(invoice)
+        }
+    }
+
     /// A record without a journal keeps its sums. Once the upgrade is finished, it also shows what
     /// an operator can undo or correct.
     pub(crate) fn money_view(&self, invoice: &Invoice) -> MoneyView {

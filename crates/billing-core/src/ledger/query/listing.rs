@@ -166,6 +166,21 @@ impl Sums {
         }));
     }
 
+    /// Takes the amount that is due on this invoice out of the sums. The invoice still counts,
+    /// because the lists of its groups have it.
+    pub fn leave_out_due(&mut self, listing: &Listing) {
+        let is_due = |kind: &SumKind| match kind {
+            SumKind::Group(group) => Group::DUE.contains(group),
+            SumKind::DueOn(_) => true,
+            SumKind::MovedIn { .. } | SumKind::MovedOut { .. } => false,
+        };
+        let due = listing
+            .totals()
+            .filter(|((_, kind), _)| is_due(kind))
+            .map(|(key, total)| (key, Total { count: 0, ..total }));
+        self.subtract(due);
+    }
+
     pub(crate) fn totals(&self) -> impl Iterator<Item = ((Currency, SumKind), Total)> {
         self.0.iter().map(|(key, total)| (*key, *total))
     }

@@ -1,8 +1,9 @@
-//! Reads the sums and the customers of the ledger, without a scan. Changes nothing.
+//! Reads the sums and the customers of the ledger. Only the amounts in question need a scan.
+//! Changes nothing.
 
 use std::cmp::Reverse;
 
-use super::listing::{SearchKey, Sums};
+use super::listing::{Listing, SearchKey, Sums};
 use crate::currency::Currency;
 use crate::ids::CustomerId;
 use crate::ledger::Ledger;
@@ -22,6 +23,17 @@ impl Ledger {
     pub fn sums_with(&self, archived: Sums) -> Sums {
         self.archive.learn_sums(&archived);
         self.plus_sums_in_memory(archived)
+    }
+
+    /// Returns one item for each record in memory: its listing if its sums are in question, and
+    /// otherwise None. So a caller can pause after a fixed amount of work. Call it on a copy of the
+    /// ledger.
+    pub fn listings_in_question(&self) -> impl Iterator<Item = Option<Listing>> {
+        self.invoices.plain_values().map(|invoice| {
+            let invoice = invoice?;
+            let is_in_question = !invoice.is_settled() && self.are_sums_in_question(invoice);
+            is_in_question.then(|| Listing::of(invoice))
+        })
     }
 
     fn plus_sums_in_memory(&self, mut archived: Sums) -> Sums {

@@ -43,6 +43,8 @@ pub struct Change {
     invoice: v1::Invoice,
     /// The amount that the action cancels, pays, or lets workers charge.
     open_minor: i64,
+    /// `open_minor` is in question, so only programs get it.
+    is_in_question: bool,
     /// The amount of a transfer that need not pay exactly that.
     transfer_minor: Option<u64>,
     /// The newest status that billingctl has seen. None: the invoice is unknown.
@@ -111,6 +113,7 @@ impl Change {
                 ..Default::default()
             },
             open_minor: 0,
+            is_in_question: false,
             transfer_minor: None,
             status: None,
             has_own_charges: false,

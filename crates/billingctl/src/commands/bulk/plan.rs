@@ -168,6 +168,7 @@ fn with_outcome(outcome: ChangeOutcome, state: InvoiceFacts) -> Change {
         outcome,
         transfer_minor: None,
         open_minor: state.uncancelled_minor(),
+        is_in_question: state.to_collect().is_none(),
         status: Some(state.api_status()),
         has_own_charges: state.has_own_charges(),
         invoice: state

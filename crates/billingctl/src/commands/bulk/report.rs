@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use billing_explain::to_collect::IN_QUESTION;
+
 use super::{Change, ChangeOutcome};
 use crate::{
     commands::{cancellation::has_open_payment, context::Context, lines::broken_json},
@@ -75,6 +77,9 @@ impl Row for &Change {
         // The name, which is the last cell, replaces the customer's id.
         cells.swap_remove(1);
         cells[3..].rotate_right(1);
+        if self.is_in_question {
+            IN_QUESTION.clone_into(&mut cells[3]);
+        }
         cells
     }
     fn csv_cells(&self) -> Vec<String> {
@@ -107,19 +112,20 @@ impl Row for &Change {
 pub(super) fn total(changes: &[Change], outcome: &ChangeOutcome) -> (u64, String) {
     let mut count = 0;
     let mut sums = BTreeMap::<&str, u128>::new();
-    for Change {
-        invoice,
-        open_minor,
-        transfer_minor,
-        ..
-    } in changes.iter().filter(|change| change.outcome == *outcome)
-    {
+    let mut in_question = 0;
+    for change in changes.iter().filter(|change| change.outcome == *outcome) {
         count += 1;
-        *sums.entry(&invoice.currency).or_default() +=
-            u128::from(transfer_minor.unwrap_or(open_minor.unsigned_abs()));
+        let open = (!change.is_in_question).then_some(change.open_minor.unsigned_abs());
+        match change.transfer_minor.or(open) {
+            Some(minor) => *sums.entry(&change.invoice.currency).or_default() += u128::from(minor),
+            None => in_question += 1,
+        }
     }
     let mut words = vec![counted(count, "invoice")];
     words.extend(sums.into_iter().map(|(currency, sum)| money(sum, currency)));
+    if in_question > 0 {
+        words.push(format!("{} {IN_QUESTION}", counted(in_question, "amount")));
+    }
     (count, words.join(", "))
 }
 
