@@ -216,6 +216,11 @@ fn run_seed(run: &Run) -> anyhow::Result<bool> {
             None => {}
         }
     }
+    for (_, line) in world.record.lines() {
+        if line.starts_with(scenarios::Nuisance::PREFIX) {
+            eprintln!("{line}");
+        }
+    }
     let undos = world
         .records()
         .iter()

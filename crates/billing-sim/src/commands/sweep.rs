@@ -232,6 +232,10 @@ impl Sweep {
             ran += 1;
             totals.add(&end.line);
             if end.held {
+                let lines = end.stderr.lines();
+                for line in lines.filter(|line| line.starts_with(scenarios::Nuisance::PREFIX)) {
+                    eprintln!("seed {}: {line}", end.job.seed);
+                }
                 if let Some(path) = &self.resume {
                     write_done(path, &end)?;
                 }

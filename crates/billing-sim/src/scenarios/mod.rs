@@ -54,7 +54,7 @@ use anyhow::Result;
 use crate::random::SeededRandom;
 use crate::world::{World, WorldSettings};
 
-pub use shop::{CHOICES, FailedStories, FailedStory, print_shrunk, story_count};
+pub use shop::{CHOICES, FailedStories, FailedStory, Nuisance, print_shrunk, story_count};
 
 /// A scenario and its world.
 pub struct Scenario {

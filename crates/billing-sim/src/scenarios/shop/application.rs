@@ -342,6 +342,12 @@ impl Application {
     ) -> Result<()> {
         match (answer, answer.error().map(|error| error.next_step)) {
             _ if answer.error().is_some_and(is_retryable) => {}
+            (CallResult::Charge(asked, _), _)
+                if debt.is_lowered_by_late_call && asked.amount < debt.statement().amount =>
+            {
+                debt.is_lowered_by_late_call = false;
+                self.charge(world, nth, debt, 0, None)?;
+            }
             (CallResult::Form(_), _)
             | (_, Some(CallerAdvice::CallLater | CallerAdvice::LeaveToTable)) => {}
             // The running payment may be for an older amount. Then a job is told to call later.

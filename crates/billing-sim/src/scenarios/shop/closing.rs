@@ -13,7 +13,8 @@ use super::acts::{self, OutsideActors};
 use super::advice::{self, OperatorSession, ROUNDS_MAX};
 use super::collection::Collector;
 use super::debt::is_stated;
-use super::judge::{Ending, Exemption};
+use super::exemptions::{Exemption, Nuisance};
+use super::judge::Ending;
 use super::operator;
 use super::state::Shop;
 use crate::profile::DAY;
@@ -85,15 +86,12 @@ pub fn close(shop: &mut Shop, people: &mut OutsideActors) -> Result<()> {
     shop.wait_until("each charge is checked", |shop| {
         shop.observer.charges.is_done()
     })?;
-    shop.judge_each(&findings, |ending| ending.check_money().map(drop))?;
+    shop.judge_each(&findings, |ending| ending.check_money())?;
     let mut counted = Vec::new();
     for ending in shop.endings(&findings)? {
         counted.push(format!("ends {:?}", ending.status()));
         counted.extend(ending.debt.undisturbed.then(|| "undisturbed".to_owned()));
         counted.extend(ending.is_ordinary.then(|| "ordinary".to_owned()));
-        for exemption in ending.check_money()? {
-            counted.push(format!("exempt {exemption:?}"));
-        }
     }
     for event in counted {
         shop.count(&event, 1);
@@ -113,21 +111,15 @@ impl Shop<'_> {
         let record = &self.world.record;
         record.add_to_total("moments.judged", shown.len() as u64);
         record.add_to_total("moments.unshown", unshown.len() as u64);
-        self.judge_each(&[], |ending| {
-            if ending.is_shown {
-                ending.check_quiet()
-            } else {
-                ending.check_ordinary()
-            }
-        })
+        self.judge_each(&[], |ending| ending.check_quiet())
     }
 
-    /// Ends the story of each debt that fails the check, and notes the questions. Returns the
-    /// invoices as [`Shop::read_invoices`] does.
+    /// Ends the story of each debt that fails the check. Also checks the third rule, and notes the
+    /// questions and exemptions. Returns the invoices as [`Shop::read_invoices`] does.
     pub fn judge_and_read(
         &mut self,
         findings: &[Finding],
-        check: impl Fn(&Ending) -> Result<()>,
+        check: impl Fn(&Ending) -> Result<Vec<Exemption>>,
     ) -> Result<Vec<Option<v1::InvoiceBalance>>> {
         let changes = self.changes;
         let mut invoices = self.read_invoices()?;
@@ -139,9 +131,9 @@ impl Shop<'_> {
         let verdicts: Vec<_> = self
             .endings_of(&invoices, findings)?
             .iter()
-            .map(|ending| (ending.nth, check(ending)))
+            .map(|ending| (ending.nth, check(ending), ending.check_ordinary()))
             .collect();
-        for (debt, verdict) in verdicts {
+        for (debt, verdict, is_ordinary) in verdicts {
             let customer = self.debts[debt].customer;
             if let Some(step) = invoices[debt]
                 .iter()
@@ -151,7 +143,8 @@ impl Shop<'_> {
                     .questions
                     .insert((debt, step.kind()));
             }
-            self.blame(customer, verdict)?;
+            self.note_verdict(debt, verdict)?;
+            self.note_nuisance(debt, Nuisance::NeedlessQuestion, is_ordinary)?;
         }
         Ok(invoices)
     }
@@ -160,7 +153,7 @@ impl Shop<'_> {
     pub fn judge_each(
         &mut self,
         findings: &[Finding],
-        check: impl Fn(&Ending) -> Result<()>,
+        check: impl Fn(&Ending) -> Result<Vec<Exemption>>,
     ) -> Result<()> {
         self.judge_and_read(findings, check).map(drop)
     }
@@ -177,8 +170,21 @@ impl Shop<'_> {
         }
         let record = &self.world.record;
         for exemption in Exemption::ALL {
-            let times = self.counts.remove(&format!("exempt {exemption:?}"));
-            record.add_to_total(&format!("exempt.{exemption:?}"), times.unwrap_or(0));
+            let times = self
+                .customers
+                .iter()
+                .flat_map(|customer| &customer.exemptions)
+                .filter(|(_, needed)| *needed == exemption)
+                .count();
+            record.add_to_total(&format!("exempt.{exemption:?}"), times as u64);
+        }
+        for nuisance in Nuisance::ALL {
+            let times = self
+                .customers
+                .iter()
+                .filter(|customer| customer.nuisances.contains_key(&nuisance))
+                .count();
+            record.add_to_total(&format!("nuisance.{nuisance:?}"), times as u64);
         }
         for (event, count) in &self.counts {
             self.world.note(format_args!("counted {event}: {count}"));

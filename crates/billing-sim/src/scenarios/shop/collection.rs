@@ -12,10 +12,12 @@ use anyhow::Result;
 use billing_client::v1::{self, CollectionCase, InvoiceStatus, PersonReason};
 use billing_client::{Client, Failure};
 use billing_core::{Day, WallTime};
+use billing_explain::facts::InvoiceFacts;
 use billing_worker::reconcile::Finding;
 
 use super::advice::InvoiceReview;
 use super::debt::{Debt, Way};
+use super::exemptions::Nuisance;
 use super::judge::Ending;
 use super::methods::Method;
 use super::operator::Request;
@@ -100,10 +102,33 @@ impl Overview {
             let what = format!("the invoices say {own:?}, and the report {reported:?}");
             return Err(broken("views_agree", None, what));
         }
+        self.check_sums_for_people()?;
         let needing: BTreeSet<_> = self.invoices.iter().flatten().filter_map(need).collect();
         let listed: BTreeSet<_> = self.listed.iter().filter_map(need).collect();
         if needing != listed || listed.len() != self.listed.len() {
             let what = format!("the invoices say {needing:?}, and the list {listed:?}");
+            return Err(broken("views_agree", None, what));
+        }
+        Ok(())
+    }
+
+    /// The report's sums for people add up what they are shown of each invoice.
+    fn check_sums_for_people(&self) -> Result<()> {
+        let shown: i64 = self
+            .invoices
+            .iter()
+            .filter(|invoice| summary(invoice).is_some())
+            .filter_map(|invoice| InvoiceFacts::from(invoice.clone()?).to_collect())
+            .sum();
+        let sum =
+            |amounts: &[v1::AmountDue]| amounts.iter().map(|due| due.amount_minor).sum::<i64>();
+        let reported: i64 = self
+            .groups
+            .iter()
+            .map(|group| sum(&group.due) - sum(&group.due_in_question))
+            .sum();
+        if shown != reported {
+            let what = format!("the invoices show {shown} to collect, and the report {reported}");
             return Err(broken("views_agree", None, what));
         }
         Ok(())
@@ -261,10 +286,16 @@ impl Collector {
                 verdict = verdict.and(ending.require("new_method_pays", wrong));
                 paid_by_new_method += 1;
             }
-            verdicts.push((ending.debt.customer, verdict));
+            let lacks_cause = ending
+                .person_reason()
+                .is_some_and(|reason| !has_cause(shop, ending.nth, &ending, reason));
+            let wrong =
+                lacks_cause.then(|| "nothing has happened that gives this reason".to_owned());
+            verdicts.push((ending.nth, verdict, ending.require("cases_are_true", wrong)));
         }
-        for (customer, verdict) in verdicts {
-            shop.blame(customer, verdict)?;
+        for (debt, verdict, has_true_reason) in verdicts {
+            shop.blame(shop.debts[debt].customer, verdict)?;
+            shop.note_nuisance(debt, Nuisance::OutdatedReason, has_true_reason)?;
         }
         shop.count("paid by a new method", paid_by_new_method);
         overview.check_announcements(shop)
@@ -297,11 +328,18 @@ impl Collector {
     pub fn follow(&mut self, shop: &mut Shop, findings: &[Finding]) -> Result<bool> {
         let overview = Overview::read(shop)?;
         let mut steps = Vec::new();
+        let mut totals = Vec::new();
         let mut verdicts = Vec::new();
         for ending in shop.endings_of(&overview.invoices, findings)? {
             // The ledger cannot follow a bad row, so the checks come in the round after its repair.
             if ending.debt.has_bad_row && overview.lists_row(&ending.debt.id) {
                 steps.push((ending.nth, PersonReason::ReconcileFinding));
+                continue;
+            }
+            if overview.lists_row(&ending.debt.id)
+                && let Some(answer) = ending.total_without_gift()
+            {
+                totals.push((ending.nth, answer));
                 continue;
             }
             let key = |(case, reason)| (ending.nth, ending.debt.wanted, case, reason);
@@ -319,14 +357,20 @@ impl Collector {
                 None => (ending.truth.unpaid() > 0).then_some("it is not paid"),
             };
             let is_paid = ending.require("every_debt_is_paid", wrong.map(str::to_owned));
-            verdicts.push((ending.debt.customer, ending.check_answered().and(is_paid)));
+            let verdict = ending
+                .check_answered()
+                .and_then(|needed| is_paid.map(|()| needed));
+            verdicts.push((ending.nth, verdict));
         }
-        for (customer, verdict) in verdicts {
-            shop.blame(customer, verdict)?;
+        for (debt, verdict) in verdicts {
+            shop.note_verdict(debt, verdict)?;
         }
         steps.retain(|(debt, _)| shop.customer_of(*debt).failure.is_none());
-        if steps.is_empty() {
+        if steps.is_empty() && totals.is_empty() {
             return Ok(false);
+        }
+        for (debt, (total, other)) in totals {
+            shop.ask(debt, Request::StateTotal { total, other });
         }
         for (debt, reason) in steps {
             take_step(shop, debt, reason)?;
@@ -355,8 +399,8 @@ fn untrue_case(shop: &Shop, ending: &Ending, is_row_listed: bool) -> Option<Stri
         CollectionCase::AwaitsApplication => {
             (!is_application_active(shop, nth)).then_some("no application will call")
         }
-        CollectionCase::NeedsPerson => (!has_cause(shop, nth, ending, collection.reason()))
-            .then_some("nothing has happened that gives this reason"),
+        // `has_cause` checks the reason.
+        CollectionCase::NeedsPerson => None,
         _ if is_row_listed => (!debt.has_bad_row).then_some("its row is listed, and is good"),
         _ => (is_due && ending.truth.unpaid() > 0)
             .then_some("it is owed, and billingd neither collects nor lists it"),
@@ -416,7 +460,13 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
             .flat_map(|payment| &payment.charges)
             .any(|charge| charge.blocks_method && debt.methods.contains(&charge.method)),
         PersonReason::NoWorker => shop.lacks_worker(nth),
-        PersonReason::ReconcileFinding => debt.has_bad_row || ending.is_paid_row_open(),
+        PersonReason::ReconcileFinding => {
+            let is_gone_after_loss = has_loss && debt.closed_with.is_some();
+            debt.has_bad_row
+                || ending.is_paid_row_open()
+                || is_gone_after_loss
+                || ending.total_without_gift().is_some()
+        }
         // Without a total, the gate's ceiling may count a deposit that the row has deducted.
         PersonReason::Held => {
             let is_closed_too_early = ending.row_open == Some(0) && ending.truth.missing() > 0;

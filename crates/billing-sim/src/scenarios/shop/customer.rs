@@ -1,12 +1,13 @@
 //! What the shop keeps for one story while it plays.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use billing_client::v1::NextStepKind;
 use billing_core::AuditEvent;
 
 use super::debt::DOLLAR;
+use super::exemptions::{Exemption, Nuisance};
 use super::methods::Method;
 use super::story::{Story, Webhooks};
 use crate::replay::SeenRecord;
@@ -67,6 +68,10 @@ pub struct Customer {
     pub is_ordinary: bool,
     /// The kinds of questions that billingd has asked about each debt.
     pub questions: BTreeSet<(usize, NextStepKind)>,
+    /// The exemptions that each debt has needed.
+    pub exemptions: BTreeSet<(usize, Exemption)>,
+    /// The first report of each kind of nuisance.
+    pub nuisances: BTreeMap<Nuisance, anyhow::Error>,
     /// The first check that has failed. It ends the story.
     pub failure: Option<anyhow::Error>,
 }
@@ -86,6 +91,8 @@ impl Customer {
             has_open_mistake: false,
             is_ordinary: true,
             questions: BTreeSet::new(),
+            exemptions: BTreeSet::new(),
+            nuisances: BTreeMap::new(),
             failure: None,
         }
     }

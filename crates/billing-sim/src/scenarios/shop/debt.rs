@@ -58,13 +58,15 @@ pub struct Debt {
     pub sibling: Option<usize>,
     /// The first statement and its corrections. No two are equal.
     pub statements: Vec<Statement>,
-    /// The index of the newest statement that a ledger has taken. No restore or late request lowers
-    /// it.
+    /// The index of the newest statement that a ledger has taken. No restore or late correction
+    /// lowers it.
     pub accepted: usize,
     /// The index of the statement that the shop sends.
     pub wanted: usize,
     /// The application must still call for a charge of that statement: it has no result of one.
     pub needs_call: bool,
+    /// The job must repeat its newer call once the late one has its answer.
+    pub is_lowered_by_late_call: bool,
     /// The part of another invoice's payment that is meant for this one. It stays the other
     /// invoice's money until the operator splits the payment.
     pub share: Option<Share>,
@@ -217,6 +219,7 @@ impl Debt {
             accepted: 0,
             wanted: 0,
             needs_call: way == Way::Api,
+            is_lowered_by_late_call: false,
             share: None,
             moved: BTreeMap::new(),
             refunds_by_hand: BTreeMap::new(),
@@ -271,6 +274,24 @@ impl Debt {
             }
         }
         nth.is_none_or(|nth| nth == self.accepted)
+    }
+
+    /// Lets the record's older statement count again, if it has only a lower amount. The shop still
+    /// wants the newer one. Returns whether it did.
+    pub fn fall_back_to_lower(&mut self, seen: &SeenRecord) -> bool {
+        let taken = statement_in(seen, &self.id);
+        let accepted = &self.statements[self.accepted];
+        let lower = self.statements.iter().position(|statement| {
+            Some(statement) == taken.as_ref()
+                && statement.customer == accepted.customer
+                && statement.amount < accepted.amount
+        });
+        if let Some(nth) = lower {
+            self.accepted = nth;
+            self.total = self.statements[nth].amount;
+            self.is_lowered_by_late_call = true;
+        }
+        lower.is_some()
     }
 
     /// Whether the debt was lowered, and has a payment from outside, a transfer or a credit note.

@@ -33,6 +33,16 @@ impl InvoiceReview<'_, '_> {
             OperatorStep::DecideVoidRow if is_given_up => self.answer_for_void_row()?,
             OperatorStep::CheckBooking { reference } => self.check_booking(reference)?,
             OperatorStep::StateTotal => self.state_total_unasked()?,
+            OperatorStep::ReplaceReference => {
+                let id = &self.shop.debts[debt].id;
+                let clear = format!("UPDATE invoices SET paid_with = NULL WHERE id = '{id}'");
+                self.shop
+                    .table
+                    .as_mut()
+                    .context("no table")?
+                    .change(clear)?;
+            }
+            OperatorStep::CorrectRow if excess > 0 => self.state_total_unasked()?,
             OperatorStep::RestoreRow => self.shop.publish(debt)?,
             OperatorStep::CheckVoidRow if excess > 0 => {
                 let payment = own_payments.next().context("no payment")?;
@@ -78,6 +88,10 @@ impl InvoiceReview<'_, '_> {
                     self.shop.book(debt, &entry.entry_id)?;
                 }
             }
+            // The log also asks that about a row which the shop has deleted and entered again.
+            OperatorStep::RunWorker if is_row_open && self.is_row_entered_again()? => {
+                self.shop.workers.must_trust_row_ids = true
+            }
             // The operator compares the records, and finds that they agree.
             OperatorStep::Explain => {}
             // Workers and `--fix` run after each step. A row that is not due is not collected yet.
@@ -85,6 +99,20 @@ impl InvoiceReview<'_, '_> {
             _ => return Err(self.cannot_follow(format!("nothing calls for {step:?}"))),
         }
         Ok(())
+    }
+
+    /// Whether billingd has charged the debt, and its row has no trace of that without any restore.
+    fn is_row_entered_again(&self) -> Result<bool> {
+        let id = &self.shop.debts[self.debt].id;
+        let Some(table) = self.shop.table_of(self.debt) else {
+            return Ok(false);
+        };
+        let mut payments = self.shop.payments.of(id);
+        Ok(
+            payments.any(|payment| payment.ours && payment.has_succeeded())
+                && !table.lost_results.contains(id)
+                && !table.results()?.contains(id),
+        )
     }
 
     /// billingd moves money only to a copy on which it has something due. So the operator first

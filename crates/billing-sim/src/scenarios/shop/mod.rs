@@ -15,6 +15,7 @@ mod collection;
 mod customer;
 mod debt;
 mod deferrals;
+mod exemptions;
 mod findings;
 mod generate;
 mod judge;
@@ -41,6 +42,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 pub use self::advice::CHOICES;
+pub use self::exemptions::Nuisance;
 use self::generate::Upsets;
 pub use self::play::FailedStories;
 use self::play::{Impossible, play};

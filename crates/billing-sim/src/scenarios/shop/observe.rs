@@ -10,6 +10,7 @@ use billing_core::AuditEvent;
 
 use super::books::text;
 use super::debt::Share;
+use super::exemptions::Exemption;
 use super::operator::Request;
 use super::state::Shop;
 use super::storage::InvoiceStorage;
@@ -87,6 +88,18 @@ impl Shop<'_> {
         Ok(changed)
     }
 
+    /// Grants [`Exemption::LateCall`] if a job's call, and no correction, has lowered the debt.
+    fn excuse_late_call(&mut self, nth: usize, seen: &SeenRecord) -> bool {
+        let is_excused = self.application.has_higher_call.contains(&nth)
+            && !self.application.corrections.contains_key(&nth)
+            && self.debts[nth].fall_back_to_lower(seen);
+        if is_excused {
+            let customer = &mut self.customers[self.debts[nth].customer];
+            customer.exemptions.insert((nth, Exemption::LateCall));
+        }
+        is_excused
+    }
+
     fn note_record(&mut self, debt: usize, seen: &SeenRecord) -> Result<()> {
         match &seen.record.what {
             AuditEvent::ObjectAttached { object } => {
@@ -105,7 +118,7 @@ impl Shop<'_> {
             AuditEvent::EntryCorrected { .. } => self.count("correction", 1),
             _ => {}
         }
-        let is_newest = self.debts[debt].note_correction(seen);
+        let is_newest = self.debts[debt].note_correction(seen) || self.excuse_late_call(debt, seen);
         let invoice = &self.debts[debt].id;
         if !is_newest {
             let what = "an older statement has replaced a correction".to_owned();
@@ -140,6 +153,10 @@ impl Shop<'_> {
             self.debts[copy]
                 .transfers
                 .insert(payment.to_owned(), amount);
+            let customer = &mut self.customers[self.debts[copy].customer];
+            customer
+                .exemptions
+                .insert((copy, Exemption::MoveOfFormerPrice));
         }
     }
 

@@ -11,6 +11,7 @@ use super::acts::{Act, OutsideActors, Which};
 use super::closing;
 use super::customer::{Customer, NextBill};
 use super::debt::DOLLAR;
+use super::exemptions::Nuisance;
 use super::methods::Method;
 use super::state::Shop;
 use super::story::{FailedStory, Step, Story};
@@ -62,6 +63,7 @@ pub fn play(
     let mut shop = Shop::open(world, storage, customers)?;
     shop.world.note(format_args!("faults: {faults:?}"));
     shop.fault_kinds = faults.to_vec();
+    shop.tolerates_nuisances = impossible == Impossible::Skipped;
     let mut player = Player {
         shop,
         people: OutsideActors::default(),
@@ -91,6 +93,14 @@ pub fn play(
             .add_to_total("stories.unfinished", live.count() as u64);
     }
     shop.record_totals();
+    for (customer, story) in shop.customers.iter().zip(stories) {
+        for (kind, error) in &customer.nuisances {
+            let prefix = Nuisance::PREFIX;
+            shop.world.note(format_args!(
+                "{prefix}{kind:?}: {error:#}. Its story: {story}"
+            ));
+        }
+    }
 
     let mut failed = Vec::new();
     for (customer, story) in shop.customers.into_iter().zip(stories) {

@@ -264,7 +264,7 @@ fn repeat(shop: &mut Shop, requests: Vec<(String, Request)>) -> Result<()> {
     shop.wait_for_operator()
 }
 
-/// Lowers a split to what the other invoice's own payments leave open, because the ledger refuses
+/// Lowers a split to what the other invoice's own money leaves open, because the ledger refuses
 /// more. For example, an invoice of 50 had got a share of 50, and its debit of 30 has succeeded
 /// since.
 fn with_todays_share(shop: &mut Shop, from: usize, mut request: Request) -> Result<Request> {
@@ -277,7 +277,18 @@ fn with_todays_share(shop: &mut Shop, from: usize, mut request: Request) -> Resu
         return Ok(request);
     };
     let other = shop.debt_of(to).context("an unknown invoice")?;
-    let own: u64 = shop.payments.of(to).map(Payment::kept).sum();
+    let taker = &shop.debts[other];
+    let transfers = taker
+        .transfers
+        .iter()
+        .filter(|(id, _)| *id != payment && taker.booked.contains(*id))
+        .map(|(_, amount)| *amount);
+    let own: u64 = shop
+        .payments
+        .of(to)
+        .map(Payment::kept)
+        .chain(transfers)
+        .sum();
     let open = shop.debts[other].total.saturating_sub(own);
     if own > 0 && open < *amount && shop.debts[from].moved.get(payment) == Some(amount) {
         *amount = open;

@@ -16,6 +16,7 @@ use super::books::Payments;
 use super::charges::ChargesWhatIsOwed;
 use super::customer::{Customer, NextBill};
 use super::debt::{Debt, DebtSums, Statement, Way, is_stated};
+use super::exemptions::{Exemption, Nuisance};
 use super::methods::{Method, Methods};
 use super::operator::{self, Operator, Request};
 use super::storage::InvoiceStorage;
@@ -73,6 +74,8 @@ pub struct Shop<'w> {
     /// The invoices of which a restore has lost records.
     pub lost: BTreeSet<String>,
     was_table_restored: bool,
+    /// A [`Nuisance`] does not end its story.
+    pub tolerates_nuisances: bool,
     pub reconciliations: Vec<AbortHandle>,
     _folder: TempDir,
 }
@@ -114,6 +117,7 @@ impl<'w> Shop<'w> {
             methods: Methods::default(),
             lost: BTreeSet::new(),
             was_table_restored: false,
+            tolerates_nuisances: false,
             reconciliations: Vec::new(),
             _folder: folder,
             world,
@@ -137,6 +141,34 @@ impl<'w> Shop<'w> {
         }
         ensure!(self.has_customers(), "every story has failed");
         Ok(())
+    }
+
+    /// As [`Shop::blame`], for a check of this debt that may have needed exemptions.
+    pub fn note_verdict(&mut self, debt: usize, verdict: Result<Vec<Exemption>>) -> Result<()> {
+        let customer = self.debts[debt].customer;
+        let needed = verdict.iter().flatten().map(|exemption| (debt, *exemption));
+        self.customers[customer].exemptions.extend(needed);
+        self.blame(customer, verdict.map(drop))
+    }
+
+    /// As [`Shop::blame`], for a check whose failure is only a nuisance.
+    pub fn note_nuisance(
+        &mut self,
+        debt: usize,
+        kind: Nuisance,
+        verdict: Result<()>,
+    ) -> Result<()> {
+        let customer = self.debts[debt].customer;
+        match verdict {
+            Err(error) if self.tolerates_nuisances => {
+                self.customers[customer]
+                    .nuisances
+                    .entry(kind)
+                    .or_insert(error);
+                Ok(())
+            }
+            verdict => self.blame(customer, verdict),
+        }
     }
 
     /// Whether a story has not failed.

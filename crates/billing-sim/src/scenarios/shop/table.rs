@@ -287,7 +287,7 @@ impl Table {
     }
 
     /// The invoices for which billingd has written a result.
-    fn results(&self) -> Result<BTreeSet<String>> {
+    pub fn results(&self) -> Result<BTreeSet<String>> {
         self.texts(if self.has_table_of_results()? {
             "SELECT invoice_id FROM billingd_results"
         } else {

@@ -13,6 +13,7 @@ use billing_explain::choices::{Action, Choice, choices};
 use billing_explain::facts::InvoiceFacts;
 use billing_worker::reconcile::{Finding, OperatorStep};
 
+use super::exemptions::Exemption;
 use super::state::Shop;
 use crate::properties::broken;
 
@@ -105,6 +106,7 @@ impl OperatorSession {
             .sibling
             .filter(|_| shop.debts[debt].was_reissued);
         let situation = situation(&in_ledger, copy.and_then(|copy| invoices[copy].as_ref()));
+        let customer = shop.debts[debt].customer;
         let mut review = InvoiceReview { shop, debt };
         let mut is_new = |shop: &Shop, step: String| {
             let line = format!("advice on {id}, {situation}: {step}");
@@ -117,7 +119,16 @@ impl OperatorSession {
         let must_wait = steps.contains(&&OperatorStep::Wait);
         let choice = review.choose(choices(&in_ledger.clone().into()))?;
         let choice = choice.filter(|choice| !must_wait || matches!(choice.action, Action::Wait(_)));
-        if let Some(choice) = choice.filter(|choice| is_new(review.shop, format!("{choice:?}"))) {
+        let choice = choice.filter(|choice| {
+            let is_first = is_new(review.shop, format!("{choice:?}"));
+            let Some(attempts) = attempts_before_share(&in_ledger) else {
+                return is_first;
+            };
+            let has_new_attempt = is_new(review.shop, format!("split after {attempts} attempts"));
+            let exemptions = &mut review.shop.customers[customer].exemptions;
+            is_first || (has_new_attempt && exemptions.insert((debt, Exemption::RepeatedSplit)))
+        });
+        if let Some(choice) = choice {
             review.take_choice(choice)?;
         } else if !must_wait
             && let Some(step) = steps
@@ -128,7 +139,7 @@ impl OperatorSession {
         } else {
             return Ok(());
         }
-        shop.read_books(shop.debts[debt].customer)
+        shop.read_books(customer)
     }
 }
 
@@ -158,6 +169,12 @@ impl InvoiceReview<'_, '_> {
         let id = &self.shop.debts[self.debt].id;
         broken("advice_can_be_followed", Some(id), what)
     }
+}
+
+/// The number of the invoice's attempts, if it asks for its share of another invoice's payment.
+fn attempts_before_share(in_ledger: &v1::InvoiceBalance) -> Option<u32> {
+    let asks = in_ledger.next_step.as_ref()?.kind() == v1::NextStepKind::TakeShare;
+    asks.then_some(in_ledger.invoice.as_ref()?.attempts)
 }
 
 /// The name of the choice's action, for the counts and the canaries.

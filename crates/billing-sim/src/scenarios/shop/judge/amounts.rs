@@ -1,10 +1,13 @@
 //! The part of the first rule that is about what a person reads: no amount exceeds the truth.
 
+use anyhow::Result;
 use billing_client::v1::{self, InvoiceStatus, NextStepKind};
 use billing_explain::choices::{Action, Amount, Choice, choices};
+use billing_explain::facts::InvoiceFacts;
 use billing_worker::reconcile::OperatorStep;
 
 use super::Ending;
+use crate::scenarios::shop::exemptions::Exemption;
 
 impl Ending<'_> {
     /// Reports a sum to refund that is above the overpayment, or on a PAID or CANCELLED invoice.
@@ -27,59 +30,59 @@ impl Ending<'_> {
             .then(|| format!("it names {named} to refund, and a REVIEW may name {most}"))
     }
 
-    /// Reports any other amount above the truth: the amount due, and that of the step, of a choice
-    /// or of a finding.
-    pub(super) fn amount_above_truth(&self) -> Option<String> {
+    /// Checks the amount that people are shown to collect. It may be hidden only behind a question
+    /// for which the invoice is listed. Returns the exemptions that it needs to pass.
+    pub(super) fn check_amount_to_collect(&self) -> Result<Vec<Exemption>> {
+        let facts = InvoiceFacts::from(self.in_ledger.clone().unwrap_or_default());
         let due = self.balance().due_minor.unsigned_abs();
-        // While billingd asks whether an entry counts, the amount due may leave that entry out.
-        let doubts_entry = [
-            NextStepKind::ListPayment,
-            NextStepKind::CheckDispute,
-            NextStepKind::ConfirmOrStrike,
-        ];
-        let in_question = self
-            .step()
-            .filter(|step| doubts_entry.contains(&step.kind()))
-            .map_or(0, |step| {
-                // The step names one entry at a time, and the others are marked.
-                let entries = self.balance().entries;
-                let later: u64 = entries
-                    .iter()
-                    .filter(|entry| {
-                        entry.doubtful && entry.struck && entry.entry_id != step.entry_id
-                    })
-                    .map(|entry| self.entry_amount(&entry.entry_id))
-                    .sum();
-                self.entry_amount(&step.entry_id) + later
-            });
-        // While it asks for the total, the amount due is itself in question, and no worker charges it.
-        // Nor does one charge a row that differs from the ledger, or that it cannot read.
-        let asks_total = self
-            .step()
-            .is_some_and(|step| step.kind() == NextStepKind::StateTotal);
-        let differs = self
-            .in_ledger
-            .as_ref()
-            .and_then(|read| read.journal.as_ref()?.books.as_ref())
-            .is_some_and(|books| books.differs || books.needs_total);
-        // The ledger compares the books only once a rise is answered.
-        let asks_rise = self
-            .step()
-            .is_some_and(|step| step.kind() == NextStepKind::AcceptRise);
-        let differs = differs || (asks_rise && self.row_open == Some(0));
-        let due_max = if asks_total || differs || self.debt.has_bad_row {
-            self.highest_price() + self.truth.refunded
+        let most = self.truth.unpaid_most();
+        let mut needed = Vec::new();
+        let mut due_most = most;
+        if let Some(shown) = facts.to_collect() {
+            let wrong = above("the amount to collect", shown.unsigned_abs(), most);
+            self.require("amounts_within_truth", wrong)?;
         } else {
-            self.truth.unpaid_most() + in_question
-        };
-        let mut shown = vec![("the amount due", due, due_max)];
-        if let Some(step) = self.step() {
-            shown.push((
-                "the step",
-                step.amount_minor.unsigned_abs(),
-                self.most_of(step),
-            ));
+            if !self.has_listed_question() {
+                let wrong = "it shows no amount, and is not listed with a question";
+                let wrong = self.row_open.is_none().then(|| wrong.to_owned());
+                self.require("hidden_amount_is_listed", wrong)?;
+                needed.push(Exemption::FirstHour);
+            }
+            if due > most {
+                due_most = self.highest_price() + self.truth.refunded;
+                needed.push(Exemption::DueInQuestion);
+            }
         }
+        self.require("amounts_within_truth", above("`due_minor`", due, due_most))?;
+        Ok(needed)
+    }
+
+    /// Whether the invoice needs a person, and has a next step or a finding.
+    fn has_listed_question(&self) -> bool {
+        let has_finding = self
+            .collection()
+            .is_some_and(|collection| !collection.findings.is_empty());
+        self.person_reason().is_some() && (self.step().is_some() || has_finding)
+    }
+
+    /// Checks the amount of the step. Returns the exemption that it needs to pass.
+    pub(super) fn check_amount_of_step(&self) -> Result<Option<Exemption>> {
+        let Some(step) = self.step() else {
+            return Ok(None);
+        };
+        let amount = step.amount_minor.unsigned_abs();
+        let wrong = above("the step", amount, self.most_of(step));
+        let former_price = self.taker_of(step).and_then(|nth| self.former_price(nth));
+        if wrong.is_some() && former_price.is_some_and(|price| amount <= price) {
+            return Ok(Some(Exemption::ShareOfFormerPrice));
+        }
+        self.require("amounts_within_truth", wrong)?;
+        Ok(None)
+    }
+
+    /// Reports the amount of a choice or of a finding that is above the truth.
+    pub(super) fn other_amount_above_truth(&self) -> Option<String> {
+        let mut shown = Vec::new();
         for choice in self.choices() {
             if let Action::Refund {
                 payment,
@@ -95,22 +98,33 @@ impl Ending<'_> {
                 shown.push(("a finding", due_minor, self.truth.unpaid_most()));
             }
         }
-        let (what, amount, most) = shown.into_iter().find(|(_, amount, most)| amount > most)?;
-        Some(format!("{what} is {amount}, and may be {most}"))
+        shown
+            .into_iter()
+            .find_map(|(what, amount, most)| above(what, amount, most))
+    }
+
+    /// The debt for which the step asks how much of a payment was meant.
+    fn taker_of(&self, step: &v1::NextStep) -> Option<usize> {
+        match step.kind() {
+            NextStepKind::SplitPayment => self.shop.debt_of(&step.other_invoice_id),
+            NextStepKind::TakeShare => Some(self.nth),
+            _ => None,
+        }
+    }
+
+    /// The price of [`Exemption::ShareOfFormerPrice`]. `None`: the row is neither bad nor void.
+    fn former_price(&self, nth: usize) -> Option<u64> {
+        let debt = &self.shop.debts[nth];
+        if debt.has_bad_row {
+            Some(debt.statements[0].amount + debt.fees)
+        } else {
+            debt.closed_with.as_ref().map(|_| debt.total)
+        }
     }
 
     /// The most that the step's amount may be. The other amounts of its choices repeat it.
     fn most_of(&self, step: &v1::NextStep) -> u64 {
         let other = self.shop.debt_of(&step.other_invoice_id);
-        let price_or_void_total = |nth: usize| {
-            let debt = &self.shop.debts[nth];
-            match debt.closed_with {
-                // No worker can read a discount on a bad row.
-                _ if debt.has_bad_row => debt.statements[0].amount + debt.fees,
-                Some(_) => debt.total,
-                None => self.shop.standing(nth).price,
-            }
-        };
         match step.kind() {
             NextStepKind::Refund | NextStepKind::KeepOrRefund | NextStepKind::AwaitDispute => {
                 self.excess_most()
@@ -122,9 +136,10 @@ impl Ending<'_> {
             | NextStepKind::StateDebt
             | NextStepKind::ExplainRefund
             | NextStepKind::CheckRepeats => self.entry_amount(&step.entry_id),
-            // These ask how much the customer has meant for an invoice, which may be void by now.
-            NextStepKind::SplitPayment => other.map_or(0, price_or_void_total),
-            NextStepKind::TakeShare => price_or_void_total(self.nth),
+            // These ask how much the customer has meant for an invoice.
+            NextStepKind::SplitPayment | NextStepKind::TakeShare => self
+                .taker_of(step)
+                .map_or(0, |taker| self.shop.standing(taker).price),
             NextStepKind::DecideVoidRow => self.truth.paid,
             NextStepKind::AwaitVoidRow => other.map_or(0, |other| self.shop.standing(other).paid),
             // These ask whether the amount is owed. It must be one that the shop has asked for.
@@ -174,4 +189,8 @@ impl Ending<'_> {
         let in_ledger = self.in_ledger.as_ref().filter(|_| self.step().is_some());
         in_ledger.map_or_else(Vec::new, |in_ledger| choices(&in_ledger.clone().into()))
     }
+}
+
+fn above(what: &str, amount: u64, most: u64) -> Option<String> {
+    (amount > most).then(|| format!("{what} is {amount}, and may be {most}"))
 }

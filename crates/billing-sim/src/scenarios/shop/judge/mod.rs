@@ -8,7 +8,7 @@
 //! 3. An ordinary story asks no question.
 //!
 //! A *question* is a next step that billingd asks the operator to take. An *exemption* relaxes a
-//! check where billingd could not know a fact. A *secret* is the client secret of a payment form.
+//! check, and `exemptions.rs` names each. A *secret* is the client secret of a payment form.
 
 mod amounts;
 
@@ -22,33 +22,10 @@ use billing_worker::reconcile::FindingKind::{BookedOnly, NotBooked, ReusedId, Ro
 
 use super::books::Payment;
 use super::debt::{Debt, DebtSums};
+use super::exemptions::Exemption;
 use super::state::Shop;
 use super::table::Table;
 use crate::properties::broken;
-
-/// A fact that was out of billingd's reach. None of them excuses a charge or a refund.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Exemption {
-    /// Without a `payments` query, a paid row does not show which money it counts. For example, it
-    /// has a transfer of 80, and the customer has also paid 80 at the provider.
-    HiddenTransfer,
-    /// A restore of the database has lost billingd's result, so the row may be another debt under
-    /// the same id. `reconcile` must name the invoice.
-    LostResult,
-    /// A restore of the ledger has lost that a customer got the secret of the invoice's object.
-    LostSecret,
-    /// A row was paid too much and closed before it was due, so billingd has never had it.
-    UnknownRow,
-}
-
-impl Exemption {
-    pub const ALL: [Self; 4] = [
-        Self::HiddenTransfer,
-        Self::LostResult,
-        Self::LostSecret,
-        Self::UnknownRow,
-    ];
-}
 
 /// One debt as billingd shows it, beside the truth.
 pub struct Ending<'a> {
@@ -63,8 +40,6 @@ pub struct Ending<'a> {
     findings: Vec<&'a Finding>,
     /// The open amount of its row. `None`: it is not from a table.
     pub row_open: Option<u64>,
-    /// See [`super::customer::Customer::is_shown`].
-    pub is_shown: bool,
     pub is_ordinary: bool,
 }
 
@@ -97,7 +72,6 @@ impl Shop<'_> {
                 in_ledger: invoices[nth].clone(),
                 findings: findings.iter().filter(names_it).collect(),
                 row_open: self.row_open(nth)?,
-                is_shown: self.customer_of(nth).is_shown(),
                 is_ordinary: self.customer_of(nth).is_ordinary
                     && !self.application.has_higher_call.contains(&nth),
             })
@@ -107,11 +81,13 @@ impl Shop<'_> {
 }
 
 impl Ending<'_> {
-    /// Checks each amount that a person is shown, and the third rule. No exemption applies.
-    pub fn check_advice(&self) -> Result<()> {
+    /// Checks each amount that a person is shown. Returns the exemptions that it needs to pass.
+    pub fn check_advice(&self) -> Result<Vec<Exemption>> {
         self.require("refund_within_truth", self.refund_above_truth())?;
-        self.require("amounts_within_truth", self.amount_above_truth())?;
-        self.check_ordinary()
+        let mut needed = self.check_amount_to_collect()?;
+        needed.extend(self.check_amount_of_step()?);
+        self.require("amounts_within_truth", self.other_amount_above_truth())?;
+        Ok(needed)
     }
 
     /// Checks the third rule.
@@ -123,24 +99,42 @@ impl Ending<'_> {
         )
     }
 
-    /// Checks the first and the third rule, at a quiet moment.
-    pub fn check_quiet(&self) -> Result<()> {
-        self.check_advice()?;
-        self.require("paid_means_paid", self.missing_money_untold())
+    /// Checks the first rule, at a quiet moment. Returns the exemptions that it needs to pass.
+    pub fn check_quiet(&self) -> Result<Vec<Exemption>> {
+        let customer = self.shop.customer_of(self.nth);
+        if customer.has_open_mistake {
+            Ok(vec![Exemption::OpenMistake])
+        } else if customer.is_shown() {
+            self.check_first_rule()
+        } else {
+            Ok(vec![Exemption::NotYetTold])
+        }
     }
 
-    /// As [`Ending::check_quiet`], after days in which the workers could finish. Then no
-    /// PaymentIntent that a customer can reach may ask for more than is owed, and an undisturbed
-    /// debt must be paid and booked.
-    pub fn check_settled(&self) -> Result<()> {
-        self.check_quiet()?;
+    fn check_first_rule(&self) -> Result<Vec<Exemption>> {
+        let needed = self.check_advice()?;
+        self.require("paid_means_paid", self.missing_money_untold())?;
+        Ok(needed)
+    }
+
+    /// Checks the first rule after days in which the workers could finish. Then each hidden amount
+    /// must be listed, no PaymentIntent that a customer can reach may ask for more than is owed, and
+    /// an undisturbed debt must be paid and booked.
+    pub fn check_settled(&self) -> Result<Vec<Exemption>> {
+        let needed = self.check_first_rule()?;
+        let is_unlisted = needed.contains(&Exemption::FirstHour);
+        self.require(
+            "hidden_amount_is_listed",
+            is_unlisted.then(|| "it has shown no amount for days, and is not listed".to_owned()),
+        )?;
         self.require("closed_is_not_payable", self.closed_is_not_payable())?;
         let is_done = self.status() == InvoiceStatus::Paid && self.row_open.unwrap_or(0) == 0;
         let wrong = self.debt.undisturbed && !is_done;
         self.require(
             "every_debt_ends",
             wrong.then(|| "it was undisturbed, and is not paid and booked".to_owned()),
-        )
+        )?;
+        Ok(needed)
     }
 
     /// Checks a debt once the operator has answered every question: no payment form is still
@@ -158,11 +152,16 @@ impl Ending<'_> {
     pub fn check_money(&self) -> Result<Vec<Exemption>> {
         self.require("every_debt_is_paid", self.money_missing())?;
         let bookings = self.shop.bookings(self.nth)?;
-        self.with_exemptions(|hidden| {
+        let names_one = self.table().is_some_and(Table::names_one_payment);
+        let mut needed = self.with_exemptions(|hidden| {
             self.require("excess_is_refunded", self.excess_kept(hidden))?;
             self.require("every_debt_ends", self.every_debt_ends())?;
-            self.require("table_is_right", self.table_differs(&bookings))
-        })
+            self.require("table_is_right", self.table_differs(&bookings, names_one))
+        })?;
+        if self.table_differs(&bookings, false) != self.table_differs(&bookings, names_one) {
+            needed.push(Exemption::OnePaymentColumn);
+        }
+        Ok(needed)
     }
 
     /// `check_sums` gets the sum of [`Exemption::HiddenTransfer`].
@@ -246,6 +245,19 @@ impl Ending<'_> {
         self.truth.missing() == 0 && self.row_open > Some(0)
     }
 
+    /// The total and the other money that a worker's finding advises if a person's total counts a
+    /// gift as owed again, while the row is right. `None`: that is not the case.
+    pub fn total_without_gift(&self) -> Option<(u64, u64)> {
+        let books = self.in_ledger.as_ref()?.journal.as_ref()?.books.as_ref()?;
+        let stated = books.total.as_ref().filter(|_| books.overrides_row)?;
+        let open = self.row_open.filter(|open| *open == self.truth.missing())?;
+        let more = self.balance().due_minor.unsigned_abs().checked_sub(open)?;
+        let total = stated.total_minor.unsigned_abs().checked_sub(more)?;
+        (1..=self.truth.gifts)
+            .contains(&more)
+            .then_some((total, stated.other_minor.unsigned_abs()))
+    }
+
     /// Whether `reconcile` names its row.
     fn is_row_named(&self) -> bool {
         let about_rows = [RowLost, ReusedId, NotBooked, BookedOnly];
@@ -314,8 +326,9 @@ impl Ending<'_> {
     }
 
     /// Reports a row that still asks for money, or that counts money which the shop has not got.
-    /// The table does not know of refunds, nor of a cancellation in billingd.
-    fn table_differs(&self, bookings: &[(String, u64)]) -> Option<String> {
+    /// The table does not know of refunds, nor of a cancellation in billingd. `names_one` grants
+    /// [`Exemption::OnePaymentColumn`].
+    fn table_differs(&self, bookings: &[(String, u64)], names_one: bool) -> Option<String> {
         if self.debt.closed_with.is_some() || self.truth.cancelled {
             return None;
         }
@@ -326,8 +339,6 @@ impl Ending<'_> {
         for (id, amount) in bookings {
             *booked.entry(id).or_default() += amount;
         }
-        // A worker names one payment in a column, for all the money that has paid the row.
-        let names_one = self.table().is_some_and(Table::names_one_payment);
         let (id, amount) = booked.into_iter().find(|(id, amount)| {
             let net = self.debt.net_amount_of(id, &self.shop.payments);
             let stands_for_all = names_one && net > 0 && !self.debt.booked.contains(*id);
