@@ -237,6 +237,7 @@ fn repeat_corrections(shop: &mut Shop) -> Result<()> {
 fn repeat(shop: &mut Shop, requests: Vec<(String, Request)>) -> Result<()> {
     use Request::{Confirm, ForceRelease, ReportFromOtherTable, Retry, StateTotal, Submit};
     let mut with_total = BTreeSet::new();
+    let mut with_lower_share = BTreeSet::new();
     for (invoice, request) in requests {
         let debt = shop.debt_of(&invoice).context("an unknown invoice")?;
         match request {
@@ -244,6 +245,9 @@ fn repeat(shop: &mut Shop, requests: Vec<(String, Request)>) -> Result<()> {
             StateTotal { .. } => {
                 with_total.insert(debt);
             }
+            // More of the payment stays on this invoice than when it was confirmed, so billingd must
+            // ask again.
+            Confirm { .. } if with_lower_share.contains(&debt) => {}
             // `billingctl` refuses to confirm a transfer that the ledger lacks.
             Confirm { ref entry, .. } if shop.payments.find(entry).is_none() => {
                 shop.wait_for_operator()?;
@@ -252,7 +256,11 @@ fn repeat(shop: &mut Shop, requests: Vec<(String, Request)>) -> Result<()> {
                 }
             }
             request => {
+                let moved = shop.debts[debt].moved.clone();
                 let request = with_todays_share(shop, debt, request)?;
+                if shop.debts[debt].moved != moved {
+                    with_lower_share.insert(debt);
+                }
                 shop.ask(debt, request);
             }
         }
