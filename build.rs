@@ -50,6 +50,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .type_attribute(".billing.v1.GetLedgerResponse", "#[derive(Eq, Hash)]")
         .message_attribute(".billing.v1.OwnCharge", "#[derive(Eq, Hash)]")
         .message_attribute(".billing.v1.Collection", "#[derive(Eq, Hash)]")
+        .message_attribute(".billing.v1.Row", "#[derive(Eq, Hash)]")
+        .message_attribute(".billing.v1.Books", "#[derive(Eq, Hash)]")
         .codec_path("crate::codec::SmallBufferCodec")
         .bytes(".raft.v1")
         // An answer over the Pipeline is moved a dozen times between ledger and caller: only what nearly all of them are is
