@@ -791,6 +791,4 @@ fn retry_after_damage<T>(call: impl Fn() -> Result<T, StoreError>) -> Result<T, 
 }
 
 #[cfg(test)]
-mod interrupted;
-#[cfg(test)]
 mod tests;

@@ -1,11 +1,13 @@
 //! The records of an archive, their index and their repair, on real files.
 
+mod interrupted;
+
 use std::fs;
 
 use super::*;
 
 /// Without a cache, so that each read meets the file as it is.
-pub(super) fn open_before_upgrade(folder: &Path, seed: u32) -> Result<Archive, StoreError> {
+fn open_before_upgrade(folder: &Path, seed: u32) -> Result<Archive, StoreError> {
     let files = Box::new(ArchiveFolder {
         path: folder.to_owned(),
         _lock: crate::file_system::durable_files::lock(folder)?,
@@ -15,7 +17,7 @@ pub(super) fn open_before_upgrade(folder: &Path, seed: u32) -> Result<Archive, S
 }
 
 /// As after a finished upgrade.
-pub(super) fn open_in(folder: &Path, seed: u32) -> Result<Archive, StoreError> {
+fn open_in(folder: &Path, seed: u32) -> Result<Archive, StoreError> {
     let archive = open_before_upgrade(folder, seed)?;
     archive.start_writing_runs();
     Ok(archive)
@@ -85,7 +87,7 @@ fn a_record_of_another_folder_is_refused() -> Result<(), StoreError> {
 }
 
 /// A value is words. The first is the name, and each other one a key with the amount 10.
-pub(super) fn derive(table: ArchiveTable, value: &[u8]) -> Option<IndexFields> {
+fn derive(table: ArchiveTable, value: &[u8]) -> Option<IndexFields> {
     let mut words = std::str::from_utf8(value).ok()?.split(' ').map(Vec::from);
     let name = words.next()?;
     let keys: Vec<Vec<u8>> = words.collect();
@@ -98,12 +100,12 @@ pub(super) fn derive(table: ArchiveTable, value: &[u8]) -> Option<IndexFields> {
     })
 }
 
-pub(super) fn invoice(number: u64, key: &str) -> ArchiveRow {
+fn invoice(number: u64, key: &str) -> ArchiveRow {
     let name = format!("inv-{number:05}");
     row(number, &name, &format!("{name} {key}"))
 }
 
-pub(super) fn numbers(archive: &Archive, key: &str) -> Result<Vec<u64>, StoreError> {
+fn numbers(archive: &Archive, key: &str) -> Result<Vec<u64>, StoreError> {
     let names = archive.names(Some(key.as_bytes()), b"", None, usize::MAX)?;
     Ok(names.found.into_iter().map(|(_, number)| number).collect())
 }
@@ -322,7 +324,7 @@ fn flip(folder: &Path, text: &[u8]) {
     });
 }
 
-pub(super) fn check_all(archive: &Archive) -> Result<(), StoreError> {
+fn check_all(archive: &Archive) -> Result<(), StoreError> {
     let mut next = Some(ArchiveCheckCursor::default());
     while let Some(cursor) = next {
         next = archive.check(&cursor)?;

@@ -68,9 +68,16 @@ pub struct Invoice {
 /// The extensions of an invoice and of its attempts. Snapshots, the archive and the state hash keep
 /// them beside the invoice, and only if a field is set.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Extensions<I = InvoiceExtension, A = AttemptExtension> {
-    invoice: I,
-    attempts: Vec<(AttemptNumber, A)>,
+pub(crate) struct Extensions {
+    invoice: InvoiceExtension,
+    attempts: Vec<(AttemptNumber, AttemptExtension)>,
+}
+
+/// Is written like [`Extensions`], and copies nothing.
+#[derive(Serialize)]
+pub(super) struct ExtensionsRef<'a> {
+    invoice: &'a InvoiceExtension,
+    attempts: Vec<(AttemptNumber, &'a AttemptExtension)>,
 }
 
 /// Remarks of the operator, the worker or the provider.
@@ -247,7 +254,7 @@ impl Invoice {
 
     /// Returns the extensions of the invoice and its attempts for storage, or None if no field is
     /// set.
-    pub(super) fn extensions(&self) -> Option<Extensions<&InvoiceExtension, &AttemptExtension>> {
+    pub(super) fn extensions(&self) -> Option<ExtensionsRef<'_>> {
         self.extensions_release()?;
         let attempts = self
             .slot
@@ -255,7 +262,7 @@ impl Invoice {
             .iter()
             .filter(|attempt| attempt.extension.min_release().is_some())
             .map(|attempt| (attempt.number, &attempt.extension));
-        Some(Extensions {
+        Some(ExtensionsRef {
             invoice: &self.extension,
             attempts: attempts.collect(),
         })

@@ -5,9 +5,8 @@ use std::sync::atomic::AtomicU64;
 
 use redb::StorageBackend;
 
-use super::files::ArchiveFiles;
-use super::tests::{check_all, derive, invoice, numbers, open_before_upgrade, open_in};
 use super::*;
+use crate::archive::files::ArchiveFiles;
 
 /// The rows of the B-trees. The others go into runs, and the last one begins a merge.
 const ROWS_BEFORE_UPGRADE: u64 = 2;
