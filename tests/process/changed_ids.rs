@@ -55,7 +55,7 @@ async fn each_change_is_found_in_a_small_ledger_and_in_a_large_one() -> Result<(
     ctl(&test, &submit(&test, &file(&saved))?, 1, &words)?;
 
     // These sort before the other ids.
-    let others = (0..100).map(|nth| invoice(&format!("#{nth}"), "cy", 100));
+    let others = (0..100).map(|nth| invoice(format!("#{nth}"), "cy", 100));
     test.cluster.submit(others).await?;
     ctl(&test, &submit(&test, &file(&saved))?, 1, &words)?;
 

@@ -125,8 +125,10 @@ impl NameSet {
 /// Reads one set. A table is None if nothing was written to it yet.
 pub(super) struct NameReader {
     tree: Option<ReadOnlyTable<&'static [u8], u8>>,
-    runs: Option<(Vec<Run>, ReadOnlyTable<&'static [u8], &'static [u8]>)>,
+    runs: Option<(Vec<Run>, ReadOnlyRuns)>,
 }
+
+type ReadOnlyRuns = ReadOnlyTable<&'static [u8], &'static [u8]>;
 
 impl NameReader {
     /// Returns the entries from `from` on, in order. `to` is the first one to leave out.
