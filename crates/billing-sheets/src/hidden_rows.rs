@@ -9,7 +9,7 @@ use quick_xml::{
 };
 use zip::ZipArchive;
 
-/// In points. Nobody can read a lower row, and a row of the usual font has 15.
+/// In points. A clerk cannot read a lower row, and a row of the usual font has 15.
 const VISIBLE_HEIGHT_MIN: f64 = 3.0;
 /// Excel nests groups of rows at most this deep.
 const OUTLINE_LEVEL_MAX: usize = 7;

@@ -1,5 +1,5 @@
 //! Refuses a draft that can select no row, or that selects none of a table that has some. A worker
-//! would run it without an error, and never charge anybody.
+//! would run it without an error, and never charge a customer.
 
 use super::Drafter;
 use super::constraints::mentions;

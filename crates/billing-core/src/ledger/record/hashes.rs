@@ -65,7 +65,7 @@ impl Ledger {
         }
     }
 
-    /// Hashes all changed records again, and updates `Ledger::digests`. Packs those that are settled.
+    /// Hashes all changed records again, and updates `Ledger::digests`. Packs the settled records.
     pub(crate) fn rehash_stale(&mut self) {
         let mut scratch = std::mem::take(&mut self.context.scratch);
         let stale = std::mem::take(&mut self.stale);

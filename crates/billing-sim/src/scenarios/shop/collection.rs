@@ -112,7 +112,7 @@ impl Overview {
         Ok(())
     }
 
-    /// The report's sums for people add up what they are shown of each invoice.
+    /// The report's sums for people add up the amount that each invoice shows.
     fn check_sums_for_people(&self) -> Result<()> {
         let shown: i64 = self
             .invoices

@@ -250,7 +250,7 @@ impl InvoiceAndRow<'_> {
     }
 
     /// Whether a paid invoice's row has closed while the books differed, and gives no sums that could
-    /// explain the difference. A report of the closed row would end it, and nobody would be told.
+    /// explain the difference. A report of the closed row would end it, and tell no operator.
     ///
     /// For example, 80 are paid, and the row falls to 69 before it books them. If it had still asked
     /// for 80, the booking would explain everything.
