@@ -138,6 +138,8 @@ mod switch {
         SameSettingContinues,
         /// With honoured keys, the next permission after "not sent" has the same key.
         NotSentKeepsKey,
+        /// A key that was kept after "not sent" is looked up before its invoice is closed.
+        KeptKeyIsLookedUp,
         /// "No payment" counts only if the time in flight was over before the look-up began.
         LookUpWaitsForFlight,
         /// "No payment" counts only if each holder has reported that its function has ended.

@@ -270,6 +270,130 @@ fn a_key_that_was_not_sent_is_looked_up_before_a_new_one() {
 }
 
 #[test]
+fn a_cancellation_waits_for_the_look_up_of_a_kept_key() {
+    check(
+        "
+        from release 7
+         0s  ana asks inv of 80 keys 1h looks 1s      => L.1.inv of 80 within 60000 ms, token 1
+         0s  ana finishes inv/1 unsent ended token 1  => not before 10000 ms
+         0s  ana asks two of 80 keys 1h looks 1s      => L.1.two of 80 within 60000 ms, token 2
+         0s  ana finishes two/1 unsent ended token 2  => not before 10000 ms
+         0s  ana asks six of 80 keys 1h looks 1s      => L.1.six of 80 within 60000 ms, token 3
+         0s  ana finishes six/1 unsent ended token 3  => not before 10000 ms
+       5min  op revokes inv                           => IN_DOUBT
+       5min  op revokes two                           => IN_DOUBT
+       5min  op revokes six                           => IN_DOUBT
+       5min  case of inv                              => running
+       5min  ben asks inv of 80 keys 1h looks 1s      => look up; unknown: L.1.inv of ana, look up in 0 ms
+       5min  ben answers inv/1 charged id P1          => needs a person: REVIEW
+             alarm: inv P1: charged although cancelled
+       5min  ben asks two of 80 keys 1h looks 1s      => look up; unknown: L.1.two of ana, look up in 0 ms
+       5min  ben answers two/1 none                   => cancelled
+       5min  ben asks two of 80 keys 1h looks 1s      => cancelled
+         2d  leader tick                              => done
+         2d  case of six                              => question
+    ",
+    );
+}
+
+#[test]
+fn a_cancellation_during_the_call_waits_for_the_look_up_of_a_kept_key() {
+    check(
+        "
+        from release 7
+         0s  ana asks inv of 80 keys 1h looks 1s            => L.1.inv of 80 within 60000 ms, token 1
+         0s  op revokes inv                                 => CHARGING
+         0s  ana finishes inv/1 unsent ended token 1        => unknown: L.1.inv of ana, look up in 61000 ms
+         0s  ana asks two of 80 keys 1h looks 1s            => L.1.two of 80 within 60000 ms, token 2
+         0s  ana finishes two/1 unsent ended token 2        => not before 10000 ms
+        10s  ben asks two of 80 keys 1h looks 1s            => L.1.two of 80 within 60000 ms, token 3, continued
+        10s  op revokes two                                 => CHARGING
+        10s  ben finishes two/1 declined never ended token 3 => unknown: L.1.two of ben, look up in 61000 ms
+       5min  ben asks inv of 80 keys 1h looks 1s            => look up; unknown: L.1.inv of ana, look up in 0 ms
+       5min  ben answers inv/1 none                         => cancelled
+       5min  ben asks two of 80 keys 1h looks 1s            => look up; unknown: L.1.two of ben, look up in 0 ms
+       5min  ben answers two/1 none                         => cancelled
+    ",
+    );
+}
+
+#[test]
+fn other_money_for_the_whole_debt_waits_for_the_look_up_of_a_kept_key() {
+    check(
+        "
+        from release 7
+         0s  ana asks inv of 80 keys 1h looks 1s      => L.1.inv of 80 within 60000 ms, token 1
+         0s  ana finishes inv/1 unsent ended token 1  => not before 10000 ms
+         0s  ana asks two of 80 keys 1h looks 1s      => L.1.two of 80 within 60000 ms, token 2
+         0s  ana finishes two/1 unsent ended token 2  => not before 10000 ms
+         0s  ana asks six of 80 keys 1h looks 1s      => L.1.six of 80 within 60000 ms, token 3
+         0s  ana finishes six/1 unsent ended token 3  => not before 10000 ms
+       5min  op records transfer T1 of 80 on inv      => IN_DOUBT
+       5min  ben asks inv of 80 keys 1h looks 1s      => look up; unknown: L.1.inv of ana, look up in 0 ms
+       5min  ben answers inv/1 charged id P1          => needs a person: REVIEW
+             alarm: inv P1: charged a second time
+       5min  op records transfer T2 of 80 on two      => IN_DOUBT
+       5min  ben asks two of 80 keys 1h looks 1s      => look up; unknown: L.1.two of ana, look up in 0 ms
+       5min  ben answers two/1 none                   => paid by T2
+       5min  web tells six P3 succeeded               => unknown: L.1.six of ana, look up in 0 ms
+       5min  ben asks six of 80 keys 1h looks 1s      => look up; unknown: L.1.six of ana, look up in 0 ms
+       5min  ben answers six/1 charged id P3          => paid by P3
+    ",
+    );
+}
+
+#[test]
+fn a_repeated_cancellation_of_a_kept_key_changes_nothing() {
+    check(
+        "
+        from release 7
+         0s  ana asks inv of 80 keys 1h looks 1s      => L.1.inv of 80 within 60000 ms, token 1
+         0s  ana finishes inv/1 unsent ended token 1  => not before 10000 ms
+         1s  op cancels inv                           => IN_DOUBT
+         1s  op cancels inv                           => IN_DOUBT
+       5min  ben asks inv of 80 keys 1h looks 1s      => look up; unknown: L.1.inv of ana, look up in 0 ms
+       5min  ben answers inv/1 none                   => cancelled
+    ",
+    );
+}
+
+#[test]
+fn the_look_up_of_a_kept_key_leaves_a_failed_invoice_to_a_person() {
+    check(
+        "
+        from release 7
+         0s  ana asks inv of 80 keys 1h looks 1s      => L.1.inv of 80 within 60000 ms, token 1
+         0s  ana finishes inv/1 unsent ended token 1  => not before 10000 ms
+         1s  op records transfer T1 of 100 on inv     => REVIEW
+             alarm: inv T1: charged with another sum than invoiced
+         2s  op strikes T1 of inv                     => FAILED
+         3s  op revokes inv                           => IN_DOUBT
+         4s  clerk undoes 3 on inv                    => IN_DOUBT
+       5min  ben asks inv of 80 keys 1h looks 1s      => look up; unknown: L.1.inv of ana, look up in 0 ms
+       5min  ben answers inv/1 none                   => needs a person: FAILED
+    ",
+    );
+}
+
+#[test]
+fn the_look_up_of_a_kept_key_leaves_the_schedule_for_an_undo() {
+    check(
+        "
+        from release 7
+         0s  ana asks inv of 80 keys 1h looks 1s             => L.1.inv of 80 within 60000 ms, token 1
+         0s  ana finishes inv/1 unsent ended token 1         => not before 10000 ms
+        10s  ben asks inv of 80 keys 1h looks 1s             => L.1.inv of 80 within 60000 ms, token 2, continued
+        10s  ben finishes inv/1 declined wait 3d ended token 2  => not before 259200000 ms
+        10s  op records transfer T1 of 80 on inv             => IN_DOUBT
+       5min  ben asks inv of 80 keys 1h looks 1s             => look up; unknown: L.1.inv of ben, look up in 0 ms
+       5min  ben answers inv/1 none                          => paid by T1
+       5min  clerk undoes 1 on inv                           => PENDING
+         2d  ben asks inv of 80 keys 1h looks 1s             => not before 86410000 ms
+    ",
+    );
+}
+
+#[test]
 fn the_unsent_payment_of_a_former_payer_is_a_question() {
     check(
         "

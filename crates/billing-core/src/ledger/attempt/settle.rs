@@ -410,9 +410,9 @@ impl Ledger {
         if invoice.has_balance() {
             self.decide_by_balance(invoice);
         }
-        if is_outdated {
+        if is_outdated || invoice.unresolved_attempt().is_some() {
             // The attempt was for an outdated amount and was not declined, so only the balance
-            // decides the status.
+            // decides the status. Or nothing is due, and its key awaits a look-up.
         } else if invoice.phase == Phase::Ready && is_cancelled {
             let what = AuditEvent::InvoiceCancelled { reason: None };
             self.close_invoice(invoice, Phase::Cancelled, what);

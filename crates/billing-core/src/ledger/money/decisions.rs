@@ -23,13 +23,15 @@ impl Ledger {
     /// Cancels the unpaid rest of an invoice, ends its lease, and asks the workers to cancel a
     /// provider object that can still be paid. A repeat changes nothing. Refused while an attempt
     /// is unresolved, if the invoice is PAID, or if its payments are in REVIEW.
+    ///
+    /// If a key was kept after "not sent", the cancellation waits for the look-up of that key.
     pub(crate) fn cancel(
         &mut self,
         invoice: &mut InvoiceHandle,
         debt: &CancelDebt,
     ) -> Result<Reply, Rejection> {
         let is_repeat = invoice.phase == Phase::Cancelled && !self.cancels_credited(invoice);
-        if is_repeat || invoice.ignores_cancellation(debt) {
+        if is_repeat || invoice.awaits_look_up_to_cancel() || invoice.ignores_cancellation(debt) {
             return invoice.status_reply();
         }
         if !invoice.is_in_review_for_row_alone() {
@@ -37,6 +39,10 @@ impl Ledger {
         }
         invoice.change().open_journal();
         self.suspend_schedule(invoice);
+        if let Some(number) = self.withdraw_unsent(invoice) {
+            self.end_lease_by_command(invoice);
+            return self.request_withdrawal(invoice, debt, number);
+        }
         let account = self.give_up_rest(invoice, debt.stop_reason);
         let what = AuditEvent::InvoiceCancelled {
             reason: debt.cancel.reason.clone(),

@@ -380,6 +380,8 @@ impl Ledger {
             self.move_to(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
         } else if is_due && !invoice.awaits_debt() {
             self.decide_collection(invoice, account, cause);
+        } else if self.withdraw_unsent(invoice).is_some() {
+            self.move_to(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
         } else if account.is_paid() {
             if invoice.extension.rise.is_some() {
                 invoice.change().extension.rise = None;
@@ -468,8 +470,9 @@ impl Ledger {
     /// Remembers how an open invoice is being collected, before money or a cancellation closes it.
     /// Stores nothing if workers could simply charge it.
     pub(super) fn suspend_schedule(&self, invoice: &mut InvoiceHandle) {
-        // The schedule from before a loss is stored already.
-        if !invoice.is_open() || invoice.is_stopped_by_loss() {
+        // The schedule from before a loss or a look-up is stored already.
+        if !invoice.is_open() || invoice.is_stopped_by_loss() || invoice.is_suspended_for_look_up()
+        {
             return;
         }
         let before_customer = invoice.extension.before_customer;

@@ -7,11 +7,11 @@ use billing_leases::{Attempt, Proof};
 
 use crate::audit::AuditEvent;
 use crate::command::{BeginOwnCharge, OwnCaller};
-use crate::ids::{AttemptNumber, ClusterTime, FencingToken};
+use crate::ids::{AttemptNumber, ClusterTime, Detail, FencingToken};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
+use crate::ledger::record::state::{Invoice, Phase};
 use crate::rejection::Rejection;
 use crate::reply::AttemptState;
 use crate::rule;
@@ -92,9 +92,40 @@ impl Ledger {
             AttemptState::Withdrawn
         };
         let in_flight_ms = attempt.in_flight_ms().max(begin.times.in_flight.get());
+        self.reopen_unsent(invoice, number, state, in_flight_ms);
+        invoice.change().slot.raise_in_flight(begin.times.in_flight);
+        true
+    }
+
+    /// Makes the outcome of the unsent attempt unknown, if its application has a look-up. Call it
+    /// before an invoice is closed: no Begin would look the key up afterwards, so 80 could be
+    /// paid for a cancelled invoice unnoticed. Returns the attempt, which is now withdrawn.
+    pub(crate) fn withdraw_unsent(&mut self, invoice: &mut InvoiceHandle) -> Option<AttemptNumber> {
+        let attempt = self.unsent_attempt(invoice)?;
+        if !attempt.has_look_up() || invoice.is_settled() || !rule!(KeptKeyIsLookedUp) {
+            return None;
+        }
+        let number = attempt.number;
+        let in_flight_ms = attempt.in_flight_ms();
+        // The invoice is open during the look-up. With a schedule to resume, an undo returns it to
+        // FAILED.
+        if invoice.phase == Phase::Failed {
+            invoice.change().extension.suspended.get_or_insert_default();
+        }
+        self.reopen_unsent(invoice, number, AttemptState::Withdrawn, in_flight_ms);
+        Some(number)
+    }
+
+    /// Opens the unsent attempt `number` again, so that only a look-up or a person ends it.
+    fn reopen_unsent(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        number: AttemptNumber,
+        state: AttemptState,
+        in_flight_ms: u64,
+    ) {
         let slot = &mut invoice.change().slot;
         slot.reopen(number, state);
-        slot.raise_in_flight(begin.times.in_flight);
         // The day for the look-up starts now at the earliest.
         let sent_by = self.scalars.now.0.saturating_sub(in_flight_ms);
         slot.note_holder_ran_until(ClusterTime(sent_by));
@@ -102,9 +133,9 @@ impl Ledger {
         // Its holders count as ended, because their "not sent" alone would have allowed a new key.
         extension.running_holders = Some(Vec::new());
         extension.has_look_up = Some(());
-        let what = AuditEvent::Unknown { detail: None };
+        let detail = Detail::new("a request that was reported as not sent may have arrived").ok();
+        let what = AuditEvent::Unknown { detail };
         self.append_audit(what, Some(&invoice.id), FencingToken::NONE, Some(number));
-        true
     }
 
     /// Notes that the own attempts so far were for another customer or currency. Their keys are not
@@ -121,6 +152,20 @@ impl Ledger {
 }
 
 impl Invoice {
+    /// Whether its schedule is suspended, and it has stayed open only for the application's look-up.
+    pub(crate) fn is_suspended_for_look_up(&self) -> bool {
+        self.phase == Phase::Ready
+            && self.extension.suspended.is_some()
+            && self.slot.attempts().iter().any(Attempt::has_look_up)
+    }
+
+    /// Whether its cancellation is recorded, and waits for the application's look-up.
+    pub(crate) fn awaits_look_up_to_cancel(&self) -> bool {
+        self.is_cancelled()
+            && self.has_withdrawn_attempt()
+            && self.unresolved_attempt().is_some_and(Attempt::has_look_up)
+    }
+
     /// Whether attempt `number` was for another customer or currency than the invoice has now.
     /// Without a number: whether any attempt was.
     pub(super) fn has_former_payer(&self, number: Option<AttemptNumber>) -> bool {

@@ -91,6 +91,7 @@ const STORIES: &[Story] = &[
     story!(a_new_customer_does_not_get_the_old_key, Review),
     story!(a_reference_does_not_continue_a_key, Paid),
     story!(a_hidden_request_keeps_its_key, Paid),
+    story!(a_hidden_payment_of_a_cancelled_invoice_is_listed, Review),
     story!(
         a_look_up_for_a_name_that_was_not_sent_proves_nothing,
         Review
@@ -369,6 +370,19 @@ async fn a_hidden_request_keeps_its_key(stage: &Stage) -> Result<()> {
     stage.call(WITH_KEYS, Hidden(Succeeded)).await?;
     stage.wait_ms(RETRY_MS).await;
     stage.call(WITH_KEYS, Answered(Succeeded)).await
+}
+
+async fn a_hidden_payment_of_a_cancelled_invoice_is_listed(stage: &Stage) -> Result<()> {
+    let setup = Setup {
+        look_up: Some(Search::ByAttempt),
+        ..WITH_KEYS
+    };
+    stage.call(setup, Hidden(Succeeded)).await?;
+    stage
+        .client
+        .cancel_own_invoice(&stage.invoice, "void")
+        .await?;
+    stage.call(setup, Answered(Succeeded)).await
 }
 
 /// The application says that it sends the reference, and sends the key.
