@@ -144,7 +144,11 @@ impl Shop<'_> {
                     .insert((debt, step.kind()));
             }
             self.note_verdict(debt, verdict)?;
-            self.note_nuisance(debt, Nuisance::NeedlessQuestion, is_ordinary)?;
+            if is_ordinary.is_err() && self.application.has_higher_call.contains(&debt) {
+                self.note_verdict(debt, Ok(vec![Exemption::HigherCall]))?;
+            } else {
+                self.note_nuisance(debt, Nuisance::NeedlessQuestion, is_ordinary)?;
+            }
         }
         Ok(invoices)
     }

@@ -13,6 +13,9 @@ pub enum Exemption {
     /// Without a `payments` query, a paid row does not show which money it counts. For example, it
     /// has a transfer of 80, and the customer has also paid 80 at the provider.
     HiddenTransfer,
+    /// An otherwise ordinary story asks a question, after a job's call may have come later than one for
+    /// a lower amount. billingd cannot know which of the two amounts is right.
+    HigherCall,
     /// A job's older call for a lower amount has overtaken its newer one, which looks like a discount.
     /// The lower amount counts until the job calls again, and billingd then charges or lists the rest.
     LateCall,
@@ -41,10 +44,11 @@ pub enum Exemption {
 }
 
 impl Exemption {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::DueInQuestion,
         Self::FirstHour,
         Self::HiddenTransfer,
+        Self::HigherCall,
         Self::LateCall,
         Self::LostResult,
         Self::LostSecret,

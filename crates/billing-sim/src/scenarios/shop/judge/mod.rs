@@ -72,8 +72,7 @@ impl Shop<'_> {
                 in_ledger: invoices[nth].clone(),
                 findings: findings.iter().filter(names_it).collect(),
                 row_open: self.row_open(nth)?,
-                is_ordinary: self.customer_of(nth).is_ordinary
-                    && !self.application.has_higher_call.contains(&nth),
+                is_ordinary: self.customer_of(nth).is_ordinary,
             })
         };
         self.live_debts().into_iter().map(ending).collect()
