@@ -1,5 +1,5 @@
-# Scrapes three nodes and a worker on this machine. The dashboard and the alert rules rely on the
-# two job names. The label `ledger` tells clusters apart: give each cluster a value of its own.
+# Scrapes three nodes on this machine. The dashboard and the alert rules rely on the names of the
+# jobs. The label `ledger` tells clusters apart: give each cluster a value of its own.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -18,10 +18,10 @@ scrape_configs:
       - targets: ["127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103"]
         labels: { ledger: local }
 
-  # billing-worker --http-listen 127.0.0.1:8401
+  # If you run the Stripe worker, list the --http-listen address of each one.
   - job_name: billing-worker
     static_configs:
-      - targets: ["127.0.0.1:8401"]
+      - targets: []
         labels: { ledger: local }
 
   # The node exporters of the machines with billingd-backup.timer or billingd-reconcile.timer.

@@ -231,7 +231,8 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
     let ports = free_ports(4)?;
     let [worker, webhooks, source, api] =
         [0, 1, 2, 3].map(|nth| format!("127.0.0.1:{}", ports[nth]));
-    let mut config = shipped("prometheus.yml")?.replace("127.0.0.1:8401", &worker);
+    let mut config =
+        shipped("prometheus.yml")?.replace("targets: []", &format!("targets: ['{worker}']"));
     for id in 1..=3 {
         config = config.replace(&format!("127.0.0.1:810{id}"), &cluster.http_address(id));
     }
