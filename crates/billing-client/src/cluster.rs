@@ -127,9 +127,9 @@ impl Client {
         Ok((response.into_inner(), channel.target))
     }
 
-    /// Ends the lease on an invoice. Its token is refused from then on, and an open charge attempt
-    /// is in doubt. `reason` goes to the audit log. After `Unknown`, read the lease before you
-    /// repeat this: it may be the next holder's.
+    /// Ends the lease on an invoice. Its token is refused from then on, and the outcome of an open
+    /// charge attempt is unknown. `reason` goes to the audit log. After `Unknown`, read the lease
+    /// before you repeat this: it may be the next holder's.
     pub async fn force_release(
         &self,
         invoice_id: &str,

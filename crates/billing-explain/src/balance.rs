@@ -402,7 +402,7 @@ pub(crate) fn csv_remarks(entry: &EntryFacts) -> Vec<String> {
         (is_outside, "not started by billingd"),
         (entry.test, "test mode"),
         (entry.counted_by_source, "counted by the table"),
-        (entry.doubtful, "in doubt"),
+        (entry.doubtful, "in question"),
         (entry.struck, "does not count"),
     ];
     for (holds, remark) in flags {

@@ -12,8 +12,12 @@ pub fn status_key(status: InvoiceStatus) -> &'static str {
     status.as_str_name().trim_start_matches("INVOICE_STATUS_")
 }
 
-/// Returns the status for people, such as `In doubt`. It is `billingctl`'s name in other letters.
+/// Returns the status for people, such as `Paid`. It is `billingctl`'s name in other letters, except
+/// for `IN_DOUBT`.
 pub fn status_name(status: InvoiceStatus) -> String {
+    if status == InvoiceStatus::InDoubt {
+        return "Unknown outcome".to_owned();
+    }
     capitalized(&status_key(status).to_lowercase().replace('_', " "))
 }
 

@@ -198,7 +198,7 @@ fn log_outcome(invoice: &InvoiceId, outcome: &ChargeOutcome, took: Duration) {
         ChargeOutcome::ObjectCancelled { status } => {
             tracing::info!(%invoice, %status, "the payment was cancelled at the provider");
         }
-        ChargeOutcome::InDoubt { why, .. } => tracing::warn!(%invoice, %why, "in doubt"),
+        ChargeOutcome::InDoubt { why, .. } => tracing::warn!(%invoice, %why, "outcome unknown"),
         ChargeOutcome::LeaseLost => tracing::warn!(%invoice, "lease lost; nothing more is sent"),
         ChargeOutcome::Refused(rejection) => tracing::warn!(%invoice, %rejection, "charge refused"),
         ChargeOutcome::NotBegun(failure) => {

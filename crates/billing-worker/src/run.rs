@@ -819,7 +819,7 @@ impl Run {
                     self.after_charge(finished, work);
                 }
                 () = &mut grace => {
-                    tracing::warn!(charges = work.charges.len(), "--grace has passed; unfinished charges stay in doubt");
+                    tracing::warn!(charges = work.charges.len(), "--grace has passed; the outcome of unfinished charges is unknown");
                     work.charges.shutdown().await;
                 }
             }

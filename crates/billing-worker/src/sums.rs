@@ -65,7 +65,7 @@ impl SumKind {
             SumKind::PaidEarlier => "found already paid",
             SumKind::Unrecorded => "charged but not recorded yet",
             SumKind::Running => "still processing",
-            SumKind::InDoubt => "in doubt",
+            SumKind::InDoubt => "outcome unknown for",
             SumKind::Declined => "declined",
             SumKind::Rejected => "rejected",
             SumKind::HeldBack => "held back",

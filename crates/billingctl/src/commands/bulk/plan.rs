@@ -214,7 +214,7 @@ fn predict(action: Action<'_>, state: &InvoiceFacts) -> ChangeOutcome {
         }
         (Action::MarkPaid(_), ..) if is_settled => refused("nothing is open"),
         (Action::MarkPaid(_), ..) if state.balance.is_some() => ChangeOutcome::Planned,
-        (_, Review, [recorded, ..], _) => refused(&format!("payment {recorded} is in doubt")),
+        (_, Review, [recorded, ..], _) => refused(&format!("payment {recorded} is in question")),
         (Action::Cancel(_), status, _, Some(attempt))
             if status != Review && (attempt.withdrawn || attempt.is_open) =>
         {
