@@ -304,11 +304,7 @@ impl SimDisk {
             None,
             Box::new(()),
         );
-        let delay = (
-            Arc::clone(&self.device.clock),
-            ARCHIVE_SYNCS * self.device.sync_takes(),
-        );
-        let archive = Archive::open_simulated(Box::new(process.clone()), seed, delay)?;
+        let archive = Archive::open_simulated(Box::new(process.clone()), seed, self.clone())?;
         let snapshots = FileSnapshotStore::open(process, seed)?;
         Ok(Disk {
             log: Arc::new(log),
@@ -337,6 +333,12 @@ impl SimDisk {
     /// Changes how long a sync takes.
     pub fn set_sync_takes(&self, sync_takes: Duration) {
         *self.device.sync_takes.lock() = sync_takes;
+    }
+
+    /// Waits for as long as a write of the archive takes at the disk's present speed.
+    pub(crate) async fn delay_archive_write(&self) {
+        let delay = ARCHIVE_SYNCS * self.device.sync_takes();
+        self.device.clock.sleep(delay).await;
     }
 
     /// Makes later calls fail as `fault` says, until another fault is set.

@@ -226,9 +226,8 @@ pub struct Archive {
     compresses: Arc<AtomicBool>,
     /// See [`Archive::start_writing_runs`].
     writes_runs: Arc<AtomicBool>,
-    /// How long a simulated disk needs before it begins to write.
     #[cfg(feature = "sim")]
-    delay: Option<(Arc<dyn billing_env::Clock>, Duration)>,
+    simulated: Option<crate::sim::SimDisk>,
 }
 
 impl Archive {
@@ -247,16 +246,16 @@ impl Archive {
         Ok(Self::new(database, seed))
     }
 
-    /// Opens the archive of a simulated disk, on which each write first waits for `delay`.
+    /// Opens the archive of a simulated disk, which delays each write.
     #[cfg(feature = "sim")]
     pub(crate) fn open_simulated(
         files: Box<dyn files::ArchiveFiles>,
         seed: FolderSeed,
-        delay: (Arc<dyn billing_env::Clock>, Duration),
+        disk: crate::sim::SimDisk,
     ) -> Result<Self, StoreError> {
         let database = ArchiveDatabase::open(files, "the simulated archive".into(), seed, 0)?;
         Ok(Self {
-            delay: Some(delay),
+            simulated: Some(disk),
             ..Self::new(database, seed)
         })
     }
@@ -271,7 +270,7 @@ impl Archive {
             compresses: Arc::default(),
             writes_runs: Arc::default(),
             #[cfg(feature = "sim")]
-            delay: None,
+            simulated: None,
         }
     }
 
@@ -320,8 +319,8 @@ impl Archive {
             tokio::time::sleep(FREE_SPACE_POLL_INTERVAL).await;
         }
         #[cfg(feature = "sim")]
-        if let Some((clock, delay)) = &self.delay {
-            clock.sleep(*delay).await;
+        if let Some(disk) = &self.simulated {
+            disk.delay_archive_write().await;
         }
     }
 
