@@ -402,7 +402,8 @@ pub(crate) fn csv_remarks(entry: &EntryFacts) -> Vec<String> {
         (is_outside, "not started by billingd"),
         (entry.test, "test mode"),
         (entry.counted_by_source, "counted by the table"),
-        (entry.doubtful, "in question"),
+        // The CSV column `entries` has these words, so they are released.
+        (entry.doubtful, "in doubt"),
         (entry.struck, "does not count"),
     ];
     for (holds, remark) in flags {
