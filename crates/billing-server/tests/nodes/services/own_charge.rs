@@ -270,7 +270,7 @@ async fn both_calls_need_both_roles_and_a_permission_belongs_to_its_identity() -
     let report = charged(&granted.key, granted.token, "pay_1");
     let mut charges = cluster.own_charges(at);
     for token in [&worker, &gate] {
-        let needs = "needs the roles worker and gate";
+        let needs = "needs the role charger, or the roles worker and gate";
         let begun = charges.begin(with_token(token, begin("inv-8", "shop", 2))?);
         failed(begun.await, Code::PermissionDenied, needs);
         let finished = charges.finish(with_token(token, report.clone())?);
