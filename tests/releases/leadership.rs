@@ -21,9 +21,11 @@ const THIRD_NODE: usize = 2;
 const OLD_NODE: usize = 3;
 
 /// Asks the leader once to hand over to node `id`, and returns whether that node leads afterwards.
-/// The leader refuses while the node is far behind, and a new leader until the node has answered.
+/// The leader refuses while the node is far behind, and until it has a connection to a node that has
+/// just restarted. A new leader refuses until the node has answered.
 async fn try_hand_over(cluster: &Cluster, id: usize) -> Result<bool> {
-    let passes = |why: String| why.contains("try again") || why.contains("not heard from lately");
+    let temporary = ["try again", "not heard from lately", "does not answer now"];
+    let passes = |why: String| temporary.iter().any(|words| why.contains(words));
     match cluster.client.transfer_leader(Some(id as u64)).await {
         Ok(leader) => Ok(leader == id as u64),
         Err(refused) if passes(refused.to_string()) => Ok(false),
