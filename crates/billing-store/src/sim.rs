@@ -304,7 +304,9 @@ impl SimDisk {
             None,
             Box::new(()),
         );
-        let archive = Archive::open_simulated(Box::new(process.clone()), seed, self.clone())?;
+        let device = Arc::clone(&self.device);
+        let write_delay = Arc::new(move || device.clock.sleep(ARCHIVE_SYNCS * device.sync_takes()));
+        let archive = Archive::open_simulated(Box::new(process.clone()), seed, write_delay)?;
         let snapshots = FileSnapshotStore::open(process, seed)?;
         Ok(Disk {
             log: Arc::new(log),
@@ -333,12 +335,6 @@ impl SimDisk {
     /// Changes how long a sync takes.
     pub fn set_sync_takes(&self, sync_takes: Duration) {
         *self.device.sync_takes.lock() = sync_takes;
-    }
-
-    /// Waits for as long as a write of the archive takes at the disk's present speed.
-    pub(crate) async fn delay_archive_write(&self) {
-        let delay = ARCHIVE_SYNCS * self.device.sync_takes();
-        self.device.clock.sleep(delay).await;
     }
 
     /// Makes later calls fail as `fault` says, until another fault is set.

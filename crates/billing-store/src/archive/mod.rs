@@ -227,8 +227,12 @@ pub struct Archive {
     /// See [`Archive::start_writing_runs`].
     writes_runs: Arc<AtomicBool>,
     #[cfg(feature = "sim")]
-    simulated: Option<crate::sim::SimDisk>,
+    write_delay: Option<WriteDelay>,
 }
+
+/// The wait of a simulated disk before a write. Its length may change between two writes.
+#[cfg(feature = "sim")]
+pub(crate) type WriteDelay = Arc<dyn Fn() -> billing_env::BoxFuture<'static, ()> + Send + Sync>;
 
 impl Archive {
     /// Opens the archive in a node's folder, and creates it if the folder has none.
@@ -251,11 +255,11 @@ impl Archive {
     pub(crate) fn open_simulated(
         files: Box<dyn files::ArchiveFiles>,
         seed: FolderSeed,
-        disk: crate::sim::SimDisk,
+        write_delay: WriteDelay,
     ) -> Result<Self, StoreError> {
         let database = ArchiveDatabase::open(files, "the simulated archive".into(), seed, 0)?;
         Ok(Self {
-            simulated: Some(disk),
+            write_delay: Some(write_delay),
             ..Self::new(database, seed)
         })
     }
@@ -270,7 +274,7 @@ impl Archive {
             compresses: Arc::default(),
             writes_runs: Arc::default(),
             #[cfg(feature = "sim")]
-            simulated: None,
+            write_delay: None,
         }
     }
 
@@ -319,8 +323,8 @@ impl Archive {
             tokio::time::sleep(FREE_SPACE_POLL_INTERVAL).await;
         }
         #[cfg(feature = "sim")]
-        if let Some(disk) = &self.simulated {
-            disk.delay_archive_write().await;
+        if let Some(delay) = &self.write_delay {
+            delay().await;
         }
     }
 
