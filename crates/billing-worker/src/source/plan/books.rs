@@ -499,16 +499,15 @@ impl InvoiceAndRow<'_> {
     }
 
     /// Whether a person's total makes more due than the row asks for, and counts a refund as owed
-    /// again. Other money has no date, so the ledger may take a gift for a returned overpayment.
+    /// again. The ledger may take a gift for a returned overpayment, because it does not know when
+    /// the row's total rose or its other money came.
     ///
-    /// For example, 24 and 57 pay a row of 81, 30 are refunded as a gift, and a bank takes 27. After
-    /// 24 more, the row asks for 3. With 48 of other money, the ledger has 27 due.
+    /// For example, a fee raises a row of 81 to 102, which are paid. 21 are refunded as a gift, and a
+    /// bank takes 81. With a total of 76, the row asks for 55, and the ledger has 76 due.
     fn overrides_row_by_refund(self, books: &BooksView, reading: &RowReading) -> bool {
-        let facts = &self.invoice.facts;
-        let sums = facts.sums();
+        let sums = self.invoice.facts.sums();
         books.overrides_row
             && (1..sums.due).contains(&reading.open)
-            && facts.other_money() > 0
             && sums.due > sums.owed.saturating_sub(sums.paid)
     }
 

@@ -85,7 +85,7 @@ pub enum RowQuestion {
     DiffersAfterLoss,
     /// With the part of the amount due that the row does not ask for.
     #[error(
-        "{0} more would be due than it asks for, if a refund has returned an overpayment. But billingd does not know whether the other money came before that refund"
+        "{0} more would be due than it asks for, if a refund has returned an overpayment. But that refund may have been a gift"
     )]
     RefundMayBeGift(Money),
     #[error("it still asks for money, but its invoice is paid")]
