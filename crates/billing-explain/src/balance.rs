@@ -369,7 +369,7 @@ pub fn entry_date(entry: &EntryFacts, zone: &TimeZone) -> String {
 
 /// Returns remarks on an entry's special properties, such as `of pi_1` and `test mode`.
 pub fn entry_remarks(entry: &EntryFacts) -> Vec<String> {
-    let mut remarks = csv_remarks(entry);
+    let mut remarks = common_remarks(entry, "in question");
     let why_void = match (entry.void_reason, entry.kind) {
         (VoidReason::Undone, _) => Some("undone"),
         (VoidReason::Reversed, EntryKind::Dispute) => Some("won"),
@@ -386,6 +386,11 @@ pub fn entry_remarks(entry: &EntryFacts) -> Vec<String> {
 
 /// Returns the remarks of the released CSV column `entries`, whose contents never change.
 pub(crate) fn csv_remarks(entry: &EntryFacts) -> Vec<String> {
+    common_remarks(entry, "in doubt")
+}
+
+/// `doubtful` is the remark on an entry that awaits a person's answer.
+fn common_remarks(entry: &EntryFacts, doubtful: &str) -> Vec<String> {
     let mut remarks = Vec::new();
     if let Some(payment) = &entry.payment {
         remarks.push(format!("of {payment}"));
@@ -402,8 +407,7 @@ pub(crate) fn csv_remarks(entry: &EntryFacts) -> Vec<String> {
         (is_outside, "not started by billingd"),
         (entry.test, "test mode"),
         (entry.counted_by_source, "counted by the table"),
-        // The CSV column `entries` has these words, so they are released.
-        (entry.doubtful, "in doubt"),
+        (entry.doubtful, doubtful),
         (entry.struck, "does not count"),
     ];
     for (holds, remark) in flags {

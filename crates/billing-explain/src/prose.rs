@@ -71,12 +71,13 @@ pub(crate) fn with_commands(refusal: &str) -> String {
     text
 }
 
-/// Leaves out the gRPC method with which a node's demand for a role begins. Any other message stays
-/// as it is.
+/// Leaves out the gRPC method with which a node's demand for a role or a token begins. Any other
+/// message stays as it is.
 pub fn without_method(message: &str) -> String {
-    match message.split_once(" needs the role ") {
-        Some((method, roles)) if method.starts_with(char::is_uppercase) => {
-            format!("this needs the role {roles}")
+    let is_demand = |rest: &str| rest.starts_with("the role ") || rest.starts_with("a token");
+    match message.split_once(" needs ") {
+        Some((method, rest)) if method.starts_with(char::is_uppercase) && is_demand(rest) => {
+            format!("this needs {rest}")
         }
         _ => message.to_owned(),
     }
@@ -214,5 +215,20 @@ mod tests {
         ));
         assert!(!is_technical("please release it"));
         assert!(!is_technical("customer City%20Lease%20Ltd has no card"));
+    }
+
+    #[test]
+    fn a_demand_for_a_role_or_a_token_names_no_method() {
+        for (message, shown) in [
+            (
+                "Pause needs the role operator",
+                "this needs the role operator",
+            ),
+            ("Begin needs a token. Run it", "this needs a token. Run it"),
+            ("--live needs a token", "--live needs a token"),
+            ("Node 2 needs a restart", "Node 2 needs a restart"),
+        ] {
+            assert_eq!(without_method(message), shown);
+        }
     }
 }

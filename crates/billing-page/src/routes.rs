@@ -15,6 +15,7 @@ use crate::api::Api;
 use crate::sign_ins::SIGN_IN_TIME;
 use crate::views::{self, layout, sign_in};
 use crate::visit::{Fields, Visit, cookie, time_zone};
+use crate::words::status_sentence;
 use crate::{Site, download, guard};
 
 /// A larger form is refused with 413.
@@ -118,7 +119,9 @@ fn refuse(status: &Status, cookie: &SignInCookie<'_>, url: &str) -> Response {
                 .map_or("", |_| "Your sign-in has ended. Nothing was changed.");
             sign_in::form(StatusCode::UNAUTHORIZED, url, why)
         }
-        Code::PermissionDenied => sign_in::form(StatusCode::FORBIDDEN, url, status.message()),
+        Code::PermissionDenied => {
+            sign_in::form(StatusCode::FORBIDDEN, url, &status_sentence(status))
+        }
         _ => layout::error(None, status),
     }
 }

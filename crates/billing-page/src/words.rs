@@ -3,9 +3,11 @@
 
 use billing_explain::balance::{entry_date, kind_name};
 use billing_explain::facts::EntryFacts;
+use billing_explain::prose::without_method;
 use billing_explain::text::clean;
 use billing_proto::v1::{EntryKind, InvoiceStatus, ReportGroup};
 use jiff::tz::TimeZone;
+use tonic::Status;
 
 /// `IN_DOUBT`, for URLs and the style sheet.
 pub fn status_key(status: InvoiceStatus) -> &'static str {
@@ -79,4 +81,9 @@ pub fn capitalized(text: &str) -> String {
 /// Capitalizes a message, and ends it with one full stop.
 pub fn sentence(message: &str) -> String {
     capitalized(message.trim_end_matches('.')) + "."
+}
+
+/// Says why a call to the cluster has failed.
+pub fn status_sentence(status: &Status) -> String {
+    sentence(&without_method(status.message()))
 }

@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 
 use super::banners;
 use crate::visit::Visit;
-use crate::words::sentence;
+use crate::words::status_sentence;
 
 const NAVIGATION: [(&str, &str); 4] = [
     ("/", "Overview"),
@@ -143,7 +143,7 @@ pub fn error(visit: Option<&Visit<'_>>, status: &Status) -> Response {
     let main = html! {
         div.card.dialog {
             h1 { (title) }
-            p { (sentence(status.message())) " Nothing was changed." }
+            p { (status_sentence(status)) " Nothing was changed." }
             p { a href="/" { "Go to the overview" } }
         }
     };

@@ -12,7 +12,7 @@ use tonic::Status;
 use super::{parts::empty, trends::collected};
 use crate::selection::group_key;
 use crate::visit::{Visit, url};
-use crate::words::{group_name, sentence};
+use crate::words::{group_name, status_sentence};
 
 /// The groups of all that is due.
 const OPEN: [ReportGroup; 3] = [
@@ -112,7 +112,7 @@ pub fn sums(visit: &Visit<'_>, report: &Result<GetReportResponse, Status>) -> Ma
                 }
             }
             @match report {
-                Err(status) => (empty("The sums are not known.", &sentence(status.message()))),
+                Err(status) => (empty("The sums are not known.", &status_sentence(status))),
                 Ok(report) if report.currencies.is_empty() => {
                     (empty("No sums yet.", "They appear here when invoices arrive."))
                 }

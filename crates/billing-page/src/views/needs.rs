@@ -17,7 +17,7 @@ use super::parts::empty;
 use crate::needs::Needs;
 use crate::selection::ANY_REASON;
 use crate::visit::{Visit, invoice_url, url};
-use crate::words::sentence;
+use crate::words::status_sentence;
 
 pub const TITLE: &str = "Needs a person";
 
@@ -63,7 +63,7 @@ pub async fn card(visit: &Visit<'_>, read: &Result<Needs, Status>) -> Result<Mar
         @match read {
             Err(status) => section #needs-unknown .card {
                 (empty("It is not known which invoices need a person.",
-                    &sentence(status.message())))
+                    &status_sentence(status)))
             },
             Ok(needs) if needs.groups.is_empty() => {
                 @if needs.findings.is_empty() { p #no-work .card { "Nothing needs a person." } }
