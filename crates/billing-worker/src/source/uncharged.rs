@@ -1,6 +1,7 @@
 //! Keeps a finding in the ledger for each due row that no worker charges, unless the row is valid
-//! and its invoice needs a person already. A row that is gone after a loss gets one too. A scan
-//! stores and ends only these findings, and `reconcile` only the others.
+//! and its invoice needs a person already. A row that is gone after a loss gets one too, and so does
+//! one whose invoice may show too much as due. A scan stores and ends only these findings, and
+//! `reconcile` only the others.
 //!
 //! The findings follow from the rows alone, so all workers of a source want the same ones. A scan
 //! that finds them in the ledger writes nothing.
@@ -167,7 +168,8 @@ fn unlisted_question(planned: &RowPlan, now: WallTime) -> Option<&RowQuestion> {
     };
     // A finished invoice looks paid, so its open row must not wait for the due date.
     let is_finished = ledger.stated().is_some_and(|invoice| invoice.is_settled());
-    if !row.owed || (row.due_later && !is_finished) || row.has_nothing_left() {
+    let can_wait = row.due_later && !is_finished && !question.doubts_amount_due();
+    if !row.owed || can_wait || row.has_nothing_left() {
         return None;
     }
     let needs_finding = match (question.listing(), ledger) {
@@ -185,4 +187,35 @@ fn unlisted_question(planned: &RowPlan, now: WallTime) -> Option<&RowQuestion> {
         }
     };
     needs_finding.then_some(question)
+}
+
+#[cfg(test)]
+mod tests {
+    use billing_explain::facts::InvoiceFacts;
+    use billing_source::Row;
+    use billing_types::{Currency, Money};
+
+    use super::*;
+
+    #[test]
+    fn a_question_about_the_amount_due_does_not_wait_for_the_due_date() -> Result<()> {
+        let more = Money::new(2100, Currency::new("EUR")?);
+        for (question, is_listed) in [
+            (RowQuestion::RefundMayBeGift(more), true),
+            (RowQuestion::DiffersAfterLoss, true),
+            (RowQuestion::OtherOwner, false),
+        ] {
+            let mut row = Row::missing("1");
+            row.owed = true;
+            row.due_later = true;
+            let planned = RowPlan {
+                ledger: InLedger::new(InvoiceFacts::default()),
+                row,
+                step: RowStep::Ask(question),
+            };
+            let found = unlisted_question(&planned, WallTime(0));
+            assert_eq!(found.is_some(), is_listed, "{found:?}");
+        }
+        Ok(())
+    }
 }

@@ -502,8 +502,9 @@ impl InvoiceAndRow<'_> {
     /// again. The ledger may take a gift for a returned overpayment, because it does not know when
     /// the row's total rose or its other money came.
     ///
-    /// For example, a fee raises a row of 81 to 102, which are paid. 21 are refunded as a gift, and a
-    /// bank takes 81. With a total of 76, the row asks for 55, and the ledger has 76 due.
+    /// For example, a fee that no operator has accepted raises a row of 81 to 102, which are paid. 21
+    /// are refunded as a gift, and a bank takes 81. With a total of 76, the row asks for 55, and the
+    /// ledger has 76 due.
     fn overrides_row_by_refund(self, books: &BooksView, reading: &RowReading) -> bool {
         let sums = self.invoice.facts.sums();
         books.overrides_row

@@ -85,7 +85,7 @@ pub enum RowQuestion {
     DiffersAfterLoss,
     /// With the part of the amount due that the row does not ask for.
     #[error(
-        "{0} more would be due than it asks for, if a refund has returned an overpayment. But that refund may have been a gift"
+        "{0} more would be due than it asks for, and billingd counts a refund as owed again, which is wrong for a gift"
     )]
     RefundMayBeGift(Money),
     #[error("it still asks for money, but its invoice is paid")]
@@ -153,6 +153,11 @@ impl RowQuestion {
     pub fn differs_although_paid(invoice: &StatedInvoice) -> Self {
         let asked = Money::new(invoice.facts.open_in_row(), invoice.debt.currency);
         Self::DiffersAlthoughPaid(asked)
+    }
+
+    /// Whether the ledger's amount due may be too high, and only a worker's finding hides it.
+    pub fn doubts_amount_due(&self) -> bool {
+        matches!(self, Self::DiffersAfterLoss | Self::RefundMayBeGift(_))
     }
 
     /// Returns who puts the row among the things that need a person.
