@@ -106,6 +106,25 @@ fn a_story_of_the_fast_shop_is_paid() -> Result<()> {
     run("shop_stories", &[1]).map(drop)
 }
 
+/// In story 211 `due_minor` is too high while people are shown a question.
+#[test]
+fn a_sweep_prints_how_often_each_exemption_has_applied() -> Result<()> {
+    let output = Command::new(env!("CARGO_BIN_EXE_billing-sim"))
+        .args(["sweep", "--scenario", "shop_stories"])
+        .args(["--first-seed", "211", "--seeds", "1"])
+        .output()?;
+    ensure!(output.status.success(), "{output:?}");
+    let stdout = String::from_utf8(output.stdout)?;
+    for count in [
+        "exempt.DueInQuestion=1",
+        "exempt.LateCall=0",
+        "nuisance.NeedlessQuestion=0",
+    ] {
+        ensure!(stdout.contains(count), "{count} is missing: {stdout}");
+    }
+    Ok(())
+}
+
 /// In story 6 a debit succeeds after the cancellation, and must go back.
 #[test]
 #[ignore = "takes a minute without the optimizer: make sim-events"]

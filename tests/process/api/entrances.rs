@@ -1,6 +1,7 @@
 //! Calls that would take or leave wrong money, and need a person instead.
 
 use billing_client::v1::PersonReason;
+use billing_testkit::harness::Direction;
 
 use super::jobs::{VISA, id_of, poor};
 use super::stripe::assert_advises;
@@ -81,6 +82,32 @@ async fn a_job_s_disputed_card_is_not_sent_until_an_operator_retries() -> Result
     }
     test.operate("invoice retry feb").await?;
     test.pay("feb", 8000, &card).await?;
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_call_that_was_waiting_does_not_send_a_card_that_is_disputed_meanwhile() -> Result<()> {
+    let mut test = TestBed::without_workers(1, &[]).await?;
+    let proxy = test.add_worker_behind_proxy().await?;
+    let form = "type=card&card[token]=tok_visa";
+    let card = test.provider.call("POST /v1/payment_methods", form).await?;
+    let card = format!("&payment_method={}", id_of(&card)?);
+    let january = test.pay("jan", 8000, &card).await?;
+    proxy.hold_at(Direction::Requests, b"POST /v1/payment_intents ");
+    let is_held = async || Ok(proxy.is_holding());
+    tokio::select! {
+        answer = test.ask("feb", 8000, &card) => panic!("too early: {answer:?}"),
+        held = wait_until("the request is held", TIMEOUT, is_held) => held?,
+    }
+    test.workers[0].kill()?;
+    test.at_bank("return", &january, "status=lost").await?;
+    let client = &test.cluster.client;
+    client.force_release("feb", "its worker is dead").await?;
+    test.add_worker(&[]).await?;
+    let is_listed = async || Ok(test.need("feb").await? == Some(PersonReason::MethodBlocked));
+    wait_until("it is listed", TIMEOUT, is_listed).await?;
+    assert_eq!(test.books("feb").await?, (vec![], 0));
     Ok(())
 }
 

@@ -44,7 +44,8 @@ impl Ending<'_> {
         } else {
             if !self.has_listed_question() {
                 let wrong = "it shows no amount, and is not listed with a question";
-                let wrong = self.row_open.is_none().then(|| wrong.to_owned());
+                let books_differ = facts.books().is_some_and(|books| books.differs);
+                let wrong = (self.row_open.is_none() || !books_differ).then(|| wrong.to_owned());
                 self.require("hidden_amount_is_listed", wrong)?;
                 needed.push(Exemption::FirstHour);
             }
