@@ -51,6 +51,28 @@ fn an_own_charge_waits_until_the_deferral_is_lifted() {
 }
 
 #[test]
+fn a_deferred_invoice_stays_listed_until_its_total_is_known() {
+    for (releases, case) in [("6 until 6", "due at 50s"), ("7", "money_returned")] {
+        check(&format!(
+            "
+            from release {releases}
+             0s  db reports inv of 80                               => submitted
+             0s  ana acquires inv for 60s                           => token 1
+             0s  ana begins inv with token 1 lookup                 => L.1.inv within 3600000 ms
+             0s  ana settles inv/1 with token 1 charged pi_1        => PAID
+             1s  hook records dispute du_1 of 30 from pi_1 on inv   => FAILED
+             2s  db reads inv open 30                               => corrected
+             3s  clerk defers until 50s on inv                      => FAILED
+             3s  step of inv                                        => StateTotal 0
+             3s  case of inv                                        => {case}
+             4s  clerk accepts total 80 other 0 on inv              => FAILED
+             4s  case of inv                                        => due at 50s
+        "
+        ));
+    }
+}
+
+#[test]
 fn a_deferral_outlasts_a_transfer_that_is_undone() {
     check(
         "

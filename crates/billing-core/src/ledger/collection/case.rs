@@ -45,6 +45,14 @@ impl Ledger {
                 Some(Collection::NeedsPerson(PersonReason::MoneyReturned))
             }
             Phase::Ready if invoice.has_pending_payment() => Some(pending_case(invoice, wall)),
+            // Until the answer, the customer cannot be told what to pay.
+            Phase::Failed
+                if is_deferred
+                    && self.has(Addition::DeferredQuestions)
+                    && invoice.asks_for_total(&invoice.account()) =>
+            {
+                Some(failed_case(invoice, wall))
+            }
             Phase::Ready | Phase::Failed if is_deferred => Some(Collection::NotDue {
                 due_at: invoice.not_before(),
             }),

@@ -41,6 +41,8 @@ pub(super) enum Addition {
     CustomerAttempts,
     /// The card networks' limits count recent declines, and no schedule ends a caller's retries.
     DeclineWindows,
+    /// A deferred invoice that has failed stays listed while it asks for its total.
+    DeferredQuestions,
     /// The alarms about money in excess have a count of their own.
     ExcessAlarms,
     /// A failed refund needs a person.
@@ -112,7 +114,7 @@ impl Ledger {
             Addition::GradualAuditArchiving => JOURNAL,
             Addition::ExcessAlarms | Addition::FailedRefunds | Addition::MissingMethods => TOTALS,
             Addition::OwedAfterCancellation | Addition::SlipDates => TOTALS,
-            Addition::OwnPayments => OWN_PAYMENTS,
+            Addition::DeferredQuestions | Addition::OwnPayments => OWN_PAYMENTS,
             Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
         };
         self.release >= since
