@@ -73,6 +73,25 @@ fn a_deferred_invoice_stays_listed_until_its_total_is_known() {
 }
 
 #[test]
+fn a_deferred_invoice_stays_listed_while_it_is_held() {
+    for (releases, case) in [("6 until 6", "due at 50s"), ("7", "held")] {
+        check(&format!(
+            "
+            from release {releases}
+             0s  op submits inv of 80                     => submitted
+             0s  ana acquires inv for 60s                 => token 1
+             0s  ana postpones inv with token 1 until 1h  => PENDING
+             0s  case of inv                              => held
+             1s  clerk defers until 50s on inv            => PENDING
+             1s  case of inv                              => {case}
+             2s  op retries inv                           => PENDING
+             2s  case of inv                              => due at 50s
+        "
+        ));
+    }
+}
+
+#[test]
 fn a_deferral_outlasts_a_transfer_that_is_undone() {
     check(
         "

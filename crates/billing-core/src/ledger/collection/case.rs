@@ -36,7 +36,9 @@ impl Ledger {
         if let Some(reason) = invoice.open_matter() {
             return Some(Collection::NeedsPerson(reason));
         }
-        let is_deferred = invoice.deferred_until() > wall && invoice.unresolved_attempt().is_none();
+        let is_deferred = invoice.deferred_until() > wall
+            && invoice.unresolved_attempt().is_none()
+            && !(self.has(Addition::DeferredQuestions) && invoice.awaits_answer());
         match invoice.phase {
             Phase::Paid | Phase::Cancelled => None,
             Phase::Review(_) => Some(Collection::NeedsPerson(PersonReason::Question)),
@@ -45,14 +47,6 @@ impl Ledger {
                 Some(Collection::NeedsPerson(PersonReason::MoneyReturned))
             }
             Phase::Ready if invoice.has_pending_payment() => Some(pending_case(invoice, wall)),
-            // Until the answer, the customer cannot be told what to pay.
-            Phase::Failed
-                if is_deferred
-                    && self.has(Addition::DeferredQuestions)
-                    && invoice.asks_for_total(&invoice.account()) =>
-            {
-                Some(failed_case(invoice, wall))
-            }
             Phase::Ready | Phase::Failed if is_deferred => Some(Collection::NotDue {
                 due_at: invoice.not_before(),
             }),
@@ -294,6 +288,12 @@ impl Invoice {
             return Some(PersonReason::Stalled);
         }
         self.lasting_obstacle()
+    }
+
+    /// Whether it is held, or asks for its total. Until a person has answered, the customer cannot be
+    /// told what to pay.
+    fn awaits_answer(&self) -> bool {
+        self.lasting_obstacle() == Some(PersonReason::Held) || self.asks_for_total(&self.account())
     }
 
     fn lasting_obstacle(&self) -> Option<PersonReason> {

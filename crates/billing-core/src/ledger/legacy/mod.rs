@@ -41,7 +41,7 @@ pub(super) enum Addition {
     CustomerAttempts,
     /// The card networks' limits count recent declines, and no schedule ends a caller's retries.
     DeclineWindows,
-    /// A deferred invoice that has failed stays listed while it asks for its total.
+    /// A deferred invoice stays listed while it is held, or asks for its total.
     DeferredQuestions,
     /// The alarms about money in excess have a count of their own.
     ExcessAlarms,
