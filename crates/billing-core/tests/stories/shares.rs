@@ -34,6 +34,30 @@ fn an_operator_splits_a_payment_and_its_dispute_follows() {
 }
 
 #[test]
+fn an_excess_stops_an_invoice_whose_amount_has_risen_above_it() {
+    let story = |release, after| {
+        format!(
+            "
+        {release}
+         0s  op submits a of 80                                   => submitted
+         0s  op submits corrected of 50                           => submitted
+         0s  op corrects corrected of 57                          => corrected
+         0s  op submits unchanged of 57                           => submitted
+         1s  hook records payment pi_1 of 130 on a                => REVIEW
+             alarm: a pi_1: charged with another sum than invoiced
+         1s  look at corrected                                    => {after}
+         1s  look at unchanged                                    => PENDING
+    "
+        )
+    };
+    check(&story(
+        "from release 7",
+        "REVIEW, charged with another sum than invoiced",
+    ));
+    check(&story("from release 4 until 6", "PENDING"));
+}
+
+#[test]
 fn a_struck_share_returns() {
     check(&format!("
         {OVERPAID}

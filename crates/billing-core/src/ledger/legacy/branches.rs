@@ -4,6 +4,7 @@
 use super::Addition;
 use crate::ledger::Ledger;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::Invoice;
 
 impl Ledger {
     /// Whether an operator who keeps a part payment of a cancelled invoice leaves the rest cancelled.
@@ -16,6 +17,12 @@ impl Ledger {
     /// then also gives up a later version's total. Release 6 drops it.
     pub(in crate::ledger) fn cancels_credited(&self, invoice: &InvoiceHandle) -> bool {
         self.has(Addition::OwnPayments) && invoice.has_own_charges() && !invoice.is_cancelled()
+    }
+
+    /// Whether an overpayment of any size may be meant for this invoice, because the customer may have
+    /// paid its former amount. Release 6 stops it only for one that covers all that is due.
+    pub(in crate::ledger) fn waits_for_any_excess(&self, invoice: &Invoice) -> bool {
+        self.has(Addition::ChangedDebtsWait) && invoice.has_changed_debt()
     }
 
     /// Notes that the journal's next fact is a correction. Those under release 5 stay in their months.

@@ -33,6 +33,8 @@ pub(super) enum Addition {
     AgedRefusals,
     /// Old invoices and audit records move to the disk.
     Archive,
+    /// Any overpayment of the customer stops an invoice whose debt has changed.
+    ChangedDebtsWait,
     /// Workers cancel the provider objects that an invoice no longer needs.
     ClosingObjects,
     /// The ledger says how each invoice gets paid, and announces that one needs a person.
@@ -114,7 +116,8 @@ impl Ledger {
             Addition::GradualAuditArchiving => JOURNAL,
             Addition::ExcessAlarms | Addition::FailedRefunds | Addition::MissingMethods => TOTALS,
             Addition::OwedAfterCancellation | Addition::SlipDates => TOTALS,
-            Addition::DeferredQuestions | Addition::OwnPayments => OWN_PAYMENTS,
+            Addition::ChangedDebtsWait | Addition::DeferredQuestions => OWN_PAYMENTS,
+            Addition::OwnPayments => OWN_PAYMENTS,
             Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
         };
         self.release >= since

@@ -117,7 +117,7 @@ impl Ledger {
     }
 
     /// Carries the effects of the last command to other invoices. Puts into REVIEW the related
-    /// invoices that an overpayment could pay in full, passes disputes on to shares, and ends the
+    /// invoices that an overpayment may be meant for, passes disputes on to shares, and ends the
     /// reviews for payments with nothing left to split, and for void rows that are decided.
     pub(crate) fn follow_shared_payments(&mut self) {
         for payment in std::mem::take(&mut self.context.money_in) {
@@ -150,7 +150,7 @@ impl Ledger {
         }
     }
 
-    /// Puts into REVIEW each related invoice that the excess of this payment could pay in full. For
+    /// Puts into REVIEW each related invoice that the excess of this payment may be meant for. For
     /// example, a payment of 130 names an invoice of 80. The customer's open invoices of up to 50
     /// go to REVIEW.
     fn review_covered_invoices(&mut self, payment: &RecordedPayment) {
@@ -166,7 +166,7 @@ impl Ledger {
     }
 
     /// Puts `other` into REVIEW if the excess of this payment could pay all that is due on it, or
-    /// some of it if the payment lists `other`.
+    /// some of it if the payment lists `other` or its debt has changed.
     fn review_if_covered(&mut self, other: &InvoiceId, payment: &RecordedPayment) {
         let (holder, id) = payment;
         let (Some(paid), Some(open)) = (self.invoice(holder), self.invoice(other)) else {
@@ -174,7 +174,7 @@ impl Ledger {
         };
         let account = paid.account();
         let excess = account.sums.excess().min(paid.left_of(id));
-        let needed = if paid.payment_lists(id, other) {
+        let needed = if paid.payment_lists(id, other) || self.waits_for_any_excess(open) {
             1
         } else {
             open.balance().due
@@ -363,6 +363,14 @@ impl Invoice {
     fn payment_lists(&self, id: &Reference, other: &InvoiceId) -> bool {
         let offer = self.offers().find(|offer| offer.id == *id);
         offer.is_some_and(|offer| offer.listed.iter().flatten().any(|listed| listed == other))
+    }
+
+    /// Whether the debt has had any correction, or another sum is owed than was stated, as after a
+    /// late fee. The ledger does not keep each former amount.
+    pub(crate) fn has_changed_debt(&self) -> bool {
+        let stated = self.submission.as_ref().map(|bill| bill.amount.get());
+        self.stated().is_some_and(|stated| stated.revision > 1)
+            || stated.is_some_and(|amount| amount != self.balance().owed)
     }
 
     pub(crate) fn awaits_split(&self, payment: &RecordedPayment) -> bool {
