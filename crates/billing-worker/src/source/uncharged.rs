@@ -166,9 +166,11 @@ fn unlisted_question(planned: &RowPlan, now: WallTime) -> Option<&RowQuestion> {
     let RowStep::Ask(question) = step else {
         return None;
     };
-    // A finished invoice looks paid, so its open row must not wait for the due date.
-    let is_finished = ledger.stated().is_some_and(|invoice| invoice.is_settled());
-    let can_wait = row.due_later && !is_finished && !question.doubts_amount_due();
+    // Until the due date, only an invoice that looks paid or shows a wrong amount can mislead.
+    let misleads = ledger
+        .stated()
+        .is_some_and(|invoice| invoice.is_settled() || question.doubts_amount_due());
+    let can_wait = row.due_later && !misleads;
     if !row.owed || can_wait || row.has_nothing_left() {
         return None;
     }
@@ -191,11 +193,27 @@ fn unlisted_question(planned: &RowPlan, now: WallTime) -> Option<&RowQuestion> {
 
 #[cfg(test)]
 mod tests {
-    use billing_explain::facts::InvoiceFacts;
+    use billing_client::v1;
     use billing_source::Row;
     use billing_types::{Currency, Money};
 
     use super::*;
+
+    fn due_later() -> InLedger {
+        let mut bill = v1::Invoice {
+            invoice_id: "1".to_owned(),
+            customer_id: "ana".to_owned(),
+            amount_minor: 8_000,
+            currency: "EUR".to_owned(),
+            ..Default::default()
+        };
+        bill.due_at.get_or_insert_default().seconds = 1_800_000_000;
+        let mut read = v1::InvoiceBalance::default();
+        let invoice = read.invoice.get_or_insert_default();
+        invoice.set_status(v1::InvoiceStatus::Pending);
+        invoice.invoice = Some(bill);
+        InLedger::new(read.into())
+    }
 
     #[test]
     fn a_question_about_the_amount_due_does_not_wait_for_the_due_date() -> Result<()> {
@@ -203,18 +221,22 @@ mod tests {
         for (question, is_listed) in [
             (RowQuestion::RefundMayBeGift(more), true),
             (RowQuestion::DiffersAfterLoss, true),
+            (RowQuestion::Unusable("no customer".to_owned()), true),
             (RowQuestion::OtherOwner, false),
         ] {
             let mut row = Row::missing("1");
             row.owed = true;
             row.due_later = true;
-            let planned = RowPlan {
-                ledger: InLedger::new(InvoiceFacts::default()),
+            let mut planned = RowPlan {
+                ledger: due_later(),
                 row,
                 step: RowStep::Ask(question),
             };
             let found = unlisted_question(&planned, WallTime(0));
             assert_eq!(found.is_some(), is_listed, "{found:?}");
+            // Without an invoice, no amount is shown.
+            planned.ledger = InLedger::Nothing;
+            assert_eq!(unlisted_question(&planned, WallTime(0)), None);
         }
         Ok(())
     }

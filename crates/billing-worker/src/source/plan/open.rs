@@ -3,7 +3,7 @@
 use billing_client::v1::{EntryKind, NextStepKind};
 use billing_explain::facts::EntryFacts;
 use billing_source::{Debt, RowState};
-use billing_types::{InvoiceStatus, Reference, StopReason};
+use billing_types::{InvoiceStatus, Money, Reference, StopReason};
 
 use super::{InvoiceAndRow, RowQuestion, RowStep, has_id, is_listed, open_row_report, usable_debt};
 
@@ -163,8 +163,14 @@ impl InvoiceAndRow<'_> {
         let is_as_charged =
             debt.minor() == invoice.expected_in_row() || invoice.is_partly_disputed();
         let is_as_reported = *debt == invoice.debt_with_amount(invoice.row_open);
-        if !is_as_charged && is_as_reported && is_unbooked && self.is_charged_row() {
-            Err(RowQuestion::OpenAlthoughPaid)
+        if !is_as_charged && is_as_reported && self.is_charged_row() {
+            // A booking is the whole answer only if the unbooked money covers the row.
+            let not_in_row = invoice.received(|payment| !self.open_amount_counts(payment));
+            Err(if is_unbooked && not_in_row >= debt.minor() {
+                RowQuestion::OpenAlthoughPaid
+            } else {
+                RowQuestion::DiffersAlthoughPaid(Money::new(debt.amount.get(), debt.currency))
+            })
         } else if !debt.is_like(&invoice.debt) || !is_as_charged {
             Err(self.other_debt(debt))
         } else if is_unbooked || !invoice.is_payment_named_in(row) {

@@ -157,7 +157,14 @@ impl RowQuestion {
 
     /// Whether the ledger's amount due may be too high, and only a worker's finding hides it.
     pub fn doubts_amount_due(&self) -> bool {
-        matches!(self, Self::DiffersAfterLoss | Self::RefundMayBeGift(_))
+        matches!(
+            self,
+            Self::Unusable(_)
+                | Self::OtherDebt(..)
+                | Self::OtherPaidDebt(..)
+                | Self::DiffersAfterLoss
+                | Self::RefundMayBeGift(_)
+        )
     }
 
     /// Returns who puts the row among the things that need a person.
@@ -191,11 +198,11 @@ impl RowQuestion {
             | Self::DiffersAfterLoss
             | Self::RefundMayBeGift(_)
             | Self::OpenAlthoughPaid
+            | Self::DiffersAlthoughPaid(_)
             | Self::ReopenedAfterPayment => ListedBy::Worker,
             Self::MayBeSubmitted(_)
             | Self::VoidWithPayment(_)
             | Self::SumsChanged
-            | Self::DiffersAlthoughPaid(_)
             | Self::ClosedWithoutPayment(_)
             | Self::VoidWithoutPayment(_)
             | Self::CorrectionNotInRow(..)
@@ -286,7 +293,7 @@ impl RowQuestion {
                 "`billingctl invoice explain` shows what has paid it. If that money has come, book it in the application. If not, undo its entry or total"
             }
             Self::DiffersAlthoughPaid(_) => {
-                "compare it with your books, and run `billingctl invoice answer` with --total and --other-money"
+                "book the payments that the row lacks, and close it if you have given up the rest. If this stays, run `billingctl invoice answer` with the --total and --other-money of your books. billingd then charges what an open row still owes"
             }
             Self::SumsChanged => "run `billing-worker reconcile --fix --since 30d`",
             Self::AsksLess(_) => "correct the row, or cancel the invoice",

@@ -57,6 +57,8 @@ const TABLE: &str = "
     paid 80, ours 80                        | open 85                        | raised 85
     paid 80, ours 80                        | open 85 unfenced               | OtherPaidDebt
     paid 80, ours 80                        | open 5 names=ours reopened     | OtherPaidDebt
+    paid 80 row=75 owed=5, page 5           | open 75                        | DiffersAlthoughPaid
+    paid 80 row=30 owed=80, page 80         | open 30                        | OpenAlthoughPaid
     paid 80 row=85 owed=85, ours 85         | open 85                        | Book
     pending 80 row=50, wire 30 counted      | open 55 lists=wire             | raised 55 wire
     review 80 rise=85, wire 30 asked        | open 55 lists=wire             | raised 55 wire
