@@ -212,11 +212,12 @@ fn answer_lost_changes(shop: &mut Shop) -> Result<()> {
 /// wait.
 fn repeat_corrections(shop: &mut Shop) -> Result<()> {
     for (nth, in_ledger) in shop.read_invoices()?.into_iter().enumerate() {
-        // No worker reports the copy of a void row before charges are allowed, or once it is paid.
-        let void = shop.debts[nth].sibling.map(|void| &shop.debts[void]);
-        let has_moved_money =
-            void.is_some_and(|void| void.was_reissued && void.moved.values().any(|sum| *sum > 0));
-        if has_moved_money && in_ledger.is_none() {
+        // No worker reports the row that has got a share or a void row's money before charges are
+        // allowed, or once it is paid.
+        let debt = &shop.debts[nth];
+        let giver = debt.sibling.map(|giver| &shop.debts[giver]);
+        let has_moved_money = giver.is_some_and(|giver| giver.moved.values().any(|sum| *sum > 0));
+        if has_moved_money && debt.way == Way::Row && in_ledger.is_none() {
             let mut invoice = shop.invoice(nth);
             invoice.amount_minor = shop.debts[nth].total.cast_signed();
             shop.ask(nth, Request::Submit(invoice));

@@ -239,9 +239,10 @@ impl Ending<'_> {
         self.payments().any(|payment| payment.lost > 0)
     }
 
-    /// Whether the shop has all its money, and the row still asks for some.
+    /// Whether the row asks for money, although the shop has all of it or the invoice is PAID.
     pub fn is_paid_row_open(&self) -> bool {
-        self.truth.missing() == 0 && self.row_open > Some(0)
+        let looks_paid = self.truth.missing() == 0 || self.status() == InvoiceStatus::Paid;
+        looks_paid && self.row_open > Some(0)
     }
 
     /// The total and the other money that a worker's finding advises if a person's total counts a
