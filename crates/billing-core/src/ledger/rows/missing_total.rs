@@ -29,13 +29,15 @@ fn is_plain(journal: &[Fact], account: &Account) -> bool {
             | EntryKind::Refund { .. } => true,
         },
         // The ledger may hear only of the win, while the table has booked the loss before it. After
-        // our own payment, that shows as a rise.
+        // our own payment, that shows as a rise. After another, the loss looks like more debt.
         FactKind::Reversed { entry, .. } => {
             let is_disputable = |line: &Line| {
                 line.position < position && line.is_from_outside() && !line.is_typed_transfer()
             };
-            let may_be_in_row = account.rise.is_some()
-                || (account.balance.due > 0 && book.payments().any(is_disputable));
+            let has_grown = Some(account.sums.whole + account.balance.credited) > book.debt();
+            let may_be_debt = account.balance.due > 0 || has_grown;
+            let may_be_in_row =
+                account.rise.is_some() || (may_be_debt && book.payments().any(is_disputable));
             !may_be_in_row && book.line(entry).is_none_or(|line| line.position > position)
         }
         // Another customer's payment has never counted.
