@@ -111,8 +111,8 @@ impl Source {
     ///    need a person.
     /// 3. Submits the new due rows, and with the query `total` also the later ones. It cancels a row that may repeat a paid one which the database
     ///    has lost, and checks each due row whose invoice is PAID or CANCELLED.
-    /// 4. Stores a finding for each due row that it leaves uncharged, and for each row that is gone
-    ///    after a loss. It ends the other findings.
+    /// 4. Stores a finding for each due row that it leaves uncharged, and for each closed row
+    ///    whose invoice may show too much as due. It ends the other findings.
     /// 5. Lets the write-back try its unwritten rows again.
     ///
     /// It logs the rows that need an operator, and passes the rows that lack their result to the
@@ -166,7 +166,7 @@ impl Source {
                 let plans = self.act(plans, write_back).await?;
                 self.close_objects_of_bad_rows(&plans).await;
                 if let Some(uncharged) = &mut uncharged {
-                    uncharged.note_missing_rows(&plans);
+                    uncharged.note_closed_rows(&plans);
                 }
                 breaks.after(rows).await;
             }

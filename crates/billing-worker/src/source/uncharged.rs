@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use billing_client::Client;
-use billing_source::RowState;
+use billing_source::{Row, RowState};
 use billing_types::finding::{ComparedSide, Finding, FindingKey, FindingSubject, OpenFinding};
 use billing_types::limits::UNCHARGED_ROWS_MAX;
 use billing_types::money::grouped;
@@ -72,13 +72,19 @@ impl UnchargedRows {
         }
     }
 
-    /// Adds each row that is gone although a loss has made money due on its invoice. The application
-    /// may have archived the paid row or given up the debt, so only a person knows what is owed.
-    pub fn note_missing_rows(&mut self, plans: &[RowPlan]) {
+    /// Adds each closed row whose invoice shows money as due that may not be owed. The application may
+    /// have archived a paid row or given up the debt after a loss, or a refund may have been a gift.
+    pub fn note_closed_rows(&mut self, plans: &[RowPlan]) {
         for planned in plans {
-            if planned.row.state == RowState::Missing
-                && let RowStep::Ask(question @ RowQuestion::LossNotInRow) = &planned.step
-            {
+            let RowStep::Ask(question) = &planned.step else {
+                continue;
+            };
+            let needs_finding = match question {
+                RowQuestion::LossNotInRow => planned.row.state == RowState::Missing,
+                RowQuestion::RefundMayBeGift(_) => !asks_for_money(&planned.row),
+                _ => false,
+            };
+            if needs_finding {
                 self.add(planned, question);
             }
         }
@@ -160,6 +166,10 @@ impl UnchargedRows {
     }
 }
 
+fn asks_for_money(row: &Row) -> bool {
+    row.owed && !row.has_nothing_left()
+}
+
 /// Returns why an open row is not charged, unless a person hears of that in another way.
 fn unlisted_question(planned: &RowPlan, now: WallTime) -> Option<&RowQuestion> {
     let RowPlan { ledger, row, step } = planned;
@@ -171,7 +181,7 @@ fn unlisted_question(planned: &RowPlan, now: WallTime) -> Option<&RowQuestion> {
         .stated()
         .is_some_and(|invoice| invoice.is_settled() || question.doubts_amount_due());
     let can_wait = row.due_later && !misleads;
-    if !row.owed || can_wait || row.has_nothing_left() {
+    if can_wait || !asks_for_money(row) {
         return None;
     }
     let needs_finding = match (question.listing(), ledger) {
@@ -194,7 +204,6 @@ fn unlisted_question(planned: &RowPlan, now: WallTime) -> Option<&RowQuestion> {
 #[cfg(test)]
 mod tests {
     use billing_client::v1;
-    use billing_source::Row;
     use billing_types::{Currency, Money};
 
     use super::*;

@@ -259,15 +259,28 @@ impl InvoiceAndRow<'_> {
         let Some(last) = books.reading.as_ref().filter(|_| books.differs) else {
             return false;
         };
-        let unlisted = facts
-            .receipts()
-            .filter(|entry| !last.listed.contains(&entry.id));
-        let not_in_row: i64 = unlisted.map(|entry| facts.kept_minor(entry)).sum();
         self.invoice.has_status(InvoiceStatus::Paid)
             && !facts.awaits_total()
             && reading.open == 0
             && reading.sums.is_none()
-            && last.open.cast_signed() != not_in_row
+            && last.open.cast_signed() != self.money_not_in(last)
+    }
+
+    /// Returns what is left of the payments and transfers that the reading does not list.
+    fn money_not_in(self, reading: &RowReading) -> i64 {
+        let facts = &self.invoice.facts;
+        let unlisted = facts
+            .receipts()
+            .filter(|entry| !reading.listed.contains(&entry.id));
+        unlisted.map(|entry| facts.kept_minor(entry)).sum()
+    }
+
+    /// Whether the row gives no sums, differs, and asks for more than a booking could settle. For
+    /// example, a person has stated the total of a void row, which is open again.
+    fn asks_beyond_bookings(self, books: &BooksView, reading: &RowReading) -> bool {
+        books.differs
+            && reading.sums.is_none()
+            && reading.open.cast_signed() > self.money_not_in(reading)
     }
 
     /// Returns what the row shows. Fails if its values are invalid, or it may be another debt.
@@ -508,7 +521,7 @@ impl InvoiceAndRow<'_> {
     fn overrides_row_by_refund(self, books: &BooksView, reading: &RowReading) -> bool {
         let sums = self.invoice.facts.sums();
         books.overrides_row
-            && (1..sums.due).contains(&reading.open)
+            && reading.open < sums.due
             && sums.due > sums.owed.saturating_sub(sums.paid)
     }
 
@@ -544,6 +557,9 @@ impl InvoiceAndRow<'_> {
             {
                 let more = Money::new(due - reading.open, invoice.debt.currency);
                 Err(RowQuestion::RefundMayBeGift(more))
+            }
+            Some(InvoiceStatus::Paid) if self.asks_beyond_bookings(books, reading) => {
+                Err(RowQuestion::differs_although_paid(invoice))
             }
             // The write-back says why it cannot book, and `reconcile` names the row.
             Some(InvoiceStatus::Paid) if !agrees && !facts.payments.is_empty() => Ok(RowStep::Book),

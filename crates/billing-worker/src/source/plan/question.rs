@@ -284,7 +284,7 @@ impl RowQuestion {
             Self::UpgradeNeeded => "upgrade every node",
             Self::BooksDiffer => "`billingctl invoice explain` shows both books, and what to do",
             Self::RefundMayBeGift(_) => {
-                "if that sum is owed, let the row ask for it. If not, state a total that is lower by that sum: `billingctl invoice answer` with --total and --other-money"
+                "if that sum is owed, let the row ask for it. If not, state a total that is lower by that sum: `billingctl invoice answer` with --total and --other-money. If nothing is owed, cancel the invoice"
             }
             Self::DiffersAfterLoss => {
                 "ask the customer for no money until that payment has ended. billingd then compares both books again"
