@@ -253,17 +253,20 @@ impl InvoiceAndRow<'_> {
     /// explain the difference. A report of the closed row would end it, and tell no operator.
     ///
     /// For example, 80 are paid, and the row falls to 69 before it books them. If it had still asked
-    /// for 80, the booking would explain everything.
+    /// for 80, the booking would explain everything. But a won dispute explains nothing, because
+    /// other money may have closed the row.
     fn has_closed_over_difference(self, books: &BooksView, reading: &RowReading) -> bool {
         let facts = &self.invoice.facts;
         let Some(last) = books.reading.as_ref().filter(|_| books.differs) else {
             return false;
         };
+        let is_won = |entry: &EntryFacts| entry.kind == v1::EntryKind::Dispute && entry.struck;
         self.invoice.has_status(InvoiceStatus::Paid)
             && !facts.awaits_total()
             && reading.open == 0
             && reading.sums.is_none()
-            && last.open.cast_signed() != self.money_not_in(last)
+            && (last.open.cast_signed() != self.money_not_in(last)
+                || facts.entries.iter().any(is_won))
     }
 
     /// Returns what is left of the payments and transfers that the reading does not list.
