@@ -16,7 +16,8 @@ impl InvoiceReview<'_, '_> {
         let truth = self.shop.standing(debt);
         let excess = truth.excess_over(truth.price);
         let mut payments = self.shop.payments.of(&self.shop.debts[debt].id);
-        let has_loss = payments.any(|payment| payment.lost > 0);
+        let was_taken_back =
+            payments.any(|payment| payment.lost > 0) || self.shop.debts[debt].had_mistake;
         let is_row_open = self.shop.row_open(debt)? > Some(0);
         let entries = in_ledger.balance.iter().flat_map(|sums| &sums.entries);
         let standing = entries.filter(|entry| !entry.struck);
@@ -41,6 +42,7 @@ impl InvoiceReview<'_, '_> {
                     .as_mut()
                     .context("no table")?
                     .change(clear)?;
+                self.correct_bookings()?;
             }
             OperatorStep::CorrectRow if excess > 0 => self.state_total_unasked()?,
             OperatorStep::RestoreRow => self.shop.publish(debt)?,
@@ -82,8 +84,9 @@ impl InvoiceReview<'_, '_> {
             OperatorStep::RunWorker if in_ledger.awaits_debt || is_paid_without_date => {
                 self.shop.workers.must_trust_row_ids = true
             }
-            // After a loss, the worker's log leaves the open row of a paid debt to the shop.
-            OperatorStep::RunWorker if has_loss && truth.missing() == 0 && is_row_open => {
+            // After a loss or a wrong strike, the worker's log leaves the open row of a paid debt to
+            // the shop.
+            OperatorStep::RunWorker if was_taken_back && truth.missing() == 0 && is_row_open => {
                 for entry in standing.filter(|entry| entry.payment_id.is_empty()) {
                     self.shop.book(debt, &entry.entry_id)?;
                 }
