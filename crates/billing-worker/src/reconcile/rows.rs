@@ -293,7 +293,7 @@ fn finding(planned: &RowPlan, gate: &Gate) -> Option<Finding> {
 
 /// Whether a worker has marked the row as paid with a payment that no longer counts, and will not
 /// change that. With a list of bookings, the worker takes the payment out by itself, but not again
-/// after a restore of the database. Then the application's own line shows it.
+/// after a restore of the database. So it is enough that the query `payments` still returns it.
 fn names_only_lost_payment(invoice: &StatedInvoice, row: &Row) -> bool {
     let has_its_line = row.reference.iter().any(|id| row.lines.contains(id));
     has_booked_payment(row)

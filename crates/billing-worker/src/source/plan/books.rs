@@ -253,8 +253,8 @@ impl InvoiceAndRow<'_> {
     /// explain the difference. A report of the closed row would end it, and tell no operator.
     ///
     /// For example, 80 are paid, and the row falls to 69 before it books them. If it had still asked
-    /// for 80, the booking would explain everything. But a won dispute explains nothing, because
-    /// other money may have closed the row.
+    /// for 80, the booking would explain everything. After a won dispute it always asks: a transfer
+    /// of 30 may have closed the row before the bank gave the lost 30 back.
     fn has_closed_over_difference(self, books: &BooksView, reading: &RowReading) -> bool {
         let facts = &self.invoice.facts;
         let Some(last) = books.reading.as_ref().filter(|_| books.differs) else {
