@@ -97,6 +97,8 @@ pub struct Debt {
     pub has_bad_row: bool,
     /// The row is void or deleted. The shop keeps these payments, and gives up the rest.
     pub closed_with: Option<BTreeSet<String>>,
+    /// The shop has opened its void or deleted row again.
+    pub was_reopened: bool,
     /// The customer's payment method works, and no actor has interfered with the invoice. Then
     /// billingd must collect it without an operator.
     pub undisturbed: bool,
@@ -235,6 +237,7 @@ impl Debt {
             other_texts: BTreeMap::new(),
             has_bad_row: false,
             closed_with: None,
+            was_reopened: false,
             undisturbed: false,
             only_method_changed: false,
             is_customer_deleted: false,

@@ -297,6 +297,7 @@ impl OutsideActors {
             }
             Act::Reopen => {
                 shop.debts[debt].closed_with.take()?;
+                shop.debts[debt].was_reopened = true;
                 shop.publish(debt)
             }
             Act::Refund | Act::RefundPart | Act::RefundDisputed => {

@@ -239,10 +239,11 @@ impl Ending<'_> {
         self.payments().any(|payment| payment.lost > 0)
     }
 
-    /// Whether the row asks for money, although the shop has all of it or the invoice is PAID.
+    /// Whether the row asks for money, although the shop has all of it, or has opened the void row
+    /// of a PAID invoice again.
     pub fn is_paid_row_open(&self) -> bool {
-        let looks_paid = self.truth.missing() == 0 || self.status() == InvoiceStatus::Paid;
-        looks_paid && self.row_open > Some(0)
+        let is_reopened = self.debt.was_reopened && self.status() == InvoiceStatus::Paid;
+        (self.truth.missing() == 0 || is_reopened) && self.row_open > Some(0)
     }
 
     /// The total and the other money that a worker's finding advises if a person's total counts a
