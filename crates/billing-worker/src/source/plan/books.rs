@@ -269,7 +269,7 @@ impl InvoiceAndRow<'_> {
                 || facts.entries.iter().any(is_won))
     }
 
-    /// Returns what is left of the payments and transfers that the reading does not list.
+    /// Returns how much the merchant has kept of the payments and transfers that the row does not list.
     fn money_not_in(self, reading: &RowReading) -> i64 {
         let facts = &self.invoice.facts;
         let unlisted = facts

@@ -293,7 +293,7 @@ impl RowQuestion {
                 "`billingctl invoice explain` shows what has paid it. If that money has come, book it in the application. If not, undo its entry or total"
             }
             Self::DiffersAlthoughPaid(_) => {
-                "book the payments that the row lacks, and close it if you have given up the rest. If this stays, run `billingctl invoice answer` with the --total and --other-money of your books. billingd then charges what an open row still owes"
+                "book the payments that you have kept and the row lacks, and close it if you have given up the rest. If this stays, run `billingctl invoice answer` with the --total and --other-money of your books. billingd then charges what an open row still owes"
             }
             Self::SumsChanged => "run `billing-worker reconcile --fix --since 30d`",
             Self::AsksLess(_) => "correct the row, or cancel the invoice",
