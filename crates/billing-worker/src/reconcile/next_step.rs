@@ -110,7 +110,7 @@ impl OperatorStep {
             OperatorStep::CorrectRow => format!("if the row was changed by mistake, change the row back to the invoice that was charged. Otherwise leave it, and compare the payments with your books. If it is the same invoice and the customer has paid too much, state its total, and billingd says what to refund: billingctl invoice answer {id} --total AMOUNT --other-money AMOUNT"),
             OperatorStep::IdentifyRow => format!("if the row is another debt, change nothing. If it is the same, record what has paid it, or open the row again, or: billingctl invoice cancel {id} --reason TEXT"),
             OperatorStep::IdentifySource => "change nothing, because the workers read another database or query under this name. Do what the warning about billing.toml says, then compare again".to_owned(),
-            OperatorStep::RunWorker => "run a worker with --source, and read its log. If that names a payment which the row does not take, and the row is that invoice, book the payment in the application".to_owned(),
+            OperatorStep::RunWorker => "run a worker with --source, and read its log. If that names a payment which the row does not take, and the row is that invoice, book what you have kept of the payment in the application, unless it is there already".to_owned(),
             OperatorStep::BookPayment => "book the payment in the application under its reference, unless it is there already".to_owned(),
             OperatorStep::CheckVoidRow => VOID_ROW_ADVICE.to_owned(),
             OperatorStep::DecideVoidRow => paid_void_row_advice(invoice_id),

@@ -269,7 +269,8 @@ impl InvoiceAndRow<'_> {
                 || facts.entries.iter().any(is_won))
     }
 
-    /// Returns how much the merchant has kept of the payments and transfers that the row does not list.
+    /// Returns how much the merchant has kept of the payments and transfers that the row does not
+    /// list.
     fn money_not_in(self, reading: &RowReading) -> i64 {
         let facts = &self.invoice.facts;
         let unlisted = facts
