@@ -113,13 +113,13 @@ test("a clerk chooses a month, and downloads its movements", async (t) => {
   assert(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
 });
 
-test("every view says that no real money moves", async (t) => {
+test("every view says that workers move no real money", async (t) => {
   const page = await open(t, "/invoices?status=PAID");
   const stripe = await page.getByRole("link", { name: "at Stripe" }).getAttribute("href");
   assert.match(stripe, /^https:\/\/dashboard\.stripe\.com\/(acct_\w+\/)?test\/payments\/pi_\w+$/);
   for (const path of "/ /invoices /invoice?id=paid /cluster /action?do=pause /search?q=x /x".split(" ")) {
     await page.goto(path);
-    await sees(page, "Test mode. Charges move no real money.");
+    await sees(page, "Test mode. Workers move no real money.");
     assert.doesNotMatch(await page.innerText("body"), /\bLive\b/, path);
   }
 });

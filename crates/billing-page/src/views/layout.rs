@@ -84,12 +84,13 @@ pub fn page(visit: Option<&Visit<'_>>, code: StatusCode, title: &str, main: Mark
     (code, Html(document.into_string())).into_response()
 }
 
-/// A ledger stays live after its first charge with real money.
+/// A ledger stays live after its first charge with real money. The banner speaks only of workers,
+/// because the ledger cannot know the mode of an application's own charge.
 fn test_mode(visit: &Visit<'_>) -> Markup {
     html! {
         div #test-mode data-live {
             @if !visit.ledger.live && visit.ledger.has_test_attempts {
-                p { strong { "Test mode." } " Charges move no real money." }
+                p { strong { "Test mode." } " Workers move no real money." }
             }
         }
     }
