@@ -42,7 +42,8 @@ pub struct IssueCert {
     /// For a person or a program: its name in the audit log, and the name of the two files.
     #[arg(long, value_name = "NAME", requires = "roles", value_parser = client_name)]
     pub name: Option<String>,
-    /// The roles of --name, separated by commas: reader, clerk, backup, worker, gate, operator.
+    /// The roles of --name, separated by commas: reader, clerk, backup, charger, worker, gate,
+    /// operator.
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = client_role)]
     pub roles: Vec<Role>,
     /// For a worker that serves the HTTP API with this certificate: the DNS names or IP addresses
@@ -134,6 +135,7 @@ pub(super) fn client_name(name: &str) -> Result<String, String> {
 
 fn client_role(text: &str) -> Result<Role, &'static str> {
     text.parse().ok().filter(|role| *role != Role::Node).ok_or(
-        "write reader, clerk, backup, worker, gate or operator; for a node, use --node ID=HOST",
+        "write reader, clerk, backup, charger, worker, gate or operator; for a node, use \
+         --node ID=HOST",
     )
 }

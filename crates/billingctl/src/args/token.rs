@@ -21,8 +21,9 @@ pub enum Token {
         /// The person or program, for the audit log. Tokens of one name share their sessions.
         #[arg(long)]
         name: String,
-        /// reader, clerk, backup, worker, gate, operator or node, separated by commas.
-        /// billing-worker needs worker,gate. Use clerk only once all nodes are upgraded.
+        /// reader, clerk, backup, charger, worker, gate, operator or node, separated by commas.
+        /// An application needs charger, and billing-worker needs worker,gate. Use clerk and
+        /// charger only once all nodes are upgraded.
         #[arg(long, value_name = "LIST", value_delimiter = ',', required = true)]
         roles: Vec<Role>,
     },
