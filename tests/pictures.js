@@ -13,7 +13,7 @@ const { chromium } = require("playwright-core");
 // A picture shows the top of its page, `heightMax` pixels at most. `needs` selects an element
 // without which the picture would be wrong. The invoices are in billingctl's dev/sample/month.rs.
 const PICTURES = [
-  { name: "overview", url: "/", width: 1200, heightMax: 842, needs: 'a[href*="AR-1204"]' },
+  { name: "overview", url: "/", width: 1200, heightMax: 790, needs: 'a[href*="AR-1204"]' },
   { name: "invoice", url: "/invoice?id=AR-1187", width: 1200, heightMax: 1700, needs: "text=583.00" },
   { name: "form", url: "/action?do=refund&id=AR-1204", width: 900, heightMax: 1300, needs: "text=180.00" },
 ];
@@ -30,10 +30,12 @@ async function draw(browser, baseURL, { url, width, heightMax, needs }) {
   // The page is at least as high as the window, so the window starts low.
   const viewport = { width, height: 400 };
   const options = { baseURL, viewport, colorScheme: "light", locale: "en-GB", timezoneId: "UTC" };
-  const page = await browser.newPage(options);
+  const page = await browser.newPage({ ...options, bypassCSP: true });
   const response = await page.goto(url);
   assert.equal(response.status(), 200, url);
   await page.locator(needs).first().waitFor({ state: "attached" });
+  // Only a worker causes this banner, and the guides with these pictures have none.
+  await page.addStyleTag({ content: "#test-mode { display: none }" });
   const height = await page.evaluate(() => document.documentElement.scrollHeight);
   await page.setViewportSize({ width, height: Math.min(height, heightMax) });
   return page.screenshot({ animations: "disabled" });
