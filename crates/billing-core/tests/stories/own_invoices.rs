@@ -222,6 +222,22 @@ fn a_fee_on_a_fully_credited_invoice_is_listed_until_it_is_cancelled() {
     );
 }
 
+/// The guide splits an invoice into instalments in this way.
+#[test]
+fn a_return_after_a_credit_note_for_the_rest_is_listed_and_due() {
+    check_permitted(
+        "
+         0s  ana finishes inv/1 charged id P1 token 1 => paid by P1; total 49
+         1d  web tells inv P1 returned R1 of 19  => needs a person: FAILED; total 49
+         1d  ana changes inv credit C1 of 19     => paid by P1; 0 due
+         1d  case of inv                         => finished
+         2d  web tells inv P1 returned R2 of 30  => needs a person: FAILED; total 49
+         2d  case of inv                         => money_returned
+         2d  ana changes inv retry card-2        => not before 0 ms; 30 due
+    ",
+    );
+}
+
 #[test]
 fn a_cancellation_before_the_first_begin_holds() {
     check(
