@@ -1,6 +1,6 @@
 """The application of the path without workers. Its database and its provider's books are one file.
 
-usage: application.py bill | state | unpaid | collect
+usage: application.py bill | read | state | unpaid | collect
 
 `manual` has the manual's client and its function for a restore. own_charge.py writes that module.
 """
@@ -138,6 +138,8 @@ def main(step: str) -> None:
                 invoices.append(Invoice(f"inv-{number}", FATES[number % len(FATES)]))
                 live(invoices[-1])
             print(f"billed {INVOICES_PER_RUN} invoices")
+        case "read":
+            print(client.get_own_invoice(invoices[0].id))
         case "state":
             for invoice in invoices:
                 manual.state(client, invoice)

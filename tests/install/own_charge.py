@@ -8,7 +8,7 @@ packages of our client.
 import re
 import sys
 
-from machines import Failed, run
+from machines import Failed, run, wait_for
 from run import (
     HERE,
     OWN_INSTALL,
@@ -119,6 +119,7 @@ class OwnChargeTest(Test):
         new = self.add_machine("node10", 10)
         self.restore("From a backup, on a new machine", new)
         new.run("sudo mv /etc/billingd/tokens.unchecked /etc/billingd/tokens")
+        wait_for("the node to reload its token file", lambda: self.application("read"))
         self.catch_up()
         self.say(f"passed; the transcript and the logs are in {self.args.out}")
 
