@@ -122,6 +122,26 @@ impl v1::CheckFailedRefundsAction {
     }
 }
 
+impl v1::CheckLookUpAction {
+    /// Creates the action for this invoice.
+    #[must_use]
+    pub fn new(invoice_id: &str) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+        }
+    }
+}
+
+impl v1::CheckLateReturnAction {
+    /// Creates the action for this invoice.
+    #[must_use]
+    pub fn new(invoice_id: &str) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+        }
+    }
+}
+
 impl TryFrom<&v1::PeekWorkRequest> for PeekWork {
     type Error = OutOfBounds;
     fn try_from(request: &v1::PeekWorkRequest) -> Result<Self, OutOfBounds> {

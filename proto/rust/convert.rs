@@ -96,7 +96,7 @@ wire_enums! {
     PersonReason = v1::PersonReason {
         Question OpenDispute RepeatDiffers MoneyReturned Failed NoMethod UnknownCustomer MethodBlocked
         AccountRefused OtherAccount Held Stalled NoWorker ChargesPaused ApplicationSilent
-        ReconcileFinding RefundFailed PendingPayment InvoiceChanged
+        ReconcileFinding RefundFailed PendingPayment InvoiceChanged NoPaymentFound LateReturn
     }
     UnpaidCause = v1::UnpaidCause {
         Declined LackOfFunds AuthenticationNeeded MethodCondemned AmountRefused RequestRefused

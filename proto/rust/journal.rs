@@ -272,6 +272,12 @@ impl TryFrom<act_request::Action> for Action {
             Wire::CheckFailedRefunds(check) => Action::CheckFailedRefunds {
                 invoice: InvoiceId::new(&check.invoice_id)?,
             },
+            Wire::CheckLookUp(check) => Action::CheckLookUp {
+                invoice: InvoiceId::new(&check.invoice_id)?,
+            },
+            Wire::CheckLateReturn(check) => Action::CheckLateReturn {
+                invoice: InvoiceId::new(&check.invoice_id)?,
+            },
             Wire::AcceptRepeats(accept) => Action::AcceptRepeats {
                 invoice: InvoiceId::new(&accept.invoice_id)?,
             },

@@ -351,11 +351,55 @@ async fn a_look_up_needs_no_person_until_it_has_ended_three_attempts() -> Result
     shop.book("inv", "pay_1", Status::Collected);
     let said = [
         "looked the payment up, and found none",
-        "only if you find none",
+        "or if you find none",
     ];
     expect_words(&cluster, "inv", &said, &["billingd asked"])?;
     shop.follow_with("inv", "each payment that has succeeded", "pay_1", "REVIEW")?;
     follow(&cluster, "inv", "otherwise confirm it", "PAID")?;
+    billingctl(
+        &cluster,
+        "invoice list --needs-person no_payment_found",
+        0,
+        &["inv"],
+    )
+    .await?;
+    follow(&cluster, "inv", "or if you find none", "PAID")?;
     shop.expect_paid_by("inv", "pay_1").await?;
+    expect_calm(&cluster).await?;
+    cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_return_after_a_cancellation_is_given_up_or_collected_without_the_cancelled_part()
+-> Result<()> {
+    const CANCELLED: i64 = 1_900;
+    const KEPT: i64 = TOTAL - CANCELLED;
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    let shop = Shop::new(&cluster);
+    for (id, payment) in [("void", "dd_1"), ("owed", "dd_2")] {
+        shop.charge_card(id, payment).await?;
+        shop.tell(PaymentNews::returned(id, payment, "part", CANCELLED))
+            .await?;
+        cluster.client.cancel_own_invoice(id, "goodwill").await?;
+        shop.tell(PaymentNews::returned(id, payment, "rest", KEPT))
+            .await?;
+        billingctl(
+            &cluster,
+            "invoice list --needs-person late_return",
+            0,
+            &[id],
+        )
+        .await?;
+    }
+    follow(&cluster, "void", "give the returned money up", "CANCELLED")?;
+
+    let credit = advised(&cluster, "owed", "as a credit note")?.replace("AMOUNT", "19.00");
+    shell(&cluster, &credit)?.expect(0, &["CANCELLED"])?;
+    follow(&cluster, "owed", "reopen all that is unpaid", "PENDING")?;
+    assert_eq!(
+        cluster.client.get_own_invoice("owed").await?.due_minor,
+        KEPT
+    );
+    expect_calm(&cluster).await?;
     cluster.stop().await
 }

@@ -186,6 +186,25 @@ fn words(reason: PersonReason) -> Words {
                         difference billed as a new invoice. Then tell your operator.",
             for_operator: "find out what the customer owes, and follow billingctl invoice explain",
         },
+        PersonReason::NoPaymentFound => Words {
+            label: "No payment found",
+            sentence: "Several charges had no answer, and your application has found no payment \
+                       for them. If it searches in the wrong place, the customer may have paid \
+                       each of them.",
+            for_clerk: "Have your operator search the provider's records, and record each payment. \
+                        Only then mark the search as done, or ask the customer to pay.",
+            for_operator: "search your provider for the invoice yourself, and follow billingctl \
+                           invoice explain",
+        },
+        PersonReason::LateReturn => Words {
+            label: "Returned after cancellation",
+            sentence: "A payment has gone back after the invoice was cancelled. \
+                       billingd does not collect that money.",
+            for_clerk: "Find out whether the customer still owes that money. If so, tell your \
+                        operator. Otherwise give up the returned money.",
+            for_operator: "find out whether the customer still owes that money, and follow \
+                           billingctl invoice explain",
+        },
         _ => Words {
             label: "Other reason",
             sentence: "This version of billingd does not know the reason.",
@@ -513,6 +532,26 @@ fn clerk_step(state: &InvoiceFacts, reason: PersonReason) -> Option<&'static str
     })
 }
 
+/// Says how to collect or give up the money that has gone back after a cancellation. A requeue alone
+/// would also charge what the cancellation was meant to give up.
+fn late_return_step(state: &InvoiceFacts) -> String {
+    let id = quoted(state.invoice_id());
+    let lower = if state.source.is_some() {
+        "see that its row is open, and asks only for the returned money".to_owned()
+    } else {
+        format!(
+            "record what was unpaid at the cancellation as a credit note: billingctl invoice credit \
+             {id} --even-if-paid --reference TEXT --amount AMOUNT"
+        )
+    };
+    format!(
+        "first look at your provider, and if it presents the debit again by itself, wait for that \
+         outcome; otherwise, only if the money is still owed and the customer agrees to a new \
+         charge, {lower}; then reopen all that is unpaid: billingctl invoice requeue {id} --reason \
+         TEXT; to give the returned money up too: billingctl invoice answer {id} --return-checked"
+    )
+}
+
 /// Returns both answers to the question about payments that name no invoice.
 fn unnamed_payment_step(state: &InvoiceFacts, charge_again: &str) -> String {
     let payments = state.unnamed_payments();
@@ -583,6 +622,7 @@ fn operator_step(state: &InvoiceFacts, reason: PersonReason) -> Option<String> {
             "no debt was stated under this id, so let the program that uses it finish its charge; \
              it is named in: billingctl invoice history {id}"
         ),
+        PersonReason::LateReturn => late_return_step(state),
         PersonReason::MoneyReturned if state.sums().disputed > 0 => format!(
             "ask the customer why the money went back; only if they agree to a new charge of \
              {open}: {charge_again}; if they pay another way: {record}; to give it up: {give_up}"

@@ -9,7 +9,6 @@ use crate::advice::{Advice, advice_for};
 use crate::audience::Audience;
 use crate::facts::{EntryFacts, InvoiceFacts};
 use crate::own_payment::permission;
-use crate::prose::is_about_lost_attempts;
 use crate::text::{in_quotes, money, quoted, span};
 
 impl InvoiceFacts {
@@ -83,7 +82,6 @@ pub(crate) fn need(
     reason: PersonReason,
 ) -> Option<String> {
     state.own_charge()?;
-    let has_lost_attempts = is_about_lost_attempts(&state.reason);
     Some(match (reason, audience) {
         (_, Audience::Operator) if state.asks_about_pending() => advice_for(state),
         (_, Audience::Clerk) if state.asks_about_pending() => {
@@ -102,12 +100,6 @@ pub(crate) fn need(
              collecting or has collected money that does not count here, mark that payment as \
              still running, and read the new advice. Otherwise retry only if the amount is still \
              owed, and the customer agrees."
-                .to_owned()
-        }
-        (PersonReason::Failed, Audience::Clerk) if has_lost_attempts => {
-            "Several charges had no answer, and the customer may have paid each of them. Ask your \
-             operator to search the provider's records. Do not retry or ask for a transfer before \
-             that."
                 .to_owned()
         }
         (PersonReason::Failed, Audience::Clerk) => {
@@ -157,7 +149,7 @@ pub(crate) fn operator_steps(state: &InvoiceFacts, reason: PersonReason) -> Opti
                 give_up,
             ],
         ),
-        PersonReason::Failed if is_about_lost_attempts(&state.reason) => (
+        PersonReason::NoPaymentFound => (
             Some(
                 "the look-up may have missed payments, so search your provider for this invoice \
                  yourself",
@@ -168,7 +160,10 @@ pub(crate) fn operator_steps(state: &InvoiceFacts, reason: PersonReason) -> Opti
                      PAYMENT_ID --evidence TEXT; for each that is still running: {pending}; if you \
                      find any, have the look-up corrected"
                 ),
-                format!("only if you find none, and the provider answers again: {retry}"),
+                format!(
+                    "once all are recorded, or if you find none: billingctl invoice answer {id} \
+                     --look-up-checked; then read the new advice"
+                ),
             ],
         ),
         PersonReason::Failed => (

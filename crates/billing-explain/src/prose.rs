@@ -94,12 +94,6 @@ pub fn is_about_copy(reason: &str) -> bool {
     reason.starts_with("it may replace ") || reason.starts_with("it looks like the paid row ")
 }
 
-/// Whether the ledger has made an invoice FAILED with this reason because look-ups have ended too
-/// many of its attempts.
-pub(crate) fn is_about_lost_attempts(reason: &str) -> bool {
-    reason.contains("in a row had no answer, and the look-up has found no payment")
-}
-
 /// Returns the code of the newest decline, for a node before 0.6. Empty: there is none.
 pub(crate) fn decline_code(note: &str) -> &str {
     let last = note.rsplit("; ").next().unwrap_or_default();

@@ -5,7 +5,7 @@ use billing_explain::cause::Cause;
 use billing_explain::choices::{self, Confirmation, RefundRoute, Statement, choices};
 use billing_explain::decline::{self, Remedy};
 use billing_explain::facts::{ActionFacts, EntryFacts, InvoiceFacts};
-use billing_proto::v1::{ActionKind, EntryKind, InvoiceStatus};
+use billing_proto::v1::{ActionKind, EntryKind, InvoiceStatus, PersonReason};
 
 use crate::visit::{Visit, version_of};
 
@@ -47,6 +47,10 @@ pub enum Action {
     LiftDeferral,
     /// Says that a person has dealt with a failed refund.
     CheckFailedRefunds,
+    /// Says that a person has searched for the payments that look-ups may have missed.
+    CheckLookUp,
+    /// Gives up the money that has gone back after a cancellation.
+    CheckLateReturn,
     Credit,
     Refund,
     /// Says whether a refund was a gift, or has returned an overpayment.
@@ -77,7 +81,7 @@ pub enum Action {
 }
 
 impl Action {
-    pub const ALL: [Action; 38] = [
+    pub const ALL: [Action; 40] = [
         Action::Pause,
         Action::Resume,
         Action::Allow,
@@ -100,6 +104,8 @@ impl Action {
         Action::Defer,
         Action::LiftDeferral,
         Action::CheckFailedRefunds,
+        Action::CheckLookUp,
+        Action::CheckLateReturn,
         Action::Credit,
         Action::Refund,
         Action::ExplainRefund,
@@ -138,6 +144,8 @@ impl Action {
             Action::Defer => "defer",
             Action::LiftDeferral => "lift",
             Action::CheckFailedRefunds => "refund-checked",
+            Action::CheckLookUp => "look-up-checked",
+            Action::CheckLateReturn => "return-checked",
             Action::Transfer => "transfer",
             Action::Credit => "credit",
             Action::Refund => "refund",
@@ -181,7 +189,11 @@ impl Action {
             && !self.is_about_row()
             && !matches!(
                 self,
-                Action::ConfirmDue | Action::LiftDeferral | Action::CheckFailedRefunds
+                Action::ConfirmDue
+                    | Action::LiftDeferral
+                    | Action::CheckFailedRefunds
+                    | Action::CheckLookUp
+                    | Action::CheckLateReturn
             )
             && !matches!(
                 self,
@@ -334,6 +346,8 @@ impl Action {
             Action::Defer => is_open && status != Cancelled,
             Action::LiftDeferral => state.deferral().is_some(),
             Action::CheckFailedRefunds => !state.failed_refunds().is_empty(),
+            Action::CheckLookUp => state.person_reason() == Some(PersonReason::NoPaymentFound),
+            Action::CheckLateReturn => state.person_reason() == Some(PersonReason::LateReturn),
             Action::Transfer => state.is_submitted() || state.awaits_debt(),
             // A table lowers the amount of its row instead.
             Action::Credit => {
@@ -388,6 +402,12 @@ pub fn next_actions(state: &InvoiceFacts) -> Vec<Action> {
     let choices = choices(state);
     if choices.is_empty() {
         return match decline::remedy(state) {
+            _ if state.person_reason() == Some(PersonReason::NoPaymentFound) => {
+                vec![Action::CheckLookUp]
+            }
+            _ if state.person_reason() == Some(PersonReason::LateReturn) => {
+                vec![Action::CheckLateReturn]
+            }
             _ if !state.failed_refunds().is_empty() => {
                 vec![Action::CheckFailedRefunds]
             }
@@ -495,6 +515,8 @@ pub fn invoice_version(state: &InvoiceFacts) -> String {
         ),
         (&sent.charge_references, &sent.struck_references),
         (state.deferral(), state.failed_refunds()),
+        // These two answers change nothing but the reason.
+        [Action::CheckLookUp, Action::CheckLateReturn].map(|check| check.fits(state)),
         (state.pending_payments(), state.running_holders()),
         (
             state.open_minor(),

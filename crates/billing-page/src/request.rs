@@ -230,6 +230,14 @@ impl Request<'_> {
                 let check = v1::CheckFailedRefundsAction::new(&invoice_id);
                 on_money(state, Act::CheckFailedRefunds(check), false)
             }
+            Action::CheckLookUp => {
+                let check = v1::CheckLookUpAction::new(&invoice_id);
+                on_money(state, Act::CheckLookUp(check), false)
+            }
+            Action::CheckLateReturn => {
+                let check = v1::CheckLateReturnAction::new(&invoice_id);
+                on_money(state, Act::CheckLateReturn(check), false)
+            }
             Action::Transfer => self.record(EntryKind::Transfer),
             Action::Credit => self.record(EntryKind::CreditNote),
             Action::Refund => self.record(EntryKind::Refund),

@@ -80,10 +80,14 @@ pub enum PersonReason {
     /// Its application has changed the invoice, and the recorded money keeps the ledger from
     /// following.
     InvoiceChanged,
+    /// Look-ups have ended several attempts in a row without a payment, and may have missed some.
+    NoPaymentFound,
+    /// A payment that the merchant has kept at a cancellation has gone back since.
+    LateReturn,
 }
 
 impl PersonReason {
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 21] = [
         Self::Question,
         Self::OpenDispute,
         Self::RepeatDiffers,
@@ -103,6 +107,8 @@ impl PersonReason {
         Self::RefundFailed,
         Self::PendingPayment,
         Self::InvoiceChanged,
+        Self::NoPaymentFound,
+        Self::LateReturn,
     ];
 
     /// Returns the reason's name in the audit log, JSON, flags and metrics. It never changes.
@@ -128,6 +134,8 @@ impl PersonReason {
             Self::RefundFailed => "refund_failed",
             Self::PendingPayment => "pending_payment",
             Self::InvoiceChanged => "invoice_changed",
+            Self::NoPaymentFound => "no_payment_found",
+            Self::LateReturn => "late_return",
         }
     }
 

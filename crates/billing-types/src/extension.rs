@@ -190,6 +190,9 @@ extension! {
         retry_ids: Vec<u64> = 48, since 7;
         /// Set if the newest reading of the row has come with payment lines.
         payment_lines: Vec<PaymentLine> = 49, since 7;
+        /// What the merchant had kept of the cancelled invoice before money went back, in minor
+        /// units. Set until a person has checked that loss.
+        kept_before_return: u64 = 50, since 7;
     }
 }
 

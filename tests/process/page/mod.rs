@@ -287,6 +287,7 @@ async fn a_clerk_undoes_slips_and_sees_disputes() -> Result<()> {
     let mut test = TestBed::with_http(1, &[]).await?;
     add_troubled_payments(&test.cluster).await?;
     add_failed_refund(&test.cluster).await?;
+    add_late_return(&test.cluster).await?;
     browse(&test.cluster, 1, "undo.js", &[])?;
     test.cluster.stop().await
 }
@@ -305,6 +306,20 @@ async fn add_failed_refund(cluster: &Cluster) -> Result<()> {
     let mut failure = v1::ReportOnPaymentRequest::new("gift", "pi_gift", PaymentNews::RefundFailed);
     failure.entry_id = "re_gift".into();
     client.report_on_payment(failure).await?;
+    Ok(())
+}
+
+/// Adds the cancelled invoice `returned`, whose kept payment has gone back since.
+async fn add_late_return(cluster: &Cluster) -> Result<()> {
+    let client = &cluster.client;
+    cluster.submit([invoice("returned", "rita", 8_000)]).await?;
+    let mut payment = v1::RecordEntryRequest::new("returned", "pi_part", EntryKind::Payment);
+    payment.amount_minor = 3_000;
+    client.record_entry(payment).await?;
+    client.cancel_invoice("returned", "goodwill").await?;
+    let mut dispute = v1::RecordEntryRequest::new("returned", "du_part", EntryKind::Dispute);
+    dispute.payment_id = "pi_part".into();
+    client.record_entry(dispute).await?;
     Ok(())
 }
 

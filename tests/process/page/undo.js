@@ -331,6 +331,18 @@ test("a failed refund needs a person until a clerk has checked it", async (t) =>
   await sees(page, "No invoice is on this list.");
 });
 
+test("a return after a cancellation needs a person until a clerk gives it up", async (t) => {
+  const page = await open(t, "/invoices?needs=late_return");
+  await follow(page, "returned");
+  assert.deepEqual(await offered(page), ["Give up the returned money"]);
+  await begin(page, "returned", "Reopen");
+  await sees(page, "and the part that was cancelled");
+  await act(page, "returned", "Give up the returned money");
+  assert.deepEqual([get("returned").status, get("returned").balance.due_minor], ["CANCELLED", 0]);
+  await page.goto("/invoices?needs=late_return");
+  await sees(page, "No invoice is on this list.");
+});
+
 test("a clerk checks a job's calls with other metadata", async (t) => {
   const page = await open(t, "/invoice?id=repeated");
   assert.match(await page.innerText("main"), /other values of "<i>part<\/i>"/);

@@ -72,7 +72,7 @@ impl Client {
     }
 
     /// Allows new attempts after a final decline or a return, and ends the wait after another
-    /// decline. Changes nothing in any other state, or after three attempts without an answer.
+    /// decline. Changes nothing in any other state, or while the look-ups are in question.
     ///
     /// `retry_id` names the cause, such as the id of the customer's new card. Each id counts once, so
     /// a late repeat starts no second round.

@@ -116,6 +116,8 @@ fn action(action: &Action) -> String {
         Action::ConfirmDue { amount, .. } => format!("confirm that {amount} is due"),
         Action::Defer { .. } => "defer".to_owned(),
         Action::CheckFailedRefunds { .. } => "check failed refunds".to_owned(),
+        Action::CheckLookUp { .. } => "check look-up".to_owned(),
+        Action::CheckLateReturn { .. } => "check late return".to_owned(),
         Action::StateTotal { total, other, .. } => format!("state {total} with {other}"),
     };
     format!("{what} on {}", action.invoice())

@@ -220,8 +220,9 @@ fn three_attempts_in_a_row_without_a_payment_stop_the_invoice() {
         );
     }
     story += "
-        1h  case of inv     => failed
-        1h  op retries inv  => PENDING
+        1h  case of inv               => no_payment_found
+        1h  op accepts look-up on inv => FAILED
+        1h  op retries inv            => PENDING
         1h  ana asks inv looks 1s => L.4.inv of 500 within 60000 ms, token 4
         1h  ana finishes inv/4 unknown ended token 4 => unknown: L.4.inv of ana, look up in 61000 ms
         2h  ana asks inv looks 1s => look up; unknown: L.4.inv of ana, look up in 0 ms

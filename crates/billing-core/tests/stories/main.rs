@@ -20,6 +20,7 @@ mod deferrals;
 mod disputes;
 mod invoices;
 mod jobs;
+mod late_returns;
 mod leases;
 mod look_ups;
 mod lost_changes;

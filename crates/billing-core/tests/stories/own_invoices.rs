@@ -289,27 +289,107 @@ fn a_late_repeat_of_a_retry_starts_no_second_round() {
     );
 }
 
-#[test]
-fn only_an_operator_retries_after_three_lost_attempts() {
-    let lost = |nth: u32| {
-        format!(
-            "{nth}h  ana asks inv of 49 looks 1s => L.{nth}.inv of 49 within 60000 ms, token {nth}
-             {nth}h  ana finishes inv/{nth} unknown ended token {nth} => unknown: L.{nth}.inv of ana, look up in 61000 ms
-             {}min  ana asks inv of 49 looks 1s => look up; unknown: L.{nth}.inv of ana, look up in 0 ms
-             {0}min  ana answers inv/{nth} none => ",
-            nth * 60 + 5
-        )
-    };
+/// Returns the story of an attempt that a look-up ends, without the last reply.
+fn lost_attempt(nth: u32) -> String {
+    format!(
+        "{nth}h  ana asks inv of 49 looks 1s => L.{nth}.inv of 49 within 60000 ms, token {nth}
+         {nth}h  ana finishes inv/{nth} unknown ended token {nth} => unknown: L.{nth}.inv of ana, look up in 61000 ms
+         {}min  ana asks inv of 49 looks 1s => look up; unknown: L.{nth}.inv of ana, look up in 0 ms
+         {0}min  ana answers inv/{nth} none => ",
+        nth * 60 + 5
+    )
+}
+
+/// Plays a story from 4h on, after look-ups have ended three attempts for 49.
+fn check_after_lost_attempts(story: &str) {
     check(&format!(
         "from release 7
          {}not before 0 ms
          {}not before 0 ms
          {}needs a person: FAILED
-         4h  ana changes inv retry card-2 => needs a person: FAILED; 49 due",
-        lost(1),
-        lost(2),
-        lost(3)
+         {story}",
+        lost_attempt(1),
+        lost_attempt(2),
+        lost_attempt(3)
     ));
+}
+
+#[test]
+fn after_three_lost_attempts_no_retry_works_until_a_person_has_searched() {
+    let refused = "refused: invoice_id must be that of an invoice whose look-ups are not in question: \
+                   search the provider for its payments, and run `billingctl invoice answer \
+                   --look-up-checked`";
+    check_after_lost_attempts(&format!(
+        "
+         4h  case of inv                  => no_payment_found
+         4h  ana changes inv retry card-2 => needs a person: FAILED; 49 due
+         4h  op requeues inv              => {refused}
+         4h  op accepts look-up on inv    => FAILED
+         4h  case of inv                  => failed
+         4h  ana changes inv retry card-3 => not before 0 ms; 49 due
+    "
+    ));
+}
+
+#[test]
+fn another_customer_does_not_end_the_question_about_three_lost_attempts() {
+    check_after_lost_attempts(
+        "
+         4h  ana asks inv of 49 to cus-2 version 1 => needs a person: FAILED; total 49
+         4h  case of inv                                 => no_payment_found
+    ",
+    );
+}
+
+#[test]
+fn a_credit_note_during_the_third_lost_attempt_permits_no_fourth() {
+    check(&format!(
+        "from release 7
+         {}not before 0 ms
+         {}not before 0 ms
+         3h  ana asks inv of 49 looks 1s              => L.3.inv of 49 within 60000 ms, token 3
+         3h  ana finishes inv/3 unknown ended token 3 => unknown: L.3.inv of ana, look up in 61000 ms
+         3h  ana changes inv credit C1 of 9           => unknown: L.3.inv of ana, look up in 61000 ms; 40 due
+         4h  ana asks inv of 49 looks 1s              => look up; unknown: L.3.inv of ana, look up in 0 ms
+         4h  ana answers inv/3 none                   => needs a person: PENDING
+         4h  ana asks inv of 49 looks 1s              => needs a person: PENDING
+         4h  case of inv                              => no_payment_found",
+        lost_attempt(1),
+        lost_attempt(2)
+    ));
+}
+
+#[test]
+fn the_question_about_three_lost_attempts_outlasts_whatever_closes_the_invoice() {
+    for (closing, status) in [
+        (
+            "ana changes inv credit C1 of 49 => cancelled; 0 due",
+            "CANCELLED",
+        ),
+        ("ana changes inv cancel => cancelled; 0 due", "CANCELLED"),
+        (
+            "ana changes inv transfer T1 of 49 => paid by T1; 0 due",
+            "PAID",
+        ),
+        ("web tells inv P1 succeeded of 49 => paid by P1", "PAID"),
+    ] {
+        check_after_lost_attempts(&format!(
+            "4h  {closing}
+            90d  case of inv               => no_payment_found
+            90d  op accepts look-up on inv => {status}
+            90d  case of inv               => finished"
+        ));
+    }
+}
+
+#[test]
+fn a_deferral_does_not_hide_three_lost_attempts() {
+    check_after_lost_attempts(
+        "
+         4h  op defers until 30d on inv => FAILED
+         5h  case of inv                => no_payment_found
+    ",
+    );
 }
 
 #[test]

@@ -112,6 +112,16 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
             "You confirm that the customer has got the money of the failed refund, or is not to \
              get it. This moves no money.",
         ),
+        Action::CheckLookUp => (
+            "Mark the search as done",
+            "You confirm that the provider's records were searched, and that each payment for \
+             this invoice is recorded here. If one is missing, the customer may pay twice.",
+        ),
+        Action::CheckLateReturn => (
+            "Give up the returned money",
+            "The invoice stays cancelled, and billingd collects none of the money that has gone \
+             back.",
+        ),
         Action::Transfer => (
             "Record a transfer",
             "Money came another way than by a charge, in full or as a part payment. billingd \
@@ -211,6 +221,11 @@ pub fn effect_on(action: Action, state: &InvoiceFacts) -> &'static str {
              billingd reads it. Record it here only if your application cannot book it. billingd \
              then charges only what stays open. It cancels an open payment at the provider, whose \
              money may move before that."
+        }
+        Action::Requeue if Action::CheckLateReturn.fits(state) => {
+            "All that is unpaid is charged: the returned money, and the part that was cancelled. If \
+             that part stays given up, go back and have the invoice lowered by it. First see that \
+             your provider is not collecting the returned money again."
         }
         _ if !state.has_own_charges() => wording(action).1,
         Action::Retry | Action::Requeue => {

@@ -152,7 +152,7 @@ async fn cancel_own_invoice(
 /// Allows new attempts after a final decline or a return.
 ///
 /// Needs the role `charger`. Also ends the wait after another decline. Changes nothing in any other
-/// state, or after three attempts without an answer. Safe to repeat.
+/// state, or while the look-ups are in question. Safe to repeat.
 #[utoipa::path(post, path = "/v1/charges/retry-own-invoice", request_body = RetryOwnInvoiceRequest, responses(
     (status = 200, description = "The invoice, as it is now.", body = OwnInvoice),
     (status = 409, description = "The cluster has refused, for example for an unknown or a paid invoice.", body = Problem, content_type = "application/problem+json"),

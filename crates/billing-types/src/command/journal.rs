@@ -10,7 +10,7 @@ use crate::entry::PayingCustomer;
 use crate::ids::*;
 use crate::journal::{DisputeStage, EntryDate};
 use crate::lost_change::LostChange;
-use crate::release::{JOURNAL, TOTALS};
+use crate::release::{JOURNAL, OWN_PAYMENTS, TOTALS};
 use crate::row_question::VoidRowAnswer;
 
 /// An operator's action on an invoice's money. A repeat changes nothing, or is refused for its
@@ -98,19 +98,26 @@ pub enum Action {
     CheckFailedRefunds {
         invoice: InvoiceId,
     },
+    /// Ends [`crate::PersonReason::NoPaymentFound`].
+    CheckLookUp {
+        invoice: InvoiceId,
+    },
+    /// Ends [`crate::PersonReason::LateReturn`].
+    CheckLateReturn {
+        invoice: InvoiceId,
+    },
 }
 
 impl Action {
     /// Returns the first release that has this action.
     #[must_use]
     pub fn min_release(&self) -> u32 {
-        if matches!(
-            self,
-            Self::StateTotal { .. } | Self::Defer { .. } | Self::CheckFailedRefunds { .. }
-        ) {
-            TOTALS
-        } else {
-            JOURNAL
+        match self {
+            Self::CheckLookUp { .. } | Self::CheckLateReturn { .. } => OWN_PAYMENTS,
+            Self::StateTotal { .. } | Self::Defer { .. } | Self::CheckFailedRefunds { .. } => {
+                TOTALS
+            }
+            _ => JOURNAL,
         }
     }
 
@@ -130,6 +137,7 @@ impl Action {
             Self::AcceptRepeats { invoice } | Self::ConfirmDue { invoice, .. } => invoice,
             Self::StateTotal { invoice, .. } | Self::Defer { invoice, .. } => invoice,
             Self::CheckFailedRefunds { invoice } => invoice,
+            Self::CheckLookUp { invoice } | Self::CheckLateReturn { invoice } => invoice,
         }
     }
 }

@@ -518,7 +518,7 @@ pub struct Answer {
     /// This refund has returned an overpayment. If that overpayment is gone, the money is due.
     #[arg(long, value_name = "REFUND", group = "word")]
     pub overpayment: Option<String>,
-    /// Accept the sums that an upgrade has given the invoice. This starts no charge.
+    /// Accept the invoice's sums after an upgrade. This starts no charge.
     #[arg(long, group = "word")]
     pub new_sums: bool,
     /// You have compared a job's calls with other metadata with your books. This moves no money.
@@ -527,6 +527,12 @@ pub struct Answer {
     /// The customer has got the money of a failed refund, or is not to get it. This moves no money.
     #[arg(long, group = "word")]
     pub refund_checked: bool,
+    /// You have searched the provider, and recorded each missed payment.
+    #[arg(long, group = "word")]
+    pub look_up_checked: bool,
+    /// The money that went back after the cancellation is given up too.
+    #[arg(long, group = "word")]
+    pub return_checked: bool,
     /// The row's higher amount is owed, as after a late fee. Name its whole open amount: 85.00.
     #[arg(long, value_name = "AMOUNT", group = "word")]
     pub amount: Option<String>,
@@ -552,7 +558,7 @@ pub struct Answer {
         value_name = "AMOUNT",
         requires = "total",
         conflicts_with_all = [
-            "refund_checked",
+            "refund_checked", "look_up_checked", "return_checked",
             "gift", "overpayment", "new_sums", "repeats_checked", "amount", "still_owed", "move_to",
             "refund", "archived",
         ]

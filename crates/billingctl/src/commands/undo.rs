@@ -11,8 +11,8 @@ use billing_explain::{
 };
 use billing_proto::v1::{
     AcceptNewRulesAction, AcceptRepeatsAction, AcceptRiseAction, ActRequest,
-    CheckFailedRefundsAction, ConfirmDueAction, DecideVoidRowAction, ExplainRefundAction,
-    StateTotalAction, VoidRowAnswer, act_request::Action,
+    CheckFailedRefundsAction, CheckLateReturnAction, CheckLookUpAction, ConfirmDueAction,
+    DecideVoidRowAction, ExplainRefundAction, StateTotalAction, VoidRowAnswer, act_request::Action,
 };
 
 use super::{
@@ -137,6 +137,10 @@ pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit
         Action::ConfirmDue(ConfirmDueAction::new(id, minor))
     } else if answer.refund_checked {
         Action::CheckFailedRefunds(CheckFailedRefundsAction::new(id))
+    } else if answer.look_up_checked {
+        Action::CheckLookUp(CheckLookUpAction::new(id))
+    } else if answer.return_checked {
+        Action::CheckLateReturn(CheckLateReturnAction::new(id))
     } else if answer.repeats_checked {
         Action::AcceptRepeats(AcceptRepeatsAction::new(id))
     } else if let Some(action) = answer_about_row(&state, &answer)? {

@@ -233,9 +233,13 @@ impl Invoice {
             .or(self
                 .asks_about_version()
                 .then_some(PersonReason::InvoiceChanged))
+            .or(self
+                .asks_about_look_up()
+                .then_some(PersonReason::NoPaymentFound))
             .or(repeats.map(|_| PersonReason::RepeatDiffers))
             .or(finding.map(|()| PersonReason::ReconcileFinding))
             .or(failed_refunds.map(|_| PersonReason::RefundFailed))
+            .or(self.has_late_return().then_some(PersonReason::LateReturn))
     }
 
     /// Returns since when only the customer can help an invoice with this reason. None: the merchant

@@ -257,6 +257,6 @@ impl Invoice {
         self.extension.retried_at = None;
         self.extension.called_at = None;
         self.extension.recent_declines = None;
-        self.extension.lost_attempts = None;
+        self.forget_lost_attempts();
     }
 }

@@ -7,6 +7,7 @@
 //! - `announce.rs` writes to the audit log that an invoice needs a person.
 //! - `deferrals.rs` keeps an invoice from being charged before a day.
 //! - `failed_refunds.rs` tells a person that a customer has not got a refund.
+//! - `late_returns.rs` tells a person that money has gone back from a cancelled invoice.
 //! - `findings.rs` keeps the differences that reconciliations have found.
 //! - `new_method.rs` restarts a declined invoice when its customer has another payment method.
 //! - `repeats.rs` asks an operator about a job's calls that got the payment of another call.
@@ -17,6 +18,7 @@ mod causes;
 mod deferrals;
 mod failed_refunds;
 mod findings;
+mod late_returns;
 mod new_method;
 mod reads;
 mod repeats;

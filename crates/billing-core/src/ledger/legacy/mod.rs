@@ -55,6 +55,8 @@ pub(super) enum Addition {
     KeptPayments,
     /// The decline of a withdrawn or pending attempt sets the retry schedule.
     LateDeclines,
+    /// A cancelled invoice needs a person if a payment that it has kept goes back.
+    LateReturns,
     /// After a decline, a job may lower the debt that its request has stated.
     LowerRequests,
     /// An application's invoice that lacks a payment method needs a person before its first attempt.
@@ -117,7 +119,7 @@ impl Ledger {
             Addition::ExcessAlarms | Addition::FailedRefunds | Addition::MissingMethods => TOTALS,
             Addition::OwedAfterCancellation | Addition::SlipDates => TOTALS,
             Addition::ChangedDebtsWait | Addition::DeferredQuestions => OWN_PAYMENTS,
-            Addition::OwnPayments => OWN_PAYMENTS,
+            Addition::LateReturns | Addition::OwnPayments => OWN_PAYMENTS,
             Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
         };
         self.release >= since

@@ -155,15 +155,16 @@ impl Ledger {
         let earlier = invoice.account().book.cancellation;
         if earlier.is_none_or(|earlier| earlier.by_row != by_row) {
             self.append_fact(invoice, FactKind::Cancelled { by_row });
+            invoice.change().extension.kept_before_return = None;
         }
         invoice.change().extension.stop_reason = None;
         self.follow_journal(invoice)
     }
 
     /// Makes a FAILED, CANCELLED or REVIEW invoice PENDING again, with a fresh retry schedule.
-    /// Refused while an attempt is unresolved or payments are in REVIEW, or if nothing would be
-    /// due. A CANCELLED invoice loses its charge request, if any, and the operator then owns its
-    /// debt. It goes to REVIEW instead if it is not clear how much is due.
+    /// Refused while an attempt is unresolved, payments are in REVIEW or look-ups are in question,
+    /// or if nothing would be due. A CANCELLED invoice loses its charge request, if any, and the
+    /// operator then owns its debt. It goes to REVIEW instead if it is not clear how much is due.
     ///
     /// If the review is only about disputes, the requeue confirms that the amount of the invoice's
     /// row includes them. If nothing is then due or the row is closed, the balance decides the
@@ -243,6 +244,11 @@ impl Ledger {
 
     fn check_requeue(invoice: &Invoice, is_about_disputes: bool) -> Result<(), Rejection> {
         invoice.check_nothing_pending()?;
+        if invoice.asks_about_look_up() {
+            let bound = "that of an invoice whose look-ups are not in question: search the provider \
+                         for its payments, and run `billingctl invoice answer --look-up-checked`";
+            return Err(invalid("invoice_id", bound));
+        }
         let is_checked = match invoice.unresolved_attempt() {
             Some(_) => rule!(RequeueWaitsForAttempt),
             None => !is_about_disputes,

@@ -249,7 +249,8 @@ impl Ledger {
         cause: MoneyChangeCause,
         change: impl FnOnce(&mut Self, &mut InvoiceHandle),
     ) {
-        let due_before = invoice.balance().due;
+        let before = invoice.balance();
+        let due_before = before.due;
         let was_open = invoice.is_open();
         invoice.change().open_journal();
         let was_stopped = invoice.is_stopped_by_loss();
@@ -282,6 +283,7 @@ impl Ledger {
             account = invoice.account();
         }
         self.follow_shared_change(invoice, &account);
+        self.note_late_return(invoice, &account, before.owed);
 
         let due = account.balance.due;
         if due > due_before {

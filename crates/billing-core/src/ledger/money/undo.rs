@@ -81,6 +81,12 @@ impl Ledger {
             Action::CheckFailedRefunds { .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
                 ledger.check_failed_refunds(invoice)
             }),
+            Action::CheckLookUp { .. } => {
+                self.on_invoice(id, &(), |ledger, invoice, ()| ledger.check_look_up(invoice))
+            }
+            Action::CheckLateReturn { .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
+                ledger.check_late_return(invoice)
+            }),
             Action::DecideVoidRow { answer, .. } => self.decide_void_row(id, answer),
             Action::AcceptNewRules { .. } => self.on_invoice(id, &(), |ledger, invoice, ()| {
                 ledger.accept_new_rules(invoice)

@@ -120,7 +120,7 @@ impl Invoice {
         self.next_try = now;
         self.extension.early_attempts = None;
         self.extension.recent_declines = None;
-        self.extension.lost_attempts = None;
+        self.forget_lost_attempts();
         self.extension.awaits_retry = None;
         if let Some(order) = &mut self.extension.order {
             order.declines.clear();

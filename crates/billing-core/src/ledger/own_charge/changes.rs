@@ -15,7 +15,7 @@ use crate::ledger::Ledger;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::packed::unpack;
 use crate::ledger::record::state::{Invoice, Phase};
-use crate::limits::{LOST_ATTEMPTS_MAX, OWN_RETRIES_MAX};
+use crate::limits::OWN_RETRIES_MAX;
 use crate::own_invoice::OwnInvoiceView;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::{Reply, ReviewReason};
@@ -96,8 +96,8 @@ impl Ledger {
             return Err(invalid("invoice_id", bound));
         }
         // The look-up may have missed payments, or an operator may be correcting a mistake.
-        let is_for_operator = invoice.extension.lost_attempts >= Some(LOST_ATTEMPTS_MAX)
-            || invoice.extension.grace_until > Some(self.scalars.now);
+        let is_for_operator =
+            invoice.asks_about_look_up() || invoice.extension.grace_until > Some(self.scalars.now);
         let is_open = matches!(invoice.phase, Phase::Ready | Phase::Failed);
         if is_open && !invoice.may_be_charged() && !is_for_operator {
             let retry = RetryInvoice {

@@ -330,7 +330,7 @@ impl Ledger {
             .unresolved_attempt()
             .is_some_and(|attempt| attempt.decline.is_some())
         {
-            invoice.change().extension.lost_attempts = None;
+            invoice.change().forget_lost_attempts();
         }
         self.end_without_charge(invoice, proof, Some(next));
         self.await_next_call(invoice);

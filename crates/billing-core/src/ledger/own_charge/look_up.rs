@@ -197,8 +197,7 @@ impl Ledger {
             // The wait for the look-up was no stall.
             changed.extension.unpaid = None;
         }
-        let is_last = changed.extension.lost_attempts >= Some(LOST_ATTEMPTS_MAX)
-            && rule!(LostAttemptsAreLimited);
+        let is_last = changed.asks_about_look_up();
         if is_last {
             let why = format!(
                 "{LOST_ATTEMPTS_MAX} attempts in a row had no answer, and the look-up has found no \
@@ -213,6 +212,19 @@ impl Ledger {
             counted: false,
         };
         self.end_own_attempt(invoice, Proof::NoPayment { asked_at }, next);
+    }
+
+    /// Notes a person's word that the provider has no payment which the look-ups have missed.
+    /// A FAILED invoice stays FAILED. Changes nothing unless the ledger asks.
+    pub(in crate::ledger) fn check_look_up(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+    ) -> Result<Reply, Rejection> {
+        if invoice.asks_about_look_up() {
+            invoice.change().extension.lost_attempts = None;
+            self.audit_decision(&invoice.id, "a person has searched for missed payments");
+        }
+        invoice.status_reply()
     }
 
     /// Ends an attempt that a complete export lacks, and replies with what Begin would answer now.
@@ -272,6 +284,19 @@ impl Ledger {
 }
 
 impl Invoice {
+    /// Whether look-ups have ended so many attempts in a row that a person must search the provider.
+    /// The customer may have paid each of them, so no attempt begins before that person's answer.
+    pub(crate) fn asks_about_look_up(&self) -> bool {
+        self.extension.lost_attempts >= Some(LOST_ATTEMPTS_MAX) && rule!(LostAttemptsAreLimited)
+    }
+
+    /// Restarts the count of lost attempts, unless the ledger already asks about them.
+    pub(crate) fn forget_lost_attempts(&mut self) {
+        if !self.asks_about_look_up() {
+            self.extension.lost_attempts = None;
+        }
+    }
+
     /// Returns the own attempt whose outcome is missing: the unresolved one, or that of a payment
     /// which is pending again.
     fn awaited_attempt(&self) -> Option<&Attempt> {

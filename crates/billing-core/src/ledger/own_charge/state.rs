@@ -89,7 +89,7 @@ impl Ledger {
         match invoice.phase {
             Phase::Paid => Some(invoice.paid_state()),
             Phase::Cancelled => Some(OwnChargeState::Cancelled),
-            Phase::Ready if !has_changed => self.own_wait(invoice),
+            Phase::Ready if !has_changed && !invoice.asks_about_look_up() => self.own_wait(invoice),
             Phase::Ready | Phase::Failed | Phase::Review(_) => Some(OwnChargeState::NeedsPerson {
                 status: invoice.status(),
             }),

@@ -53,6 +53,8 @@ impl Play {
                 }),
             },
             "accepts" if words[1] == "failures" => Action::CheckFailedRefunds { invoice },
+            "accepts" if words[1] == "look-up" => Action::CheckLookUp { invoice },
+            "accepts" if words[1] == "return" => Action::CheckLateReturn { invoice },
             "accepts" if words[1] == "repeats" => Action::AcceptRepeats { invoice },
             "accepts" if words[1] == "rise" => Action::AcceptRise {
                 invoice,

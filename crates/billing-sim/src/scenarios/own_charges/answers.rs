@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use billing_client::v1::act_request::Action;
 use billing_client::v1::resolve_charge_request::{Charged, NotCharged, Word};
-use billing_client::v1::{self, InvoiceStatus, NextStepKind};
+use billing_client::v1::{self, InvoiceStatus, NextStepKind, PersonReason};
 use billing_client::{Client, Failure, PaymentNews};
 
 use super::books::{Books, Payment};
@@ -109,6 +109,7 @@ impl Visit<'_> {
         let pending = collection.own_charge.unwrap_or_default().pending;
         let is_settled = self.company.phase() == Phase::Answers && self.company.is_quiet(self.debt);
         let books = self.company.provider.books(self.debt);
+        let is_payment_missed = books.paid().is_some() && invoice.charge_references.is_empty();
         let presents_again = self.company.phase() == Phase::Faults
             && invoice.status() == InvoiceStatus::Failed
             && self.debt.may_be_presented_again();
@@ -118,6 +119,11 @@ impl Visit<'_> {
             (None, None) if is_settled => match &known.next_step {
                 Some(step) if step.kind() == NextStepKind::ExplainRefund => {
                     self.explain_refund(&step.entry_id).await
+                }
+                _ if known.person_reason() == Some(PersonReason::NoPaymentFound)
+                    && !is_payment_missed =>
+                {
+                    self.check_look_up().await
                 }
                 _ => self.correct_money(&books, &invoice).await,
             },
@@ -147,6 +153,13 @@ impl Visit<'_> {
     async fn explain_refund(&self, refund: &str) -> Result<(), Failure> {
         let gift = v1::ExplainRefundAction::new(&self.debt.id, refund, true);
         let request = v1::ActRequest::new(Action::ExplainRefund(gift));
+        self.client.act(request).await.map(drop)
+    }
+
+    /// Tells the ledger that the books have no payment which it lacks.
+    async fn check_look_up(&self) -> Result<(), Failure> {
+        let check = v1::CheckLookUpAction::new(&self.debt.id);
+        let request = v1::ActRequest::new(Action::CheckLookUp(check));
         self.client.act(request).await.map(drop)
     }
 

@@ -444,6 +444,7 @@ fn has_cause(shop: &Shop, nth: usize, ending: &Ending, reason: PersonReason) -> 
         PersonReason::OpenDispute => payments().any(|payment| !payment.open_disputes.is_empty()),
         PersonReason::RepeatDiffers => shop.application.has_higher_call.contains(&nth),
         PersonReason::MoneyReturned => has_loss || has_fee_left,
+        PersonReason::LateReturn => has_loss,
         PersonReason::Failed => {
             has_loss
                 || has_void_row_lost
@@ -509,6 +510,10 @@ fn take_step(shop: &mut Shop, nth: usize, reason: PersonReason) -> Result<()> {
     }
     if reason == PersonReason::RepeatDiffers {
         shop.ask(nth, Request::AcceptRepeats);
+        return Ok(());
+    }
+    if reason == PersonReason::LateReturn {
+        shop.ask(nth, Request::CheckLateReturn);
         return Ok(());
     }
     if reason == PersonReason::Held && !debt.has_bad_row {

@@ -81,6 +81,8 @@ pub enum Request {
     },
     /// Says that a job's calls for a higher amount are checked.
     AcceptRepeats,
+    /// Gives up the money that has gone back after a cancellation.
+    CheckLateReturn,
     /// Says that the row's higher amount is owed.
     AcceptRise(u64),
     /// Says that this amount is still owed after a restore.
@@ -199,6 +201,12 @@ impl Request {
             }
             Request::AcceptRepeats => {
                 act(Action::AcceptRepeats(v1::AcceptRepeatsAction::new(invoice))).await
+            }
+            Request::CheckLateReturn => {
+                act(Action::CheckLateReturn(v1::CheckLateReturnAction::new(
+                    invoice,
+                )))
+                .await
             }
             Request::AcceptRise(amount) => {
                 let accept = v1::AcceptRiseAction::new(invoice, amount.cast_signed());
