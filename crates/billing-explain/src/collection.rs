@@ -537,11 +537,11 @@ fn clerk_step(state: &InvoiceFacts, reason: PersonReason) -> Option<&'static str
 fn late_return_step(state: &InvoiceFacts) -> String {
     let id = quoted(state.invoice_id());
     let lower = if state.source.is_some() {
-        "see that its row is open, and asks only for the returned money".to_owned()
+        "see that its row is open, and asks only for what is still owed".to_owned()
     } else {
         format!(
-            "record what was unpaid at the cancellation as a credit note: billingctl invoice credit \
-             {id} --even-if-paid --reference TEXT --amount AMOUNT"
+            "record the cancelled part, and any earlier return that was given up, as a credit note: \
+             billingctl invoice credit {id} --even-if-paid --reference TEXT --amount AMOUNT"
         )
     };
     format!(

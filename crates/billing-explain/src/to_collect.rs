@@ -45,6 +45,7 @@ impl InvoiceFacts {
                 format!("the records differ: {}.", findings.join("; "))
             }
             SumsQuestion::InvoiceChanged => "its application has stated another debt.".to_owned(),
+            SumsQuestion::NoPaymentFound => "the look-ups may have missed payments.".to_owned(),
             SumsQuestion::UnnamedPayment => format!("{}.", self.reason),
             SumsQuestion::BooksDiffer => {
                 "your database differs from billingd, which asks for the total if that lasts for an \
@@ -84,6 +85,7 @@ impl InvoiceFacts {
             step: step.flatten(),
             has_finding: collection.is_some_and(|collection| !collection.findings.is_empty()),
             is_changed: self.person_reason() == Some(PersonReason::InvoiceChanged),
+            may_lack_payments: self.person_reason() == Some(PersonReason::NoPaymentFound),
             has_unnamed_payment: !self.unnamed_payments().is_empty(),
             books_differ: self.books().is_some_and(|books| books.differs),
         };
@@ -151,6 +153,9 @@ mod tests {
         let mut changed = returned();
         let collection = changed.collection.get_or_insert_default();
         collection.set_reason(PersonReason::InvoiceChanged);
+        let mut unfound = returned();
+        let collection = unfound.collection.get_or_insert_default();
+        collection.set_reason(PersonReason::NoPaymentFound);
         let mut unnamed = returned();
         unnamed.invoice.get_or_insert_default().reason =
             billing_types::unnamed::question(&["pi_2"]);
@@ -163,6 +168,7 @@ mod tests {
             (asking(v1::NextStepKind::StateTotal), "what is owed here"),
             (asking(v1::NextStepKind::ListPayment), "counts payment pi_1"),
             (asking(v1::NextStepKind::AcceptRise), "has risen"),
+            (unfound, "may have missed payments"),
             (found, "its row is bad"),
             (changed, "another debt"),
             (unnamed, "named no invoice: pi_2"),

@@ -68,7 +68,7 @@ pub const OWN_HOLDERS_MAX: usize = 7;
 pub const OWN_FAILURE_WAIT_MS: u64 = DAY_MS;
 /// A pending payment needs a person this long after its expected end.
 pub const PENDING_OVERDUE_MS: u64 = 3 * DAY_MS;
-/// Attempts in a row that a look-up may end without a payment. The invoice then becomes FAILED.
+/// Attempts in a row that a look-up may end without a payment. A person must then search.
 pub const LOST_ATTEMPTS_MAX: u32 = 3;
 /// The retries that an application may ask for on one invoice. The ledger must remember each.
 pub const OWN_RETRIES_MAX: usize = 64;

@@ -13,6 +13,8 @@ pub enum SumsQuestion {
     Finding,
     /// The application has stated another debt, which the ledger could not take.
     InvoiceChanged,
+    /// The application's look-ups may have missed payments.
+    NoPaymentFound,
     /// The customer has paid the amount due, and the payment names no invoice.
     UnnamedPayment,
     /// The row differs from the ledger. That becomes a next step if it lasts for an hour.
@@ -27,6 +29,8 @@ pub struct OpenMatters {
     pub has_finding: bool,
     /// The invoice needs a person because its application has changed it.
     pub is_changed: bool,
+    /// The invoice needs a person because its look-ups may have missed payments.
+    pub may_lack_payments: bool,
     /// A gate has asked the question of [`crate::unnamed`].
     pub has_unnamed_payment: bool,
     pub books_differ: bool,
@@ -42,6 +46,8 @@ impl OpenMatters {
             Some(SumsQuestion::Finding)
         } else if self.is_changed {
             Some(SumsQuestion::InvoiceChanged)
+        } else if self.may_lack_payments {
+            Some(SumsQuestion::NoPaymentFound)
         } else if self.has_unnamed_payment {
             Some(SumsQuestion::UnnamedPayment)
         } else if self.books_differ {

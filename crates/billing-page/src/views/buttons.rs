@@ -1,6 +1,7 @@
 //! What each action is called, and the button that opens its form.
 
 use billing_explain::facts::{ActionFacts, InvoiceFacts};
+use billing_proto::v1::InvoiceStatus;
 use maud::{Markup, html};
 
 use crate::actions::Action;
@@ -115,7 +116,8 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
         Action::CheckLookUp => (
             "Mark the search as done",
             "You confirm that the provider's records were searched, and that each payment for \
-             this invoice is recorded here. If one is missing, the customer may pay twice.",
+             this invoice is recorded here. Charges may then go on, so if one is missing, the \
+             customer may pay twice.",
         ),
         Action::CheckLateReturn => (
             "Give up the returned money",
@@ -222,10 +224,12 @@ pub fn effect_on(action: Action, state: &InvoiceFacts) -> &'static str {
              then charges only what stays open. It cancels an open payment at the provider, whose \
              money may move before that."
         }
-        Action::Requeue if Action::CheckLateReturn.fits(state) => {
-            "All that is unpaid is charged: the returned money, and the part that was cancelled. If \
-             that part stays given up, go back and have the invoice lowered by it. First see that \
-             your provider is not collecting the returned money again."
+        Action::Requeue
+            if state.api_status() == InvoiceStatus::Cancelled && state.sums().disputed > 0 =>
+        {
+            "All that is unpaid is charged: all returned money, and the part that was cancelled. If \
+             some of it stays given up, go back and have the invoice lowered first. See that your \
+             provider is not collecting the returned money again."
         }
         _ if !state.has_own_charges() => wording(action).1,
         Action::Retry | Action::Requeue => {

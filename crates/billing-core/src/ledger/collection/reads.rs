@@ -71,6 +71,8 @@ impl Ledger {
             has_finding: invoice.extension.has_finding.is_some(),
             is_changed: invoice.asks_about_version()
                 && invoice.open_matter() == Some(PersonReason::InvoiceChanged),
+            may_lack_payments: invoice.asks_about_look_up()
+                && invoice.open_matter() == Some(PersonReason::NoPaymentFound),
             books_differ: invoice
                 .books()
                 .is_some_and(|books| books.differs_since.is_some()),
