@@ -19,12 +19,12 @@ STRIPE_TYPES_TESTS := every_request_fits_stripes_types
 EVENT_TESTS := every_kind_of_event_occurs_in_ a_failed_story_of_the_shop
 SKIP_SEPARATE_TESTS := $(addprefix --skip ,$(UPGRADE_TESTS) $(STRIPE_TYPES_TESTS) $(EVENT_TESTS))
 # The Python files that `make check` checks.
-PYTHON_FILES := tests/stalls.py tests/install/application.py tests/releases/python_api.py proto/python crates/billing-bench/src/failover/callers.py \
-	crates/billing-sandbox/examples/send_mail.py tests/process/api/job.py tests/process/own_charge tests/clients/adapters
+PYTHON_FILES := tests/stalls.py tests/install/application.py tests/releases/python_api.py proto/python crates/testing/bench/src/failover/callers.py \
+	crates/stripe/sandbox/examples/send_mail.py tests/process/api/job.py tests/process/own_charge tests/clients/adapters
 # This test builds on run.py, which has no types.
 LINTED_FILES := $(PYTHON_FILES) tests/install/own_charge.py
 # The shell scripts that `make check` checks. Most have no extension, so their first line finds them.
-SHELL_SCRIPTS = $(shell grep -rlIE '^.!/.*[/ ](ba)?sh$$' .ci crates/*/packaging crates/*/*.sh proto/java/mvn-offline tests --exclude='*.rs')
+SHELL_SCRIPTS = $(shell grep -rlIE '^.!/.*[/ ](ba)?sh$$' .ci crates/*/packaging crates/testing/*/*.sh proto/java/mvn-offline tests --exclude='*.rs')
 RUFF := ruff --config line-length=100 --config 'cache-dir="target/ruff"'
 DATA ?= data
 INVOICES ?= 10000
@@ -36,7 +36,7 @@ FIRST_SEED ?= 1
 # deb, dist, image and test-install take the binaries from PROGRAMS. They build only the default.
 PROGRAMS ?= target/release
 BUILD_PROGRAMS = $(if $(filter file,$(origin PROGRAMS)),build)
-VERSION = $(shell sed -n 's/^pub const VERSION: &str = "\(.*\)";/\1/p' crates/billing-env/src/lib.rs)
+VERSION = $(shell sed -n 's/^pub const VERSION: &str = "\(.*\)";/\1/p' crates/support/env/src/lib.rs)
 WHEEL_VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' proto/python/pyproject.toml)
 NPM_VERSION = $(shell sed -n 's/^  "version": "\(.*\)",/\1/p' proto/typescript/package.json)
 JAR_VERSION = $(shell sed -n 's|.*<version>\(.*\)</version>.*|\1|p' proto/java/pom.xml | head -n 1)
@@ -204,7 +204,7 @@ test-programs:
 	{ printf '%s\n' '`make test-all` needs these programs, each after its Debian package.' "$$missing" >&2; exit 1; }
 
 # The tests import our own client from its folder. It is installed to show that it installs.
-target/tools/python/installed: tests/requirements.txt crates/billing-sandbox/examples/requirements.txt proto/python/pyproject.toml
+target/tools/python/installed: tests/requirements.txt crates/stripe/sandbox/examples/requirements.txt proto/python/pyproject.toml
 	python3 -m venv $(@D)
 	$(@D)/bin/pip install --quiet --disable-pip-version-check --requirement tests/requirements.txt ./proto/python
 	@touch $@
@@ -306,7 +306,7 @@ bench-binary:
 	$(CARGO) build --release --locked $(SHIPPED) -p billing-bench --bin billing-bench
 
 peers: ## fetch etcd and NATS for the benchmarks into target/peers, from Debian's packages
-	@crates/billing-bench/fetch-peers.sh
+	@crates/testing/bench/fetch-peers.sh
 
 ##@ Releases
 

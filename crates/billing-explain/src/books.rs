@@ -1,5 +1,5 @@
 //! The two books of an invoice from a table, for people: what its row has shown, what the ledger
-//! has, and what follows from a total. See docs/internals/totals.md.
+//! has, and what follows from a total. See docs/stripe/internals/totals.md.
 
 use billing_proto::v1::{NextStepKind, StateTotalAction};
 use billing_types::limits::ENTRIES_MAX;

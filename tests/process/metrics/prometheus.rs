@@ -23,7 +23,7 @@ use crate::tls::connect_tls;
 
 const MONITORING: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/crates/billing-observe/monitoring"
+    "/crates/support/observe/monitoring"
 );
 const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/monitoring.md");
 

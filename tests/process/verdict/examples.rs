@@ -10,7 +10,7 @@ use super::{expect_cured, expect_twice, python_with, verdict};
 
 const EXAMPLES: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/crates/billing-sandbox/examples"
+    "/crates/stripe/sandbox/examples"
 );
 
 /// For each column of the page's table: the flags of the verdict, and those of the job.

@@ -1,5 +1,5 @@
 //! The commands with which a worker has the ledger ask about a table's row. See
-//! docs/internals/source.md.
+//! docs/stripe/internals/source.md.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,5 @@
 //! `billingctl cluster check-rehearsal`: decides whether `billingd-go-live` may set a ledger aside.
-//! Changes nothing, and fails whenever it cannot tell. See docs/internals/go-live.md.
+//! Changes nothing, and fails whenever it cannot tell. See docs/stripe/internals/go-live.md.
 
 use std::pin::pin;
 

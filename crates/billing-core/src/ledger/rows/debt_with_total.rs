@@ -1,5 +1,5 @@
 //! What a row's total changes in the sums of its invoice: which money a void row keeps, and how much
-//! of an excess is sure. Changes nothing. See docs/internals/totals.md.
+//! of an excess is sure. Changes nothing. See docs/stripe/internals/totals.md.
 
 use crate::books::RowTotal;
 use crate::entry::{Balance, EntryKind};

@@ -1,5 +1,5 @@
 //! Follows the invoices that a worker reads from the rows of a user's table. See
-//! docs/internals/source.md and docs/internals/totals.md.
+//! docs/stripe/internals/source.md and docs/stripe/internals/totals.md.
 //!
 //! These files compute for the account, and change nothing:
 //! - `debt_with_total.rs`, `debt_without_total.rs`: what is owed on each kind of row.
