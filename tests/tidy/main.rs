@@ -21,6 +21,9 @@ use product_code::{is_test_file, product_code};
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const FILE_LINES_MAX: usize = 900;
 
+/// The folders in `crates/` that hold further crates. The crate `billing-tls` is `support/tls`.
+const GROUPS: [&str; 3] = ["support", "testing", "stripe"];
+
 /// For each crate, the workspace crates that it may have in `[dependencies]`.
 const DEPENDENCIES: [(&str, &[&str]); 26] = [
     ("billing-access", &["billing-env"]),
@@ -312,22 +315,36 @@ fn report(wrong: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The package name of each crate below `crates/`.
 fn crates() -> io::Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
-    for entry in fs::read_dir(Path::new(ROOT).join("crates"))? {
-        let entry = entry?;
-        if entry.path().join("Cargo.toml").is_file() {
-            names.insert(entry.file_name().to_string_lossy().into_owned());
+    for group in [""].into_iter().chain(GROUPS) {
+        let prefix = if group.is_empty() { "" } else { "billing-" };
+        for entry in fs::read_dir(Path::new(ROOT).join("crates").join(group))? {
+            let entry = entry?;
+            if entry.path().join("Cargo.toml").is_file() {
+                names.insert(format!("{prefix}{}", entry.file_name().display()));
+            }
         }
     }
     Ok(names)
+}
+
+/// The folder of a crate, from the root.
+fn folder_of(name: &str) -> String {
+    let short_name = name.trim_start_matches("billing-");
+    GROUPS
+        .into_iter()
+        .map(|group| format!("crates/{group}/{short_name}"))
+        .find(|folder| Path::new(ROOT).join(folder).join("Cargo.toml").is_file())
+        .unwrap_or_else(|| format!("crates/{name}"))
 }
 
 /// The folders with the source of the libraries and programs.
 fn source_folders() -> io::Result<Vec<String>> {
     let folders = crates()?
         .into_iter()
-        .map(|name| format!("crates/{name}/src"))
+        .map(|name| format!("{}/src", folder_of(&name)))
         .chain(["proto/rust".to_owned()])
         .collect();
     Ok(folders)
@@ -344,7 +361,7 @@ fn modules(folder: &str) -> anyhow::Result<imports::Modules> {
 
 /// The content of a crate's `Cargo.toml`.
 fn manifest(name: &str) -> anyhow::Result<toml::Table> {
-    let path = Path::new(ROOT).join("crates").join(name).join("Cargo.toml");
+    let path = Path::new(ROOT).join(folder_of(name)).join("Cargo.toml");
     Ok(fs::read_to_string(path)?.parse()?)
 }
 
@@ -504,7 +521,7 @@ fn only_one_file_takes_a_note_or_a_reason_apart() -> anyhow::Result<()> {
         "billing-worker",
         "billingctl",
     ] {
-        for (path, text) in sources(format!("crates/{name}/src"))? {
+        for (path, text) in sources(format!("{}/src", folder_of(name)))? {
             if is_test_file(&path) || exempt.iter().any(|file| path.ends_with(file)) {
                 continue;
             }
@@ -531,7 +548,7 @@ fn restricted_words_stay_in_their_crates() -> anyhow::Result<()> {
             .filter(|(_, owners, _)| !owners.contains(&name.as_str()))
             .map(|(words, _, why)| (*words, *why))
             .collect();
-        for (path, text) in sources(format!("crates/{name}/src"))? {
+        for (path, text) in sources(format!("{}/src", folder_of(&name)))? {
             let code = product_code(&text);
             for (words, why) in &forbidden {
                 for word in words.iter().filter(|word| code.contains(**word)) {
@@ -616,7 +633,7 @@ fn every_safety_rule_is_used_and_in_force() -> anyhow::Result<()> {
     let mut used = BTreeSet::new();
     let mut wrong = Vec::new();
     for name in crates()? {
-        for (path, text) in sources(format!("crates/{name}/src"))? {
+        for (path, text) in sources(format!("{}/src", folder_of(&name)))? {
             if path == list {
                 continue;
             }
