@@ -323,7 +323,7 @@ profiled: ## faster binaries in target/profiled/release: built, put under load, 
 	rm -rf $(PROFILED)/release $(PROFILED)/runs
 	$(PROFILED_BUILD) --config 'build.rustflags=["-Cprofile-use=$(CURDIR)/$(PROFILED)/profile"]' $(SHIPPED) -p billing-bench
 
-deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/profiled/release, VERSION=0.7.0+local1)
+deb: $(BUILD_PROGRAMS) ## a Debian package in target/deb (PROGRAMS=target/profiled/release, VERSION=0.8.0+local1)
 	@crates/billing-server/packaging/deb/build '$(PROGRAMS)' '$(VERSION)' target/deb
 
 dist: $(BUILD_PROGRAMS) ## an archive in target/dist: stripped programs, manual pages, the manual, protos and licence notices (PROGRAMS and VERSION as for deb)
@@ -360,7 +360,7 @@ image-files: $(BUILD_PROGRAMS)
 	strip -o target/image/programs/$$program '$(PROGRAMS)'/$$program || exit; done
 	$(if $(NOTICES),cat '$(NOTICES)',crates/billing-server/packaging/third-party-licenses) >target/image/notices/THIRD-PARTY-LICENSES
 
-release-check: client-versions ## fails unless TAG=v0.7.0 and the clients have the programs' version
+release-check: client-versions ## fails unless TAG=v0.8.0 and the clients have the programs' version
 	@[ "$$TAG" = 'v$(VERSION)' ] || { echo "the tag is '$$TAG', and must be v$(VERSION)" >&2; exit 1; }
 
 checksums: ## copies this version's archive, package, clients and image to target/assets, and writes SHA256SUMS there (ASSETS='dist deb wheel' chooses)

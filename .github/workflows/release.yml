@@ -1,4 +1,4 @@
-# Builds the files of a release for a tag such as v0.7.0, and attaches them to the tag's release.
+# Builds the files of a release for a tag such as v0.8.0, and attaches them to the tag's release.
 # docs/reference/releases.md describes them.
 name: Release
 

@@ -9,7 +9,7 @@ resources:
 images:
   - name: billingd
     newName: billingd # Your registry's name for the image.
-    newTag: 0.7.0
+    newTag: 0.8.0
 configMapGenerator:
   - name: billingd
     literals:

@@ -29,7 +29,7 @@ pub use wait::{doubled, within};
 
 /// The version of the programs and packages. The crates' own version stays at 0.1.x, so that users'
 /// dependencies keep resolving. The Makefile reads this line.
-pub const VERSION: &str = "0.7.0";
+pub const VERSION: &str = "0.8.0";
 
 /// The `tracing` target of the spans that a process exports as traces.
 pub const SPANS: &str = "spans";
