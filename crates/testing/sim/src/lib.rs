@@ -1,7 +1,7 @@
 //! The simulation: runs real nodes, clients, workers and gates on a network, disks and clocks that
 //! a seed controls, and checks the properties that must always hold. See docs/internals/testing.md.
 //!
-//! Only `commands` reads a real clock.
+//! Only `commands` reads a real clock: `system_clocks` hides the real clocks from a run.
 
 #[cfg(not(tokio_unstable))]
 compile_error!(
@@ -22,6 +22,7 @@ mod random;
 mod record;
 mod replay;
 mod scenarios;
+mod system_clocks;
 mod world;
 
 #[global_allocator]

@@ -20,7 +20,7 @@ pub struct Logs {
 
 /// Returns the scenario and the number of seeds that an argument names.
 fn parse_runs(argument: &str) -> Result<(&str, u64)> {
-    let usage = || format!("{argument}: expected a scenario and a number, as in swarm=8");
+    let usage = || format!("{argument}: expected a scenario and a number, as in own_charges=8");
     match argument.split_once('=') {
         Some((scenario, seeds)) => Ok((scenario, seeds.parse().with_context(usage)?)),
         None => Ok((argument, story_count(argument)?.with_context(usage)?)),

@@ -6,6 +6,7 @@ mod canary;
 mod logs;
 mod sweep;
 mod timeline;
+mod twice;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -18,6 +19,7 @@ use crate::ledger_log::LogRecorder;
 use crate::properties::BrokenProperty;
 use crate::random::SeededRandom;
 use crate::scenarios::{self, CHOICES, FailedStories, Scenario};
+use crate::system_clocks;
 use crate::world::World;
 
 /// How the name of a hidden choice begins, where that of a safety rule can stand.
@@ -25,8 +27,8 @@ const CHOICE_PREFIX: &str = "choice.";
 
 const AFTER: &str = "\
 Examples:
-  billing-sim run swarm --seed 3053            one run; the last line names the hash of its trace
-  billing-sim run swarm --seed 3053 -v         the same, every event as it happens
+  billing-sim run own_charges --seed 7         one run; the last line names the hash of its trace
+  billing-sim run own_charges --seed 7 -v      the same, every event as it happens
   billing-sim sweep --seeds 200 --first-seed 1 many runs, two at a time, with progress
   billing-sim sweep --scenario fast_shop --seeds 200
                                                10,000 stories of the shop; failures are shrunk
@@ -50,8 +52,8 @@ enum Command {
     Run(Run),
     /// A scenario under many seeds, each in a process of its own.
     Sweep(sweep::Sweep),
-    /// Seeds in two processes each: whole traces are compared byte by byte.
-    Twice(sweep::Twice),
+    /// Seeds in two processes each, under real clocks that differ: are the traces equal?
+    Twice(twice::Twice),
     /// Switch off each safety rule in turn, and check that a named property fails.
     #[cfg(feature = "sabotage")]
     Canary(canary::Canary),
@@ -88,6 +90,12 @@ struct Run {
     /// Print the shop's failed stories for a sweep, and leave it to shrink them.
     #[arg(long, hide = true)]
     in_sweep: bool,
+    /// Give the real clocks another date and another speed, for `twice`.
+    #[arg(long, hide = true)]
+    skew_real_clocks: bool,
+    /// Do not hide the real clocks from the run, for `twice`.
+    #[arg(long, hide = true)]
+    let_real_clocks_in: bool,
 }
 
 /// Reads the arguments, runs the command, and returns the exit code that `--help` explains.
@@ -143,6 +151,12 @@ fn prepare(run: &Run) -> anyhow::Result<(Scenario, World)> {
             Some(_) => anyhow::bail!("the choices are {}", CHOICES.join(", ")),
             None => switch_off(rule)?,
         }
+    }
+    if run.skew_real_clocks {
+        system_clocks::skew_real_clocks()?;
+    }
+    if run.let_real_clocks_in {
+        system_clocks::let_real_clocks_in();
     }
     let mut world = World::new(run.seed, settings)?;
     if let Some(property) = &run.only {

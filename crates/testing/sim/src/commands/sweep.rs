@@ -11,6 +11,8 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::scenarios::{self, FailedStory};
 
+/// The scenario of a command that names none.
+pub const SCENARIO_USUAL: &str = "own_charges";
 const SEEDS_USUAL: u64 = 40;
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
@@ -86,6 +88,10 @@ pub struct Job {
     pub only: Option<String>,
     pub trace: Option<PathBuf>,
     pub log: Option<PathBuf>,
+    /// The real clocks of its process have another date and another speed.
+    pub skew_real_clocks: bool,
+    /// The run reads the real clocks.
+    pub let_real_clocks_in: bool,
 }
 
 impl Job {
@@ -120,6 +126,12 @@ fn start(job: &Job) -> Result<Child> {
     }
     if let Some(path) = &job.log {
         command.arg("--log").arg(path);
+    }
+    if job.skew_real_clocks {
+        command.arg("--skew-real-clocks");
+    }
+    if job.let_real_clocks_in {
+        command.arg("--let-real-clocks-in");
     }
     command.spawn().context("a process for a seed")
 }
@@ -185,7 +197,7 @@ pub fn cores() -> usize {
 
 #[derive(clap::Args)]
 pub struct Sweep {
-    #[arg(long, default_value = "swarm", value_parser = scenarios::ALL.map(|scenario| scenario.name))]
+    #[arg(long, default_value = SCENARIO_USUAL, value_parser = scenarios::ALL.map(|scenario| scenario.name))]
     scenario: String,
     /// How many seeds. By default 40, or one for each stored story.
     #[arg(long)]
@@ -314,54 +326,4 @@ fn write_done(path: &Path, end: &RunResult) -> Result<()> {
         .open(path)
         .with_context(|| format!("cannot write {}", path.display()))?;
     writeln!(file, "{}", end.line).with_context(|| format!("cannot write {}", path.display()))
-}
-
-#[derive(clap::Args)]
-pub struct Twice {
-    #[arg(long, default_value = "swarm", value_parser = scenarios::ALL.map(|scenario| scenario.name))]
-    scenario: String,
-    #[arg(long, default_value_t = 4)]
-    seeds: u64,
-    #[arg(long, default_value_t = 1)]
-    first_seed: u64,
-}
-
-impl Twice {
-    /// Runs each seed twice, and prints the first line in which its traces differ. Returns true
-    /// when each seed gave the same trace both times.
-    pub fn run(&self) -> Result<bool> {
-        let folder = tempfile::tempdir().context("a folder for traces")?;
-        let mut same = true;
-        for seed in self.first_seed..self.first_seed.saturating_add(self.seeds) {
-            let path = |time: u32| folder.path().join(format!("{seed}-{time}.trace"));
-            let jobs = [1, 2].map(|time| Job {
-                trace: Some(path(time)),
-                ..Job::new(&self.scenario, seed)
-            });
-            run_all(jobs, cores(), |_| Ok(true))?;
-            let [first, other] = [1, 2].map(|time| std::fs::read(path(time)));
-            let first = first.context("a trace")?;
-            let other = other.context("a trace")?;
-            ensure!(!first.is_empty(), "seed {seed} left an empty trace");
-            if first == other {
-                println!(
-                    "scenario={} seed={seed} bytes={} same=true",
-                    self.scenario,
-                    first.len()
-                );
-                continue;
-            }
-            same = false;
-            let first = String::from_utf8_lossy(&first);
-            let other = String::from_utf8_lossy(&other);
-            let differing = first.lines().zip(other.lines()).find(|(a, b)| a != b);
-            println!(
-                "scenario={} seed={seed} same=false\n  {}\n  {}",
-                self.scenario,
-                differing.map_or("one trace is longer", |(a, _)| a),
-                differing.map_or("", |(_, b)| b)
-            );
-        }
-        Ok(same)
-    }
 }

@@ -33,6 +33,7 @@ use crate::properties::{
 use crate::random::SeededRandom;
 use crate::record::RunRecord;
 use crate::replay::{Replay, SeenRecord};
+use crate::system_clocks::SystemClocks;
 
 const TICK: Duration = Duration::from_millis(1);
 const LATENCY_MIN: Duration = Duration::from_millis(1);
@@ -94,6 +95,7 @@ pub struct World {
     skipped: Duration,
     steps: u32,
     checks: u32,
+    system_clocks: SystemClocks,
 }
 
 fn drift(random: &SeededRandom) -> i64 {
@@ -104,6 +106,7 @@ fn drift(random: &SeededRandom) -> i64 {
 impl World {
     /// Creates the machines. The nodes bootstrap the cluster when the simulation starts.
     pub fn new(seed: u64, settings: WorldSettings) -> Result<World> {
+        let system_clocks = SystemClocks::simulate();
         align_task_ids()?;
         seed_this_thread(seed);
         let random = SeededRandom::new(seed, "world");
@@ -173,6 +176,7 @@ impl World {
             skipped: Duration::ZERO,
             steps: 0,
             checks: 0,
+            system_clocks,
         };
         for id in 1..=world.settings.nodes {
             world.add_node(id);
@@ -320,6 +324,7 @@ impl World {
             .step()
             .map_err(|error| anyhow!("a host ended: {error}"))?;
         self.record.set_true_time(self.sim.elapsed());
+        self.system_clocks.set(self.sim.elapsed());
         self.steps += 1;
         if self.steps.is_multiple_of(CHECK_EVERY) {
             self.check_properties()?;
