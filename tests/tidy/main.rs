@@ -29,10 +29,7 @@ const DEPENDENCIES: [(&str, &[&str]); 26] = [
     ("billing-access", &["billing-env"]),
     ("billing-tls", &["billing-access", "billing-env"]),
     ("billing-observe", &["billing-access", "billing-env"]),
-    (
-        "billing-explain",
-        &["billing-types", "billing-proto", "billing-sheets"],
-    ),
+    ("billing-explain", &["billing-types", "billing-proto"]),
     (
         "billing-page",
         &[
@@ -52,10 +49,15 @@ const DEPENDENCIES: [(&str, &[&str]); 26] = [
     ("billing-store", &["billing-types", "billing-env"]),
     // Only for the version that it prints.
     ("billing-model", &["billing-env"]),
-    ("billing-sheets", &["billing-types"]),
+    ("billing-sheets", &["billing-explain", "billing-types"]),
     (
         "billing-source",
-        &["billing-types", "billing-env", "billing-sheets"],
+        &[
+            "billing-types",
+            "billing-env",
+            "billing-explain",
+            "billing-sheets",
+        ],
     ),
     (
         "billing-rpc",
@@ -85,13 +87,13 @@ const DEPENDENCIES: [(&str, &[&str]); 26] = [
             "billing-access",
             "billing-core",
             "billing-env",
+            "billing-explain",
             "billing-observe",
             "billing-page",
             "billing-proto",
             "billing-raft",
             "billing-rpc",
             "billing-settings",
-            "billing-sheets",
             "billing-store",
             "billing-tls",
         ],
@@ -197,8 +199,8 @@ const RESTRICTED_WORDS: [(&[&str], &[&str], &str); 8] = [
         // These parse amounts, or convert them into a provider's unit.
         &[
             "billing-types",
+            "billing-explain",
             "billing-gate",
-            "billing-sheets",
             "billing-source",
         ],
         "format an amount with billing_types::Money or billing_explain::text",

@@ -4,12 +4,12 @@
 use std::fmt;
 
 use billing_proto::v1::{CorrectAction, EntryKind, RecordAction, RecordEntryRequest};
-use billing_sheets::{BadTime, TimeArg, typed_amount};
 use billing_types::{Currency, OutOfBounds, Reference};
 use jiff::{Timestamp, ZonedDateTime};
 
 use crate::balance::entry_amount;
 use crate::facts::InvoiceFacts;
+use crate::typed::{BadTime, TimeArg, typed_amount};
 
 /// An entry as the operator has typed it.
 pub struct TypedEntry<'a> {

@@ -1,5 +1,6 @@
 //! An invoice as programs and people see it: typed in [`facts`], as JSON and CSV in [`fields`], and
-//! in sentences in [`story`]. [`choices`] decides the answers to its question.
+//! in sentences in [`story`]. [`choices`] decides the answers to its question, and [`typed`]
+//! reads what a person types.
 
 pub mod advice;
 pub mod attempt;
@@ -30,5 +31,6 @@ pub mod slips;
 pub mod story;
 pub mod text;
 pub mod to_collect;
+pub mod typed;
 
 pub use advice::{advice_for, advice_for_step, strike_advice};

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use billing_proto::v1::{self, EntryKind};
-use billing_sheets::TimeArg;
 use jiff::{ZonedDateTime, civil::Date, tz::TimeZone};
 use prost_types::Timestamp;
 
@@ -13,6 +12,7 @@ use crate::balance::kind_name;
 use crate::csv;
 use crate::json::{Json, enum_name, object, time};
 use crate::text::{customer_name, decimal, money};
+use crate::typed::TimeArg;
 
 /// Tells a reader what [`v1::ListMovementsResponse::omits_undated`] means.
 pub const UNDATED_NOTE: &str =

@@ -1,9 +1,10 @@
 //! Single values as text for people: every amount, customer name and date that a program shows
 //! comes from here. Crates below this one format amounts with [`Money`]. Money is never rounded.
 
-pub use billing_sheets::{NameSearch, TimeArg, customer_id, customer_name, folded, zone_name};
 pub use billing_types::money::grouped;
 use billing_types::{Currency, Money};
+
+pub use crate::typed::{NameSearch, TimeArg, customer_id, customer_name, folded, zone_name};
 
 /// `1,250.00 EUR`. The amount stays in minor units, and says so, if `currency` is empty or only a
 /// newer server knows it.

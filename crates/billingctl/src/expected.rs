@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use billing_sheets::{Totals, decimal_amount, typed_amount};
+use billing_explain::typed::{decimal_amount, typed_amount};
+use billing_sheets::Totals;
 use billing_types::{Currency, Money};
 
 /// Parses `412.50 EUR`, `EUR 1.234,50` or `0 EUR`.

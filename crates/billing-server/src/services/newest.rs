@@ -7,10 +7,10 @@ use billing_core::limits::PAGE_MAX;
 use billing_core::{
     CustomerId, InvoiceFilter, Ledger, ListPlace, OutOfBounds, PersonReason, ScanPage,
 };
+use billing_explain::typed::NameSearch;
 use billing_proto::convert::WireEnum;
 use billing_proto::{request, v1};
 use billing_raft::archivist::{IndexedInvoice, NewestPage};
-use billing_sheets::NameSearch;
 use tonic::Status;
 
 use super::archived;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use billing_sheets::TimeArg;
+use billing_explain::typed::TimeArg;
 use clap::{Args, Subcommand};
 
 use super::{

@@ -1,6 +1,6 @@
 //! The arguments of `billingctl doctor`.
 
-use billing_sheets::typed_amount;
+use billing_explain::typed::typed_amount;
 use billing_types::{Currency, Money};
 use clap::Args;
 

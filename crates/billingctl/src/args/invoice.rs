@@ -3,8 +3,8 @@
 use std::{path::PathBuf, time::Duration};
 
 use billing_explain::facts::ActionId;
+use billing_explain::typed::TimeArg;
 use billing_proto::v1::{InvoiceStatus, PersonReason};
-use billing_sheets::TimeArg;
 use billing_types::Money;
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
 

@@ -1,6 +1,6 @@
 //! The arguments of `billingctl invoice movements`.
 
-use billing_sheets::TimeArg;
+use billing_explain::typed::TimeArg;
 use clap::Args;
 
 use super::shared::{Limit, Read, Zone};

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use billing_explain::collection::reason_of_key;
+use billing_explain::typed::TimeArg;
 use billing_proto::v1::{InvoiceStatus, PersonReason};
-use billing_sheets::TimeArg;
 use clap::Args;
 use clap::builder::{
     NonEmptyStringValueParser, PossibleValuesParser, StringValueParser, TypedValueParser,

@@ -31,7 +31,7 @@ pub struct Zone {
     /// The time zone of dates, and of times without an offset: a name such as Europe/Berlin, or
     /// local for that of this machine. Default: UTC, but a time in a file needs an offset or this
     /// flag.
-    #[arg(long, value_name = "ZONE", value_parser = billing_sheets::time_zone)]
+    #[arg(long, value_name = "ZONE", value_parser = billing_explain::typed::time_zone)]
     pub time_zone: Option<TimeZone>,
 }
 
@@ -44,7 +44,7 @@ impl Zone {
 /// Turns a customer's name, as lists show it, into the customer's id. An id stays as it is, and so
 /// does a text that makes no valid id.
 pub fn customer(text: String) -> String {
-    billing_sheets::customer_id(&text).map_or(text, |id| id.to_string())
+    billing_explain::typed::customer_id(&text).map_or(text, |id| id.to_string())
 }
 
 /// Parses a time-out: a duration above zero.

@@ -8,8 +8,8 @@ use std::{
 };
 
 use billing_env::Env;
+use billing_explain::typed::{TimeArg, zone_name};
 use billing_proto::v1;
-use billing_sheets::{TimeArg, zone_name};
 use futures::{Stream, StreamExt};
 use jiff::{Timestamp, ZonedDateTime};
 

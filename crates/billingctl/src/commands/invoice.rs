@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use billing_sheets::{BadTime, TimeArg};
+use billing_explain::typed::{BadTime, TimeArg};
 use billing_types::{CustomerId, InvoiceId, currency::Currency};
 
 use super::{

@@ -4,9 +4,9 @@ use std::{future::ready, ops::Range};
 
 use billing_client::Client;
 use billing_explain::collection::findings_without_invoice;
+use billing_explain::typed::TimeArg;
 use billing_proto::convert::timestamp;
 use billing_proto::v1::{self, InvoiceStatus, PersonReason};
-use billing_sheets::TimeArg;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::{ZonedDateTime, civil::Date};
 use prost_types::Timestamp;

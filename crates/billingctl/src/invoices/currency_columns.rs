@@ -2,9 +2,8 @@
 //! currency of each line to charge. Otherwise `--currency EUR` would turn 90,000 JPY into
 //! 90,000 EUR.
 
-use billing_sheets::{
-    Header, amount_currencies, currencies, folded, has_other_meaning, is_one_of, quoted,
-};
+use billing_explain::typed::{amount_currencies, currencies, folded, has_other_meaning, quoted};
+use billing_sheets::{Header, is_one_of};
 use billing_types::Currency;
 
 use super::{

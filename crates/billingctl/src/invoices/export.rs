@@ -3,9 +3,10 @@
 
 use std::{collections::HashSet, io::Read};
 
+use billing_explain::typed::{folded, quoted, wrong};
 use billing_sheets::{
-    Broken, Column, Entry, Header, Options, Row, Table, Unreadable, folded, is_one_of, quoted,
-    split_offset, split_time, wrong,
+    Broken, Column, Entry, Header, Options, Row, Table, Unreadable, is_one_of, split_offset,
+    split_time,
 };
 use billing_types::Reference;
 use jiff::{

@@ -1,6 +1,7 @@
 //! Tells from an English or German heading what its column says about the money that is owed.
 
-use billing_sheets::{folded, is_one_of};
+use billing_explain::typed::folded;
+use billing_sheets::is_one_of;
 use billing_types::Currency;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,8 @@
 //! Looks for a balance of 0 in the columns that `--ignore-column` names. An operator may ignore a
 //! running balance, which includes earlier invoices. But at 0 even that says that nothing is owed.
 
-use billing_sheets::{Header, folded, is_one_of, quoted};
+use billing_explain::typed::{folded, quoted};
+use billing_sheets::{Header, is_one_of};
 
 use super::{
     headings::names_open_amount,

@@ -1,9 +1,11 @@
 //! Decides how a file writes its amounts and dates, from the flags and its first rows. Asks for a
 //! flag where the file leaves a choice.
 
+use billing_explain::typed::{
+    DecimalMark, amount_currencies, currencies, decimal_amount, quoted, wrong,
+};
 use billing_sheets::{
-    DateOrder, DecimalMark, Header, amount_currencies, currencies, date, decimal_amount, is_one_of,
-    is_rounded, is_workbook_number, quoted, split_offset, split_time, wrong,
+    DateOrder, Header, date, is_one_of, is_rounded, is_workbook_number, split_offset, split_time,
 };
 use billing_types::{AmountMinor, Currency, Money};
 use jiff::{

@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeMap, slice};
 
-use billing_sheets::{Header, folded, is_one_of, quoted};
+use billing_explain::typed::{folded, quoted};
+use billing_sheets::{Header, is_one_of};
 
 use super::{
     columns::{AMOUNT, Cells, STATUS, STATUS_CELL, TRANSACTION_TYPE},

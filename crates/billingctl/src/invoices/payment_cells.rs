@@ -1,10 +1,10 @@
 //! Reads the amounts and dates in a file of payments. A value with two readings is an error that
 //! names the flag which decides it.
 
-use billing_sheets::{
-    DateOrder, DecimalMark, amount_currencies, currencies, date, decimal_amount, folded, is_one_of,
-    is_workbook_number, quoted, split_offset, split_time, thousandths, wrong,
+use billing_explain::typed::{
+    DecimalMark, amount_currencies, currencies, decimal_amount, folded, quoted, thousandths, wrong,
 };
+use billing_sheets::{DateOrder, date, is_one_of, is_workbook_number, split_offset, split_time};
 use billing_types::{Currency, Money};
 use jiff::civil::Date;
 

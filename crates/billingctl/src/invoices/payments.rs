@@ -3,9 +3,8 @@
 
 use std::{collections::HashMap, io::Read};
 
-use billing_sheets::{
-    Broken, Column, Entry, Header, INVOICE_ID, Options, Row, Table, Unreadable, quoted, wrong,
-};
+use billing_explain::typed::{quoted, wrong};
+use billing_sheets::{Broken, Column, Entry, Header, INVOICE_ID, Options, Row, Table, Unreadable};
 use billing_types::{InvoiceId, Reference};
 use jiff::civil::Date;
 

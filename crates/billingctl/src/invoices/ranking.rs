@@ -3,9 +3,8 @@
 
 use std::iter;
 
-use billing_sheets::{
-    Heading, currencies, date, has_other_meaning, is_one_of, split_offset, split_time, thousandths,
-};
+use billing_explain::typed::{currencies, has_other_meaning, thousandths};
+use billing_sheets::{Heading, date, is_one_of, split_offset, split_time};
 
 use super::{
     headings::{
@@ -33,7 +32,7 @@ const NOT_OWED: &str = "paid payment received applied allocated collected settle
     deposit adjust discount fee shipping subtotal quantity qty hours weight zahlung zahlt erhalten \
     eingang skonto rabatt";
 
-/// The position of the heading in a list of [`folded`](billing_sheets::folded) headings.
+/// The position of the heading in a list of [`folded`](billing_explain::typed::folded) headings.
 fn position(list: &str, heading: &Heading) -> Option<u8> {
     let position = list.split(' ').position(|name| name == heading.name)?;
     position.try_into().ok()

@@ -6,9 +6,9 @@ use std::{
     iter, slice, vec,
 };
 
+use billing_explain::typed::{customer_id, quoted, wrong};
 use billing_sheets::{
-    Broken, Entry, Row, Skipped, Table, Unreadable, customer_id, is_formula_error, is_one_of,
-    is_total, quoted, wrong,
+    Broken, Entry, Row, Skipped, Table, Unreadable, is_formula_error, is_one_of, is_total,
 };
 use billing_types::{Currency, CustomerId, InvoiceId, Priority};
 use serde::{Deserialize, Serialize};

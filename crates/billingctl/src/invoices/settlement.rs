@@ -2,7 +2,8 @@
 //! amounts, and marks such as a date of payment. Columns that disagree raise a *question*: the row
 //! is not charged until the operator corrects it or ignores the column.
 
-use billing_sheets::{Header, Mapping, date, folded, is_one_of, quoted, split_offset, split_time};
+use billing_explain::typed::{folded, quoted};
+use billing_sheets::{Header, Mapping, date, is_one_of, split_offset, split_time};
 
 use super::{
     columns::{AMOUNT, STATUS, STATUS_CELL},

@@ -4,7 +4,7 @@
 //! A *series* is the ids with the same letters, such as `FV 1` and `FV 2`. A total begins a new
 //! one.
 
-use billing_sheets::quoted;
+use billing_explain::typed::quoted;
 use billing_types::Currency;
 
 /// Further series count as one, and their rows raise no question.

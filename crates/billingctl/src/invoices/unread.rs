@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use billing_sheets::{folded, is_one_of, quoted};
+use billing_explain::typed::{folded, quoted};
+use billing_sheets::is_one_of;
 use billing_types::Currency;
 
 use super::{

@@ -7,8 +7,9 @@ use std::{
     path::Path,
 };
 
+use billing_explain::typed::quoted;
 use billing_proto::v1;
-use billing_sheets::{Broken, Skipped, Unreadable, quoted};
+use billing_sheets::{Broken, Skipped, Unreadable};
 use tempfile::SpooledTempFile;
 
 use super::{

@@ -1,6 +1,6 @@
 //! An invoice's result with its payments, as the worker hands it to the database.
 
-use billing_sheets::customer_name;
+use billing_explain::typed::customer_name;
 use billing_types::Money;
 
 use crate::row::{Debt, Row};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use billing_sheets::{customer_id, customer_name};
+use billing_explain::typed::{customer_id, customer_name};
 use billing_types::{AmountMinor, Bill, Currency, CustomerId, FencingToken, InvoiceId, Money};
 use serde::{Deserialize, Serialize};
 

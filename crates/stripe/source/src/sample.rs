@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use billing_sheets::{customer_name, quoted};
+use billing_explain::typed::{customer_name, quoted};
 use billing_types::Money;
 use jiff::civil::Date;
 

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use billing_env::Clock;
-use billing_sheets::{Anomalies, InvoiceTerms, Totals, customer_name};
+use billing_explain::typed::customer_name;
+use billing_sheets::{Anomalies, InvoiceTerms, Totals};
 use billing_types::{CustomerId, money::grouped};
 use jiff::civil::Date;
 

@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::fmt;
 
+use billing_explain::typed::customer_name;
 use billing_types::{Currency, Money, money::grouped};
 use jiff::civil::Date;
 
-use crate::text::customer_name;
 use crate::totals::Totals;
 
 /// Further groups of duplicates are counted, and not named.

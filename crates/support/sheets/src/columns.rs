@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
-use crate::text::{folded, wrong};
+use billing_explain::typed::{folded, wrong};
 
 pub const INVOICE_ID: Column = Column::required("invoice_id").id().aliases(
     "invoice invoice# invoiceno invoicenr invoicenum* num no number id docnumber documentnumber \

@@ -3,13 +3,12 @@
 
 use std::ops::RangeInclusive;
 
+use billing_explain::typed::{is_digits, quoted, unanimous};
 use jiff::{
     ToSpan,
     civil::{Date, Time},
     tz::Offset,
 };
-
-use crate::text::{is_digits, quoted, unanimous};
 
 /// Formats with only one reading, if the year has four digits.
 const CLEAR_FORMATS: [&str; 12] = [

@@ -5,11 +5,9 @@ use std::{
     io::{self, Read},
 };
 
-use crate::{
-    Column, Heading, Mapping, Options, Unreadable,
-    records::Records,
-    text::{folded, listed, quoted},
-};
+use billing_explain::typed::{folded, quoted};
+
+use crate::{Column, Heading, Mapping, Options, Unreadable, records::Records, text::listed};
 
 /// The header must be among this many lines at the top.
 const TOP_LINES_MAX: usize = 50;

@@ -2,12 +2,11 @@
 //! `001041` or `2026-03` for a number or a date, and saves that value in its own way: as `1041`, or
 //! as `Mar-26`.
 
+use billing_explain::typed::{folded, is_digits};
 use jiff::{
     ToSpan,
     civil::{Date, date},
 };
-
-use crate::text::{folded, is_digits};
 
 /// Spreadsheets keep this many digits of a number.
 const DIGITS_KEPT: usize = 15;

@@ -10,7 +10,6 @@ use std::{
 use encoding_rs::{UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 
-#[cfg(feature = "workbooks")]
 use crate::workbook::read as read_workbook;
 use crate::{Options, Unreadable};
 
@@ -185,9 +184,3 @@ fn other_format(start: &[u8]) -> Option<&'static str> {
     })
 }
 
-#[cfg(not(feature = "workbooks"))]
-fn read_workbook(_: impl Read, _: &Options) -> Result<(String, Vec<u64>), Unreadable> {
-    Err(Unreadable::Refused(
-        "this program reads no workbooks".to_owned(),
-    ))
-}

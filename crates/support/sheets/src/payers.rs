@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 
+use billing_explain::typed::{customer_id, customer_name};
 use billing_types::CustomerId;
 
 use crate::columns::{CUSTOMER_ID, Column};
 use crate::options::{Options, Unreadable};
 use crate::table::{Broken, Entry, Row, Table};
-use crate::text::{customer_id, customer_name};
 
 const COLUMNS: [Column; 4] = [
     CUSTOMER_ID,

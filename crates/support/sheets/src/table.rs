@@ -3,14 +3,14 @@
 
 use std::io::{self, Read};
 
+use billing_explain::typed::{is_split_amount, quoted, thousandths};
 use encoding_rs::{WINDOWS_1250, WINDOWS_1251, WINDOWS_1252};
 
 use crate::{
     Column, Header, Options, Unreadable,
-    amounts::{is_split_amount, thousandths},
     lines::Lines,
     records::{QUOTE_NOT_CLOSED, Record, Records, Unsplit},
-    text::{is_formula_error, is_rounded, is_total, quoted, without_text_marks},
+    text::{is_formula_error, is_rounded, is_total, without_text_marks},
 };
 
 /// A row that is neither blank nor the header.

@@ -7,12 +7,13 @@ use std::{
     iter::repeat_n,
 };
 
+use billing_explain::typed::quoted;
 use calamine::{Reader, SheetType, SheetVisible, Xlsx};
 use quick_xml::events::Event;
 use zip::ZipArchive;
 
 use crate::{
-    Options, Unreadable, hidden_rows::hidden_rows, quoted, text::listed, workbook_cells::cell_text,
+    Options, Unreadable, hidden_rows::hidden_rows, text::listed, workbook_cells::cell_text,
 };
 
 const PACKED_BYTES_MAX: u64 = 64 << 20;

@@ -2,7 +2,8 @@
 
 use std::{collections::HashSet, io::Read, path::Path};
 
-use billing_sheets::{Broken, Entry, INVOICE_ID, Options, Row, Table, Unreadable, wrong};
+use billing_explain::typed::wrong;
+use billing_sheets::{Broken, Entry, INVOICE_ID, Options, Row, Table, Unreadable};
 use billing_types::InvoiceId;
 
 use super::INVOICES_MAX;

@@ -14,8 +14,8 @@ use std::{
 };
 
 use billing_client::PaymentNews;
+use billing_explain::typed::TimeArg;
 use billing_proto::v1::{ChargeReason, ResolveByExportRequest};
-use billing_sheets::TimeArg;
 use jiff::{Timestamp, ZonedDateTime};
 
 pub use self::matching::STATE_FIRST;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use billing_sheets::{currencies, folded};
+use billing_explain::typed::{currencies, folded};
 use billing_types::{Currency, limits::REFERENCE_LENGTH};
 use jiff::{Timestamp, ToSpan, civil::Date, tz::TimeZone};
 

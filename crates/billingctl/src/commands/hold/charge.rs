@@ -7,8 +7,8 @@ use std::{
 };
 
 use billing_client::{ChargeError, ChargeOutcome, ChargeResult, Client, LookUpOutcome, OwnCharge};
+use billing_explain::typed::{customer_id, typed_amount};
 use billing_proto::{Failure, v1::ChargeReason};
-use billing_sheets::{customer_id, typed_amount};
 use billing_types::Currency;
 use futures::{FutureExt, future::BoxFuture};
 use tokio::sync::oneshot;

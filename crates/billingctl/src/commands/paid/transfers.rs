@@ -7,8 +7,9 @@ use billing_explain::balance::entry_amount;
 use billing_explain::entry::{TypedEntry, check_against_balance, typed_date};
 use billing_explain::facts::EntryFacts;
 use billing_explain::slips::slips;
+use billing_explain::typed::TimeArg;
 use billing_proto::v1::{EntryKind, RecordAction, RecordEntryRequest};
-use billing_sheets::{TimeArg, Totals};
+use billing_sheets::Totals;
 use billing_types::{Currency, Money};
 use jiff::{Timestamp, ZonedDateTime, civil::Date};
 

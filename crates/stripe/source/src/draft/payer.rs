@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use billing_sheets::customer_id;
+use billing_explain::typed::customer_id;
 use billing_types::Currency;
 
 use super::fields::usual_columns;

@@ -40,7 +40,7 @@ pub struct ReconcileArgs {
     #[arg(long, value_name = "DATE")]
     until: Option<String>,
     /// Time zone of the dates, such as UTC or Europe/Berlin [default: that of this machine].
-    #[arg(long, value_name = "ZONE", value_parser = billing_sheets::time_zone)]
+    #[arg(long, value_name = "ZONE", value_parser = billing_explain::typed::time_zone)]
     time_zone: Option<TimeZone>,
     /// Also compare the database that this file describes. Needs only read access to it [default:
     /// the workers' source].
@@ -101,7 +101,7 @@ impl ReconcileArgs {
         let comparison = Comparison::new(worker, source.as_ref())?;
         eprintln!(
             "reading dates in time zone {}",
-            billing_sheets::zone_name(&now)
+            billing_explain::typed::zone_name(&now)
         );
         let mut options = Options {
             period,

@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use anyhow::{Context, ensure};
 use billing_explain::text::date;
-use billing_sheets::TimeArg;
+use billing_explain::typed::TimeArg;
 use jiff::{Timestamp, ZonedDateTime};
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use billing_types::{Currency, Money};
 
-use crate::{
+use super::{
     currencies::{codes_of_sign, of_code_or_sign},
     text::{is_digits, quoted, unanimous, wrong},
 };
@@ -98,7 +98,7 @@ pub fn amount_currencies(text: &str) -> Vec<Currency> {
 }
 
 /// Whether two cells can be one amount that was split at its comma.
-pub(crate) fn is_split_amount(first: &str, second: &str) -> bool {
+pub fn is_split_amount(first: &str, second: &str) -> bool {
     let Some(("", _, unit)) = split_affixes(second) else {
         return false;
     };

@@ -2,7 +2,7 @@
 
 use percent_encoding::percent_decode_str;
 
-use crate::text::folded;
+use super::text::folded;
 
 /// The words of a search, without letter case, accents and punctuation.
 #[derive(Clone, Debug, Default)]

@@ -2,7 +2,7 @@
 
 use billing_types::Currency;
 
-use crate::text::folded;
+use super::text::folded;
 
 /// Currency signs, and the currencies that use them.
 const SIGNS: [(&str, &str); 24] = [
@@ -41,13 +41,13 @@ const CODES_WITH_OTHER_MEANINGS: &str = "ALL AMD BAM BOB BSD BTN CHE COP CRC CUP
     KGS LAK MAD MKD MOP PEN PHP RON RUB SAR SCR SDG SHP SLE SOS SSP STN SVC TMT TOP TRY WST";
 
 /// The codes of the currencies that use this sign, separated by spaces.
-pub(crate) fn codes_of_sign(sign: &str) -> Option<&'static str> {
+pub(super) fn codes_of_sign(sign: &str) -> Option<&'static str> {
     let found = SIGNS.iter().find(|(known, _)| *known == sign);
     found.map(|(_, codes)| *codes)
 }
 
 /// The currencies that a code or a sign may stand for.
-pub(crate) fn of_code_or_sign(text: &str) -> Vec<Currency> {
+pub(super) fn of_code_or_sign(text: &str) -> Vec<Currency> {
     codes_of_sign(text)
         .unwrap_or(text)
         .split(' ')
