@@ -1,0 +1,1 @@
+//! Tests of the Stripe worker with real processes. Build the programs first (`make debug-stripe`).
