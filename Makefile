@@ -1,18 +1,28 @@
-# The commands for users and developers. `make help` lists them.
+# The commands for users and developers. `make help` lists the main ones, and `make help-all` all.
 
 SHELL := /bin/bash
 CARGO ?= cargo
 # The shipped binaries. A build of the whole workspace would give them the simulation's features.
 SHIPPED := -p billing-server -p billingctl -p billing-worker -p billing-sandbox
-# Debug builds select the whole workspace, so that they all have the same features and compile each crate once.
+# The Stripe worker and its tests.
+ANNEX := billing-worker billing-gate billing-source billing-sandbox billing-stripe-tests
+# Debug builds select the whole workspace or one of these two parts. All three give a crate the same features,
+# so it is compiled once. billing-demo has no tests, and brings the product's features with it.
+PRODUCT_PACKAGES := --workspace $(addprefix --exclude ,$(ANNEX))
+ANNEX_PACKAGES := $(addprefix -p ,$(ANNEX) billing-demo)
 DEBUG_BUILD := $(CARGO) build --locked --workspace
+PRODUCT_BUILD := $(CARGO) build --locked $(PRODUCT_PACKAGES)
 # cargo-nextest gives each test a process, a time limit and a printed duration. NEXTEST= runs without it.
 NEXTEST ?= $(shell $(CARGO) nextest --version 2>/dev/null | head -n 1)
 # Many tests wait for timers or for other processes.
 export NEXTEST_TEST_THREADS ?= $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 export RUST_TEST_THREADS ?= $(NEXTEST_TEST_THREADS)
 TEST_RUNNER = $(if $(NEXTEST),nextest run,test)
-RUN_TESTS = $(CARGO) $(TEST_RUNNER) --locked --workspace --no-fail-fast
+RUN_TESTS = $(CARGO) $(TEST_RUNNER) --locked --no-fail-fast --workspace
+RUN_PRODUCT_TESTS = $(CARGO) $(TEST_RUNNER) --locked --no-fail-fast $(PRODUCT_PACKAGES)
+RUN_ANNEX_TESTS = $(CARGO) $(TEST_RUNNER) --locked --no-fail-fast $(ANNEX_PACKAGES)
+# The simulation stays one crate, so these tests of the worker are ignored there.
+SHOP_TESTS := a_story_of_the_fast_shop_is_paid a_sweep_prints_how_often_each_exemption
 # `make test-rest` runs every ignored test but these. Each has a target of its own.
 UPGRADE_TESTS := a_cluster_is_upgraded_node_by_node a_worker_of_0_4_cancels the_money_of_version_0_4_gets_journals
 STRIPE_TYPES_TESTS := every_request_fits_stripes_types
@@ -29,7 +39,7 @@ RUFF := ruff --config line-length=100 --config 'cache-dir="target/ruff"'
 DATA ?= data
 INVOICES ?= 10000
 BENCH ?= all
-SCENARIO ?= swarm
+SCENARIO ?= own_charges
 SEED ?= 1
 STALL ?= 1
 FIRST_SEED ?= 1
@@ -68,7 +78,7 @@ SIM_BUILD := $(CARGO) build --quiet --locked --profile $(SIM_PROFILE) $(SIM_PACK
 # Tests that compute for minutes share that build.
 RUN_OPTIMIZED_TESTS = $(CARGO) $(TEST_RUNNER) --locked --no-fail-fast $(if $(NEXTEST),--cargo-profile,--profile) sim $(SIM_PACKAGE) -p billing-core
 
-.PHONY: help example test cluster dev build check test-all sim debug quick fix demo pictures clean test-rest test-money test-packages \
+.PHONY: help help-all example test test-stripe cluster dev build check test-all sim debug debug-product quick fix demo pictures clean test-rest test-money test-packages \
 	test-programs test-stalls test-journal test-switches test-release test-stripe-types test-upgrade test-faults \
 	test-install sim-one sim-twice sim-events sim-canary sim-binary model bench bench-cost bench-pace bench-peers bench-crowd \
 	bench-failover bench-join bench-python bench-binary peers profiled deb dist wheel npm jar client-versions image image-files release-check \
@@ -76,34 +86,34 @@ RUN_OPTIMIZED_TESTS = $(CARGO) $(TEST_RUNNER) --locked --no-fail-fast $(if $(NEX
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
+# Prints the targets that have a comment after ##, under the headings that begin with ##@.
+LIST_TARGETS = awk -F':.*\#\# ' '/^\#\#@ / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
+	/^[a-z-]+:.*\#\# / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
 help:
-	@awk -F':.*## ' '/^##@ / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
-	/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@$(LIST_TARGETS) | sed '/^$$/,$$d'
 
 ##@ Start here
 
 example: ## three instances of an application charge the same invoices; one is killed, and then the leader
-	$(DEBUG_BUILD) --bin billingd --bin billing-demo --example charge_once
+	$(PRODUCT_BUILD) --bin billingd --bin billing-demo --example charge_once
 	@target/debug/billing-demo own-charges
 
-# The doc tests leave billing-sim out, because `--doc` ignores its `doctest = false`.
-test: export TEST_SIZE := small
-test: debug ## every crate and every promise in a small size, with real processes and a short simulation
-	@status=0; $(RUN_TESTS) || status=$$?; \
+# The doc tests are those of the default members, because `--doc` ignores billing-sim's `doctest = false`.
+test test-stripe: export TEST_SIZE := small
+test: debug-product ## the product's short tests, with real processes and a short simulation
+	@status=0; $(RUN_PRODUCT_TESTS) || status=$$?; \
 	$(if $(NEXTEST),$(CARGO) test --locked --doc || status=$$?;) \
 	printf '%s\n' '' 'Left out, and run by `make test-all`:' \
 	'  the full size of the random tests and searches, and the long tests with real processes;' \
-	'  PostgreSQL and MariaDB, the browser, and the clients for Python, TypeScript and Java;' \
+	'  the browser, and the clients for Python, TypeScript and Java;' \
+	'  the Stripe worker, whose short tests `make test-stripe` runs;' \
 	'  tests that need root, Python, Node, Java, curl or another tool.'; \
 	if [ $$status = 0 ]; then echo 'All other tests passed.'; else echo 'Some tests FAILED: see above.'; fi; exit $$status
 
 cluster: ## three nodes on ports 7101 to 7103, until Ctrl-C (DATA=data; OPERATOR_TOKEN=1 makes you the only operator)
-	$(DEBUG_BUILD) --bin billingd --bin billingctl
+	$(PRODUCT_BUILD) --bin billingd --bin billingctl
 	@$(if $(filter-out 0,$(OPERATOR_TOKEN)),BILLINGD_OPERATOR_TOKEN=true) exec target/debug/billingctl dev --nodes-only --nodes 3 --data '$(DATA)' --exit-with-parent $(ARGS)
-
-dev: ## a node, the sandbox, a worker with its HTTP API, and the web UI, until Ctrl-C (ARGS='--nodes 3 --sample')
-	$(DEBUG_BUILD) --bin billingd --bin billingctl --bin billing-worker --bin billing-sandbox
-	@exec target/debug/billingctl dev --exit-with-parent $(ARGS)
 
 build: ## optimized programs in target/release: billingd, billingctl, billing-worker, billing-sandbox
 	$(CARGO) build --release --locked $(SHIPPED)
@@ -123,27 +133,34 @@ check: ## format and clippy; with their tools also licences, Python, shell scrip
 	@if command -v actionlint >/dev/null; then actionlint .github/workflows/*.yml; \
 	else echo "actionlint is not installed: workflows not checked (conda-forge has it)"; fi
 
-test-all: test-packages test test-rest test-clients test-typescript test-java ## also the full sizes, all databases, the browser and all clients; first names a missing program
+test-all: test-packages test test-stripe test-rest test-clients test-typescript test-java ## also the full sizes, all databases, the browser and all clients; first names a missing program
 
-sim: sim-binary ## simulate clusters with faults (SEEDS=40 FIRST_SEED=1 SCENARIO=swarm; RESUME=FILE continues a sweep; SCENARIO=fast_shop searches for wrong money)
+sim: sim-binary ## simulate own charges and leases on clusters with faults (SEEDS=40 FIRST_SEED=1 SCENARIO=own_charges; RESUME=FILE continues a sweep)
 	@target/$(SIM_PROFILE)/billing-sim sweep --scenario '$(SCENARIO)' $(if $(SEEDS),--seeds '$(SEEDS)') --first-seed '$(FIRST_SEED)' $(if $(RESUME),--resume '$(RESUME)')
+
+model: ## search every order of events around one invoice for a double charge, also without single rules (MODEL='show own')
+	@$(PRODUCT_BUILD) --quiet --bin billing-model
+	@target/debug/billing-model $(MODEL)
+
+help-all: ## all targets: more tests, the Stripe worker, benchmarks and releases
+	@$(LIST_TARGETS)
 
 ##@ While you change the code
 
 # An example turns on the features of the tests. So the tests compile no library again.
-debug: ## the programs in target/debug, for the demo and the tests: unoptimized, and not for production
+debug-product:
+	$(PRODUCT_BUILD) --bin billingd --bin billingctl --bin billing-demo --example charge_once
+
+debug: ## all programs in target/debug, also the Stripe worker's: unoptimized, and not for production
 	$(DEBUG_BUILD) --bin billingd --bin billingctl --bin billing-worker --bin billing-sandbox --bin billing-demo --example charge_once
 
 # Its incremental build of our own crates is kept beside that of `make test`. The first run makes it.
-quick: ## after an edit: the small unit tests, stories, gate and command line (ARGS=NAME chooses)
-	CARGO_INCREMENTAL=1 $(RUN_TESTS) --lib --test stories --test gate --test cli $(ARGS)
+quick: ## after an edit: the product's small unit tests, stories and command line (ARGS=NAME chooses)
+	CARGO_INCREMENTAL=1 $(RUN_PRODUCT_TESTS) --lib --test stories --test cli $(ARGS)
 
 fix: ## format, and apply clippy's own suggestions
 	$(CARGO) fmt --all
-	$(CARGO) clippy --fix --allow-dirty --allow-staged --all-targets
-
-demo: debug ## charge invoices on three nodes, and kill their leader meanwhile (INVOICES=10000, or FILE=my.csv)
-	@target/debug/billing-demo charge-run $(if $(FILE),--file '$(FILE)',--invoices $(INVOICES))
+	$(CARGO) clippy --fix --allow-dirty --allow-staged --workspace --all-targets
 
 # Needs chromium and npm.
 pictures: ## draw the manual's pictures from the month of `billingctl dev --sample` (PICTURES=docs/operate/page)
@@ -174,14 +191,14 @@ test-money: test-packages debug ## the part of test-rest that CI always runs: re
 	$(RUN_TESTS) --test old_logs --test releases -- --ignored $(SKIP_SEPARATE_TESTS)
 	$(RUN_TESTS) --test process -- --ignored $(SKIP_SEPARATE_TESTS) kills:: own_charge:: open_amounts:: source::totals:: source::balances::
 
-test-clients: debug target/tools/python/installed target/clients/java/Adapter.class ## one table of cases for all five clients, on three nodes (ARGS='--client java kill' chooses)
+test-clients: debug-product target/tools/python/installed target/clients/java/Adapter.class ## one table of cases for all five clients, on three nodes (ARGS='--client java kill' chooses)
 	$(CARGO) test --locked --workspace --test clients -- $(ARGS)
 
 test-typescript test-java: export BILLINGD_PROGRAM := $(CURDIR)/target/debug/billingd
-test-typescript: debug proto/typescript/node_modules/.package-lock.json ## the TypeScript package: types, linter, its own tests, and its installation
+test-typescript: debug-product proto/typescript/node_modules/.package-lock.json ## the TypeScript package: types, linter, its own tests, and its installation
 	cd proto/typescript && npm run lint && npm test
 
-test-java: debug ## the Java package: the compiler's warnings, its own tests, and its installation
+test-java: debug-product ## the Java package: the compiler's warnings, its own tests, and its installation
 	$(MAVEN) test
 
 proto/typescript/node_modules/.package-lock.json: proto/typescript/package-lock.json
@@ -227,12 +244,6 @@ test-switches: ## the ledger's invariants and a node's self-check notice a safet
 test-release: build ## with a release build of billingd: a node whose state differs from the majority's must exit
 	TESTED_BILLINGD=target/release/billingd $(RUN_TESTS) --test process -- --include-ignored divergence::
 
-# This version of Stripe's package is generated from the API version in profiles.toml.
-test-stripe-types: ## compare the gate's requests with Stripe's generated types; installs them into target/tools
-	python3 -m venv target/tools/stripe-types
-	target/tools/stripe-types/bin/pip install --quiet --disable-pip-version-check stripe==10.12.0
-	PYTHON='$(CURDIR)/target/tools/stripe-types/bin/python' $(RUN_TESTS) --test gate -- --ignored $(STRIPE_TYPES_TESTS)
-
 test-upgrade: debug ## upgrade a cluster from the newest release during a charge run; builds that release first, from the history (UPGRADE_FROM=0.1 or all)
 	$(RUN_TESTS) --test releases -- --ignored $(UPGRADE_TESTS)
 
@@ -245,9 +256,30 @@ test-install: target/tools/python/installed $(BUILD_PROGRAMS) ## follow the inst
 	@tests/install/run.py '$(PROGRAMS)' $(ARGS)
 	@$(if $(ARGS),:,target/tools/python/bin/python -B tests/install/own_charge.py '$(PROGRAMS)')
 
-##@ Simulation and model
+##@ The Stripe worker
 
-sim-one: sim-binary ## one simulated run, repeatable: SEED=3053 SCENARIO=swarm (ARGS=-v shows every event; WITHOUT=TakeOverKeepsKey switches that rule off)
+dev: ## a node, the sandbox, a worker with its HTTP API, and the web UI, until Ctrl-C (ARGS='--nodes 3 --sample')
+	$(DEBUG_BUILD) --bin billingd --bin billingctl --bin billing-worker --bin billing-sandbox
+	@exec target/debug/billingctl dev --exit-with-parent $(ARGS)
+
+demo: debug ## workers charge invoices on three nodes, whose leader is killed meanwhile (INVOICES=10000, or FILE=my.csv)
+	@target/debug/billing-demo charge-run $(if $(FILE),--file '$(FILE)',--invoices $(INVOICES))
+
+test-stripe: debug ## the short tests of the worker, its gate, its tables and the sandbox
+	@status=0; $(RUN_ANNEX_TESTS) || status=$$?; \
+	$(if $(NEXTEST),$(CARGO) test --locked $(ANNEX_PACKAGES) --doc || status=$$?;) \
+	$(RUN_PRODUCT_TESTS) --test smoke -- --ignored $(SHOP_TESTS) || status=$$?; \
+	if [ $$status != 0 ]; then echo 'Some tests FAILED: see above.'; fi; exit $$status
+
+# This version of Stripe's package is generated from the API version in profiles.toml.
+test-stripe-types: ## compare the gate's requests with Stripe's generated types; installs them into target/tools
+	python3 -m venv target/tools/stripe-types
+	target/tools/stripe-types/bin/pip install --quiet --disable-pip-version-check stripe==10.12.0
+	PYTHON='$(CURDIR)/target/tools/stripe-types/bin/python' $(RUN_TESTS) --test gate -- --ignored $(STRIPE_TYPES_TESTS)
+
+##@ Simulation
+
+sim-one: sim-binary ## one simulated run, repeatable: SEED=3053 SCENARIO=own_charges (ARGS=-v shows every event; WITHOUT=OwnAttemptSentOnce switches that rule off)
 ifdef WITHOUT
 	@target/$(SIM_PROFILE)/billing-sim-sabotaged run '$(SCENARIO)' --seed '$(SEED)' --without '$(WITHOUT)' $(ARGS)
 else
@@ -265,10 +297,6 @@ sim-canary: sim-binary ## switches off each safety rule in turn and checks that 
 
 sim-binary:
 	@$(SIM_BUILD)
-
-model: ## search every order of events around one invoice for a double charge, also without single rules (MODEL='show not-sticky/second-key')
-	@$(DEBUG_BUILD) --quiet --bin billing-model
-	@target/debug/billing-model $(MODEL)
 
 ##@ Benchmarks
 
