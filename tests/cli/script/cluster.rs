@@ -131,7 +131,7 @@ impl Node {
                 fsync_p99_us: 250_000,
                 disk_free_bytes: 20 << 20,
                 disk_full: true,
-                version: "0.8.0".into(),
+                version: "9.0.0".into(),
                 format: 2,
                 release: 3,
                 term: 4,
