@@ -19,7 +19,7 @@ const PAGE: u32 = 1_000;
 
 /// Starts a cluster of one node. `create_data` gets the path of its data folder and the value of
 /// `--peers`.
-async fn start(
+pub async fn start(
     host: NodeHost,
     folder: &Path,
     create_data: impl FnOnce(&Path, &str) -> Result<()>,

@@ -256,7 +256,7 @@ async fn the_folder_of_billingctl_dev_gives_the_same_answers_and_charges_on() ->
 }
 
 /// Fails unless `billingctl invoice SUBCOMMAND` prints the rows and columns of the recorded file.
-async fn check_csv(cluster: &Cluster, subcommand: &str, recorded: &Path) -> Result<()> {
+pub async fn check_csv(cluster: &Cluster, subcommand: &str, recorded: &Path) -> Result<()> {
     let listed = cluster
         .billingctl(&["invoice", subcommand, "-o", "csv"])
         .await?;
@@ -269,11 +269,11 @@ async fn check_csv(cluster: &Cluster, subcommand: &str, recorded: &Path) -> Resu
 }
 
 /// Rewrites the recorded list as the release prints it after a restore. Charges are paused then, so
-/// an own charge that is due needs a person.
-fn pause_own_charges(list: &Path) -> Result<()> {
+/// an own charge that is due needs a person. The ids of own charges begin with `prefix`.
+pub fn pause_own_charges(list: &Path, prefix: &str) -> Result<()> {
     let mut paused = String::new();
     for line in fs::read_to_string(list)?.split_inclusive('\n') {
-        if line.starts_with("own-") {
+        if line.starts_with(prefix) {
             paused += &line.replace(",AWAITS_APPLICATION,,", ",NEEDS_PERSON,CHARGES_PAUSED,");
         } else {
             paused += line;
@@ -292,7 +292,7 @@ async fn the_backup_of_billingctl_dev_keeps_every_balance() -> Result<()> {
         let backup = files.join("ledger.backup");
         let host = host_at_time_of(&backup)?;
         let mut cluster = restore_on(host, &backup, &files.join("restored")).await?;
-        pause_own_charges(&files.join("invoices.csv"))?;
+        pause_own_charges(&files.join("invoices.csv"), "own-")?;
         let compared = check_csv(&cluster, "list", &files.join("invoices.csv")).await;
         compared.context(release.version)?;
         cluster.stop().await?;

@@ -44,6 +44,18 @@ const ANNOUNCED: [(&str, &str, &str); 9] = [
 pub struct Facts(pub BTreeMap<String, BTreeSet<String>>);
 
 impl Facts {
+    /// Reads the format of a file. Several lines may have the same subject.
+    pub fn parse(text: &str) -> Result<Facts> {
+        let mut parsed = Facts::default();
+        for line in text.lines() {
+            let (subject, facts) = line.split_once('\t').context("a line without facts")?;
+            for fact in facts.split('\t') {
+                parsed.add(subject, fact);
+            }
+        }
+        Ok(parsed)
+    }
+
     pub fn add(&mut self, subject: &str, fact: impl Into<String>) {
         let facts = self.0.entry(subject.to_owned()).or_default();
         facts.insert(fact.into());
@@ -102,13 +114,7 @@ impl Facts {
         }
         let shown = || format!("{name} of version {}", release.version);
         let text = fs::read_to_string(&path).with_context(shown)?;
-        let mut released = Facts::default();
-        for line in text.lines() {
-            let (subject, facts) = line.split_once('\t').context("a line without facts")?;
-            for fact in facts.split('\t') {
-                released.add(subject, fact);
-            }
-        }
-        self.check_includes(&released).with_context(shown)
+        self.check_includes(&Facts::parse(&text)?)
+            .with_context(shown)
     }
 }

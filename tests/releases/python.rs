@@ -24,7 +24,7 @@ const PRINT_API: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases/pyt
 
 /// A Python that imports `billingd` from this folder. `None`: gRPC's package is missing, and the
 /// test is reported as skipped.
-fn python_with_client(folder: &Path) -> Result<Option<Command>> {
+pub fn python_with_client(folder: &Path) -> Result<Option<Command>> {
     // Without this file, Python would silently import an installed client.
     let package = folder.join("billingd/__init__.py");
     ensure!(package.is_file(), "{} is missing", package.display());
@@ -66,11 +66,7 @@ fn the_client_keeps_its_names_signatures_and_exceptions() -> Result<()> {
     let Some(mut python) = python_with_client(Path::new(TODAYS_CLIENT))? else {
         return Ok(());
     };
-    let mut facts = Facts::default();
-    for line in run(python.arg(PRINT_API))?.expect(0, &[])?.lines() {
-        let (subject, fact) = line.split_once('\t').context("a line without a fact")?;
-        facts.add(subject, fact);
-    }
+    let facts = Facts::parse(&run(python.arg(PRINT_API))?.expect(0, &[])?)?;
     since(PYTHON_CLIENT).try_for_each(|release| facts.check(release, "python.txt"))
 }
 
@@ -97,7 +93,7 @@ async fn a_released_client_works_with_todays_node() -> Result<()> {
 }
 
 /// The folders of the release's own client and of today's.
-fn both_clients(release: &Release) -> [PathBuf; 2] {
+pub fn both_clients(release: &Release) -> [PathBuf; 2] {
     [release.folder().join("python"), TODAYS_CLIENT.into()]
 }
 

@@ -1,11 +1,9 @@
 //! Which released version has which feature. The table of the versions is `RELEASES` in
 //! billing-testkit.
 //!
-//! To add a version, add its row there, and its folder in `tests/released/`. Copy `billingd/` and
-//! `tests/one_node.py` from `proto/python` to `python/` in that folder, and
-//! `docs/reference/openapi-leases.json` to the folder itself. `python/tests/own_charges.py` is the
-//! program that has made the own charges in its `api.tar.xz`. Then run these tests with its
-//! programs and `RECORD_RELEASE=VERSION`, which writes its facts there. Never record one again.
+//! To add a version, add its row there, and its folder in `tests/released/`, whose README lists the
+//! files. Then run these tests with the version's programs and sources and
+//! `RECORD_RELEASE=VERSION`, which writes its facts there. Never record one again.
 
 pub use billing_testkit::harness::{RELEASES, Release};
 
@@ -21,6 +19,12 @@ pub const PYTHON_CLIENT: u32 = 4;
 pub const HTTP_LEASES: u32 = 5;
 /// The first number with own charges.
 pub const OWN_CHARGES: u32 = 6;
+/// The first number with pending payments, later news and changes of an own invoice.
+pub const OWN_LIVES: u32 = 7;
+/// The first number with the packages for TypeScript and Java.
+pub const PACKAGES: u32 = 7;
+/// The first number whose nodes name their ledger.
+pub const LEDGER_NAMES: u32 = 7;
 
 /// The releases with this number or a higher one.
 pub fn since(number: u32) -> impl Iterator<Item = &'static Release> {

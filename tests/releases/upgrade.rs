@@ -29,7 +29,7 @@ use serde_json::Value;
 
 use crate::{
     leadership::{NODE_FLAGS, check_changes_of_leader, make_leader},
-    table::{ARCHIVE, OWN_CHARGES, RELEASES, Release},
+    table::{ARCHIVE, LEDGER_NAMES, OWN_CHARGES, RELEASES, Release},
 };
 
 /// How many settled invoices a released node keeps in memory. It archives the older ones.
@@ -256,16 +256,24 @@ impl Upgrade {
         Ok(())
     }
 
-    /// Node 1 is new, and node 3 is old. The ledger's name is its id, and a client that sets it uses
-    /// only the node that can check it.
-    async fn check_ledger_name(&self) -> Result<()> {
+    /// Node 1 is new, and node 3 is old. A client that sets the ledger's name uses only the nodes
+    /// that can check it. A ledger from before the names has its id as its name.
+    async fn check_ledger_name(&self, release: &Release) -> Result<()> {
         let ledger = self.client_of(1, TIMEOUT)?.ledger(true).await?;
-        ensure!(ledger.ledger_name == ledger.ledger_id, "{ledger:?}");
         let named = |id, deadline| {
             let client = Client::builder().endpoints([self.cluster.endpoint(id)]);
-            client.ledger(&ledger.ledger_id).deadline(deadline).build()
+            client
+                .ledger(&ledger.ledger_name)
+                .deadline(deadline)
+                .build()
         };
         named(1, TIMEOUT)?.status().await?;
+        if release.number >= LEDGER_NAMES {
+            ensure!(ledger.ledger_name != ledger.ledger_id, "{ledger:?}");
+            named(3, TIMEOUT)?.get_invoice(NOT_DUE, true).await?;
+            return Ok(());
+        }
+        ensure!(ledger.ledger_name == ledger.ledger_id, "{ledger:?}");
         let unchecked = named(3, PATIENCE)?.get_invoice(NOT_DUE, true).await;
         ensure!(
             matches!(&unchecked, Err(why) if why.to_string().contains("does not name its ledger")),
@@ -695,7 +703,7 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
     if release.number >= OWN_CHARGES {
         test.make_own_charges().await?;
     }
-    test.check_ledger_name().await?;
+    test.check_ledger_name(release).await?;
 
     // Node 3 leads, so a new node forwards to an old leader.
     let client = test.client_of(1, TIMEOUT)?;

@@ -717,3 +717,14 @@ functions! {
         fn is_beyond(this: &This, recorded: v1::DisputeStage) -> bool;
     }
 }
+
+// Since version 0.7.
+
+functions! {
+    PaidBy: {
+        fn customer(this: &This) -> Option<&str>;
+    }
+    ProviderReturn: {
+        fn loss_above(this: &This, charge: &ProviderCharge) -> Option<String>;
+    }
+}

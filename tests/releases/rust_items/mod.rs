@@ -77,6 +77,7 @@ macro_rules! traits {
 
 mod client;
 mod gate;
+mod own_payments;
 
 fn any<T>() -> T {
     unreachable!("this code is only compiled")

@@ -25,13 +25,14 @@ pub struct Release {
 }
 
 /// Oldest first. `tests/releases/table.rs` says how to add one.
-pub static RELEASES: [Release; 6] = [
+pub static RELEASES: [Release; 7] = [
     Release::new("0.1", "ff7b829", 1),
     Release::new("0.2", "27cb240", 2),
     Release::new("0.3", "1f04459", 3),
     Release::new("0.4", "dc7e543", 4),
     Release::new("0.5", "6b8c81c", 5),
     Release::new("0.6", "5d241035", 6),
+    Release::new("0.7", "006cc36f", 7),
 ];
 
 impl Release {

@@ -1,0 +1,35 @@
+package billingd;
+
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.Objects;
+
+/** Refuses wrong arguments before anything is sent. The ledger checks the rest. */
+final class Arguments {
+    private Arguments() {}
+
+    static void require(boolean condition, String message) {
+        if (!condition) {
+            throw new IllegalArgumentException(message);
+        }
+    }
+
+    /** Refuses half of a surrogate pair, because Java would send it as "?" and so merge two ids. */
+    static String text(String name, String text) {
+        Objects.requireNonNull(text, name + " is required");
+        require(StandardCharsets.UTF_8.newEncoder().canEncode(text), name + " is no Unicode text");
+        return text;
+    }
+
+    static long amount(String name, long amount) {
+        require(amount > 0, name + " must be above zero: " + amount);
+        return amount;
+    }
+
+    /** Refuses zero too, because the cluster would take it for its default. */
+    static Duration positive(String name, Duration time) {
+        Objects.requireNonNull(time, name + " is required");
+        require(Deadline.capped(time).toMillis() > 0, name + " must be at least 1 ms: " + time);
+        return Deadline.capped(time);
+    }
+}

@@ -1,0 +1,172 @@
+package billingd;
+
+import java.time.Duration;
+import java.util.concurrent.Future;
+
+/**
+ * Runs the application's function under a permission, and reports its outcome. A lost lease does
+ * not stop the function, because its request may be on its way. No interrupt stops the report.
+ */
+final class Attempt {
+    private static final int RENEWALS_PER_TTL = 3;
+    private static final long RENEWAL_PAUSE_MS_MIN = 100;
+
+    private final Nodes nodes;
+    private final RunningCharges running;
+    private final ChargeRequest request;
+    private final Permission permission;
+    private final String key;
+    private final String token;
+    private volatile Deadline leaseUntil;
+    private Outcome outcome = notStarted("the function has not started");
+    /** Whether the function, or work that it has started, may still send. */
+    private boolean mayGoOn;
+
+    Attempt(Nodes nodes, RunningCharges running, ChargeRequest request, Reply granted) {
+        this.nodes = nodes;
+        this.running = running;
+        this.request = request;
+        this.permission = new Permission(granted.body(), granted.sentAt());
+        this.key = granted.body().text("key");
+        this.token = granted.body().text("token");
+        this.leaseUntil = Lease.deadlineOf(granted);
+    }
+
+    ChargeResult run(SendFunction send) throws Exception {
+        try {
+            Future<?> renewals = Threads.POOL.submit(this::renewUntilCancelled);
+            try {
+                sendIfAllowed(send);
+            } finally {
+                permission.end();
+                renewals.cancel(true);
+            }
+        } catch (Throwable failure) {
+            try {
+                report();
+            } catch (NotReported notReported) {
+                failure.addSuppressed(notReported);
+            }
+            throw failure;
+        }
+        return new ChargeResult(outcome, report());
+    }
+
+    private void sendIfAllowed(SendFunction send) throws Exception {
+        Threads.refuseIfInterrupted();
+        if (running.isStopped()) {
+            outcome = notStarted("the client was stopped");
+            return;
+        }
+        boolean hasLostLease = request.lease() != null && request.lease().lost();
+        if (hasLostLease || leaseUntil.hasPassed() || !permission.maySend()) {
+            outcome = notStarted("the permission came too late");
+            return;
+        }
+        mayGoOn = true;
+        outcome = new Unknown("the function has returned no outcome");
+        try {
+            noteReturned(send.send(permission));
+        } catch (Throwable failure) {
+            // Only the class's name, because an exception's text can contain a secret.
+            outcome = new Unknown("the function has thrown " + failure.getClass().getName());
+            Failures.keepInterrupt(failure);
+            mayGoOn = Failures.mayLeaveWork(failure) || Thread.currentThread().isInterrupted();
+            throw failure;
+        }
+    }
+
+    private void noteReturned(Outcome returned) {
+        if (returned == null) {
+            return;
+        }
+        if (!isPayment(returned) && Thread.currentThread().isInterrupted()) {
+            // The function may have caught the interrupt while its request was on its way.
+            outcome = new Unknown("the function was interrupted");
+            return;
+        }
+        permission.end();
+        if (returned instanceof NotSent && permission.isInUse()) {
+            outcome = new Unknown("another thread has the permission, and may send");
+            return;
+        }
+        // A catch block that returns Unknown hides an interrupt or a future's time-out from us.
+        mayGoOn = returned instanceof Unknown;
+        outcome = returned;
+        if (returned instanceof Charged charged
+                && charged.amountMinor() != null
+                && charged.amountMinor() <= 0) {
+            outcome = new Unknown("the payment " + charged.paymentId() + " has no positive amount");
+            Log.warn("attempt %s is reported as %s", key, outcome);
+        }
+    }
+
+    /** Ends with an exception when it is cancelled, or when the cluster refuses a renewal. */
+    private void renewUntilCancelled() {
+        Json lease = new Json().put("id", request.invoiceId()).put("token", token);
+        while (true) {
+            long pauseMs = leaseUntil.remaining().toMillis() / RENEWALS_PER_TTL;
+            Threads.sleep(Duration.ofMillis(Math.max(pauseMs, RENEWAL_PAUSE_MS_MIN)));
+            Deadline never = Deadline.after(Deadline.FOREVER);
+            leaseUntil = Lease.deadlineOf(nodes.callDespiteDenials("leases/renew", lease, never));
+        }
+    }
+
+    private ChargeState report() {
+        RunningCharges.Work work = running.addReport();
+        try {
+            request.endLease();
+            Json report = Wire.outcome(outcome)
+                    .put("key", key)
+                    .put("token", token)
+                    .put("function_ended", mayLookUpEndAttempt());
+            Duration first = Deadline.min(nodes.timeout(), request.reportFor());
+            try {
+                return finish(report, first);
+            } catch (Unavailable unavailable) {
+                if (first.equals(request.reportFor())) {
+                    throw unavailable;
+                }
+            }
+            // If the process is killed meanwhile, this line is all that is left of the outcome.
+            Log.warn("no node has taken %s for attempt %s yet", outcome, key);
+            return finish(report, request.reportFor().minus(first));
+        } catch (RuntimeException | OutOfMemoryError error) {
+            NotReported notReported = new NotReported(key, outcome, error);
+            Log.warn("%s", notReported.getMessage());
+            throw notReported;
+        } finally {
+            work.end();
+        }
+    }
+
+    private ChargeState finish(Json report, Duration limit) {
+        Deadline until = Deadline.after(limit);
+        return Threads.despiteInterrupts(
+                () -> Wire.state(nodes.callDespiteDenials("charges/finish", report, until).body()));
+    }
+
+    /**
+     * Whether a later "no payment" may free the invoice without a person. Nothing of the function
+     * may still send, and the look-up must search for the name that the function has sent.
+     */
+    private boolean mayLookUpEndAttempt() {
+        if (permission.wasOnlyNameRead(request.sendsReference() ? "key" : "reference")) {
+            Log.warn(
+                    "no look-up can find attempt %s: send the reference with sendsReference(true),"
+                            + " and the key without it",
+                    key);
+            return false;
+        }
+        return !mayGoOn && (isPayment(outcome) || !permission.isInUse());
+    }
+
+    private static boolean isPayment(Outcome outcome) {
+        return outcome instanceof Charged || outcome instanceof Pending;
+    }
+
+    /** The function has not run, so the next attempt has the shortest wait. */
+    private static NotSent notStarted(String why) {
+        return new NotSent(why, Duration.ofSeconds(1));
+    }
+}

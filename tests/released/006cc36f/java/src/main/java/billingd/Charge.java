@@ -1,0 +1,70 @@
+package billingd;
+
+/**
+ * One call of {@code chargeOnce}: a look-up if the cluster asks for it, and at most one attempt.
+ * The cluster decides what an answer proves: see docs/internals/own-payments.md.
+ */
+record Charge(Nodes nodes, RunningCharges running, ChargeRequest request, String holder) {
+    /** How often Begin gets a new request id because another copy has used the last one up. */
+    private static final int REISSUES_MAX = 3;
+
+    ChargeResult run(SendFunction send) throws Exception {
+        Begin.Answer answer = begin();
+        if (request.lookUp() != null && !answer.lookUpTicket().isEmpty()) {
+            ChargeState state = lookUp(answer.refusal(), answer.lookUpTicket());
+            if (!mayBeFree(state)) {
+                return new ChargeResult(null, state);
+            }
+            answer = begin();
+        }
+        if (answer.granted() == null) {
+            return new ChargeResult(null, answer.refusal());
+        }
+        return new Attempt(nodes, running, request, answer.granted()).run(send);
+    }
+
+    private Begin.Answer begin() {
+        for (int reissues = 0; ; reissues++) {
+            if (running.isStopped()) {
+                throw new ClientStopped();
+            }
+            if (request.lease() != null) {
+                request.lease().check();
+            }
+            try {
+                return new Begin(nodes, running, request, holder).ask();
+            } catch (Refused refused) {
+                boolean isUsedUp =
+                        refused.reason().equals("LEASE_ENDED") && request.lease() == null;
+                if (!isUsedUp || reissues == REISSUES_MAX) {
+                    throw refused;
+                }
+            }
+        }
+    }
+
+    private ChargeState lookUp(ChargeState asked, String ticket) throws Exception {
+        LookUpOutcome found;
+        try {
+            found = request.lookUp().lookUp(new LookUp(asked, request.sendsReference()));
+        } catch (Exception failure) {
+            Failures.keepInterrupt(failure);
+            throw failure;
+        }
+        if (found == null) {
+            Log.warn("the look-up of attempt %s has returned null, not an answer", asked.key());
+            return asked;
+        }
+        // After an interrupt this sends nothing, so a search that was cut short does not count.
+        Json answer = Wire.answer(found).put("key", asked.key()).put("ticket", ticket);
+        return Wire.state(nodes.call("charges/answer-look-up", answer));
+    }
+
+    /** Under the caller's own lease, the state is HELD, and only Begin can say more. */
+    private boolean mayBeFree(ChargeState state) {
+        if (request.lease() != null && state.reason() == ChargeReason.HELD) {
+            return true;
+        }
+        return state.reason() == ChargeReason.NOT_BEFORE && state.waitTime().isZero();
+    }
+}

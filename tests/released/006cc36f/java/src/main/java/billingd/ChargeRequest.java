@@ -1,0 +1,186 @@
+package billingd;
+
+import java.time.Duration;
+import java.util.Objects;
+
+/** An invoice, and how to charge it. Immutable, so it can be used again and by several threads. */
+public final class ChargeRequest {
+    private final Json fields;
+    private final LookUpFunction lookUp;
+    private final Lease lease;
+    private final Duration reportFor;
+
+    private ChargeRequest(Builder builder) {
+        // A node before version 0.7 refuses this field, so it permits no charge whose report it
+        // would refuse.
+        this.fields = builder.fields.copy().put("has_look_up", builder.lookUp != null);
+        this.lookUp = builder.lookUp;
+        this.lease = builder.lease;
+        this.reportFor = builder.reportFor;
+    }
+
+    /** One debt must always have the same id. The total, currency and customer are required too. */
+    public static Builder builder(String invoiceId) {
+        return new Builder(invoiceId);
+    }
+
+    /** Your id of the invoice. */
+    public String invoiceId() {
+        return fields.text("invoice_id");
+    }
+
+    Json fields(String defaultHolder) {
+        return fields.has("holder") ? fields.copy() : fields.copy().put("holder", defaultHolder);
+    }
+
+    boolean sendsReference() {
+        return fields.flag("sends_reference");
+    }
+
+    LookUpFunction lookUp() {
+        return lookUp;
+    }
+
+    Lease lease() {
+        return lease;
+    }
+
+    Duration reportFor() {
+        return reportFor;
+    }
+
+    void endLease() {
+        if (lease != null) {
+            lease.endWithoutLoss("the report of its charge has ended it");
+        }
+    }
+
+    /** Collects the settings of a charge. Throws at once for a wrong one. */
+    public static final class Builder {
+        private final Json fields = new Json();
+        private LookUpFunction lookUp;
+        private Lease lease;
+        private Duration reportFor = Duration.ofMinutes(5);
+
+        private Builder(String invoiceId) {
+            fields.put("invoice_id", Arguments.text("invoiceId", invoiceId));
+        }
+
+        /** The whole invoice in the currency's minor unit, such as cents. */
+        public Builder totalMinor(long totalMinor) {
+            fields.put("total_minor", Arguments.amount("totalMinor", totalMinor));
+            return this;
+        }
+
+        /** The ISO 4217 code in upper case. */
+        public Builder currency(String currency) {
+            fields.put("currency", Arguments.text("currency", currency));
+            return this;
+        }
+
+        /** Your id of the customer. */
+        public Builder customerId(String customerId) {
+            fields.put("customer_id", Arguments.text("customerId", customerId));
+            return this;
+        }
+
+        /** What to charge, if less than the total is due. It must be exactly what is due. */
+        public Builder amountMinor(long amountMinor) {
+            fields.put("amount_minor", Arguments.amount("amountMinor", amountMinor));
+            return this;
+        }
+
+        /**
+         * A number that you raise with each change of the invoice. A higher one corrects the total,
+         * and also the customer and the currency while no money is recorded. A lower one gets the
+         * reason OUTDATED. Without it, other values than the recorded ones are refused.
+         */
+        public Builder version(long version) {
+            Arguments.require(version >= 0, "version must not be negative: " + version);
+            fields.put("version", version);
+            return this;
+        }
+
+        /** The name that operators see. Default: the client's. */
+        public Builder holder(String holder) {
+            fields.put("holder", Arguments.text("holder", holder));
+            return this;
+        }
+
+        /** For how long the lease outlasts this process, from 1 to 300 seconds. Default: 30. */
+        public Builder ttl(Duration ttl) {
+            fields.put("ttl_ms", Arguments.positive("ttl", ttl).toMillis());
+            return this;
+        }
+
+        /** For how long after the permission you may send. Default: a minute. */
+        public Builder sendWindow(Duration sendWindow) {
+            fields.put("send_window_ms", Arguments.positive("sendWindow", sendWindow).toMillis());
+            return this;
+        }
+
+        /**
+         * The longest time from sending until the provider's records show the charge. Default: five
+         * minutes. Required with a look-up, because a provider's search can lag by 36 hours.
+         */
+        public Builder inFlight(Duration inFlight) {
+            fields.put("in_flight_ms", Arguments.positive("inFlight", inFlight).toMillis());
+            return this;
+        }
+
+        /**
+         * For how long the provider promises to honour an idempotency key. Set it only if you send
+         * the key or the reference as one. The next caller then continues an unknown attempt.
+         */
+        public Builder keysHonoured(Duration time) {
+            fields.put("keys_honoured_ms", Arguments.positive("keysHonoured", time).toMillis());
+            return this;
+        }
+
+        /**
+         * Whether you give the provider {@link Permission#reference} in place of the key. Only a
+         * caller with the same setting continues the attempt or looks it up.
+         */
+        public Builder sendsReference(boolean sendsReference) {
+            fields.put("sends_reference", sendsReference);
+            return this;
+        }
+
+        /**
+         * Asks the provider about an earlier attempt that is pending or unknown, at most once in a
+         * call. If its answer frees the invoice, the same call goes on to send.
+         */
+        public Builder lookUp(LookUpFunction lookUp) {
+            this.lookUp = Objects.requireNonNull(lookUp, "lookUp");
+            return this;
+        }
+
+        /** A lease on the invoice that you hold already. The report of the outcome ends it. */
+        public Builder lease(Lease lease) {
+            String invoiceId = fields.text("invoice_id");
+            Arguments.require(
+                    lease.invoiceId().equals(invoiceId),
+                    "the lease is on " + lease.invoiceId() + ", and not on " + invoiceId);
+            fields.put("token", Long.toString(lease.token()));
+            this.lease = lease;
+            return this;
+        }
+
+        /** For how long the report is repeated while no node takes it. Default: five minutes. */
+        public Builder reportFor(Duration reportFor) {
+            this.reportFor = Arguments.positive("reportFor", reportFor);
+            return this;
+        }
+
+        /** Throws {@code IllegalArgumentException} if a required setting is missing. */
+        public ChargeRequest build() {
+            Arguments.require(fields.has("total_minor"), "totalMinor is required");
+            Arguments.require(fields.has("currency"), "currency is required");
+            Arguments.require(fields.has("customer_id"), "customerId is required");
+            Arguments.require(
+                    lookUp == null || fields.has("in_flight_ms"),
+                    "lookUp needs inFlight: the longest time until the search shows a payment");
+            return new ChargeRequest(this);
+        }
+    }
+}

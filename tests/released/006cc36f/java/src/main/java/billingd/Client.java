@@ -1,0 +1,263 @@
+package billingd;
+
+import java.time.Duration;
+import java.time.Instant;
+import java.util.List;
+import java.util.Objects;
+
+/**
+ * Calls the nodes of one cluster. Make one for your process, and share it between threads.
+ *
+ * <p>Every call is safe to repeat, and may throw {@link Refused} or {@link Unavailable}. No call
+ * clears its thread's interrupt flag.
+ */
+public final class Client implements AutoCloseable {
+    private static final String RETRY_PROPERTY = "jdk.httpclient.enableAllMethodRetry";
+
+    private final Nodes nodes;
+    private final String holder;
+    private final RunningCharges running = new RunningCharges();
+    private final Thread atExit = new Thread(this::finishReports, "billingd exit");
+    private volatile boolean isClosed;
+
+    Client(Nodes nodes, String holder) {
+        this.nodes = nodes;
+        this.holder = holder;
+        try {
+            Runtime.getRuntime().addShutdownHook(atExit);
+        } catch (IllegalStateException alreadyExiting) {
+            Log.noteExit();
+        }
+    }
+
+    /** Takes the URL of every node, such as {@code http://127.0.0.1:8101}, separated by commas. */
+    public static ClientBuilder builder(String endpoints) {
+        return builder(List.of(Arguments.text("endpoints", endpoints).split(",", -1)));
+    }
+
+    /** Takes the URL of every node. The client calls no others. */
+    public static ClientBuilder builder(List<String> endpoints) {
+        return new ClientBuilder(endpoints);
+    }
+
+    /**
+     * Calls {@code send} if this process may charge the invoice now, and records what it returns.
+     * Any number of processes may call this for the same invoice, also after any exception.
+     *
+     * <p>An interrupt before {@code send} leaves the invoice free. One during it means an unknown
+     * outcome, unless it returns a payment. One after it does not stop the report.
+     *
+     * @throws NotReported if no node has confirmed the outcome
+     * @throws Exception whatever {@code send} or the look-up has thrown, unchanged. For {@code
+     *     send}, the client has reported an unknown outcome
+     */
+    public ChargeResult chargeOnce(ChargeRequest request, SendFunction send) throws Exception {
+        Objects.requireNonNull(request, "request");
+        Objects.requireNonNull(send, "send");
+        String retries = System.getProperty(RETRY_PROPERTY, "false");
+        if (retries.isEmpty() || Boolean.parseBoolean(retries)) {
+            throw new IllegalStateException(
+                    "remove " + RETRY_PROPERTY + ": Java would repeat an unanswered charge");
+        }
+        RunningCharges.Work call = running.addCall();
+        try {
+            return new Charge(nodes, running, request, holder).run(send);
+        } finally {
+            call.end();
+        }
+    }
+
+    /**
+     * Records news about a payment, and returns the invoice's new state. Any process may send it,
+     * twice, late and in any order. After an exception, let the provider repeat its webhook.
+     *
+     * @param reference the reference or key that the provider shows, or null. With it, news also
+     *     settles an unknown outcome
+     * @param at the provider's time of this status, or null. Without it, a person may be asked
+     */
+    public ChargeState reportPayment(
+            String invoiceId, PaymentNews news, String reference, Instant at) {
+        Json fields = Wire.news(Objects.requireNonNull(news, "news"))
+                .put("invoice_id", Arguments.text("invoiceId", invoiceId))
+                .put("reference", Wire.text(reference))
+                .put("at_unix_ms", Wire.unixMs(at));
+        return Wire.state(call("charges/report-payment", fields));
+    }
+
+    /** Records a payment that you have found at the provider for the attempt with this key. */
+    public ChargeState reportCharged(String key, String paymentId) {
+        return finish(key, Wire.outcome(new Charged(paymentId)));
+    }
+
+    /** Records a payment whose amount may differ from that of its attempt. */
+    public ChargeState reportCharged(String key, String paymentId, long amountMinor) {
+        Arguments.amount("amountMinor", amountMinor);
+        return finish(key, Wire.outcome(new Charged(paymentId, amountMinor)));
+    }
+
+    /**
+     * Records that the provider has no payment for this attempt, so that the next call charges.
+     * Search only after the reason OUTCOME_UNKNOWN has come with a wait of zero.
+     *
+     * @param stoppedHolder that state's holder. It must have stopped at least the time in flight
+     *     before your search. If it can still send, the customer pays twice
+     * @param evidence where you have looked
+     */
+    public ChargeState reportNotCharged(String key, String stoppedHolder, String evidence) {
+        Json found = new Json()
+                .put("outcome", "not_charged")
+                .put("stopped_holder", Arguments.text("stoppedHolder", stoppedHolder))
+                .put("evidence", Arguments.text("evidence", evidence));
+        return finish(key, found);
+    }
+
+    /** Reads an invoice. Is refused with the reason NOT_FOUND if no call has named it yet. */
+    public OwnInvoice getOwnInvoice(String invoiceId) {
+        try {
+            return invoiceAfter("get-own-invoice", invoiceId, new Json());
+        } catch (Refused refused) {
+            // This route has no code of its own for an unknown invoice.
+            boolean isUnknown = refused.reason().equals("REFUSED");
+            throw isUnknown ? new Refused("NOT_FOUND", refused.problem()) : refused;
+        }
+    }
+
+    /**
+     * Cancels the unpaid rest, also before the first charge. During a charge, the cancellation
+     * counts when that ends, and a person is asked to refund a payment. Is refused for a paid
+     * invoice. The audit log keeps the reason, which may be null.
+     */
+    public OwnInvoice cancelOwnInvoice(String invoiceId, String reason) {
+        Json fields = new Json().put("reason", Wire.text(reason));
+        return invoiceAfter("cancel-own-invoice", invoiceId, fields);
+    }
+
+    /**
+     * Allows new attempts after a final decline or a return, and ends the wait after a decline.
+     *
+     * @param retryId names the cause, such as the id of the customer's new card. Each id counts
+     *     once, so a late repeat starts no second round
+     */
+    public OwnInvoice retryOwnInvoice(String invoiceId, String retryId) {
+        Json fields = new Json().put("retry_id", Arguments.text("retryId", retryId));
+        return invoiceAfter("retry-own-invoice", invoiceId, fields);
+    }
+
+    /**
+     * Records money that the customer has paid another way, also before the first charge.
+     *
+     * @param id the bank's unique reference. A repeat with it changes nothing
+     * @param at when the money arrived. Null: now
+     */
+    public OwnInvoice recordOwnTransfer(
+            String invoiceId, String id, long amountMinor, String currency, Instant at) {
+        Json fields = entry(id, amountMinor, currency, at);
+        return invoiceAfter("record-own-transfer", invoiceId, fields);
+    }
+
+    /**
+     * Lowers what the customer owes, by at most the amount due. The total stays.
+     *
+     * @param id the credit note's number. A repeat with it changes nothing
+     * @param at its date. Null: now
+     */
+    public OwnInvoice recordOwnCreditNote(
+            String invoiceId, String id, long amountMinor, String currency, Instant at) {
+        Json fields = entry(id, amountMinor, currency, at);
+        return invoiceAfter("record-own-credit-note", invoiceId, fields);
+    }
+
+    /**
+     * Prepares a lease on any id, as in {@code try (var lease = client.lease(id).acquire())}. A
+     * lease alone does not keep a customer from paying twice: use {@link #chargeOnce} for that.
+     */
+    public LeaseRequest lease(String id) {
+        return new LeaseRequest(nodes, Arguments.text("id", id), holder, this::refuseIfClosed);
+    }
+
+    /** Who holds the lease. Null: it is free. Either may have changed when this returns. */
+    public Holder holder(String id) {
+        Json request = new Json().put("id", Arguments.text("id", id));
+        Json lease = call("leases/get", request).object("lease");
+        if (lease.isEmpty()) {
+            return null;
+        }
+        return new Holder(
+                lease.text("holder"), lease.number("token"), lease.duration("expires_in_ms"));
+    }
+
+    /**
+     * Lets no further charge start: {@link #chargeOnce} throws {@link ClientStopped} from now on.
+     * Running charges, news and leases go on. Returns at once.
+     */
+    public void stop() {
+        running.stop();
+    }
+
+    /** Whether the client was stopped, drained or closed. */
+    public boolean isStopped() {
+        return running.isStopped();
+    }
+
+    /**
+     * Stops the client, and waits for its running charges and their reports, also in an interrupted
+     * thread. Call it in your shutdown hook.
+     *
+     * @return false if some still run after the time-out, or if one runs in this very thread
+     */
+    public boolean drain(Duration timeout) {
+        return running.drain(Deadline.after(timeout));
+    }
+
+    /** Drains the client without a time limit. */
+    public boolean drain() {
+        return drain(Deadline.FOREVER);
+    }
+
+    /** Drains the client, and refuses all later calls. A lease is lost at its next renewal. */
+    @Override
+    public void close() {
+        boolean isDrained = drain();
+        isClosed = true;
+        try {
+            if (isDrained) {
+                Runtime.getRuntime().removeShutdownHook(atExit);
+            }
+        } catch (IllegalStateException alreadyExiting) {
+            // The hook finds nothing to wait for.
+        }
+    }
+
+    private void finishReports() {
+        Log.noteExit();
+        running.finishReports();
+    }
+
+    private void refuseIfClosed() {
+        if (isClosed) {
+            throw new IllegalStateException("the client is closed");
+        }
+    }
+
+    private Json call(String route, Json fields) {
+        refuseIfClosed();
+        return nodes.call(route, fields);
+    }
+
+    private ChargeState finish(String key, Json outcome) {
+        return Wire.state(call("charges/finish", outcome.put("key", Arguments.text("key", key))));
+    }
+
+    private OwnInvoice invoiceAfter(String route, String invoiceId, Json fields) {
+        fields.put("invoice_id", Arguments.text("invoiceId", invoiceId));
+        return Wire.invoice(call("charges/" + route, fields));
+    }
+
+    private static Json entry(String id, long amountMinor, String currency, Instant at) {
+        return new Json()
+                .put("id", Arguments.text("id", id))
+                .put("amount_minor", Arguments.amount("amountMinor", amountMinor))
+                .put("currency", Arguments.text("currency", currency))
+                .put("at_unix_ms", Wire.unixMs(at));
+    }
+}

@@ -1,0 +1,184 @@
+package billingd;
+
+import java.io.IOException;
+import java.net.URI;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.atomic.AtomicReference;
+
+/**
+ * Gets the first answer to a request from the nodes of one ledger. Every node forwards to the
+ * leader, and every request here is safe to repeat. Another ledger would permit each charge again,
+ * so each request names the client's, and each answer must.
+ */
+final class Nodes {
+    private static final Duration PAUSE_AFTER_DENIAL = Duration.ofMillis(500);
+
+    /** Makes the copies of one request, in the caller's thread. */
+    interface Request {
+        Json nextCopy();
+
+        /** One of the copies has certainly not been applied. */
+        default void noteTurnedAway() {}
+    }
+
+    private final List<URI> endpoints;
+    private final Transport transport;
+    private final Duration timeout;
+    /** Null until the name is known. It never changes afterwards. */
+    private final AtomicReference<String> ledger;
+
+    private volatile int answeredLast;
+
+    Nodes(List<URI> endpoints, Transport transport, Duration timeout, String ledger) {
+        this.endpoints = endpoints;
+        this.transport = transport;
+        this.timeout = timeout;
+        this.ledger = new AtomicReference<>(ledger);
+    }
+
+    Duration timeout() {
+        return timeout;
+    }
+
+    Json call(String route, Json body) {
+        return call(route, () -> body, Deadline.after(timeout), Duration.ZERO).body();
+    }
+
+    /** Repeats a denied call too, because new credentials may arrive in time. */
+    Reply callDespiteDenials(String route, Json body, Deadline until) {
+        while (true) {
+            try {
+                return call(route, () -> body, until, Duration.ZERO);
+            } catch (Refused refused) {
+                if (!refused.isDenial()) {
+                    throw refused;
+                }
+                Threads.sleep(Deadline.min(PAUSE_AFTER_DENIAL, until.remaining()));
+                if (until.hasPassed()) {
+                    throw new Unavailable(refused.getMessage());
+                }
+            }
+        }
+    }
+
+    /**
+     * Returns the answer, or throws {@link Refused} or {@link Unavailable}. A denial counts only
+     * when no node is left that may serve the call.
+     *
+     * @param wait for how long the request asks a node to delay its answer
+     */
+    Reply call(String route, Request request, Deadline until, Duration wait) {
+        if (ledger.get() == null && endpoints.size() > 1) {
+            ledger.compareAndSet(null, chooseLedger(until));
+        }
+        Map<URI, Reply> replies = new HashMap<>();
+        try (Copies copies = copies(route, request, wait)) {
+            for (Reply reply = copies.next(until); reply != null; reply = copies.next(until)) {
+                if (reply.kind() == Reply.Kind.ANSWERED || reply.kind() == Reply.Kind.REFUSED) {
+                    answeredLast = endpoints.indexOf(reply.node());
+                    if (reply.kind() == Reply.Kind.REFUSED) {
+                        throw Refused.of(reply.body());
+                    }
+                    return reply;
+                }
+                if (reply.isTurnedAway()) {
+                    request.noteTurnedAway();
+                }
+                replies.put(reply.node(), reply);
+                refuseIfDenied(replies.values());
+            }
+        }
+        throw unavailable(replies);
+    }
+
+    /**
+     * Returns the ledger that most endpoints name. Without a majority, it waits for the silent ones
+     * for half of the time, and then takes a ledger only if no endpoint names another.
+     */
+    private String chooseLedger(Deadline until) {
+        Deadline patience = Deadline.after(until.remaining().dividedBy(2));
+        Map<URI, Reply> replies = new HashMap<>();
+        Map<URI, String> names = new HashMap<>();
+        Json anyRead = new Json().put("id", "ledger");
+        try (Copies copies = copies("leases/get", () -> anyRead, Duration.ZERO)) {
+            while (!until.hasPassed()) {
+                boolean isUnanimous = Set.copyOf(names.values()).size() == 1;
+                if (isUnanimous && (replies.size() == endpoints.size() || patience.hasPassed())) {
+                    return names.values().iterator().next();
+                }
+                Reply reply = copies.next(isUnanimous ? patience : until);
+                if (reply == null) {
+                    continue;
+                }
+                replies.put(reply.node(), reply);
+                refuseIfDenied(replies.values());
+                if (!reply.ledger().isEmpty()) {
+                    names.put(reply.node(), reply.ledger());
+                }
+                if (Collections.frequency(names.values(), reply.ledger()) >= majority()) {
+                    return reply.ledger();
+                }
+            }
+        }
+        String why = names.isEmpty()
+                ? "no node names its ledger: " + unavailable(replies).getMessage()
+                : "the endpoints have different ledgers: " + names;
+        throw new Unavailable(why);
+    }
+
+    private Copies copies(String route, Request request, Duration wait) {
+        List<URI> turns = new ArrayList<>(endpoints);
+        Collections.rotate(turns, -answeredLast);
+        return new Copies(turns, timeout.dividedBy(2).plus(wait), node -> {
+            Json body = request.nextCopy();
+            return () -> send(node, route, body);
+        });
+    }
+
+    private Reply send(URI node, String route, Json body) throws IOException, InterruptedException {
+        Deadline sentAt = Deadline.now();
+        var response = transport.post(node.resolve("/v1/" + route), ledgerOrEmpty(), body);
+        String named = Reply.ledgerOf(response);
+        if (endpoints.size() == 1 && !named.isEmpty()) {
+            ledger.compareAndSet(null, named);
+        }
+        return Reply.of(node, response, ledgerOrEmpty(), sentAt);
+    }
+
+    private String ledgerOrEmpty() {
+        return Objects.requireNonNullElse(ledger.get(), "");
+    }
+
+    private int majority() {
+        return endpoints.size() / 2 + 1;
+    }
+
+    /** Throws a denial if there is one, and all nodes have turned the client away. */
+    private void refuseIfDenied(Collection<Reply> replies) {
+        if (replies.stream().filter(Reply::isTurnedAway).count() < endpoints.size()) {
+            return;
+        }
+        for (Reply reply : replies) {
+            if (reply.kind() == Reply.Kind.DENIED) {
+                throw Refused.of(reply.body());
+            }
+        }
+    }
+
+    private Unavailable unavailable(Map<URI, Reply> replies) {
+        List<String> errors = new ArrayList<>();
+        for (URI node : endpoints) {
+            Reply reply = replies.get(node);
+            errors.add(node + ": " + (reply == null ? "no answer" : reply.why()));
+        }
+        return new Unavailable(String.join("; ", errors));
+    }
+}

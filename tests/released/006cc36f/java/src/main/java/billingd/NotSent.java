@@ -1,0 +1,16 @@
+package billingd;
+
+import java.time.Duration;
+
+/**
+ * You have not called your HTTP library, and will not. No exception of that library proves this.
+ *
+ * @param detail why, for the audit log
+ * @param retryIn the wait before the next attempt. Null: ten seconds
+ */
+public record NotSent(String detail, Duration retryIn) implements Outcome {
+    /** With the default wait. */
+    public NotSent(String detail) {
+        this(detail, null);
+    }
+}

@@ -1,0 +1,68 @@
+package billingd;
+
+import java.net.ConnectException;
+import java.net.URI;
+import java.net.http.HttpResponse;
+import java.util.List;
+import javax.net.ssl.SSLHandshakeException;
+
+/**
+ * What has become of one copy of a request.
+ *
+ * @param ledger the ledger that the node has named, or empty
+ * @param why the error, for people
+ */
+record Reply(URI node, Kind kind, String ledger, Json body, String why, Deadline sentAt) {
+    enum Kind {
+        ANSWERED,
+        /** By the cluster, so every node would say the same. */
+        REFUSED,
+        /** By this node. Another may have a newer list of tokens. */
+        DENIED,
+        /** The copy has not reached the ledger: the node is down, or has another ledger. */
+        UNREACHABLE,
+        /** The copy may have been applied. */
+        UNKNOWN
+    }
+
+    /** Sorts a response. {@code ledger} is the client's, or empty if that is not known. */
+    static Reply of(URI node, HttpResponse<String> response, String ledger, Deadline sentAt) {
+        int status = response.statusCode();
+        String named = ledgerOf(response);
+        Json body = Json.parse(response.body());
+        String why = body.has("detail") ? body.text("detail") : "status " + status;
+        boolean isProblem = body.has("code");
+        boolean isRefusal = isProblem && List.of(400, 409, 410, 413).contains(status);
+        boolean isAnswer = status == 200 && !body.isEmpty();
+        Kind kind;
+        if (status == 421) {
+            kind = Kind.UNREACHABLE;
+        } else if (isProblem && (status == 401 || status == 403)) {
+            kind = Kind.DENIED;
+        } else if (!isAnswer && !isRefusal) {
+            kind = Kind.UNKNOWN;
+        } else if (!ledger.isEmpty() && !ledger.equals(named)) {
+            kind = Kind.UNKNOWN;
+            why = "the answer does not name the ledger " + ledger + ": the node has another one"
+                    + " or is older than version 0.7, or a proxy has removed the header";
+        } else {
+            kind = isAnswer ? Kind.ANSWERED : Kind.REFUSED;
+        }
+        return new Reply(node, kind, named, body, why, sentAt);
+    }
+
+    static Reply failed(URI node, Throwable error, Deadline sentAt) {
+        boolean isDown =
+                error instanceof ConnectException || error instanceof SSLHandshakeException;
+        Kind kind = isDown ? Kind.UNREACHABLE : Kind.UNKNOWN;
+        return new Reply(node, kind, "", new Json(), error.toString(), sentAt);
+    }
+
+    static String ledgerOf(HttpResponse<String> response) {
+        return response.headers().firstValue(Transport.LEDGER_HEADER).orElse("");
+    }
+
+    boolean isTurnedAway() {
+        return kind == Kind.DENIED || kind == Kind.UNREACHABLE;
+    }
+}

@@ -1,0 +1,77 @@
+package billingd;
+
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CountDownLatch;
+
+/** Stops a client's charges for a deployment, and waits for those that run. */
+final class RunningCharges {
+    /** A call of {@code chargeOnce}, or a report to the cluster. */
+    final class Work {
+        /** Null for a report. */
+        private final Thread caller;
+
+        private final CountDownLatch ended = new CountDownLatch(1);
+
+        private Work(Thread caller) {
+            this.caller = caller;
+        }
+
+        void end() {
+            running.remove(this);
+            ended.countDown();
+        }
+
+        boolean await(Deadline until) {
+            return Threads.despiteInterrupts(() -> Threads.await(ended, until.remaining()));
+        }
+    }
+
+    private final List<Work> running = new CopyOnWriteArrayList<>();
+    private volatile boolean isStopped;
+
+    /** Check {@link #isStopped} afterwards. {@link #drain} stops first, so one sees the other. */
+    Work addCall() {
+        return add(Thread.currentThread());
+    }
+
+    Work addReport() {
+        return add(null);
+    }
+
+    void stop() {
+        isStopped = true;
+    }
+
+    boolean isStopped() {
+        return isStopped;
+    }
+
+    boolean drain(Deadline until) {
+        stop();
+        if (running.stream().anyMatch(work -> work.caller == Thread.currentThread())) {
+            Log.warn("drain would block a charge in the same thread, so it does not wait");
+            return false;
+        }
+        // A call can add a report just before it ends.
+        while (!running.isEmpty() && !until.hasPassed()) {
+            running.forEach(work -> work.await(until));
+        }
+        return running.isEmpty();
+    }
+
+    /** Waits for the reports that have begun. Each has a time limit of its own. */
+    void finishReports() {
+        for (Work work : running) {
+            if (work.caller == null) {
+                work.await(Deadline.after(Deadline.FOREVER));
+            }
+        }
+    }
+
+    private Work add(Thread caller) {
+        Work work = new Work(caller);
+        running.add(work);
+        return work;
+    }
+}

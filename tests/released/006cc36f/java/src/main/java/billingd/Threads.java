@@ -1,0 +1,67 @@
+package billingd;
+
+import java.time.Duration;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Supplier;
+
+/** The client's threads, and waits that keep the caller's interrupt flag. */
+final class Threads {
+    /** Has a thread for each open request, charge and lease. None keeps the JVM alive. */
+    static final ExecutorService POOL = Executors.newCachedThreadPool(work -> {
+        Thread thread = new Thread(work, "billingd");
+        thread.setDaemon(true);
+        return thread;
+    });
+
+    private Threads() {}
+
+    static void refuseIfInterrupted() {
+        if (Thread.currentThread().isInterrupted()) {
+            throw new Interrupted();
+        }
+    }
+
+    /** Sets the flag again that an {@code InterruptedException} has cleared. */
+    static Interrupted keepInterrupt() {
+        Thread.currentThread().interrupt();
+        return new Interrupted();
+    }
+
+    static void sleep(Duration time) {
+        try {
+            Thread.sleep(time.toMillis());
+        } catch (InterruptedException interrupt) {
+            throw keepInterrupt();
+        }
+    }
+
+    static boolean await(CountDownLatch latch, Duration time) {
+        try {
+            return latch.await(time.toNanos(), TimeUnit.NANOSECONDS);
+        } catch (InterruptedException interrupt) {
+            throw keepInterrupt();
+        }
+    }
+
+    /** Repeats the call after each interrupt, and sets the flag again at the end. */
+    static <T> T despiteInterrupts(Supplier<T> call) {
+        boolean wasInterrupted = false;
+        try {
+            while (true) {
+                wasInterrupted |= Thread.interrupted();
+                try {
+                    return call.get();
+                } catch (Interrupted interrupt) {
+                    wasInterrupted = true;
+                }
+            }
+        } finally {
+            if (wasInterrupted) {
+                Thread.currentThread().interrupt();
+            }
+        }
+    }
+}

@@ -1,0 +1,167 @@
+package billingd;
+
+import java.time.Duration;
+import java.time.Instant;
+import java.util.Arrays;
+
+/** Converts outcomes, news and states to and from the JSON of docs/reference/http-leases.md. */
+final class Wire {
+    /** The ledger keeps no more of any text, and a node refuses a huge request. */
+    private static final int TEXT_LENGTH_MAX = 1024;
+
+    private static final long WAIT_MS_MAX = Duration.ofDays(31).toMillis();
+
+    /** Unix seconds that are taken for milliseconds give 1970, so new news would count as old. */
+    private static final Instant DATE_MIN = Instant.EPOCH.plus(Duration.ofDays(365));
+
+    private Wire() {}
+
+    /** Money may have moved, so this refuses no field. */
+    static Json outcome(Outcome outcome) {
+        if (outcome instanceof Charged charged) {
+            return charged(charged).put("outcome", "charged");
+        }
+        if (outcome instanceof Pending pending) {
+            return pending(pending).put("outcome", "pending");
+        }
+        if (outcome instanceof Declined declined) {
+            return decline(declined.code(), declined.retryIn(), declined.never())
+                    .put("outcome", "declined");
+        }
+        if (outcome instanceof NotSent notSent) {
+            return new Json()
+                    .put("outcome", "not_sent")
+                    .put("detail", text(notSent.detail()))
+                    .put("retry_in_ms", waitMs(notSent.retryIn()));
+        }
+        Unknown unknown = (Unknown) outcome;
+        return new Json().put("outcome", "unknown").put("detail", text(unknown.detail()));
+    }
+
+    static Json answer(LookUpOutcome found) {
+        if (found instanceof NoPayment) {
+            return new Json().put("answer", "no_payment");
+        }
+        if (found instanceof Charged charged) {
+            return checked(charged).put("answer", "charged");
+        }
+        if (found instanceof Pending pending) {
+            return pending(pending).put("answer", "pending");
+        }
+        return failed((Failed) found).put("answer", "failed");
+    }
+
+    static Json news(PaymentNews news) {
+        Arguments.text("paymentId", news.paymentId());
+        if (news instanceof Charged charged) {
+            return checked(charged).put("status", "succeeded");
+        }
+        if (news instanceof Pending pending) {
+            return pending(pending).put("status", "pending");
+        }
+        if (news instanceof Failed failed) {
+            return failed(failed).put("status", "failed");
+        }
+        if (news instanceof Returned back) {
+            return moneyBack(back, back.returnId(), back.amountMinor()).put("status", "returned");
+        }
+        Refunded back = (Refunded) news;
+        return moneyBack(back, back.refundId(), back.amountMinor()).put("status", "refunded");
+    }
+
+    /** Reads the field "state" of a response. */
+    static ChargeState state(Json response) {
+        Json state = response.object("state");
+        ChargeReason reason = Arrays.stream(ChargeReason.values())
+                .filter(known -> known.name().equalsIgnoreCase(state.text("reason")))
+                .findAny()
+                .orElse(ChargeReason.UNSPECIFIED);
+        return new ChargeState(
+                reason,
+                state.text("message"),
+                state.duration("wait_ms"),
+                state.text("holder"),
+                state.text("key"),
+                state.text("reference"),
+                state.text("payment_id"),
+                state.number("due_minor"),
+                state.number("total_minor"));
+    }
+
+    static OwnInvoice invoice(Json invoice) {
+        return new OwnInvoice(
+                invoice.text("invoice_id"),
+                state(invoice),
+                invoice.number("total_minor"),
+                invoice.text("currency"),
+                invoice.text("customer_id"),
+                invoice.has("version") ? invoice.number("version") : null,
+                invoice.number("credited_minor"),
+                invoice.number("paid_minor"),
+                invoice.number("refunded_minor"),
+                invoice.number("returned_minor"),
+                invoice.number("due_minor"),
+                invoice.flag("needs_person"));
+    }
+
+    /** Shortens a provider's text, and marks broken Unicode so that a node takes it for no id. */
+    static String text(String text) {
+        if (text == null) {
+            return null;
+        }
+        String shortened = text.substring(0, Math.min(text.length(), TEXT_LENGTH_MAX));
+        return shortened.replaceAll("\\p{Cs}", "\uFFFD");
+    }
+
+    static Long unixMs(Instant at) {
+        if (at == null) {
+            return null;
+        }
+        Arguments.require(at.isAfter(DATE_MIN), "at must be after 1970: check its unit");
+        return at.toEpochMilli();
+    }
+
+    private static Json charged(Charged charged) {
+        return payment(charged).put("amount_minor", charged.amountMinor());
+    }
+
+    private static Json checked(Charged charged) {
+        if (charged.amountMinor() != null) {
+            Arguments.amount("amountMinor", charged.amountMinor());
+        }
+        return charged(charged);
+    }
+
+    private static Json pending(Pending pending) {
+        return payment(pending).put("expected_in_ms", waitMs(pending.expectedIn()));
+    }
+
+    private static Json failed(Failed failed) {
+        return decline(failed.code(), failed.retryIn(), failed.never())
+                .put("payment_id", text(failed.paymentId()));
+    }
+
+    private static Json decline(String code, Duration retryIn, boolean never) {
+        return new Json()
+                .put("code", text(code))
+                .put("retry_in_ms", waitMs(retryIn))
+                .put("never", never);
+    }
+
+    private static Json moneyBack(PaymentNews news, String id, long amountMinor) {
+        return payment(news)
+                .put("id", Arguments.text("the id of the return or the refund", id))
+                .put("amount_minor", Arguments.amount("amountMinor", amountMinor));
+    }
+
+    private static Json payment(PaymentNews news) {
+        return new Json().put("payment_id", text(news.paymentId()));
+    }
+
+    private static Long waitMs(Duration wait) {
+        if (wait == null) {
+            return null;
+        }
+        return Math.max(1, Math.min(Deadline.capped(wait).toMillis(), WAIT_MS_MAX));
+    }
+}

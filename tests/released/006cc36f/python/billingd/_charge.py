@@ -1,0 +1,510 @@
+"""An own charge from its Begin to its Finish: see docs/internals/own-charge.md.
+
+A charge has a thread to itself for all its calls. The program waits for the permission, runs the
+user's function, and leaves the outcome to that thread. So a cancelled task, Ctrl-C and a blocked
+event loop cannot cut a call short. A lost lease does not stop the function, because its request may
+be on its way, and its outcome still counts.
+"""
+
+import asyncio
+import atexit
+import inspect
+import logging
+import math
+import os
+import sys
+import time
+from collections.abc import Callable
+from concurrent import futures
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, NamedTuple, TypeVar
+
+from ._errors import NotReported, Refused, Unavailable
+from ._flag import CANCELLED_WAIT_S, Flag
+from ._lease import Lease, usable
+from ._leftovers import has_ended, has_running_call
+from ._messages import CLASSES
+from ._nodes import DENIALS, SAME_NODE_AFTER_DENIAL_S, Nodes, Stopped, needs_upgrade
+from ._outcomes import (
+    Charged,
+    ChargeReason,
+    ChargeResult,
+    ChargeState,
+    NotSent,
+    Outcome,
+    Pending,
+    Permission,
+    Unknown,
+    outcome_of,
+    outcome_to_wire,
+    state_from_wire,
+)
+from ._runtime import now, prepare_green_threads
+from ._stopping import RunningCharges
+from ._task_groups import TaskGroupWatch
+from ._threads import Threads
+
+_Answer = TypeVar("_Answer")
+
+_RENEWALS_PER_TTL = 3
+# The shortest pause between two renewals, also after a failed one.
+_RENEWAL_PAUSE_S_MIN = 0.1
+# How often Begin is asked under a new id because its lease had ended before the answer came.
+_REISSUES_MAX = 3
+# For how long the client tries to take back a Begin without an answer: the default TTL.
+_TAKE_BACK_FOR_S = 30
+# The function has not started, so the next attempt has the shortest wait.
+_NOT_STARTED = NotSent("the permission came too late", retry_in=1)
+_STOPPED = NotSent("the client was stopped", retry_in=1)
+_INTERRUPTED = Unknown("the function was interrupted")
+# After these refusals, the invoice has no open attempt.
+_CLOSED = (ChargeReason.PAID, ChargeReason.CANCELLED)
+
+_log = logging.getLogger("billingd")
+
+
+@dataclass(frozen=True)
+class ChargeRequest:
+    """The arguments of `Client.charge_once`, and the settings of its client."""
+
+    nodes: Nodes
+    timeout: float
+    report_for: float
+    lease: Lease | None
+    begin: Any
+    """The `BeginRequest`, without its id."""
+    running: RunningCharges
+    threads: Threads
+
+
+class _Refusal(NamedTuple):
+    state: ChargeState
+    look_up_ticket: str = ""
+
+
+# The charges whose threads run, here or in the parent of this process.
+_running: set["Charge"] = set()
+
+
+@atexit.register
+def finish_reports(nodes: Nodes | None = None) -> None:
+    """Waits for the reports that have begun at these nodes, or at any."""
+    started = now()
+    for charge in _running.copy():
+        request = charge._request
+        if charge._left.is_set() and nodes in (None, request.nodes) and charge._can_wait():
+            # A Begin without an answer has moved no money, so it holds the program up less.
+            limit = request.report_for if charge._permission else request.timeout
+            charge._finished.wait(started + limit + CANCELLED_WAIT_S - now())
+
+
+class Charge:
+    """One Begin, and the attempt that it permits."""
+
+    look_up_ticket: str
+    """Set with a refusal that asks for a look-up."""
+
+    def __init__(self, request: ChargeRequest) -> None:
+        self.look_up_ticket = ""
+        self._request = request
+        self._nodes = request.nodes
+        self._pid = os.getpid()
+        self._request_id = b""
+        self._copies_sent = 0
+        # A copy of the request may have got a permission that has not reached this process.
+        self._may_hide_permission = False
+        self._permission: Permission | None = None
+        self._lease_until = -math.inf
+        # What the function has returned. It is right at every instant at which the program can be
+        # interrupted.
+        self._returned: object = _NOT_STARTED
+        # Whether the function, or work that it has started, may still send. Likewise always right.
+        self._may_go_on = False
+        # Whether a thread has begun to work for this charge.
+        self._has_thread = False
+        # Set once the function has ended, or will never start.
+        self._left = Flag()
+        # The permission, the refusal or the error of Begin.
+        self._answer: Permission | _Refusal | Exception
+        self._answered = Flag()
+        # The result or the error of the report. None: nothing was reported.
+        self._reported: ChargeResult | NotReported | None = None
+        self._finished = Flag()
+
+    # The program's side.
+
+    def run(self, send: Callable[[Permission], object]) -> ChargeResult:
+        try:
+            try:
+                self._start()
+                self._answered.wait()
+                answer = self._checked_answer()
+                if isinstance(answer, _Refusal):
+                    self.look_up_ticket = answer.look_up_ticket
+                    return ChargeResult(None, answer.state)
+                if self._may_start(answer):
+                    self._send(send, answer)
+            except BaseException as error:
+                self._note_exception(error)
+                raise
+            finally:
+                self._leave()
+        except BaseException as error:
+            if self._permission and self._can_wait():
+                self._finished.wait(math.inf if isinstance(error, Exception) else CANCELLED_WAIT_S)
+                self._note_failed_report(error)
+            raise
+        return self._result()
+
+    async def run_async(self, send: Callable[[Permission], object]) -> ChargeResult:
+        try:
+            try:
+                self._start()
+                await self._answered.wait_async()
+                answer = self._checked_answer()
+                if isinstance(answer, _Refusal):
+                    self.look_up_ticket = answer.look_up_ticket
+                    return ChargeResult(None, answer.state)
+                if self._may_start(answer):
+                    await self._send_async(send, answer)
+            except BaseException as error:
+                self._note_exception(error)
+                raise
+            finally:
+                self._leave()
+        except BaseException as error:
+            # A coroutine that is being closed must not await.
+            if self._permission and self._can_wait() and not isinstance(error, GeneratorExit):
+                await self._finished.wait_despite_cancellation(not isinstance(error, Exception))
+                self._note_failed_report(error)
+            raise
+        self._refuse_child()
+        await self._finished.wait_despite_cancellation(is_cancelled=False)
+        return self._result()
+
+    def _send(self, send: Callable[[Permission], object], given: Permission) -> None:
+        self._may_go_on = True
+        self._returned = _INTERRUPTED
+        try:
+            self._returned = send(given)
+        except Exception as error:
+            self._may_go_on = not has_ended(given, error)
+            raise
+        drop_later_work(self._returned)
+        self._may_go_on = not has_ended(given, self._returned)
+        self._check_not_sent(given)
+
+    async def _send_async(self, send: Callable[[Permission], object], given: Permission) -> None:
+        cancellations = _cancellations()
+        self._may_go_on = True
+        self._returned = _INTERRUPTED
+        try:
+            with TaskGroupWatch() as groups:
+                returned = send(given)
+                self._returned = await returned if inspect.isawaitable(returned) else returned
+        except Exception as error:
+            self._may_go_on = _cancellations() > cancellations or not has_ended(given, error)
+            raise
+        drop_later_work(self._returned)
+        is_cancelled = _cancellations() > cancellations
+        self._may_go_on = is_cancelled or not has_ended(given, self._returned)
+        was_cut_short = is_cancelled or (groups.has_failed and self._may_go_on)
+        if was_cut_short and not isinstance(self._returned, Charged | Pending):
+            # The function has caught a cancellation, or a group has cancelled one of its tasks. A
+            # thread that either has awaited may still send.
+            self._returned = Unknown("the function was cancelled")
+        self._check_not_sent(given)
+
+    def _check_not_sent(self, given: Permission) -> None:
+        """`NotSent` frees the invoice, so it does not count while other work may send. `Declined`
+        does, because it says that the provider has answered the request."""
+        given._end()  # A job that starts after this check must find `may_send` false.
+        if isinstance(self._returned, NotSent) and has_running_call(given):
+            self._may_go_on = True
+            self._returned = Unknown("the function has left work that may send")
+
+    def _start(self) -> None:
+        self._request.running.refuse_if_stopped()
+        prepare_green_threads()
+        _running.add(self)
+        try:
+            self._request.threads.run(f"charge {self._request.begin.invoice_id}", self._run)
+        except RuntimeError as error:
+            raise Unavailable(f"nothing was sent: {error}") from error
+
+    def _checked_answer(self) -> Permission | _Refusal:
+        if isinstance(self._answer, Exception):
+            raise self._answer
+        return self._answer
+
+    def _may_start(self, permission: Permission) -> bool:
+        self._refuse_child()
+        # An older node has ignored the setting, and would let a caller with the key continue.
+        if self._request.begin.sends_reference and not permission._reference:
+            self._returned = NotSent("the node knows no references")
+            raise needs_upgrade("sends_reference")
+        if self._request.running.is_stopped:
+            self._returned = _STOPPED
+            return False
+        lease = self._request.lease
+        return permission.may_send and now() < self._lease_until and not (lease and lease.lost)
+
+    def _note_exception(self, error: BaseException) -> None:
+        """Keeps only the class's name, because an exception's text can contain a secret."""
+        if self._returned is _INTERRUPTED:
+            self._returned = Unknown(f"the function has raised {type(error).__name__}")
+
+    def _leave(self) -> None:
+        self._left.set()
+        if self._permission:
+            self._permission._end()
+        if self._has_thread:
+            self._request.running.add_thread(self._finished)
+        else:
+            _running.discard(self)
+
+    def _can_wait(self) -> bool:
+        return os.getpid() == self._pid and not sys.is_finalizing()
+
+    def _refuse_child(self) -> None:
+        """Under gevent, a fork copies the caller and this charge's thread. Both must stop."""
+        if os.getpid() != self._pid:
+            raise RuntimeError("this charge belongs to the parent of this process")
+
+    def _note_failed_report(self, error: BaseException) -> None:
+        if isinstance(self._reported, NotReported):
+            error.add_note(f"billingd: {self._reported}")
+
+    def _result(self) -> ChargeResult:
+        self._refuse_child()
+        self._finished.wait()
+        if isinstance(self._reported, ChargeResult):
+            return self._reported
+        raise self._reported or RuntimeError("the thread of this charge has failed")
+
+    # The thread's side.
+
+    def _run(self) -> None:
+        try:
+            # We set first and check second, as `_leave` does, so one of us sees the other. Nobody
+            # would wait for the calls of a thread that `_leave` has missed.
+            self._has_thread = True
+            if self._left.is_set():
+                return
+            try:
+                answer = self._begin()
+            except Exception as error:  # noqa: BLE001, the waiting caller raises it.
+                self._answer = error
+                self._answered.set()
+            else:
+                self._answer = answer
+                self._answered.set()
+                if isinstance(answer, Permission):
+                    try:
+                        self._renew_until_left(answer)
+                    finally:
+                        self._left.wait()
+                        if os.getpid() == self._pid:
+                            outcome = outcome_of(self._returned, answer.amount_minor)
+                            self._reported = self._report(answer, outcome)
+            if self._may_hide_permission:
+                self._take_back()
+        finally:
+            if self._nodes is not self._request.nodes:
+                self._nodes.close()
+            _running.discard(self)
+            self._finished.set()
+
+    def _begin(self) -> Permission | _Refusal:
+        reissues = 0
+        while True:
+            self._request_id = os.urandom(16)
+            self._copies_sent = 0
+            try:
+                return self._begin_once()
+            except Refused as refused:
+                is_used_up = refused.reason == "LEASE_ENDED" and not self._request.lease
+                must_stop = self._left.is_set() or self._may_hide_permission
+                if not is_used_up or reissues == _REISSUES_MAX or must_stop:
+                    raise
+            reissues += 1
+
+    def _begin_once(self) -> Permission | _Refusal:
+        try:
+            answer = self._ask(now() + self._request.timeout)
+        except Refused as refused:
+            if refused.reason not in DENIALS and (refusal := self._after_refusal()):
+                return refusal
+            raise
+        if isinstance(answer, Permission) or answer.state.reason in _CLOSED:
+            self._may_hide_permission = False
+            return answer
+        return self._after_refusal() or answer
+
+    def _after_refusal(self) -> _Refusal | None:
+        """Gives back the permission of another copy than the refused one, and returns the invoice's
+        new state. The lease or the send window of that permission can have ended since."""
+        state = None
+        if self._copies_sent > 1:
+            try:
+                state = self._give_back(now() + self._request.timeout)
+            except (Unavailable, ValueError):  # ValueError: the client is closed.
+                return None
+        self._may_hide_permission = False
+        return _Refusal(state) if state else None
+
+    def _give_back(self, until: float) -> ChargeState | None:
+        """Returns `None` if no copy has got a permission, or the cluster is too old to say."""
+        self._refuse_child()
+        fields = {"invoice_id": self._request.begin.invoice_id, "request_id": self._request_id}
+        try:
+            response = self._nodes.call("GiveBack", until, **fields)
+        except Refused:
+            return None
+        if not response.HasField("state"):
+            return None
+        self._end_callers_lease()
+        return state_from_wire(response.state)
+
+    def _ask(self, until: float) -> Permission | _Refusal:
+        self._refuse_child()
+        response, sent_at = self._nodes.call_with("Begin", self._next_copy, until)
+        if response.refusal.reason == ChargeReason.HELD.value and self._copies_sent > 1:
+            # A repeat may have overtaken the first copy, which then found this request's own lease.
+            response, sent_at = self._nodes.call_with("Begin", self._next_copy, until)
+        if not response.HasField("permission"):
+            return _Refusal(state_from_wire(response.refusal), response.refusal.look_up_ticket)
+        # The cluster has measured both times when it applied the copy that was answered.
+        granted = response.permission
+        self._lease_until = sent_at + usable(granted.expires_in_ms / 1000)
+        self._permission = Permission(granted, sent_at + usable(granted.send_within_ms / 1000))
+        return self._permission
+
+    def _next_copy(self) -> bytes:
+        """Marks every copy after the first as a repeat."""
+        begin = CLASSES["BeginRequest"]()
+        begin.CopyFrom(self._request.begin)
+        begin.request_id = self._request_id
+        begin.repeat = self._copies_sent > 0
+        self._copies_sent += 1
+        self._may_hide_permission = True
+        return bytes(begin.SerializeToString())
+
+    def _take_back(self) -> None:
+        """Gives back the permission that a Begin without an answer may have caused. The invoice
+        would otherwise need a person."""
+        until = now() + _TAKE_BACK_FOR_S
+        try:
+            if self._even_if_closed(lambda: self._give_back(until)):
+                return
+            # An older cluster takes back only a permission that a repeat gets.
+            answer = self._even_if_closed(lambda: self._ask(until))
+        except (Refused, RuntimeError):  # RuntimeError: this is a forked child.
+            return
+        except Unavailable as error:
+            message = "nothing was sent for %s, but it may be listed with an unknown outcome: %s"
+            _log.warning(message, self._request.begin.invoice_id, error)
+            return
+        if isinstance(answer, Permission):
+            self._report(answer, _NOT_STARTED)
+
+    def _renew_until_left(self, permission: Permission) -> None:
+        """Renews the lease with the TTL that it has, until the function ends or the cluster
+        refuses."""
+        fields = {"invoice_id": self._request.begin.invoice_id, "token": permission.token}
+        while os.getpid() == self._pid:
+            pause = max((self._lease_until - now()) / _RENEWALS_PER_TTL, _RENEWAL_PAUSE_S_MIN)
+            if self._left.wait(pause):
+                return
+            sent_at = now()
+            until = sent_at + self._request.timeout
+            try:
+                lease = self._nodes.call("RenewLease", until, self._left, **fields).lease
+                self._lease_until = sent_at + usable(lease.expires_in_ms / 1000)
+            except (Stopped, ValueError):  # ValueError: the client is closed.
+                return
+            except Unavailable:
+                continue
+            except Refused as refused:
+                if refused.reason not in DENIALS:
+                    self._lease_until = -math.inf
+                    return
+
+    def _end_callers_lease(self) -> None:
+        lease = self._request.lease
+        if lease and not lease.lost:
+            lease._end("the report of its charge has ended it", is_loss=False)
+
+    def _report(self, permission: Permission, outcome: Outcome) -> ChargeResult | NotReported:
+        request = self._request
+        self._end_callers_lease()
+        self._check_name(permission)
+        until = now() + request.report_for
+        try:
+            with suppress(Unavailable):
+                first_until = min(until, now() + request.timeout)
+                return ChargeResult(outcome, self._finish(permission, outcome, first_until))
+            # If the process is killed meanwhile, this line is all that is left of the outcome.
+            _log.warning("no node has taken %r for attempt %s yet", outcome, permission.key)
+            return ChargeResult(outcome, self._finish(permission, outcome, until))
+        except Exception as error:  # noqa: BLE001, the caller must get the key and the outcome.
+            failure = NotReported(permission.key, outcome, str(error))
+            failure.__cause__ = error
+            _log.error("%s", failure)
+            return failure
+
+    def _check_name(self, permission: Permission) -> None:
+        """If the function has sent the other name than its setting says, a look-up searches in
+        vain. Its "no payment" then needs a person, as if the function still ran."""
+        other = "key" if self._request.begin.sends_reference else "reference"
+        if permission._names_read == {other}:
+            self._may_go_on = True
+            message = (
+                "no look-up can find attempt %s: send the reference with sends_reference=True, "
+                "and the key without it"
+            )
+            _log.warning(message, permission._key)
+
+    def _finish(self, permission: Permission, outcome: Outcome, until: float) -> ChargeState:
+        """Repeats a denied report, because new credentials may arrive in time."""
+        fields = {"key": permission.key, "token": permission.token, **outcome_to_wire(outcome)}
+        fields["function_ended"] = not self._may_go_on
+        while True:
+            self._refuse_child()
+            try:
+                return self._even_if_closed(lambda: finish(self._nodes, until, fields))
+            except Refused as refused:
+                if refused.reason not in DENIALS:
+                    raise
+                if now() + SAME_NODE_AFTER_DENIAL_S >= until:
+                    raise Unavailable(str(refused)) from refused
+            time.sleep(SAME_NODE_AFTER_DENIAL_S)
+
+    def _even_if_closed(self, call: Callable[[], _Answer]) -> _Answer:
+        """Makes the call over connections of its own if the program has closed the client."""
+        try:
+            return call()
+        except ValueError:
+            if not self._nodes.closed:
+                raise
+        self._nodes = self._nodes.reopened()
+        return call()
+
+
+def finish(nodes: Nodes, until: float, fields: dict[str, Any]) -> ChargeState:
+    """Calls Finish with these fields until it is answered."""
+    return state_from_wire(nodes.call("Finish", until, **fields).state)
+
+
+def _cancellations() -> int:
+    task = asyncio.current_task()
+    return task.cancelling() if task else 0
+
+
+def drop_later_work(returned: object) -> None:
+    """Keeps work that the function has returned, and not done, from starting after the report."""
+    if isinstance(returned, asyncio.Future | futures.Future):
+        returned.cancel()
+    elif inspect.iscoroutine(returned) or inspect.isgenerator(returned):
+        returned.close()

@@ -1,0 +1,121 @@
+"""What has become of a payment after its request, as a webhook tells it, and its form on the wire."""
+
+from dataclasses import KW_ONLY, dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+from ._outcomes import Charged, Pending, checked_amount, wait_ms, wire_text
+from ._values import checked_flag, checked_id
+
+_EPOCH = datetime.fromtimestamp(0, UTC)
+
+
+@dataclass(frozen=True)
+class Failed:
+    """A payment has failed for good. While the provider may retry it, it is `Pending`."""
+
+    payment_id: str
+    code: str
+    """The provider's code, such as `insufficient_funds`."""
+    _: KW_ONLY
+    retry_in: float | timedelta | None = None
+    """Seconds until the next attempt. `None`: a day."""
+    never: bool = False
+    """No further attempt follows, and the invoice needs a person."""
+
+    def __post_init__(self) -> None:
+        failure_to_wire(self)  # Raises for a wrong field, where the application has made it.
+
+
+@dataclass(frozen=True)
+class Returned:
+    """The bank has taken money back. It is owed again, and charged only after a retry."""
+
+    payment_id: str
+    _: KW_ONLY
+    return_id: str
+    """The provider's id of the return, which differs from the payment's."""
+    amount_minor: int
+    """What has gone back."""
+
+
+@dataclass(frozen=True)
+class Refunded:
+    """You have given money back. It is not owed again."""
+
+    payment_id: str
+    _: KW_ONLY
+    refund_id: str
+    """The provider's id of the refund, which differs from the payment's."""
+    amount_minor: int
+    """What has gone back."""
+
+
+PaymentNews = Charged | Pending | Failed | Returned | Refunded
+
+
+def news_to_wire(
+    invoice_id: str, news: PaymentNews, reference: str | None, at: datetime | None
+) -> dict[str, Any]:
+    """The fields of a `ReportPaymentRequest`. Raises `TypeError` or `ValueError` for a wrong one."""
+    status = _status_to_wire(news)
+    if not isinstance(reference, str | None):
+        raise TypeError(f"reference must be a str: {reference!r}")
+    return {
+        "invoice_id": checked_id("invoice_id", invoice_id),
+        "payment_id": required_id("payment_id", news.payment_id),
+        "reference": wire_text("reference", reference),
+        "at_unix_ms": unix_ms(at),
+        **status,
+    }
+
+
+def failure_to_wire(failed: Failed) -> dict[str, object]:
+    return {
+        "code": wire_text("code", failed.code),
+        "retry_in_ms": wait_ms("retry_in", failed.retry_in),
+        "never": checked_flag("never", failed.never),
+    }
+
+
+def _status_to_wire(news: object) -> dict[str, object]:
+    match news:
+        case Charged(amount_minor=None):
+            return {"succeeded": {}}
+        case Charged():
+            amount = checked_amount("amount_minor", news.amount_minor)
+            return {"succeeded": {"amount_minor": amount}}
+        case Pending():
+            return {"pending": {"expected_in_ms": wait_ms("expected_in", news.expected_in)}}
+        case Failed():
+            return {"failed": failure_to_wire(news)}
+        case Returned():
+            return {"returned": _money_back("return_id", news.return_id, news.amount_minor)}
+        case Refunded():
+            return {"refunded": _money_back("refund_id", news.refund_id, news.amount_minor)}
+        case _:
+            kinds = "Charged, Pending, Failed, Returned or Refunded"
+            raise TypeError(f"news must be {kinds}, and not {type(news).__name__}")
+
+
+def _money_back(name: str, own_id: str, amount_minor: int) -> dict[str, object]:
+    amount = checked_amount("amount_minor", amount_minor)
+    return {"id": required_id(name, own_id), "amount_minor": amount}
+
+
+def required_id(name: str, value: object) -> str:
+    if value is None:
+        raise TypeError(f"{name} is required")
+    return wire_text(name, value)
+
+
+def unix_ms(at: object) -> int:
+    """Zero stands for `None`. A naive time is refused, because the time zones of two instances
+    would put one payment's news into the wrong order."""
+    if at is None:
+        return 0
+    if not isinstance(at, datetime):
+        raise TypeError(f"at must be a datetime with a time zone: {at!r}")
+    if at.utcoffset() is None:
+        raise ValueError(f"at needs the provider's time zone, such as tzinfo=datetime.UTC: {at}")
+    return max(1, (at - _EPOCH) // timedelta(milliseconds=1))

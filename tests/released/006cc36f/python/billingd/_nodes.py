@@ -1,0 +1,298 @@
+"""Sends a request to the given nodes until one answers. Never follows the address of a leader.
+
+Every node forwards to the leader, and every request here is safe to repeat. So a slow node is not
+given up: the next node gets a copy, and the first answer counts.
+
+A node of another cluster would grant its copy at once. So the path of each call has the id of a
+data folder, and only the cluster that has this folder serves the call.
+"""
+
+import enum
+import os
+import queue
+from collections.abc import Callable, Generator
+from contextlib import closing
+from functools import partial
+from typing import Any, NamedTuple
+
+import grpc
+
+from ._channels import Channels
+from ._errors import HeldByOther, Refused, Unavailable
+from ._flag import Flag
+from ._ledger import METADATA
+from ._messages import CLASSES, SERVICES, error_detail, error_reason, response_class
+from ._outcomes import state_from_wire
+from ._runtime import now
+
+_NEXT_NODE_AFTER_SILENCE_S = 0.2
+_NEXT_NODE_AFTER_FAILURE_S = 0.05
+# The pause before a node is asked again that has turned the client away.
+SAME_NODE_AFTER_DENIAL_S = 0.5
+# A node that is down or denies the client says so more often than this.
+_SILENT_AFTER_S = 1
+# How long a silent endpoint has to say that it is of another cluster.
+_OBJECT_WITHIN_S = 1
+_REASONS_TO_REPEAT = ("NOT_APPLIED", "OUTCOME_UNKNOWN")
+DENIALS = ("UNAUTHENTICATED", "PERMISSION_DENIED", "UNIMPLEMENTED")
+# The words of a node that knows the folder in the path, and is too old for the method.
+_UNKNOWN_METHOD = "does not know the method"
+_OWN_SERVICES = ("OwnChargeService", "OwnPaymentService", "OwnInvoiceService")
+
+
+class Stopped(Exception):
+    """The caller no longer needs the answer. The request may have been applied."""
+
+
+class _Kind(enum.Enum):
+    ANSWERED = enum.auto()
+    REFUSED = enum.auto()  # By the cluster, so every node would say the same.
+    BUSY = enum.auto()  # The node takes the client's calls, and could not serve this one.
+    DENIED = enum.auto()  # By this node. Another may have a newer list of tokens.
+    FOREIGN = enum.auto()  # The node does not know the folder in the path.
+    OLD = enum.auto()  # The node is older than 0.4, and knows no path with a folder.
+    OTHER_LEDGER = enum.auto()  # Or the node is too old to name its ledger, and the client asks.
+    DOWN = enum.auto()
+
+
+class _Reply(NamedTuple):
+    kind: _Kind
+    reason: str = ""
+    message: str = ""
+    response: bytes = b""
+    folder: str = ""
+    ledger: str = ""
+    details: bytes = b""
+    sent_at: float = 0
+    at: float = 0
+
+
+class Nodes:
+    """The endpoints of a client. Several threads may call at once."""
+
+    def __init__(self, channels: Channels) -> None:
+        self.endpoints = channels.endpoints
+        self._channels = channels
+        self._majority = len(self.endpoints) // 2 + 1
+        self._answered_last = 0
+        # The id of a data folder of the cluster. None: not known yet. Empty: its nodes name none.
+        self._folder: str | None = None
+
+    @property
+    def closed(self) -> bool:
+        return self._channels.closed
+
+    def close(self) -> None:
+        self._channels.close()
+
+    def reopened(self) -> "Nodes":
+        """The same nodes, with connections that the caller must close."""
+        nodes = Nodes(self._channels.reopened())
+        nodes._folder = self._folder
+        return nodes
+
+    def call(self, method: str, until: float, stop: Flag | None = None, **fields: object) -> Any:
+        """Returns the response. Raises `Refused`, `Unavailable` at `until`, or `Stopped` once
+        `stop` is set."""
+        request = CLASSES[f"{method}Request"](**fields).SerializeToString()
+        return self.call_with(method, lambda: request, until, stop)[0]
+
+    def call_with(
+        self, method: str, request: Callable[[], bytes], until: float, stop: Flag | None = None
+    ) -> tuple[Any, float]:
+        """As `call`, and `request` makes each copy. Also returns when the answered one left."""
+        stop = stop or Flag()
+        while True:
+            folder = self._folder if len(self.endpoints) > 1 else ""
+            if folder is None:
+                folder = self._folder = self._choose_cluster(until, stop)
+            reply = self._first_answer(method, request, folder, until, stop)
+            if reply.kind is _Kind.ANSWERED:
+                self._folder = reply.folder or folder
+                return response_class(method).FromString(reply.response), reply.sent_at
+            self._folder = None  # Most endpoints have new folders, as after a restore.
+
+    def _choose_cluster(self, until: float, stop: Flag) -> str:
+        """Returns a folder that most endpoints know, or to which none objects."""
+        objectors: list[int] = []
+        while True:
+            folder = self._first_answer("GetStatus", lambda: b"", "", until, stop).folder
+            replies: dict[int, _Reply] = {}
+            end = now() + min(_OBJECT_WITHIN_S, (until - now()) / 2)
+            with closing(self._replies("GetStatus", lambda: b"", folder, end, stop)) as arriving:
+                for node, reply in arriving:
+                    replies[node] = reply
+                    if len(_nodes_with(_Kind.ANSWERED, replies)) >= self._majority:
+                        return folder
+                    if len(replies) == len(self.endpoints):
+                        break
+            objectors = _nodes_with(_Kind.FOREIGN, replies) or objectors
+            if not objectors:
+                return folder
+            self._answered_last = objectors[0]
+            if until - now() < _OBJECT_WITHIN_S:
+                listed = ", ".join(self.endpoints[node] for node in objectors)
+                raise Unavailable(f"{listed}: of another cluster than the other endpoints")
+            stop.wait(_NEXT_NODE_AFTER_SILENCE_S)
+
+    def _first_answer(
+        self, method: str, request: Callable[[], bytes], folder: str, until: float, stop: Flag
+    ) -> _Reply:
+        """Returns the first response, or an objection to the folder once most nodes have made it.
+
+        A denial counts only when no other node is left that may serve the call.
+        """
+        replies: dict[int, _Reply] = {}
+        with closing(self._replies(method, request, folder, until, stop)) as arriving:
+            for node, reply in arriving:
+                replies[node] = reply
+                if reply.kind is _Kind.ANSWERED:
+                    self._answered_last = node
+                    return reply
+                if reply.kind is _Kind.REFUSED:
+                    self._answered_last = node
+                    raise _refusal(reply)
+                if len(_nodes_with(_Kind.FOREIGN, replies)) >= self._majority:
+                    return reply
+                if all(_is_of_no_use(replies.get(one)) for one in range(len(self.endpoints))):
+                    _raise_denial(method, replies)
+        if len(_nodes_with(_Kind.DENIED, replies)) >= self._majority:
+            _raise_denial(method, replies)
+        errors = dict.fromkeys(self.endpoints, "no answer")
+        errors.update((self.endpoints[node], reply.message) for node, reply in replies.items())
+        # A lost majority explains the other errors, so it comes first.
+        ordered = sorted(errors.items(), key=lambda error: not error[1].startswith("no majority"))
+        raise Unavailable("; ".join(f"{endpoint}: {why}" for endpoint, why in ordered))
+
+    def _replies(
+        self, method: str, request: Callable[[], bytes], folder: str, until: float, stop: Flag
+    ) -> Generator[tuple[int, _Reply], None, None]:
+        """Sends copies to the nodes in turn until `until`, and yields each node's replies."""
+        count = len(self.endpoints)
+        path = f"/billing.v1.{SERVICES.get(method, 'LeaseService')}/{method}"
+        copies: dict[int, grpc.Future[bytes]] = {}
+        # At most one entry for each copy, and those from `stop`.
+        finished: queue.SimpleQueue[int | None] = queue.SimpleQueue()
+        wake = partial(finished.put, None)
+        sent_at = [0.0] * count
+        paused_until = [0.0] * count
+        prefixes = [f"/cluster-of/{folder}" if folder else ""] * count
+        turn, send_at = self._answered_last, now()
+        pid = os.getpid()
+
+        def send(node: int) -> None:
+            if os.getpid() != pid:  # Under gevent, a fork copies the caller.
+                raise RuntimeError("this call belongs to the parent of this forked process")
+            sent_at[node] = now()
+            copies[node] = self._channels.send(
+                node, prefixes[node] + path, request(), until - now()
+            )
+            copies[node].add_done_callback(lambda _: finished.put(node))
+            self._channels.keep_thread(node, copies[node])
+
+        try:
+            stop.add_listener(wake)
+            while now() < until:
+                if stop.is_set():
+                    raise Stopped
+                if now() >= send_at:
+                    for idle in ((turn + step) % count for step in range(count)):
+                        if idle not in copies and now() >= paused_until[idle]:
+                            send(idle)
+                            turn = idle + 1
+                            break
+                    send_at = now() + _NEXT_NODE_AFTER_SILENCE_S
+                try:
+                    node = finished.get(timeout=max(0, min(send_at, until) - now()))
+                except queue.Empty:
+                    continue
+                if node is None:
+                    continue
+                reply = _reply(copies.pop(node), has_folder=bool(prefixes[node]))
+                if objection := self._objection(path, reply):
+                    reply = _Reply(_Kind.OTHER_LEDGER, message=objection)
+                if reply.kind is _Kind.OLD:
+                    prefixes[node] = ""
+                    send(node)
+                    continue
+                if reply.kind in (_Kind.DENIED, _Kind.FOREIGN, _Kind.OTHER_LEDGER):
+                    paused_until[node] = now() + SAME_NODE_AFTER_DENIAL_S
+                send_at = min(send_at, now() + _NEXT_NODE_AFTER_FAILURE_S)
+                yield node, reply._replace(sent_at=sent_at[node], at=now())
+        finally:
+            stop.remove_listener(wake)
+            for copy in copies.values():
+                copy.cancel()
+
+    def _objection(self, path: str, reply: _Reply) -> str:
+        """Says why the reply is not one of the client's ledger, or is empty."""
+        ledger = self._channels.ledger
+        if reply.ledger:
+            return ledger.objection(path, reply.ledger)
+        is_old = reply.reason == "UNIMPLEMENTED" and reply.kind is not _Kind.FOREIGN
+        if ledger.is_setting and (is_old or reply.kind is _Kind.ANSWERED):
+            return "this node does not name its ledger: upgrade it to version 0.7"
+        return ""
+
+
+def _refusal(reply: _Reply) -> Refused:
+    kind = HeldByOther if reply.reason == "HELD_BY_OTHER" else Refused
+    refusal = kind(reply.reason, reply.message)
+    if (state := error_detail(reply.details, "ChargeState")) is not None:
+        refusal.state = state_from_wire(state)
+    return refusal
+
+
+def _nodes_with(kind: _Kind, replies: dict[int, _Reply]) -> list[int]:
+    return [node for node, reply in replies.items() if reply.kind is kind]
+
+
+def _is_of_no_use(last: _Reply | None) -> bool:
+    """False for a node that is busy or silent. A silent node may have queued the request."""
+    return last is not None and last.kind is not _Kind.BUSY and now() - last.at < _SILENT_AFTER_S
+
+
+def _raise_denial(method: str, replies: dict[int, _Reply]) -> None:
+    if denied := _nodes_with(_Kind.DENIED, replies):
+        reason, message = replies[denied[0]].reason, replies[denied[0]].message
+        if reason == "UNIMPLEMENTED" and SERVICES.get(method) in _OWN_SERVICES:
+            raise needs_upgrade(method)
+        raise Refused(reason, message)
+
+
+def needs_upgrade(feature: str) -> Refused:
+    message = "works once the upgrade of the cluster is finished: a node runs an older release"
+    return Refused("UNIMPLEMENTED", f"{feature} {message}")
+
+
+def _reply(copy: Any, has_folder: bool) -> _Reply:
+    """Sorts the result of a finished call."""
+    if copy.cancelled():
+        return _Reply(_Kind.BUSY, message="a fork or a shortage of threads interrupted the call")
+    status = copy.code()
+    if status is grpc.StatusCode.OK:
+        metadata = dict(copy.initial_metadata())
+        return _Reply(
+            _Kind.ANSWERED,
+            response=copy.result(),
+            folder=metadata.get("billing-folder-id", ""),
+            ledger=metadata.get(METADATA, ""),
+        )
+    code = status.name
+    message = copy.details()
+    metadata = dict(copy.trailing_metadata() or ())
+    details = metadata.get("grpc-status-details-bin", b"")
+    reason = error_reason(details)
+    if reason:
+        kind = _Kind.BUSY if reason in _REASONS_TO_REPEAT else _Kind.REFUSED
+    elif (
+        has_folder
+        and code in ("FAILED_PRECONDITION", "UNIMPLEMENTED")
+        and _UNKNOWN_METHOD not in message
+    ):
+        # A node that checks folders says why it refuses one.
+        kind = _Kind.FOREIGN if message else _Kind.OLD
+    else:
+        kind = _Kind.DENIED if code in DENIALS else _Kind.DOWN
+    ledger = metadata.get(METADATA, "")
+    return _Reply(kind, reason or code, message or code, ledger=ledger, details=details)

@@ -1,0 +1,121 @@
+"""Starts a real node for an application's tests. Never use it for real charges: it keeps nothing.
+
+with billingd.testing.start_node() as node:
+    node.client.charge_once(...)
+
+With `pytest_plugins = ["billingd.testing"]` in `conftest.py`, a test can ask for the fixture
+`billingd_node`.
+"""
+
+import json
+import os
+import shutil
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from ._client import Client
+from ._errors import Error
+
+__all__ = ["Node", "NodeNotStarted", "start_node"]
+
+# pytest reads this name. The fixture has a file of its own, so that this one needs no pytest.
+pytest_plugins = ["billingd._fixtures"]
+
+_START_S_MAX = 60
+_READ_LOG_EVERY_S = 0.01
+_FLAGS = (
+    "--node-id=1",
+    "--bootstrap",
+    "--no-prior-charges",
+    # The kernel picks the ports, so tests can run in parallel. The node logs them.
+    "--listen=127.0.0.1:0",
+    "--raft-listen=127.0.0.1:0",
+    "--http-listen=off",
+    "--log-format=json",
+)
+
+
+class NodeNotStarted(Error):
+    """The program `billingd` is missing, has exited, or has not begun to serve."""
+
+
+@dataclass(frozen=True)
+class Node:
+    """A cluster of one node with an empty ledger, which allows charges."""
+
+    endpoint: str
+    """`host:port`, for your application's own `Client` and for `billingctl --endpoints`."""
+    client: Client
+    log: Path
+    """The node's log. It is deleted with the node's folder."""
+
+
+@contextmanager
+def start_node(*flags: str) -> Iterator[Node]:
+    """Runs a node in a temporary folder during a `with` block, and then deletes it.
+
+    The program is the one that the variable `BILLINGD_PROGRAM` names, or `billingd` on the PATH.
+
+    flags: further flags of the program, such as `--ledger-id=shop`.
+    """
+    program = _find_program()
+    # The settings of a real node, such as BILLINGD_PEERS, must not reach this one.
+    environment = {
+        name: value for name, value in os.environ.items() if not name.startswith("BILLINGD_")
+    }
+    with tempfile.TemporaryDirectory(prefix="billingd-") as folder:
+        log = Path(folder, "node.log")
+        command = [program, f"--data-dir={Path(folder, 'data')}", *_FLAGS, *flags]
+        with log.open("wb") as output:
+            process = subprocess.Popen(
+                command, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output
+            )
+        try:
+            endpoint = _wait_until_serving(process, log)
+            with Client(endpoint) as client:
+                yield Node(endpoint, client, log)
+        finally:
+            process.kill()
+            process.wait()
+
+
+def _find_program() -> str:
+    named = os.environ.get("BILLINGD_PROGRAM")
+    if program := shutil.which(named or "billingd"):
+        return program
+    if named:
+        raise NodeNotStarted(f"BILLINGD_PROGRAM is {named}, which is no program")
+    raise NodeNotStarted(
+        "the program billingd is not on the PATH: install it, or set BILLINGD_PROGRAM to its path"
+    )
+
+
+def _wait_until_serving(process: "subprocess.Popen[bytes]", log: Path) -> str:
+    """Returns the node's address for clients."""
+    until = time.monotonic() + _START_S_MAX
+    while True:
+        code = process.poll()
+        printed = log.read_text(errors="replace")
+        if code is not None:
+            raise NodeNotStarted(f"billingd has exited with code {code}:\n{printed}")
+        events = _events(printed)
+        if events.get("health", {}).get("serving"):
+            return str(events["started"]["listen"])
+        if time.monotonic() >= until:
+            raise NodeNotStarted(f"billingd does not serve after {_START_S_MAX} s:\n{printed}")
+        time.sleep(_READ_LOG_EVERY_S)
+
+
+def _events(printed: str) -> dict[str, dict[str, object]]:
+    """The last log line with each message. Skips plain text, and a line that is half written."""
+    events = {}
+    for line in printed.splitlines():
+        with suppress(ValueError, KeyError, TypeError):
+            event = json.loads(line)
+            events[event["message"]] = event
+    return events

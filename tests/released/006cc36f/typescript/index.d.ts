@@ -1,0 +1,444 @@
+// The public API. `tsc` checks the code in lib/ against it. That code is JavaScript, so that the
+// folder installs without a build.
+
+/** A whole number is the same id as its decimal string. */
+export type Id = string | number | bigint;
+
+/** A whole number in the currency's minor unit, such as cents: 1 to `Number.MAX_SAFE_INTEGER`. */
+export type Amount = number | bigint;
+
+export interface ClientOptions {
+  /**
+   * The name that `billingctl cluster status` shows. Set it in production, because another ledger
+   * would permit every charge again. Default: the ledger of most endpoints at the first call.
+   */
+  ledger?: string | undefined;
+  /** The name that operators see. Give each process its own. Default: process id and host. */
+  holder?: Id | undefined;
+  /** How long a call tries to reach a node. Default: 10,000. */
+  timeoutMs?: number | undefined;
+  /** The path of the CA's PEM file, which switches TLS on. */
+  cacert?: string | undefined;
+  /** The path of this client's certificate. It needs `key` and `cacert`. */
+  cert?: string | undefined;
+  /** The path of the certificate's key. */
+  key?: string | undefined;
+  /** A bearer token. Without TLS, all endpoints must be loopback addresses. */
+  token?: string | undefined;
+  /** The path of a file with that token. */
+  tokenFile?: string | undefined;
+  /** Gets warnings, such as an outcome that no node has taken yet. Default: `console`. */
+  logger?: { warn(message: string): void } | undefined;
+}
+
+export interface CallOptions {
+  /** Ends the call, which rejects with the signal's reason. Its request may still be applied. */
+  signal?: AbortSignal | undefined;
+}
+
+export interface ChargeOptions {
+  /** The whole invoice. */
+  totalMinor: Amount;
+  /** The ISO 4217 code. */
+  currency: string;
+  customerId: Id;
+  /**
+   * Sends one request to the provider, with retries and redirects off. An error or any other value
+   * than an outcome means unknown. When it ends, no work that it has started may still send.
+   */
+  send: (permission: Permission) => Outcome | PromiseLike<Outcome>;
+  /**
+   * Asks the provider about an earlier attempt that is pending or unknown, at most once in a call.
+   * An error or any other value changes nothing. If the answer frees the invoice, `send` follows.
+   */
+  lookUp?: ((attempt: LookUp) => LookUpOutcome | PromiseLike<LookUpOutcome>) | undefined;
+  /**
+   * The longest time from sending until the provider's search shows the payment. Required with
+   * `lookUp`, because a search can lag by 36 hours. Default: 300,000.
+   */
+  inFlightMs?: number | undefined;
+  /** `send` gives the provider the reference, and not the key. Set it alike in all instances. */
+  sendsReference?: boolean | undefined;
+  /**
+   * How long the provider promises to honour an idempotency key. Set it only if `send` passes the
+   * key or the reference as one. The next caller then continues an attempt that is unknown.
+   */
+  keysHonouredMs?: number | undefined;
+  /** A number that you raise with each change of the invoice. A higher one corrects the total. */
+  version?: number | bigint | undefined;
+  /** What to charge, which must be exactly what is due. Default: the total. */
+  amountMinor?: Amount | undefined;
+  /** The name that operators see. Default: the client's. */
+  holder?: Id | undefined;
+  /** How long the invoice's lease lasts without a renewal: 1,000 to 300,000. Default: 30,000. */
+  ttlMs?: number | undefined;
+  /** How long after the permission `send` may send. Default: 60,000. */
+  sendWindowMs?: number | undefined;
+  /** How long the report is repeated while no node takes it. Default: 300,000. */
+  reportForMs?: number | undefined;
+  /** A lease that you already hold on the invoice. The report of the outcome ends it. */
+  lease?: Lease | undefined;
+  /**
+   * An abort before `send` leaves the invoice free. A running `send` is awaited, and only `Charged`
+   * or `Pending` then counts. No abort stops the report. For a deployment, use `drain` instead.
+   */
+  signal?: AbortSignal | undefined;
+}
+
+export interface NewsOptions extends CallOptions {
+  /** The reference or key that the provider shows. With it, news settles an unknown outcome. */
+  reference?: string | undefined;
+  /** The provider's time of this status. Without it, late news may need a person. */
+  at?: Date | undefined;
+}
+
+/** A transfer or a credit note. */
+export interface EntryOptions extends CallOptions {
+  /** The bank's unique reference, or the credit note's number. A repeat with it changes nothing. */
+  id: Id;
+  amountMinor: Amount;
+  currency: string;
+  /** Default: now. */
+  at?: Date | undefined;
+}
+
+export interface LeaseOptions {
+  /** How long the lease lasts without a renewal: 1,000 to 300,000. Default: 30,000. */
+  ttlMs?: number | undefined;
+  /** How long to wait while it is held or the cluster is down, or `Infinity`. Default: 0. */
+  waitMs?: number | undefined;
+  /** Ends the wait. A lease that was granted unseen ends with its TTL. */
+  signal?: AbortSignal | undefined;
+}
+
+/** The connections to one cluster. Share it within a process. Every call is safe to repeat. */
+export class Client {
+  /**
+   * Connects at the first call, and only to `endpoints`. Reloads credentials whose files change.
+   *
+   * @param endpoints The URL or `host:port` of each node's HTTP port, in a list or with commas.
+   */
+  constructor(endpoints: string | readonly string[], options?: ClientOptions);
+  /**
+   * Calls `send` if this process may charge the invoice now, and records what it returns. Any
+   * number of processes may call this for the same invoice.
+   *
+   * Rejects with `Refused`, `Unavailable` or `LeaseLost` instead of calling `send`, with
+   * `NotReported` after it, and with any error of `send` or `lookUp`.
+   */
+  chargeOnce(invoiceId: Id, options: ChargeOptions): Promise<ChargeResult>;
+  /**
+   * Records what a webhook says. Any process may send it, twice, late and in any order. After an
+   * error, let the provider repeat its webhook.
+   */
+  reportPayment(invoiceId: Id, news: PaymentNews, options?: NewsOptions): Promise<ChargeState>;
+  /** Records a payment that you have found at the provider for the attempt with this key. */
+  reportCharged(
+    key: string,
+    paymentId: Id,
+    options?: CallOptions & { amountMinor?: Amount | undefined },
+  ): Promise<ChargeState>;
+  /**
+   * Records that the provider has no payment for the attempt, so that the next call charges.
+   *
+   * Search only after `outcome_unknown` has come with a `waitMs` of 0. Pass that state's `holder`
+   * only if it had been stopped for `inFlightMs` by then. If it can still send, the customer pays
+   * twice. `evidence` says where you have searched.
+   */
+  reportNotCharged(
+    key: string,
+    options: CallOptions & { stoppedHolder: string; evidence: string },
+  ): Promise<ChargeState>;
+  /** Reads an invoice. It is refused with the reason `NOT_FOUND` if no call has named it yet. */
+  getOwnInvoice(invoiceId: Id, options?: CallOptions): Promise<OwnInvoice>;
+  /** Cancels the unpaid rest, also before the first charge. A paid invoice is `Refused`. */
+  cancelOwnInvoice(
+    invoiceId: Id,
+    options?: CallOptions & { reason?: string | undefined },
+  ): Promise<OwnInvoice>;
+  /**
+   * Allows new attempts after a final decline or a return, and ends the wait after another decline.
+   * `retryId` names the cause, such as the id of the new card. Each id counts once.
+   */
+  retryOwnInvoice(invoiceId: Id, options: CallOptions & { retryId: Id }): Promise<OwnInvoice>;
+  /** Records money that the customer has paid another way. */
+  recordOwnTransfer(invoiceId: Id, options: EntryOptions): Promise<OwnInvoice>;
+  /** Lowers what the customer owes, by at most the amount due. The total stays. */
+  recordOwnCreditNote(invoiceId: Id, options: EntryOptions): Promise<OwnInvoice>;
+  /**
+   * Holds and renews the lease on any id while `work` runs. It is not reentrant, and it is no
+   * permission to charge. Rejects with `LeaseLost` if the lease was lost meanwhile.
+   */
+  lease<T>(id: Id, options: LeaseOptions, work: (lease: Lease) => T | PromiseLike<T>): Promise<T>;
+  /** As `lease`, without a block. The renewals keep the process alive until `release`. */
+  acquire(id: Id, options?: LeaseOptions): Promise<Lease>;
+  /** Who holds the lease, or `undefined`. That may have changed when this returns. */
+  holder(id: Id, options?: CallOptions): Promise<Holder | undefined>;
+  /** Lets no further `send` start, for good. Running charges, news and leases go on. */
+  stop(): void;
+  readonly isStopped: boolean;
+  /**
+   * Stops the client, and waits for its running charges and their reports, by default without a
+   * limit. False: some still run after `timeoutMs`, or the caller is itself inside a charge.
+   */
+  drain(timeoutMs?: number): Promise<boolean>;
+  /** Drains the client, and closes its connections. A held lease is lost at its next renewal. */
+  close(): Promise<void>;
+}
+
+/**
+ * The right to send one request to the provider. Once `send` has ended without a payment, the key,
+ * the reference and the amount throw, so that a job in a queue cannot charge later.
+ *
+ * Read only the name that you send. After a read of the other one, as by `{ ...permission }`, a
+ * look-up that finds no payment needs a person.
+ */
+export interface Permission {
+  /** Names the attempt. Give it to the provider uncut, unless you have set `sendsReference`. */
+  readonly key: string;
+  /** Names the attempt in 20 capital letters and digits. Send it only with `sendsReference`. */
+  readonly reference: string;
+  /** The amount to charge. */
+  readonly amountMinor: number;
+  /** The fencing token of the lease. */
+  readonly token: string;
+  /** An earlier holder may have sent the same key. Only with `keysHonouredMs`. */
+  readonly continued: boolean;
+  /** The time left to send. Zero once `send` has ended. */
+  readonly remainingMs: number;
+  /** True when `send` starts. Check it after slow preparations, and return `NotSent` if false. */
+  readonly maySend: boolean;
+}
+
+/** The attempt to search for. The name that you do not send throws, because it finds nothing. */
+export interface LookUp {
+  /** Only without `sendsReference`. */
+  readonly key: string;
+  /** Only with `sendsReference`. */
+  readonly reference: string;
+  /** The id of the pending payment. `undefined`: the outcome is unknown. */
+  readonly paymentId: string | undefined;
+}
+
+/** What `send` returns. The audit log keeps codes and details, so put no secrets in them. */
+export type Outcome = Charged | Pending | Declined | NotSent | Unknown;
+/** What `lookUp` returns. */
+export type LookUpOutcome = Charged | Pending | Failed | NoPayment;
+/** What a webhook says. */
+export type PaymentNews = Charged | Pending | Failed | Returned | Refunded;
+
+/** The provider has taken the money. */
+export function Charged(paymentId?: Id, options?: Pick<Charged, "amountMinor">): Charged;
+export interface Charged {
+  readonly kind: "charged";
+  /** The provider's id. Without one, the cluster derives it from the key. News needs one. */
+  readonly paymentId?: Id | undefined;
+  /** What was taken. Default: the amount of the permission. */
+  readonly amountMinor?: Amount | undefined;
+}
+
+/** The provider decides later, or may retry. No attempt follows until the outcome is known. */
+export function Pending(paymentId: Id, options?: Pick<Pending, "expectedInMs">): Pending;
+export interface Pending {
+  readonly kind: "pending";
+  readonly paymentId: Id;
+  /** A person is asked three days after this time, and after 21 days at the latest. */
+  readonly expectedInMs?: number | undefined;
+}
+
+export interface RetryOptions {
+  /** The wait before the next attempt, which is cut to 31 days. */
+  readonly retryInMs?: number | undefined;
+  /** No further attempt follows, and the invoice needs a person. */
+  readonly never?: boolean | undefined;
+}
+
+/** The provider has answered that it has not charged. Default wait: a minute, which doubles. */
+export function Declined(code: Id, options?: RetryOptions): Declined;
+export interface Declined extends RetryOptions {
+  readonly kind: "declined";
+  readonly code: Id;
+}
+
+/** You have not called your HTTP library. None of its errors proves that nothing was sent. */
+export function NotSent(detail?: string, options?: Pick<NotSent, "retryInMs">): NotSent;
+export interface NotSent {
+  readonly kind: "not_sent";
+  readonly detail?: string | undefined;
+  /** Default: 10,000. */
+  readonly retryInMs?: number | undefined;
+}
+
+/** The request may have charged the customer. */
+export function Unknown(detail?: string): Unknown;
+export interface Unknown {
+  readonly kind: "unknown";
+  readonly detail?: string | undefined;
+}
+
+/** A payment has failed for good. If the provider may retry it, use `Pending`. Wait: a day. */
+export function Failed(paymentId: Id, code: Id, options?: RetryOptions): Failed;
+export interface Failed extends RetryOptions {
+  readonly kind: "failed";
+  readonly paymentId: Id;
+  readonly code: Id;
+}
+
+/** The provider has answered, and shows no payment for the attempt. */
+export function NoPayment(): NoPayment;
+export interface NoPayment {
+  readonly kind: "no_payment";
+}
+
+/** The bank has taken money back. It is owed again, and charged only after a retry. */
+export function Returned(paymentId: Id, back: Pick<Returned, "returnId" | "amountMinor">): Returned;
+export interface Returned {
+  readonly kind: "returned";
+  readonly paymentId: Id;
+  /** The provider's id of the return, which differs from the payment's. */
+  readonly returnId: Id;
+  readonly amountMinor: Amount;
+}
+
+/** You have given money back. It is not owed again. */
+export function Refunded(paymentId: Id, back: Pick<Refunded, "refundId" | "amountMinor">): Refunded;
+export interface Refunded {
+  readonly kind: "refunded";
+  readonly paymentId: Id;
+  /** The provider's id of the refund, which differs from the payment's. */
+  readonly refundId: Id;
+  readonly amountMinor: Amount;
+}
+
+export interface ChargeResult {
+  /** Whether the invoice is paid, by this call or earlier. */
+  readonly isPaid: boolean;
+  /** The reported outcome. `undefined`: this call has got no permission. */
+  readonly outcome: Outcome | undefined;
+  readonly state: ChargeState;
+}
+
+/** A later release may add reasons. This client reads them as `unspecified`. */
+export type ChargeReason =
+  | "paid"
+  | "held"
+  | "not_before"
+  | "outcome_unknown"
+  | "needs_person"
+  | "cancelled"
+  | "paused"
+  | "other_amount"
+  | "pending"
+  | "outdated"
+  | "unspecified";
+
+/** Why the invoice may not be charged now. With other reasons, a field is empty or zero. */
+export interface ChargeState {
+  readonly reason: ChargeReason;
+  /** The reason and the next step, for people. */
+  readonly message: string;
+  /**
+   * `held`: until the lease ends. `not_before`: until the next attempt may begin.
+   * `outcome_unknown`: until a search can show that nothing was charged.
+   */
+  readonly waitMs: number;
+  /** `held`: the holder of the lease. `outcome_unknown`: all that have got a permission. */
+  readonly holder: string;
+  /** `outcome_unknown` and `pending`: the key of the attempt. */
+  readonly key: string;
+  /** The reference of `key`. */
+  readonly reference: string;
+  /** `paid`: the id of the first payment. `pending`: that of the pending one. */
+  readonly paymentId: string;
+  /** `other_amount`: what is due. */
+  readonly dueMinor: number;
+  /** The recorded total, if the invoice has a version, and in `Refused.state`. */
+  readonly totalMinor: number;
+}
+
+/** What the ledger has of an invoice. */
+export interface OwnInvoice {
+  readonly invoiceId: string;
+  /** What `chargeOnce` would get now. `not_before` without a wait stands for a permission. */
+  readonly state: ChargeState;
+  /** Zero, with an empty currency and customer: no `chargeOnce` has stated the invoice yet. */
+  readonly totalMinor: number;
+  readonly currency: string;
+  readonly customerId: string;
+  /** The highest version so far. */
+  readonly version: number | undefined;
+  /** The sum of the credit notes. */
+  readonly creditedMinor: number;
+  /** Payments and transfers, less what a bank has returned. */
+  readonly paidMinor: number;
+  readonly refundedMinor: number;
+  readonly returnedMinor: number;
+  /** What remains to be charged. */
+  readonly dueMinor: number;
+  /** billingd lists the invoice for a person. */
+  readonly needsPerson: boolean;
+}
+
+/** The exclusive right to work on an id. A loss is final. */
+export interface Lease {
+  /** The leased id, which need not be an invoice's. */
+  readonly invoiceId: string;
+  /** The fencing token. Send it with each write, and compare two as `BigInt`. */
+  readonly token: string;
+  /** The invoice's attempt without an outcome when the lease was granted. */
+  readonly openAttempt: OpenAttempt | undefined;
+  /** Aborts with `LeaseLost` if the lease is lost. Pass it to every call that waits. */
+  readonly signal: AbortSignal;
+  /** How long the lease is valid without a further renewal. */
+  readonly remainingMs: number;
+  /** Whether it has ended. Unlike `signal`, this is right while the event loop is blocked. */
+  readonly lost: boolean;
+  /** Throws `LeaseLost` if the lease has ended. Call it before each step of the work. */
+  check(): void;
+  /** Ends the lease. Rejects with `LeaseLost` if it was lost before. */
+  release(): Promise<void>;
+}
+
+/** An attempt that may have charged the customer. */
+export interface OpenAttempt {
+  readonly key: string;
+  /** Counts the attempts of the invoice from 1. */
+  readonly number: number;
+}
+
+export interface Holder {
+  readonly name: string;
+  readonly token: string;
+  readonly expiresInMs: number;
+}
+
+/** The base of this package's errors. A wrong argument is a `TypeError` or a `RangeError`. */
+export class BillingdError extends Error {}
+
+/** The cluster has refused the request. Nothing changed. */
+export class Refused extends BillingdError {
+  constructor(reason: string, message: string, state?: ChargeState);
+  /** The cause for programs, such as `INVALID_ARGUMENT`, `UNAUTHENTICATED` or `TOO_EARLY`. */
+  readonly reason: string;
+  /** The invoice's state, if `chargeOnce` has named another total, currency or customer. */
+  readonly state: ChargeState | undefined;
+}
+
+/** Another client still held the lease at the end of the wait. */
+export class HeldByOther extends Refused {}
+
+/** No node of the ledger has answered in time. `send` has not run. */
+export class Unavailable extends BillingdError {}
+
+/** The client is stopped, so this charge has not begun. Another instance can make it. */
+export class ClientStopped extends Unavailable {}
+
+/** The lease has ended early, so another holder may have worked at the same time. */
+export class LeaseLost extends BillingdError {}
+
+/** No node has confirmed the report. Store both fields: `reportCharged` takes a payment later. */
+export class NotReported extends BillingdError {
+  constructor(key: string, outcome: Outcome, cause: unknown);
+  readonly key: string;
+  readonly outcome: Outcome;
+}

@@ -1,0 +1,209 @@
+// Uses one permission: runs `send`, renews the lease meanwhile, and reports the outcome. A lost
+// lease does not stop `send`, because its request may be on its way, and its outcome still counts.
+"use strict";
+
+const { typeName } = require("./check.js");
+const { BillingdError, NotReported, Unavailable } = require("./errors.js");
+const { Lease } = require("./lease.js");
+const { Watch, hasGivenUp } = require("./leftovers.js");
+const { NotSent, Unknown } = require("./outcomes.js");
+const { hasKind, isOutcome, reportOf } = require("./reports.js");
+const { Deadline, pause } = require("./time.js");
+
+/** @import * as api from "../index.js" */
+/** @import { Charge } from "./client.js" */
+/** @import { Instant } from "./time.js" */
+/** @import * as wire from "./wire.js" */
+
+const RENEWALS_PER_TTL = 3;
+const RENEWAL_PAUSE_MS_MIN = 100;
+// `send` has not started, so the next attempt has a short wait.
+const SOON = { retryInMs: 1000 };
+
+class Attempt {
+  #charge;
+  #granted;
+  #sendWindow;
+  #leaseTime;
+  /** Aborts once `send` has ended, or will never start. */
+  #left = new AbortController();
+  /** @type {Set<"key" | "reference">} */
+  #namesRead = new Set();
+  /**
+   * This and `#mayGoOn` are right at each point at which an error can be thrown.
+   * @type {api.Outcome}
+   */
+  #outcome = NotSent("the call was aborted", SOON);
+  /** Whether work that `send` has started may still send. */
+  #mayGoOn = false;
+
+  /**
+   * @param {Charge} charge
+   * @param {wire.Permission} granted
+   * @param {Instant} sentAt
+   */
+  constructor(charge, granted, sentAt) {
+    this.#charge = charge;
+    this.#granted = granted;
+    this.#sendWindow = new Deadline(sentAt, granted.send_within_ms);
+    this.#leaseTime = new Deadline(sentAt, granted.expires_in_ms);
+  }
+
+  async run() {
+    const { signal, running, lease } = this.#charge;
+    try {
+      signal?.throwIfAborted();
+      if (running.isStopped) {
+        this.#outcome = NotSent("the client was stopped", SOON);
+      } else if (
+        this.#sendWindow.remainingMs > 0 &&
+        this.#leaseTime.remainingMs > 0 &&
+        !lease?.lost
+      ) {
+        await this.#send();
+      } else {
+        this.#outcome = NotSent("the permission came too late", SOON);
+      }
+    } catch (error) {
+      // The caller gets its own error. A report that fails has logged the key and the outcome.
+      await this.#report().catch(() => {});
+      throw error;
+    }
+    return this.#report();
+  }
+
+  async #send() {
+    const { send, signal } = this.#charge;
+    const watch = new Watch();
+    void this.#renewUntilLeft();
+    this.#outcome = Unknown("the function was cancelled");
+    this.#mayGoOn = true;
+    try {
+      const returned = await watch.run(async () => send(this.#permission()));
+      this.#left.abort();
+      if (hasKind(returned, "charged", "pending")) {
+        // The provider has answered the request.
+        this.#outcome = returned;
+        this.#mayGoOn = false;
+      } else if (!isOutcome(returned)) {
+        this.#outcome = Unknown(`the function has returned no outcome, but ${typeName(returned)}`);
+      } else if (!signal?.aborted) {
+        this.#mayGoOn = await watch.hasLeftovers();
+        const isInDoubt = this.#mayGoOn && returned.kind === "not_sent";
+        this.#outcome = isInDoubt ? Unknown("the function has left work that may send") : returned;
+      }
+    } catch (error) {
+      this.#left.abort();
+      // Only the type's name, because an error's text can contain a secret.
+      this.#outcome = Unknown(`the function has raised ${typeName(error)}`);
+      this.#mayGoOn = signal?.aborted || hasGivenUp(error) || (await watch.hasLeftovers());
+      throw error;
+    } finally {
+      watch.close();
+    }
+  }
+
+  /** @returns {api.Permission & { toJSON(): object }} */
+  #permission() {
+    const granted = this.#granted;
+    const namesRead = this.#namesRead;
+    const name = this.#charge.sendsReference ? "reference" : "key";
+    const remainingMs = () => (this.#left.signal.aborted ? 0 : this.#sendWindow.remainingMs);
+    const refuseLateUse = () => {
+      if (this.#left.signal.aborted && !hasKind(this.#outcome, "charged", "pending")) {
+        throw new BillingdError("this permission has ended with send, so nothing may use it");
+      }
+    };
+    return {
+      token: granted.token,
+      continued: granted.continued,
+      // A JSON logger must not count as a reader of both names.
+      toJSON: () => ({ [name]: granted[name], amountMinor: granted.amount_minor }),
+      get amountMinor() {
+        refuseLateUse();
+        return granted.amount_minor;
+      },
+      get key() {
+        refuseLateUse();
+        namesRead.add("key");
+        return granted.key;
+      },
+      get reference() {
+        refuseLateUse();
+        namesRead.add("reference");
+        return granted.reference;
+      },
+      get remainingMs() {
+        return remainingMs();
+      },
+      get maySend() {
+        return remainingMs() > 0;
+      },
+    };
+  }
+
+  async #renewUntilLeft() {
+    const { nodes, invoiceId } = this.#charge;
+    const fields = { id: invoiceId, token: this.#granted.token };
+    const options = { signal: this.#left.signal, outlastsDenial: true };
+    for (;;) {
+      const dueInMs = this.#leaseTime.remainingMs / RENEWALS_PER_TTL;
+      if (!(await pause(Math.max(dueInMs, RENEWAL_PAUSE_MS_MIN), options.signal))) return;
+      try {
+        const { body, sentAt } = await nodes.call("leases/renew", fields, options);
+        this.#leaseTime = new Deadline(sentAt, body.expires_in_ms);
+      } catch (error) {
+        if (!(error instanceof Unavailable)) return;
+      }
+    }
+  }
+
+  /** Whether a look-up that finds no payment may end this attempt without a person. */
+  #hasEnded() {
+    const { sendsReference, warn } = this.#charge;
+    const { key } = this.#granted;
+    // After a read of both names, as by a spread, the provider may have got either one.
+    if (this.#namesRead.has(sendsReference ? "key" : "reference")) {
+      const advice = "read only the reference with sendsReference, and only the key without it";
+      warn(`a look-up may miss attempt ${key}: ${advice} (a spread reads both)`);
+      return false;
+    }
+    if (this.#mayGoOn && this.#outcome.kind === "unknown") {
+      warn(
+        `work of send may still run, so attempt ${key} needs a person unless a payment is found`,
+      );
+    }
+    return !this.#mayGoOn;
+  }
+
+  async #report() {
+    const { nodes, lease, warn, reportForMs } = this.#charge;
+    const { key, token, amount_minor } = this.#granted;
+    if (lease) Lease.endByReport(lease);
+    const { outcome, fields } = reportOf(this.#outcome, amount_minor, warn);
+    const report = {
+      key,
+      token,
+      outcome: outcome.kind,
+      ...fields,
+      function_ended: this.#hasEnded(),
+    };
+    const done = new AbortController();
+    void pause(nodes.timeoutMs, done.signal).then((isLate) => {
+      // If the process is killed meanwhile, this line is all that is left of the outcome.
+      if (isLate) warn(`no node has taken the report ${JSON.stringify(report)} yet`);
+    });
+    try {
+      const options = { timeoutMs: reportForMs, outlastsDenial: true };
+      const { body } = await nodes.call("charges/finish", report, options);
+      return { outcome, state: body.state };
+    } catch (error) {
+      warn(`the report ${JSON.stringify(report)} is not recorded: ${error}`);
+      throw new NotReported(key, outcome, error);
+    } finally {
+      done.abort();
+    }
+  }
+}
+
+module.exports = { Attempt };

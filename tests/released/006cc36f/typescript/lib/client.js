@@ -1,0 +1,299 @@
+// The client's methods, which index.d.ts documents. Each checks its arguments before it sends.
+"use strict";
+
+const { hostname } = require("node:os");
+const { isGeneratorObject } = require("node:util/types");
+const { chargeOnce } = require("./charge.js");
+const check = require("./check.js");
+const { ClientStopped } = require("./errors.js");
+const { Lease, acquire } = require("./lease.js");
+const { Nodes } = require("./nodes.js");
+const { newsFields } = require("./reports.js");
+const { invoiceOf, stateOf } = require("./responses.js");
+const { RunningCharges } = require("./stopping.js");
+const { Transport } = require("./transport.js");
+
+/** @import * as api from "../index.js" */
+/** @import { InvoiceRoute, Responses } from "./wire.js" */
+/**
+ * The checked arguments of one `chargeOnce`, and the parts of its client.
+ * @typedef {ReturnType<typeof checkCharge> & {
+ *   nodes: Nodes, running: RunningCharges, warn: (message: string) => void
+ * }} Charge
+ */
+
+const { optional } = check;
+const TIMEOUT_MS_DEFAULT = 10_000;
+const TTL_MS_DEFAULT = 30_000;
+const REPORT_FOR_MS_DEFAULT = 300_000;
+
+/**
+ * @param {string} invoiceId
+ * @param {unknown} options
+ * @param {string} defaultHolder
+ */
+function checkCharge(invoiceId, options, defaultHolder) {
+  const given = check.options(options, {
+    totalMinor: check.amount,
+    currency: check.text,
+    customerId: check.id,
+    send: check.callback,
+    lookUp: optional(check.callback),
+    inFlightMs: optional(check.durationMs),
+    sendsReference: optional(check.flag),
+    keysHonouredMs: optional(check.durationMs),
+    version: optional(check.version),
+    amountMinor: optional(check.amount),
+    holder: optional(check.id),
+    ttlMs: optional(check.durationMs),
+    sendWindowMs: optional(check.durationMs),
+    reportForMs: optional(check.durationMs),
+    lease: optional((name, lease) => {
+      if (lease instanceof Lease && lease.invoiceId === invoiceId) return lease;
+      throw check.wrongType(name, `a lease on ${invoiceId}`, lease);
+    }),
+    signal: check.signal,
+  });
+  if (given.lookUp && given.inFlightMs === undefined) {
+    const meaning = "the longest time until the provider's search shows a payment";
+    throw new TypeError(`lookUp needs inFlightMs: ${meaning}`);
+  }
+  given.lease?.check();
+  const { holder = defaultHolder, reportForMs = REPORT_FOR_MS_DEFAULT } = given;
+  return { ...given, invoiceId, holder, reportForMs };
+}
+
+/** @type {check.Check<{ warn(message: string): void }>} */
+function checkLogger(name, value) {
+  const logger = Object(value ?? console);
+  check.callback(`${name}.warn`, logger.warn);
+  return {
+    warn(message) {
+      try {
+        logger.warn(`billingd: ${message}`);
+      } catch {
+        // A broken logger must not stop a report.
+        process.emitWarning(`billingd: ${message}`);
+      }
+    },
+  };
+}
+
+/** @implements {api.Client} */
+class Client {
+  #nodes;
+  #holder;
+  #warn;
+  #running = new RunningCharges();
+
+  /**
+   * @param {string | readonly string[]} endpoints
+   * @param {api.ClientOptions} [options]
+   */
+  constructor(endpoints, options) {
+    const given = check.options(options, {
+      ledger: optional(check.headerValue),
+      holder: optional(check.id),
+      timeoutMs: optional(check.durationMs),
+      cacert: optional(check.text),
+      cert: optional(check.text),
+      key: optional(check.text),
+      token: optional(check.headerValue),
+      tokenFile: optional(check.text),
+      logger: checkLogger,
+    });
+    this.#warn = given.logger.warn;
+    this.#holder = given.holder ?? `${process.pid}@${hostname()}`;
+    const transport = new Transport(endpoints, given, this.#warn);
+    this.#nodes = new Nodes(transport, given.ledger, given.timeoutMs ?? TIMEOUT_MS_DEFAULT);
+  }
+
+  /** @type {api.Client["chargeOnce"]} */
+  async chargeOnce(invoiceId, options) {
+    const given = checkCharge(check.id("invoiceId", invoiceId), options, this.#holder);
+    const charge = { ...given, nodes: this.#nodes, running: this.#running, warn: this.#warn };
+    return this.#running.run(() => chargeOnce(charge));
+  }
+
+  /** @type {api.Client["reportPayment"]} */
+  async reportPayment(invoiceId, news, options) {
+    const { reference, at, signal } = check.options(options, {
+      reference: optional(check.text),
+      at: optional(check.unixMs),
+      signal: check.signal,
+    });
+    const fields = {
+      invoice_id: check.id("invoiceId", invoiceId),
+      reference,
+      at_unix_ms: at,
+      ...newsFields(news),
+    };
+    return stateOf((await this.#call("charges/report-payment", fields, signal)).state);
+  }
+
+  /** @type {api.Client["reportCharged"]} */
+  async reportCharged(key, paymentId, options) {
+    const { amountMinor, signal } = check.options(options, {
+      amountMinor: optional(check.amount),
+      signal: check.signal,
+    });
+    const fields = {
+      key: check.text("key", key),
+      outcome: "charged",
+      payment_id: check.shortText("paymentId", paymentId),
+      amount_minor: amountMinor,
+    };
+    return stateOf((await this.#call("charges/finish", fields, signal)).state);
+  }
+
+  /** @type {api.Client["reportNotCharged"]} */
+  async reportNotCharged(key, options) {
+    const { stoppedHolder, evidence, signal } = check.options(options, {
+      stoppedHolder: check.id,
+      evidence: check.text,
+      signal: check.signal,
+    });
+    const fields = {
+      key: check.text("key", key),
+      outcome: "not_charged",
+      stopped_holder: stoppedHolder,
+      evidence,
+    };
+    return stateOf((await this.#call("charges/finish", fields, signal)).state);
+  }
+
+  /** @type {api.Client["getOwnInvoice"]} */
+  async getOwnInvoice(invoiceId, options) {
+    const { signal } = check.options(options, { signal: check.signal });
+    return this.#invoiceAfter("charges/get-own-invoice", invoiceId, {}, signal);
+  }
+
+  /** @type {api.Client["cancelOwnInvoice"]} */
+  async cancelOwnInvoice(invoiceId, options) {
+    const { reason, signal } = check.options(options, {
+      reason: optional(check.shortText),
+      signal: check.signal,
+    });
+    return this.#invoiceAfter("charges/cancel-own-invoice", invoiceId, { reason }, signal);
+  }
+
+  /** @type {api.Client["retryOwnInvoice"]} */
+  async retryOwnInvoice(invoiceId, options) {
+    const { retryId, signal } = check.options(options, { retryId: check.id, signal: check.signal });
+    const fields = { retry_id: retryId };
+    return this.#invoiceAfter("charges/retry-own-invoice", invoiceId, fields, signal);
+  }
+
+  /** @type {api.Client["recordOwnTransfer"]} */
+  async recordOwnTransfer(invoiceId, options) {
+    return this.#recordEntry("charges/record-own-transfer", invoiceId, options);
+  }
+
+  /** @type {api.Client["recordOwnCreditNote"]} */
+  async recordOwnCreditNote(invoiceId, options) {
+    return this.#recordEntry("charges/record-own-credit-note", invoiceId, options);
+  }
+
+  /** @type {api.Client["lease"]} */
+  async lease(id, options, work) {
+    check.callback("the third argument of lease(id, options, work)", work);
+    const lease = await this.acquire(id, options);
+    try {
+      const result = await work(lease);
+      if (isGeneratorObject(result)) throw new TypeError("a generator would run without the lease");
+      await lease.release();
+      return result;
+    } catch (error) {
+      // The error of the work counts, and not a loss that the release reports.
+      await lease.release().catch(() => {});
+      throw error;
+    }
+  }
+
+  /** @type {api.Client["acquire"]} */
+  async acquire(id, options) {
+    const given = check.options(options, {
+      ttlMs: optional(check.durationMs),
+      waitMs: optional(check.limitMs),
+      signal: check.signal,
+    });
+    const { ttlMs = TTL_MS_DEFAULT, waitMs = 0, signal } = given;
+    const client = { nodes: this.#openNodes(), warn: this.#warn, holder: this.#holder };
+    return acquire({ ...client, id: check.id("id", id), ttlMs, waitMs, signal });
+  }
+
+  /** @type {api.Client["holder"]} */
+  async holder(id, options) {
+    const { signal } = check.options(options, { signal: check.signal });
+    const { lease } = await this.#call("leases/get", { id: check.id("id", id) }, signal);
+    if (!lease) return undefined;
+    return { name: lease.holder, token: lease.token, expiresInMs: lease.expires_in_ms };
+  }
+
+  stop() {
+    this.#running.isStopped = true;
+  }
+
+  get isStopped() {
+    return this.#running.isStopped;
+  }
+
+  async drain(timeoutMs = Infinity) {
+    this.stop();
+    if (this.#running.includesCaller) {
+      this.#warn("drain does not wait inside a charge, because it would wait for itself");
+      return false;
+    }
+    return this.#running.waitUntilIdle(check.limitMs("timeoutMs", timeoutMs));
+  }
+
+  async close() {
+    await this.drain();
+    this.#nodes.close();
+  }
+
+  #openNodes() {
+    if (this.#nodes.isClosed) throw new ClientStopped("the client is closed");
+    return this.#nodes;
+  }
+
+  /**
+   * @template {keyof Responses} Route
+   * @param {Route} route
+   * @param {object} fields
+   * @param {AbortSignal} [signal]
+   */
+  async #call(route, fields, signal) {
+    return (await this.#openNodes().call(route, fields, { signal })).body;
+  }
+
+  /**
+   * @param {InvoiceRoute} route
+   * @param {api.Id} invoiceId
+   * @param {object} change
+   * @param {AbortSignal} [signal]
+   */
+  async #invoiceAfter(route, invoiceId, change, signal) {
+    const fields = { invoice_id: check.id("invoiceId", invoiceId), ...change };
+    return invoiceOf(await this.#call(route, fields, signal));
+  }
+
+  /**
+   * @param {InvoiceRoute} route
+   * @param {api.Id} invoiceId
+   * @param {api.EntryOptions} options
+   */
+  #recordEntry(route, invoiceId, options) {
+    const { id, amountMinor, currency, at, signal } = check.options(options, {
+      id: check.id,
+      amountMinor: check.amount,
+      currency: check.text,
+      at: optional(check.unixMs),
+      signal: check.signal,
+    });
+    const fields = { id, amount_minor: amountMinor, currency, at_unix_ms: at };
+    return this.#invoiceAfter(route, invoiceId, fields, signal);
+  }
+}
+
+module.exports = { Client };

@@ -1,0 +1,44 @@
+// The package's exports. Node finds their names for `import` by reading this object literal.
+"use strict";
+
+const { Client } = require("./client.js");
+const {
+  BillingdError,
+  ClientStopped,
+  HeldByOther,
+  LeaseLost,
+  NotReported,
+  Refused,
+  Unavailable,
+} = require("./errors.js");
+const {
+  Charged,
+  Declined,
+  Failed,
+  NoPayment,
+  NotSent,
+  Pending,
+  Refunded,
+  Returned,
+  Unknown,
+} = require("./outcomes.js");
+
+module.exports = {
+  BillingdError,
+  Charged,
+  Client,
+  ClientStopped,
+  Declined,
+  Failed,
+  HeldByOther,
+  LeaseLost,
+  NoPayment,
+  NotReported,
+  NotSent,
+  Pending,
+  Refunded,
+  Refused,
+  Returned,
+  Unavailable,
+  Unknown,
+};

@@ -1,0 +1,126 @@
+// Translates outcomes, answers of look-ups and news into the fields of their requests.
+"use strict";
+
+const check = require("./check.js");
+const { Unknown } = require("./outcomes.js");
+
+/** @import * as api from "../index.js" */
+/** @typedef {(message: string) => void} Warn */
+/** @typedef {{ outcome: api.Outcome, fields: Record<string, unknown> }} Report */
+
+const id = check.shortText;
+const text = check.optional(check.shortText);
+const wait = check.optional(check.waitMs);
+const retry = { retryInMs: wait, never: check.optional(check.flag) };
+
+/** The fields of each kind. */
+const FIELDS = {
+  charged: { paymentId: text, amountMinor: check.optional(check.amount) },
+  pending: { paymentId: id, expectedInMs: wait },
+  declined: { code: text, ...retry },
+  not_sent: { detail: text, retryInMs: wait },
+  unknown: { detail: text },
+  failed: { paymentId: id, code: text, ...retry },
+  no_payment: {},
+  returned: { paymentId: id, returnId: id, amountMinor: check.amount },
+  refunded: { paymentId: id, refundId: id, amountMinor: check.amount },
+};
+
+/** @type {Record<string, string>} */
+const WIRE_NAMES = {
+  paymentId: "payment_id",
+  amountMinor: "amount_minor",
+  expectedInMs: "expected_in_ms",
+  retryInMs: "retry_in_ms",
+  returnId: "id",
+  refundId: "id",
+};
+
+/** @param {Record<string, unknown>} fields */
+function renamed(fields) {
+  const entries = Object.entries(fields).map(([name, value]) => [WIRE_NAMES[name] ?? name, value]);
+  return Object.fromEntries(entries);
+}
+
+/**
+ * @template {keyof typeof FIELDS} K
+ * @param {unknown} value
+ * @param {K[]} kinds
+ * @returns {value is Extract<api.Outcome | api.LookUpOutcome | api.PaymentNews, { kind: K }>}
+ */
+function hasKind(value, ...kinds) {
+  return kinds.includes(Object(value).kind);
+}
+
+/** @param {unknown} value */
+function isOutcome(value) {
+  return hasKind(value, "charged", "pending", "declined", "not_sent", "unknown");
+}
+
+/**
+ * Returns the report of an outcome. Money may have moved, so an unusable field is only logged and
+ * left out. A payment whose amount is in doubt is unknown: "49.00" may be euros or cents.
+ * @param {api.Outcome} outcome
+ * @param {number} askedMinor
+ * @param {Warn} warn
+ * @returns {Report}
+ */
+function reportOf(outcome, askedMinor, warn) {
+  /** @type {Record<string, check.Check<unknown>>} */
+  const checks = FIELDS[outcome.kind];
+  /** @type {Record<string, unknown>} */
+  const fields = {};
+  let isAmountInDoubt = false;
+  for (const name of new Set([...Object.keys(checks), ...Object.keys(outcome)])) {
+    if (name === "kind") continue;
+    const value = Reflect.get(outcome, name);
+    const spellsAsked = name === "amountMinor" && value === String(askedMinor);
+    try {
+      const convert = Object.hasOwn(checks, name) && checks[name];
+      if (!convert) throw new TypeError(`"${outcome.kind}" has no field ${name}`);
+      fields[name] = convert(name, spellsAsked ? askedMinor : value);
+    } catch (error) {
+      warn(`an outcome has an unusable field: ${error}`);
+      if (name === "never") fields.never = Boolean(value);
+      isAmountInDoubt ||= outcome.kind === "charged" && name !== "paymentId";
+    }
+  }
+  if (isAmountInDoubt) {
+    const detail = `the amount of the payment ${fields.paymentId ?? "without an id"} is unclear`;
+    return reportOf(Unknown(detail), askedMinor, warn);
+  }
+  return { outcome, fields: renamed(fields) };
+}
+
+/**
+ * Returns the fields for what a look-up has returned, or `undefined` if that is no answer.
+ * @param {unknown} found
+ * @param {number} askedMinor
+ * @param {Warn} warn
+ */
+function answerFields(found, askedMinor, warn) {
+  if (hasKind(found, "failed", "no_payment")) {
+    const { kind, ...fields } = found;
+    return { answer: kind, ...renamed(check.options(fields, FIELDS[kind])) };
+  }
+  if (hasKind(found, "charged", "pending")) {
+    const { outcome, fields } = reportOf(found, askedMinor, warn);
+    if (outcome.kind === found.kind) return { answer: found.kind, ...fields };
+  }
+  return undefined;
+}
+
+/**
+ * Throws for a wrong field, so that the provider repeats its webhook.
+ * @param {unknown} news
+ */
+function newsFields(news) {
+  if (!hasKind(news, "charged", "pending", "failed", "returned", "refunded")) {
+    throw check.wrongType("news", "Charged, Pending, Failed, Returned or Refunded", news);
+  }
+  const { kind, ...fields } = news;
+  const checked = check.options(fields, { ...FIELDS[kind], paymentId: id });
+  return { status: kind === "charged" ? "succeeded" : kind, ...renamed(checked) };
+}
+
+module.exports = { answerFields, hasKind, isOutcome, newsFields, reportOf };

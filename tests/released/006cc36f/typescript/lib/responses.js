@@ -1,0 +1,82 @@
+// Translates a node's responses into the public types.
+"use strict";
+
+const { HeldByOther, Refused } = require("./errors.js");
+
+/** @import * as api from "../index.js" */
+/** @import * as wire from "./wire.js" */
+
+/** @type {api.ChargeReason[]} */
+const REASONS = [
+  "paid",
+  "held",
+  "not_before",
+  "outcome_unknown",
+  "needs_person",
+  "cancelled",
+  "paused",
+  "other_amount",
+  "pending",
+  "outdated",
+];
+
+/** The HTTP codes for which the gRPC clients have another name. */
+const REFUSAL_REASONS = new Map([
+  ["invalid_request", "INVALID_ARGUMENT"],
+  ["unauthorized", "UNAUTHENTICATED"],
+  ["forbidden", "PERMISSION_DENIED"],
+]);
+
+/**
+ * @param {wire.State} state
+ * @returns {api.ChargeState}
+ */
+function stateOf(state) {
+  return {
+    reason: REASONS.find((reason) => reason === state.reason) ?? "unspecified",
+    message: state.message,
+    waitMs: state.wait_ms ?? 0,
+    holder: state.holder ?? "",
+    key: state.key ?? "",
+    reference: state.reference ?? "",
+    paymentId: state.payment_id ?? "",
+    dueMinor: state.due_minor ?? 0,
+    totalMinor: state.total_minor ?? 0,
+  };
+}
+
+/**
+ * @param {wire.Invoice} invoice
+ * @returns {api.OwnInvoice}
+ */
+function invoiceOf(invoice) {
+  return {
+    invoiceId: invoice.invoice_id,
+    state: stateOf(invoice.state),
+    totalMinor: invoice.total_minor,
+    currency: invoice.currency,
+    customerId: invoice.customer_id,
+    version: invoice.version ?? undefined,
+    creditedMinor: invoice.credited_minor,
+    paidMinor: invoice.paid_minor,
+    refundedMinor: invoice.refunded_minor,
+    returnedMinor: invoice.returned_minor,
+    dueMinor: invoice.due_minor,
+    needsPerson: invoice.needs_person,
+  };
+}
+
+/**
+ * @param {string} route
+ * @param {import("./transport.js").Reply} reply
+ */
+function refusalOf(route, { body = {}, summary }) {
+  const { code = "refused", state } = body;
+  // This route has no code of its own for an unknown invoice.
+  const isNotFound = route === "charges/get-own-invoice" && code === "refused";
+  const reason = isNotFound ? "NOT_FOUND" : (REFUSAL_REASONS.get(code) ?? code.toUpperCase());
+  const Refusal = reason === "HELD_BY_OTHER" ? HeldByOther : Refused;
+  return new Refusal(reason, summary, state && stateOf(state));
+}
+
+module.exports = { invoiceOf, refusalOf, stateOf };

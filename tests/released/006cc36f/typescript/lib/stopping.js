@@ -1,0 +1,61 @@
+// Stops a client's charges for a deployment, and waits for those that run.
+"use strict";
+
+const { AsyncLocalStorage } = require("node:async_hooks");
+const { ClientStopped } = require("./errors.js");
+const { waitFor } = require("./time.js");
+
+/** @type {AsyncLocalStorage<{ owner: RunningCharges | undefined }>} */
+const currentCall = new AsyncLocalStorage();
+
+/** The calls of `chargeOnce` of one client, and the give-backs that outlast them. */
+class RunningCharges {
+  isStopped = false;
+  /** @type {Set<Promise<unknown>>} */
+  #work = new Set();
+
+  /** Whether the caller is the `send` or `lookUp` of a running charge. */
+  get includesCaller() {
+    return currentCall.getStore()?.owner === this;
+  }
+
+  refuseIfStopped() {
+    if (this.isStopped) throw new ClientStopped("the client is stopped, and begins no charge");
+  }
+
+  /**
+   * @template T
+   * @param {() => Promise<T>} charge
+   */
+  async run(charge) {
+    /** @type {{ owner: RunningCharges | undefined }} */
+    const call = { owner: this };
+    try {
+      return await this.add(currentCall.run(call, charge));
+    } finally {
+      call.owner = undefined;
+    }
+  }
+
+  /**
+   * @template T
+   * @param {Promise<T>} work
+   */
+  add(work) {
+    const forget = () => this.#work.delete(work);
+    this.#work.add(work);
+    work.then(forget, forget);
+    return work;
+  }
+
+  /** @param {number} timeoutMs */
+  async waitUntilIdle(timeoutMs) {
+    const until = performance.now() + timeoutMs;
+    while (this.#work.size > 0 && performance.now() < until) {
+      await waitFor(Promise.allSettled(this.#work), until - performance.now());
+    }
+    return this.#work.size === 0;
+  }
+}
+
+module.exports = { RunningCharges };

@@ -1,0 +1,95 @@
+// Starts a real node for an application's tests. testing.d.ts documents it.
+"use strict";
+
+const { spawn } = require("node:child_process");
+const { closeSync, mkdtempSync, openSync, readFileSync, rmSync } = require("node:fs");
+const { tmpdir } = require("node:os");
+const { join } = require("node:path");
+const { Client } = require("./client.js");
+const { BillingdError } = require("./errors.js");
+const { pause } = require("./time.js");
+
+const START_MS_MAX = 60_000;
+const READ_LOG_EVERY_MS = 20;
+const FLAGS = [
+  "--node-id=1",
+  "--bootstrap",
+  "--no-prior-charges",
+  // The kernel picks the ports, so tests can run in parallel. The node logs them.
+  "--listen=127.0.0.1:0",
+  "--raft-listen=127.0.0.1:0",
+  "--http-listen=127.0.0.1:0",
+  "--log-format=json",
+];
+
+class NodeNotStarted extends BillingdError {}
+
+/** @type {Set<() => void>} */
+const removals = new Set();
+process.on("exit", () => {
+  for (const remove of removals) remove();
+});
+
+/**
+ * Returns the last log line with each message.
+ * @param {string} printed
+ * @returns {Map<string, Record<string, string>>}
+ */
+function eventsIn(printed) {
+  const wholeLines = printed.split("\n").slice(0, -1);
+  const events = wholeLines.filter((line) => line.startsWith("{")).map((line) => JSON.parse(line));
+  return new Map(events.map((event) => [event.message, event]));
+}
+
+/** @type {typeof import("../testing.js").startNode} */
+async function startNode(...flags) {
+  const program = process.env.BILLINGD_PROGRAM || "billingd";
+  // The settings of a real node, such as BILLINGD_PEERS, must not reach this one.
+  const variables = Object.entries(process.env).filter(([name]) => !name.startsWith("BILLINGD_"));
+  const folder = mkdtempSync(join(tmpdir(), "billingd-"));
+  const log = join(folder, "node.log");
+  const output = openSync(log, "w");
+  const child = spawn(program, [`--data-dir=${join(folder, "data")}`, ...FLAGS, ...flags], {
+    env: Object.fromEntries(variables),
+    stdio: ["ignore", output, output],
+  });
+  closeSync(output);
+  child.unref();
+  let failure = "";
+  child.on("error", ({ message }) => {
+    failure = `${message}: install billingd, or set BILLINGD_PROGRAM to its path`;
+  });
+  child.on("exit", (code, signal) => {
+    failure = `billingd has exited with ${signal ?? `code ${code}`}`;
+  });
+  const exited = new Promise((resolve) => child.on("close", resolve));
+  const remove = () => {
+    removals.delete(remove);
+    child.kill("SIGKILL");
+    rmSync(folder, { recursive: true, force: true, maxRetries: 3 });
+  };
+  removals.add(remove);
+  const close = async () => {
+    child.ref();
+    child.kill("SIGKILL");
+    await exited;
+    remove();
+  };
+
+  const until = performance.now() + START_MS_MAX;
+  while (!failure && performance.now() < until) {
+    const events = eventsIn(readFileSync(log, "utf8"));
+    const endpoint = events.get("serving HTTP")?.http_listen;
+    const grpcEndpoint = events.get("started")?.listen;
+    if (endpoint && grpcEndpoint && events.get("health")?.serving) {
+      return { endpoint, grpcEndpoint, client: new Client(endpoint), log, close };
+    }
+    await pause(READ_LOG_EVERY_MS);
+  }
+  const why = failure || `billingd does not serve after ${START_MS_MAX} ms`;
+  const error = new NodeNotStarted(`${why}\n${readFileSync(log, "utf8")}`.trim());
+  await close();
+  throw error;
+}
+
+module.exports = { NodeNotStarted, startNode };

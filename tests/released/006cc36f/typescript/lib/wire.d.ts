@@ -1,0 +1,71 @@
+// The responses of a node's HTTP routes, as docs/reference/openapi-leases.json describes them.
+
+import type { OpenAttempt } from "../index.js";
+
+export interface State {
+  reason: string;
+  message: string;
+  wait_ms?: number;
+  holder?: string;
+  key?: string;
+  reference?: string;
+  payment_id?: string;
+  due_minor?: number;
+  total_minor?: number;
+  look_up_ticket?: string;
+}
+
+export interface Permission {
+  key: string;
+  reference: string;
+  token: string;
+  amount_minor: number;
+  send_within_ms: number;
+  expires_in_ms: number;
+  continued: boolean;
+}
+
+export interface Invoice {
+  invoice_id: string;
+  state: State;
+  total_minor: number;
+  currency: string;
+  customer_id: string;
+  version: number | null;
+  credited_minor: number;
+  paid_minor: number;
+  refunded_minor: number;
+  returned_minor: number;
+  due_minor: number;
+  needs_person: boolean;
+}
+
+export interface Lease {
+  id: string;
+  holder: string;
+  token: string;
+  expires_in_ms: number;
+  open_attempt?: OpenAttempt;
+}
+
+export interface Problem {
+  code?: string;
+  detail?: string;
+  state?: State;
+}
+
+export type InvoiceRoute =
+  | `charges/${"get" | "cancel" | "retry"}-own-invoice`
+  | `charges/record-own-${"transfer" | "credit-note"}`;
+
+export interface Responses extends Record<InvoiceRoute, Invoice> {
+  "charges/begin": Permission | { code: "no_permission"; state: State };
+  "charges/finish": { state: State };
+  "charges/give-back": { state: State | null };
+  "charges/answer-look-up": { state: State };
+  "charges/report-payment": { state: State };
+  "leases/acquire": Lease;
+  "leases/renew": Lease;
+  "leases/release": { lost: boolean };
+  "leases/get": { lease: Lease | null };
+}

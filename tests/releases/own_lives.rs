@@ -1,0 +1,90 @@
+//! This version continues own invoices that a release has left in the middle of their lives:
+//! running debits, fees, returns, refunds and cancellations. `own.tar.xz` has the folder of that
+//! killed node, its backup, and the lists that it printed.
+
+use std::{env, fs, iter, path::Path};
+
+use anyhow::{Context, Result};
+use billing_testkit::harness::{Cluster, binary, run};
+
+use crate::{
+    data::{restore_on, start, unpack},
+    dev::{check_csv, pause_own_charges},
+    output::host_at_time_of,
+    python::{both_clients, python_with_client},
+    table::{OWN_LIVES, Release, since},
+};
+
+/// Unpacks the release's `own.tar.xz` to `files`, and starts its node. The node's clock shows that
+/// day, because a debit that has run for weeks needs a person.
+async fn start_released_node(release: &Release, files: &Path) -> Result<Cluster> {
+    unpack(&release.folder().join("own.tar.xz"), files)?;
+    let host = host_at_time_of(&files.join("ledger.backup"))?;
+    let move_data = |node: &Path, _: &str| Ok(fs::rename(files.join("node"), node)?);
+    start(host, &files.join("cluster"), move_data).await
+}
+
+async fn check_lists(cluster: &Cluster, files: &Path) -> Result<()> {
+    check_csv(cluster, "list", &files.join("invoices.csv")).await?;
+    check_csv(cluster, "movements", &files.join("movements.csv")).await
+}
+
+#[tokio::test]
+#[ignore = "needs xz and libfaketime"]
+async fn the_data_folder_with_own_invoices_gives_the_same_lists() -> Result<()> {
+    for release in since(OWN_LIVES) {
+        let folder = tempfile::tempdir()?;
+        let mut cluster = start_released_node(release, folder.path()).await?;
+        let compared = check_lists(&cluster, folder.path()).await;
+        compared.context(release.version)?;
+        cluster.stop().await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs xz and libfaketime"]
+async fn the_backup_with_own_invoices_gives_the_same_lists() -> Result<()> {
+    for release in since(OWN_LIVES) {
+        let folder = tempfile::tempdir()?;
+        let files = folder.path();
+        unpack(&release.folder().join("own.tar.xz"), files)?;
+        let backup = files.join("ledger.backup");
+        let host = host_at_time_of(&backup)?;
+        let mut cluster = restore_on(host, &backup, &files.join("restored")).await?;
+        pause_own_charges(&files.join("invoices.csv"), "")?;
+        check_lists(&cluster, files)
+            .await
+            .context(release.version)?;
+        cluster.stop().await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn both_clients_continue_the_lives_of_a_releases_own_invoices() -> Result<()> {
+    // The program calls `billingctl`.
+    let mut programs = binary("billingctl")?;
+    programs.pop();
+    let path = env::var_os("PATH").unwrap_or_default();
+    let path = env::join_paths(iter::once(programs).chain(env::split_paths(&path)))?;
+    for release in since(OWN_LIVES) {
+        for client in &both_clients(release) {
+            let Some(mut python) = python_with_client(client)? else {
+                return Ok(());
+            };
+            let folder = tempfile::tempdir()?;
+            let mut cluster = start_released_node(release, folder.path()).await?;
+            python
+                .arg(release.folder().join("python/tests/own_lives.py"))
+                .args(["check", &cluster.endpoint(1)])
+                .env("PATH", &path);
+            run(&mut python)?
+                .expect(0, &["0 own invoices differ"])
+                .with_context(|| format!("{} with {}", release.version, client.display()))?;
+            cluster.stop().await?;
+        }
+    }
+    Ok(())
+}
