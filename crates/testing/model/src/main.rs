@@ -14,14 +14,13 @@ use clap::{Parser, Subcommand};
 
 /// Searches every order of events around one invoice for a second charge.
 ///
-/// Three workers, two attempts, and everything that may happen around them: leases that end at any
-/// moment, gates that restart, requests that arrive late, clocks that stand still, operators, a
-/// restore. A search with all rules in place must find no double charge. A search with a rule
-/// missing must find one, unless the catalogue says that the rule protects something else.
+/// In the searches named `own`, three instances of an application call their provider between Begin
+/// and Finish. Leases end at any moment, instances crash or stall, and replies are lost. `look-up`,
+/// `news` and `give-back` add payments that take time, come back or get lost. The other searches
+/// are of the Stripe worker, and `balance` adds its amounts and the customer.
 ///
-/// The searches named `balance` add amounts and the customer, and look for any wrong money. Those
-/// named `own` are of applications that call their provider themselves, between Begin and Finish.
-/// `look-up`, `news` and `give-back` add payments that take time, come back or get lost.
+/// A search with all rules in place must find no double charge. A search with a rule missing must
+/// find one, unless the catalogue says that the rule protects something else.
 #[derive(Debug, Parser)]
 #[command(
     name = "billing-model",
@@ -29,9 +28,8 @@ use clap::{Parser, Subcommand};
     after_help = "\
 Examples:
   billing-model                         all searches; exit code 0 if every verdict is the expected one
-  billing-model run sticky object        those whose names begin so
-  billing-model show not-sticky/sole-send-restarted
-                                        the shortest way to two charges when that rule is missing
+  billing-model run own look-up         those whose names begin so
+  billing-model show own/second-holder  the shortest way to two charges when that rule is missing
   billing-model list                    names, and what each search assumes"
 )]
 struct Args {
