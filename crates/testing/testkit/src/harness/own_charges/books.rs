@@ -34,7 +34,7 @@ impl PaymentStatus {
 }
 
 /// A request that the provider has accepted.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Payment {
     id: String,
     charge: Charge,
@@ -44,7 +44,7 @@ struct Payment {
 }
 
 /// What the provider has done.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ProviderBooks {
     payments: Vec<Payment>,
 }
@@ -111,6 +111,25 @@ impl ProviderBooks {
             })
             .collect();
         json!({"returns": returns})
+    }
+
+    /// Returns all payments as a file for `billingctl charge resolve --file`, dated `date`.
+    pub fn export(&self, date: &str) -> String {
+        let mut lines =
+            vec!["payment_id,status,date,amount,currency,reference,invoice_id".to_owned()];
+        for payment in &self.payments {
+            let charge = &payment.charge;
+            lines.push(format!(
+                "{},{},{date},{}.{:02},EUR,{},{}",
+                payment.id,
+                payment.status.as_str(),
+                charge.amount_minor / 100,
+                charge.amount_minor % 100,
+                charge.reference,
+                charge.invoice_id,
+            ));
+        }
+        lines.join("\n") + "\n"
     }
 
     /// Lets the bank take back the payments of this invoice. [`ProviderBooks::amounts`] still has

@@ -18,8 +18,12 @@
 //! - `GET /payments?reference=TEXT` answers with the list `payments`. Each has `id` and `status`.
 //! - `GET /returns` answers with the list `returns`. Each has its `id` and `kind`, and the
 //!   `payment_id`, `invoice_id`, `amount_minor` and `reference` of its payment.
+//!
+//! A test that breaks the cluster by itself takes [`OwnChargeLoad`] instead, which needs no program.
 
 mod books;
+mod load;
+mod load_instance;
 pub mod provider;
 
 use std::collections::BTreeMap;
@@ -35,6 +39,8 @@ use tokio::task::JoinSet;
 
 use super::{Cluster, Output, Process, Signal, TIMEOUT, wait_until};
 pub use books::{PaymentStatus, ProviderBooks, TOTAL_MINOR, Tally};
+pub use load::{HeldCharge, OwnChargeLoad};
+pub use load_instance::load_invoice;
 use provider::{Action, Call};
 
 const TTL_MS: &str = "4000";
@@ -154,6 +160,25 @@ impl OwnChargeRun {
                 }
             }
         }
+    }
+
+    /// Runs until the provider has taken `count` payments, and returns at once. The instances are
+    /// then in the middle of their passes, and their next requests wait for the provider.
+    pub async fn until_payments(&mut self, cluster: &mut Cluster, count: usize) -> Result<()> {
+        let ledger = cluster.client.ledger(false).await?.ledger_name;
+        let began = Instant::now();
+        while self.books.kept().len() < count {
+            ensure!(
+                began.elapsed() < TIMEOUT,
+                "time-out until {count} payments:\n{}",
+                self.logs(cluster)
+            );
+            self.restart_instances(cluster, &ledger)?;
+            if let Ok(Some(call)) = tokio::time::timeout(CHECK_EVERY, self.calls.recv()).await {
+                self.serve(call, cluster).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn tally(&self, cluster: &Cluster) -> Result<Tally> {
