@@ -2,14 +2,38 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
-use billing_client::{ChargeOutcome, Client, LookUp, LookUpOutcome, PaymentNews, Permission};
+use anyhow::{Context, Result, bail, ensure};
+use billing_client::v1::act_request::Action;
+use billing_client::v1::resolve_charge_request::{Charged, NotCharged, Word};
+use billing_client::v1::{self, ChargeReason, InvoiceStatus, PersonReason};
+use billing_client::{
+    ChargeOutcome, Client, LookUp, LookUpOutcome, OwnCharge, PaymentNews, Permission,
+};
 use parking_lot::Mutex;
+use tonic::transport::Channel;
 
-use super::books::{Books, Payment, Request, Status};
-use super::setup::{Fallible, Setup, not_sent, outcome_of};
+use super::books::{Books, Keys, Payment, Request, Status};
+use super::setup::{
+    CURRENCY, Fallible, IN_FLIGHT_MIN, SEND_WINDOW, Setup, TTL, dated_news_of, not_sent, outcome_of,
+};
+use crate::record::RunRecord;
+use crate::scenarios::raw;
 
 pub const AMOUNT: u64 = 80;
+pub const EVIDENCE: &str = "the provider's books";
+/// A little more than the wait after a decline.
+pub const RETRY_MS: u64 = 1_200;
+pub const KEYS: Keys = Keys {
+    kept_for: Duration::from_secs(10),
+    store_declines: true,
+};
+/// An application without keys and without a look-up.
+pub const PLAIN: Setup = Setup {
+    look_up: None,
+    keys_honoured: None,
+    sends_reference: false,
+    in_flight: IN_FLIGHT_MIN,
+};
 
 /// What happens to a request. The status is that of its payment, unless its key has a response.
 #[derive(Clone, Copy)]
@@ -26,9 +50,32 @@ pub struct Stage {
     pub invoice: String,
     pub nodes: u64,
     pub books: Mutex<Books>,
+    record: RunRecord,
 }
 
 impl Stage {
+    /// A stage with empty books.
+    pub fn new(client: Client, invoice: &str, nodes: u64, record: RunRecord) -> Stage {
+        Stage {
+            client,
+            invoice: invoice.to_owned(),
+            nodes,
+            books: Mutex::new(Books::new(invoice, KEYS, record.clone())),
+            record,
+        }
+    }
+
+    /// A stage for a second invoice of the story. Only the story's own steps judge it.
+    pub fn for_another_invoice(&self) -> Stage {
+        let invoice = format!("{}_other", self.invoice);
+        Stage::new(
+            self.client.clone(),
+            &invoice,
+            self.nodes,
+            self.record.clone(),
+        )
+    }
+
     /// Calls the block once. Its look-up, if it has one, does not lag.
     pub async fn call(&self, setup: Setup, fate: Fate) -> Result<()> {
         self.call_lagging(setup, fate, 0).await
@@ -106,5 +153,142 @@ impl Stage {
     pub async fn wait_ms(&self, ms: u64) {
         let clock = &self.client.env().clock;
         clock.sleep(Duration::from_millis(ms)).await;
+    }
+}
+
+/// The steps of the stories in which the invoice changes. Each checks the ledger's answer.
+impl Stage {
+    /// The invoice with this total. It has a customer of its own, with the invoice's name.
+    pub fn bill(&self, total: i64) -> OwnCharge {
+        self.bill_to(&self.invoice, total)
+    }
+
+    pub fn bill_to(&self, customer: &str, total: i64) -> OwnCharge {
+        OwnCharge::new(&self.invoice, total, CURRENCY, customer)
+            .ttl(TTL)
+            .send_window(SEND_WINDOW)
+            .in_flight(IN_FLIGHT_MIN)
+    }
+
+    /// Calls the block once, and returns the invoice's state. Fails if it gets no permission.
+    pub async fn ask(&self, charge: OwnCharge, fate: Fate) -> Result<v1::ChargeState> {
+        let send = async |permission| self.send(PLAIN.request(&permission), fate);
+        let result = self.client.charge_once(&charge, "app", send).await?;
+        ensure!(result.outcome.is_some(), "{charge:?} gives {result:?}");
+        Ok(result.state)
+    }
+
+    /// Charges a good card, which must pay the invoice.
+    pub async fn pay(&self, charge: OwnCharge) -> Result<()> {
+        let state = self.ask(charge, Fate::Answered(Status::Succeeded)).await?;
+        ensure!(state.reason() == ChargeReason::Paid, "not paid: {state:?}");
+        Ok(())
+    }
+
+    /// Charges a card that is declined, and waits until the next attempt may begin.
+    pub async fn decline(&self, charge: OwnCharge) -> Result<()> {
+        self.ask(charge, Fate::Answered(Status::Failed)).await?;
+        self.wait_ms(RETRY_MS).await;
+        Ok(())
+    }
+
+    /// Tries to charge a good card. Fails unless the ledger stops that for this reason.
+    pub async fn is_stopped(&self, charge: OwnCharge, reason: ChargeReason) -> Result<()> {
+        let fate = Fate::Answered(Status::Succeeded);
+        let send = async |permission| self.send(PLAIN.request(&permission), fate);
+        let result = self.client.charge_once(&charge, "app", send).await?;
+        ensure!(
+            result.outcome.is_none() && result.state.reason() == reason,
+            "{charge:?} must be stopped as {reason:?}: {result:?}"
+        );
+        Ok(())
+    }
+
+    /// Gives the newest payment a new status, and reports the dated webhook.
+    pub async fn announce(&self, status: Status) -> Result<()> {
+        self.wait_ms(10).await;
+        let newest = self.books.lock().payments().last().cloned();
+        let id = newest.context("no payment")?.id;
+        let changed = self.books.lock().change(&id, status);
+        self.tell(dated_news_of(&changed)).await
+    }
+
+    /// Cancels the invoice as its application.
+    pub async fn cancel(&self) -> Result<()> {
+        self.client
+            .cancel_own_invoice(&self.invoice, "void")
+            .await?;
+        Ok(())
+    }
+
+    /// Retries the invoice as its application.
+    pub async fn retry(&self, cause: &str) -> Result<()> {
+        self.client.retry_own_invoice(&self.invoice, cause).await?;
+        Ok(())
+    }
+
+    /// Acts as an operator, who confirms whatever the ledger asks.
+    pub async fn act(&self, action: Action) -> Result<()> {
+        let mut request = v1::ActRequest::new(action);
+        request.confirmed = true;
+        self.client.act(request).await?;
+        Ok(())
+    }
+
+    /// Says as an operator that the first payment has paid the invoice.
+    pub async fn confirm_first_payment(&self) -> Result<()> {
+        let payment = self.first_payment()?;
+        let charged = Charged {
+            reference: payment.id,
+            ..Charged::default()
+        };
+        self.resolve(&payment.request.key, Word::Charged(charged))
+            .await
+    }
+
+    /// Says as an operator that the attempt has made no payment.
+    pub async fn resolve_as_not_charged(&self, key: &str) -> Result<()> {
+        self.resolve(key, Word::NotCharged(NotCharged {})).await
+    }
+
+    async fn resolve(&self, key: &str, word: Word) -> Result<()> {
+        let request = v1::ResolveChargeRequest {
+            invoice_id: self.invoice.clone(),
+            idempotency_key: key.to_owned(),
+            word: Some(word),
+            evidence: EVIDENCE.to_owned(),
+        };
+        self.act(Action::Resolve(request)).await
+    }
+
+    /// Makes a call without the client, and returns the leader's response.
+    pub async fn send_raw<T>(
+        &self,
+        send: impl AsyncFn(Channel) -> Result<tonic::Response<T>, tonic::Status>,
+    ) -> Result<T> {
+        let response = raw::insist(self.client.env(), self.nodes, 1, send).await?;
+        Ok(response.into_inner())
+    }
+
+    /// Fails unless the invoice has this status, and needs a person for this reason or for none.
+    pub async fn expect(&self, status: InvoiceStatus, listed: Option<PersonReason>) -> Result<()> {
+        let known = self.client.get_balance(&self.invoice, false).await?;
+        let found_status = known.invoice.as_ref().map(|invoice| invoice.status());
+        let found = (found_status, known.person_reason());
+        ensure!(
+            found == (Some(status), listed),
+            "{} must be {status:?} and listed as {listed:?}, but is {found:?}: {:?}",
+            self.invoice,
+            known.next_step
+        );
+        Ok(())
+    }
+}
+
+/// Fails unless the step was refused with a message that has these words.
+pub fn expect_refusal<T: std::fmt::Debug>(step: Result<T>, words: &str) -> Result<()> {
+    match step {
+        Err(error) if format!("{error:#}").contains(words) => Ok(()),
+        other => bail!("expected a refusal with {words:?}: {other:?}"),
     }
 }

@@ -1,6 +1,15 @@
 //! The scenario `own_stories`: for each rule about own payments, a short history that goes wrong
 //! without it. They run side by side without faults, each on an invoice with the story's name. The
 //! provider's books judge them first, and then each must end as its row in `STORIES` says.
+//!
+//! The stories of the modules below follow. With them, the scenario sends every command about own
+//! invoices that needs no restore, so that a release's recorded logs have each.
+
+mod changes;
+mod endings;
+mod operator;
+mod reports;
+mod whole_ledger;
 
 use std::time::Duration;
 
@@ -10,36 +19,24 @@ use billing_client::v1::{self, InvoiceStatus};
 use billing_client::{LookUp, LookUpOutcome, OwnCharge};
 use billing_env::within;
 use futures::future::{LocalBoxFuture, join};
-use parking_lot::Mutex;
+use tokio::sync::oneshot;
 
+use super::books::Books;
 use super::books::Status::{Failed, Pending, Returned, Succeeded};
-use super::books::{Books, Keys};
 use super::judge::{check_books, read_verdicts};
 use super::setup::{
     CURRENCY, CUSTOMER, Fallible, IN_FLIGHT_MIN, SEND_WINDOW, Search, Setup, dated_news_of, news_of,
 };
 use super::stage::Fate::{Answered, Hidden, RequestLost, ResponseLost};
-use super::stage::{AMOUNT, Stage};
+use super::stage::{AMOUNT, KEYS, PLAIN, RETRY_MS, Stage};
 use crate::properties::broken;
 use crate::scenarios::raw;
 use crate::scenarios::steps::bill;
 use crate::world::World;
 
-/// A little more than the wait after a decline.
-const RETRY_MS: u64 = 1_200;
 /// A little more than the send window and the time in flight.
 const FLIGHT_MS: u64 = 6_500;
-const KEYS: Keys = Keys {
-    kept_for: Duration::from_secs(10),
-    store_declines: true,
-};
 
-const PLAIN: Setup = Setup {
-    look_up: None,
-    keys_honoured: None,
-    sends_reference: false,
-    in_flight: IN_FLIGHT_MIN,
-};
 /// A further holder may follow for three seconds.
 const WITH_KEYS: Setup = Setup {
     keys_honoured: Some(Duration::from_secs(9)),
@@ -109,21 +106,43 @@ const STORIES: &[Story] = &[
 
 /// Runs the scenario described at the top of this file. Fails if a check or a property fails.
 pub fn run(world: &mut World) -> Result<()> {
-    super::prepare(world)?;
+    world.guarantees.valid_for = SEND_WINDOW;
+    world.guarantees.in_flight_max = IN_FLIGHT_MIN;
+    world.guarantees.own_charges = true;
+    // A story may stall between its check and its request.
+    world.guarantees.sends_are_prompt = false;
+    // The operator's machine must have started.
+    world.run_for(Duration::from_millis(5))?;
+    play_payment_stories(world)?;
+    let side_by_side = [changes::STORIES, operator::STORIES, reports::STORIES];
+    endings::play_all(world, side_by_side.into_iter().flatten())?;
+    for story in whole_ledger::STORIES {
+        endings::play_all(world, [story])?;
+    }
+    world.wait_until_applied()?;
+    world.check_final_state()
+}
+
+/// Starts a story on the operator's machine. The job returns its books, and whether it has failed.
+fn start(
+    world: &World,
+    name: &'static str,
+    play: impl FnOnce(&Stage) -> LocalBoxFuture<'_, Result<()>> + Send + 'static,
+) -> Result<oneshot::Receiver<(Books, Result<()>)>> {
     let nodes = world.settings.nodes;
+    let record = world.record.clone();
+    world.start_as_operator(async move |client| {
+        let stage = Stage::new(client, name, nodes, record);
+        let played = play(&stage).await;
+        (stage.books.into_inner(), played)
+    })
+}
+
+/// Plays `STORIES`, and judges them.
+fn play_payment_stories(world: &mut World) -> Result<()> {
     let mut jobs = Vec::new();
     for story in STORIES {
-        let books = Books::new(story.name, KEYS, world.record.clone());
-        jobs.push(world.start_as_operator(async move |client| {
-            let stage = Stage {
-                client,
-                invoice: story.name.to_owned(),
-                nodes,
-                books: Mutex::new(books),
-            };
-            let played = (story.play)(&stage).await;
-            (stage.books.into_inner(), played)
-        })?);
+        jobs.push(start(world, story.name, story.play)?);
     }
     let mut ends = Vec::new();
     for (story, job) in STORIES.iter().zip(jobs) {
@@ -144,8 +163,7 @@ pub fn run(world: &mut World) -> Result<()> {
             return Err(wrong(format!("it must end {:?}: {verdict:?}", story.ends)));
         }
     }
-    world.wait_until_applied()?;
-    world.check_final_state()
+    Ok(())
 }
 
 /// A look-up that searches in the wrong place.
