@@ -2,17 +2,22 @@
 //! documented exit code and a message that says what to do, and loses nothing. Build the binary
 //! first (`make test`).
 
-use std::{fs, path::Path, process::Command, time::Duration};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use billing_proto::v1::{self, invoice_service_client::InvoiceServiceClient};
-use billing_testkit::harness::{Process, Signal, TIMEOUT, copy_folder, invoice, run, wait_until};
-use tokio::{sync::mpsc, time::timeout};
+use billing_proto::v1;
+use billing_proto::v1::invoice_service_client::InvoiceServiceClient;
+use billing_testkit::harness::steps::{command, start_in};
+use billing_testkit::harness::{
+    NodeSetup, Process, SERVING, Signal, TIMEOUT, copy_folder, free_ports, invoice, run, wait_until,
+};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
-
-use crate::common::{command, start_in};
-use crate::node_setup::{NodeSetup, SERVING};
 
 /// Changes the bytes of a file.
 type Damage = fn(&mut Vec<u8>);
@@ -346,6 +351,24 @@ async fn every_program_refuses_a_file_that_is_too_large() -> Result<()> {
     let small = "has more than 1048576 bytes";
     for (line, words) in [
         ("billingd check-config --config /dev/zero", small),
+        ("billingctl invoice submit large.csv", "split it"),
+        ("billingctl cluster verify /dev/zero", "not a regular file"),
+    ] {
+        let mut command = command(line)?;
+        command.env("BILLINGCTL_ENDPOINTS", &setup.client);
+        let mut program = start_in(setup.folder(), "program", command)?;
+        program.expect_exit(EXIT_USAGE, &[words]).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn worker_and_sandbox_refuse_a_file_that_is_too_large() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    fs::File::create(folder.path().join("large.csv"))?.set_len(2 << 30)?;
+    let nobody = format!("127.0.0.1:{}", free_ports(1)?[0]);
+    let small = "has more than 1048576 bytes";
+    for (line, words) in [
         (
             "billing-sandbox --tls-cert /dev/zero --tls-key /dev/zero",
             small,
@@ -353,18 +376,15 @@ async fn every_program_refuses_a_file_that_is_too_large() -> Result<()> {
         ("billing-worker --profiles /dev/zero", small),
         ("billing-worker --provider-key-file /dev/zero", small),
         ("billing-worker --payers large.csv", "split it"),
-        ("billingctl invoice submit large.csv", "split it"),
-        ("billingctl cluster verify /dev/zero", "not a regular file"),
     ] {
         let mut command = command(line)?;
-        let nobody = format!("http://{}", setup.raft);
         command
             .env("BILLING_SANDBOX_LISTEN", "127.0.0.1:0")
-            .env("BILLINGCTL_ENDPOINTS", &setup.client)
-            .env("BILLING_WORKER_ENDPOINTS", &setup.client)
-            .env("BILLING_WORKER_PROVIDER_URL", nobody);
-        let mut program = start_in(setup.folder(), "program", command)?;
-        program.expect_exit(EXIT_USAGE, &[words]).await?;
+            .env("BILLING_WORKER_ENDPOINTS", &nobody)
+            .env("BILLING_WORKER_PROVIDER_URL", format!("http://{nobody}"));
+        start_in(&folder, "program", command)?
+            .expect_exit(2, &[words])
+            .await?;
     }
     Ok(())
 }

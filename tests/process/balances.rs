@@ -4,10 +4,9 @@
 use anyhow::Result;
 use billing_client::Client;
 use billing_client::v1::{self, EntryKind, RecordEntryRequest};
+use billing_testkit::harness::steps::{back_up, restore, start_cluster};
 use billing_testkit::harness::{TIMEOUT, invoice};
 use futures::TryStreamExt;
-
-use crate::common::{back_up, restore, start_cluster};
 
 /// All invoices as the client's node has them, without the index of the read. Their cases are left
 /// out too, because a restore pauses all charges.

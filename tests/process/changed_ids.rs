@@ -3,13 +3,13 @@
 
 use anyhow::Result;
 use billing_testkit::harness::invoice;
+use billing_testkit::harness::steps::run_in;
 
-use crate::common::{TestBed, run_in};
-use crate::debts::{charged, ctl, submit};
+use crate::office::{Office, charged, ctl, submit};
 
 #[tokio::test]
 async fn an_id_without_its_zeros_is_not_charged_again() -> Result<()> {
-    let test = TestBed::start(&[]).await?;
+    let test = Office::start().await?;
     ctl(&test, &submit(&test, "001041,ana,8000,EUR")?, 0, &[])?;
     assert_eq!(charged(&test).await?, [8000]);
 
@@ -25,7 +25,7 @@ async fn an_id_without_its_zeros_is_not_charged_again() -> Result<()> {
 
 #[tokio::test]
 async fn an_invoice_that_only_looks_like_another_is_submitted_on_request() -> Result<()> {
-    let test = TestBed::start(&[]).await?;
+    let test = Office::start().await?;
     let both = submit(&test, "2026.1,ana,8000,EUR\n2026.10,ana,8000,EUR")?;
     let advice = "--separate-invoice 2026.10";
     ctl(&test, &both, 1, &["2026.1 in line 2", advice])?;
@@ -49,7 +49,7 @@ async fn each_change_is_found_in_a_small_ledger_and_in_a_large_one() -> Result<(
     ];
     let (originals, saved): (Vec<_>, Vec<_>) = changed.into_iter().unzip();
     let file = |lines: &[&str]| lines.join(",8000,EUR\n") + ",8000,EUR";
-    let test = TestBed::start(&[]).await?;
+    let test = Office::start().await?;
     ctl(&test, &submit(&test, &file(&originals))?, 0, &[])?;
     let words = ["submitted  0", "refused    5"];
     ctl(&test, &submit(&test, &file(&saved))?, 1, &words)?;

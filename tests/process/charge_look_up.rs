@@ -1,15 +1,17 @@
 //! `billingctl charge run` with payments that take time or get lost: `pending`, the reference, and
 //! which answers of `--look-up` count.
 
-use std::{fs, os::unix::fs::PermissionsExt, path::Path};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use billing_testkit::harness::steps::billingctl;
 use billing_testkit::harness::{Process, Signal, TIMEOUT, wait_until};
 use billing_testkit::require_command;
 use serde_json::Value;
 
 use crate::charge_script::{CHARGED, INVOICE, NOT_RUN, Shop, TAKE, UNTIL_GO};
-use crate::common::billingctl;
 
 /// The time in flight is short, so that a look-up soon counts. The send window also limits the
 /// script and the look-up, so it must outlast the stalls of a busy machine.

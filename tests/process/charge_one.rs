@@ -3,9 +3,10 @@
 
 use anyhow::{Context, Result};
 use billing_client::v1;
+use billing_testkit::harness::steps::{billingctl, command, start_in};
 use billing_testkit::harness::{Process, invoice, run};
 
-use crate::common::{TestBed, billingctl, charge_lines, command, start_in, worker_command};
+use crate::common::{TestBed, charge_lines, worker_command};
 
 const MUELLER: &str = "M%C3%BCller%20&%20S%C3%B6hne";
 const STOLEN: &str = "pm_card_visa_chargeDeclinedStolenCard";

@@ -1,17 +1,19 @@
 //! `billingctl charge run ... -- SCRIPT`: which outcome a script's file states, and that no second
 //! script runs while the first may have charged.
 
-use std::{fs, os::unix::fs::PermissionsExt, os::unix::process::ExitStatusExt, path::Path};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use billing_testkit::harness::steps::{billingctl, command, start_cluster};
 use billing_testkit::harness::{
     Cluster, Output, Process, Signal, TIMEOUT, invoice, run, wait_until,
 };
 use rustix::process::{Pid, kill_process_group};
 use serde_json::Value;
 use tempfile::TempDir;
-
-use crate::common::{billingctl, command, start_cluster};
 
 pub const INVOICE: &str = "--total 49.00 --currency EUR --customer cus_42";
 /// The provider takes no idempotency key. Its books are a file with one line for each charge.

@@ -4,9 +4,10 @@
 use anyhow::{Result, ensure};
 use billing_client::AttemptOutcome;
 use billing_core::FencingToken;
+use billing_testkit::harness::steps::{billingctl, start_cluster};
 use billing_testkit::harness::{Cluster, invoice};
 
-use crate::common::{Worker, billingctl, start_cluster};
+use crate::shared::worker::Worker;
 
 /// Submits a row of a CSV file with `billingctl`, and checks its exit code and words.
 async fn submit(cluster: &Cluster, row: &str, code: i32, words: &[&str]) -> Result<String> {

@@ -1,21 +1,17 @@
 //! A node with a thousand sessions and hundreds of waiters: no session is lost, waiters are served
 //! in order, and the leases of dead sessions expire. `make bench-crowd` has larger numbers.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::{AcquireOptions, Client, FencingToken, Session, SessionOptions};
+use billing_testkit::harness::steps::one_node;
 use billing_testkit::harness::{Cluster, TIMEOUT, check_lease, wait_until};
-use futures::{StreamExt, TryStreamExt, future::try_join_all, stream};
+use futures::future::try_join_all;
+use futures::{StreamExt, TryStreamExt, stream};
 use tokio::time::timeout;
-
-use crate::common::one_node;
 
 const SESSIONS: usize = 1_000;
 const WAITERS: usize = 200;

@@ -1,55 +1,21 @@
 //! An operator corrects debts, records money before its debt, and splits payments. Each command
 //! goes through a shell, as does the advice that `billingctl` prints.
 
-use std::process::Command;
-
 use anyhow::{Context, Result};
 use billing_client::v1;
-use billing_testkit::harness::{binary, run};
 
-use crate::common::TestBed;
-
-/// Runs `billingctl LINE`, checks its exit code and words, and returns its standard output.
-pub fn ctl(test: &TestBed, line: &str, code: i32, words: &[&str]) -> Result<String> {
-    let mut shell = Command::new("sh");
-    shell
-        .args(["-c", &format!("\"$0\" {line}")])
-        .arg(binary("billingctl")?);
-    shell.env("BILLINGCTL_ENDPOINTS", test.cluster.endpoints().join(","));
-    run(&mut shell)?.expect(code, words)
-}
-
-/// The command that submits these lines.
-pub fn submit(test: &TestBed, lines: &str) -> Result<String> {
-    let text = format!("invoice_id,customer_id,amount_minor,currency\n{lines}\n");
-    Ok(format!(
-        "invoice submit {}",
-        test.write("debts.csv", &text)?
-    ))
-}
+use crate::office::{Office, charged, ctl, submit};
 
 /// The first command that `invoice explain` advises, up to its placeholder for an amount.
-fn advised(test: &TestBed, id: &str) -> Result<String> {
+fn advised(test: &Office, id: &str) -> Result<String> {
     let story = ctl(test, &format!("invoice explain '{id}' -o json"), 0, &[])?;
     let (_, command) = story.split_once("billingctl ").context("a command")?;
     Ok(command.split_once("AMOUNT").context("an amount")?.0.into())
 }
 
-/// Runs a worker, and returns all amounts that the provider has taken.
-pub async fn charged(test: &TestBed) -> Result<Vec<u64>> {
-    test.charge_all(&[], &[]).await?;
-    let books = test.provider.books().await?;
-    Ok(books
-        .invoices
-        .values()
-        .flatten()
-        .map(|charge| charge.1)
-        .collect())
-}
-
 #[tokio::test]
 async fn a_file_of_payments_advises_to_record_a_payment_before_its_invoice() -> Result<()> {
-    let test = TestBed::start(&[]).await?;
+    let test = Office::start().await?;
     let file = test.write("paid.csv", "invoice_id,reference\nlater,t1\n")?;
     let paid = format!("invoice paid --file {file} --yes");
     ctl(&test, &paid, 1, &["--reference TEXT --even-if-unknown"])?;
@@ -64,7 +30,7 @@ async fn a_file_of_payments_advises_to_record_a_payment_before_its_invoice() -> 
 #[tokio::test]
 #[ignore = "long"]
 async fn money_waits_for_its_invoice_and_a_late_fee_keeps_the_id() -> Result<()> {
-    let test = TestBed::start(&[]).await?;
+    let test = Office::start().await?;
     for line in [
         "invoice paid 'Nº 17' --reference t1 --amount '30.00 EUR'",
         "invoice credit credited --reference CN-1 --amount '10.00 EUR'",
@@ -108,7 +74,7 @@ async fn money_waits_for_its_invoice_and_a_late_fee_keeps_the_id() -> Result<()>
 #[tokio::test]
 #[ignore = "long"]
 async fn the_advised_commands_split_one_transfer() -> Result<()> {
-    let test = TestBed::start(&[]).await?;
+    let test = Office::start().await?;
     let lines = "RE 1,ana,8000,EUR\nRE 2,ana,2000,EUR\nRE 3,ana,5000,EUR";
     ctl(&test, &submit(&test, lines)?, 0, &[])?;
     let paid = "invoice paid 'RE 1' --reference 'bank 1' --amount 130.00";
@@ -126,7 +92,7 @@ async fn the_advised_commands_split_one_transfer() -> Result<()> {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_gap_is_listed_until_the_lost_entries_are_recorded_again() -> Result<()> {
-    let test = TestBed::start(&[]).await?;
+    let test = Office::start().await?;
     let client = &test.cluster.client;
     let mut payment = v1::RecordEntryRequest::new("a", "pi_1", v1::EntryKind::Payment);
     payment.amount_minor = 4_000;
@@ -147,7 +113,7 @@ async fn a_gap_is_listed_until_the_lost_entries_are_recorded_again() -> Result<(
 #[tokio::test]
 #[ignore = "long"]
 async fn an_operator_confirms_a_credit_note_that_waited_for_another_owner() -> Result<()> {
-    let test = TestBed::start(&[]).await?;
+    let test = Office::start().await?;
     let mut note = v1::RecordEntryRequest::new("Nº 1", "CN-1", v1::EntryKind::CreditNote);
     note.amount_minor = 1_000;
     note.currency = "EUR".into();

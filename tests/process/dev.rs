@@ -1,153 +1,28 @@
 //! `billingctl dev` and `make cluster` as their users meet them. Every test uses free ports, or a
 //! network of its own.
 
-use std::{
-    collections::BTreeSet,
-    fs,
-    net::TcpListener,
-    path::{Path, PathBuf},
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::TcpListener;
+use std::process::Command;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use billing_client::Client;
 use billing_source::Database;
-use billing_testkit::{
-    books,
-    harness::{
-        Cluster, ClusterOptions, Output, Process, Signal, TIMEOUT, VirtualNetwork, binary,
-        invoices, run, wait_for, wait_until,
-    },
-    http::{self, Request},
-    require, require_command,
+use billing_testkit::harness::dev::{Dev, dev, runs};
+use billing_testkit::harness::steps::{billingctl, command, run_in};
+use billing_testkit::harness::{
+    Cluster, ClusterOptions, Signal, TIMEOUT, VirtualNetwork, binary, invoices, run, wait_for,
+    wait_until,
 };
-use rustix::process::{Pid, kill_process};
+use billing_testkit::http::Request;
+use billing_testkit::{books, require, require_command};
+use rustix::process::kill_process;
 use serde_json::{Value, json};
-
-use crate::common::{billingctl, command};
 
 /// The flags of `make cluster`.
 const MAKE_CLUSTER: &str = "--nodes-only --nodes 3";
-
-/// `billingctl dev` after it has said that it is ready.
-pub struct Dev {
-    process: Process,
-    data: PathBuf,
-}
-
-impl Dev {
-    /// `command` is `billingctl dev` with its flags, and without `--data`.
-    pub async fn start(folder: &Path, mut command: Command) -> Result<Dev> {
-        command.arg("--free-ports");
-        Dev::start_as_given(folder, command).await
-    }
-
-    async fn start_as_given(folder: &Path, mut command: Command) -> Result<Dev> {
-        // The harness would raise the time-out, and users have the default.
-        command
-            .current_dir(folder)
-            .env_remove("BILLINGD_LEADER_TIMEOUT");
-        let mut process = Process::start("dev", command, &Output::File(folder.join("dev.log")))?;
-        process.wait_for_words("  billingctl --endpoints ").await?;
-        let printed = process.printed();
-        let data = printed.lines().find_map(|line| line.strip_prefix("data "));
-        let data = folder.join(data.context("no data folder")?.trim());
-        Ok(Dev { process, data })
-    }
-
-    pub fn printed(&self) -> String {
-        self.process.printed()
-    }
-
-    /// The address of a port in `dev.json`, such as `api` or `nodes/0/clients`.
-    pub fn address(&self, port: &str) -> Result<String> {
-        let setup: Value = serde_json::from_slice(&fs::read(self.data.join("dev.json"))?)?;
-        let port = setup["ports"].pointer(&format!("/{port}"));
-        Ok(format!("127.0.0.1:{}", port.context("no such port")?))
-    }
-
-    /// The nodes' addresses for clients.
-    pub fn endpoints(&self) -> Vec<String> {
-        (0..)
-            .map(|node| self.address(&format!("nodes/{node}/clients")))
-            .map_while(Result::ok)
-            .collect()
-    }
-
-    /// Runs the `curl` line that it has printed, for this invoice. Returns the answer.
-    pub fn charge(&self, invoice: &str) -> Result<String> {
-        let printed = self.printed();
-        let line = printed
-            .lines()
-            .find(|line| line.starts_with("  curl "))
-            .context("no curl line")?
-            .replace("inv-7", invoice);
-        let line = format!("{line} --retry 30 --retry-delay 1 --retry-connrefused");
-        let mut shell = Command::new("sh");
-        run(shell.args(["-c", &line]).env("no_proxy", "127.0.0.1"))?.expect(0, &[r#""paid""#])
-    }
-
-    /// Waits until the HTTP API shows an invoice with `wanted` at this JSON pointer.
-    async fn wait_for_field(&self, invoice: &str, pointer: &str, wanted: Value) -> Result<()> {
-        let url = format!("http://{}/v1/invoices/{invoice}", self.address("api")?);
-        let what = format!("{invoice} has {pointer} = {wanted}");
-        wait_until(&what, TIMEOUT, async || {
-            // The worker may be starting.
-            let shown = http::get(&url).await.and_then(|response| response.json());
-            Ok(shown.is_ok_and(|shown| shown.pointer(pointer) == Some(&wanted)))
-        })
-        .await
-    }
-
-    /// Presses Ctrl-C.
-    pub async fn stop(mut self) -> Result<()> {
-        let children = self.children();
-        self.process.signal(Signal::INT)?;
-        self.process.expect_exit(0, &[]).await?;
-        ensure!(!children.is_empty(), "no process id was recorded");
-        ensure!(!children.into_iter().any(runs), "a process is left");
-        Ok(())
-    }
-
-    /// Sends SIGKILL, and waits until all these children have ended by themselves.
-    async fn kill(mut self, children: usize) -> Result<()> {
-        let running = self.children();
-        assert_eq!(running.len(), children);
-        self.process.kill()?;
-        let ended = async || Ok(!running.iter().copied().any(runs));
-        wait_until("all processes have ended", TIMEOUT, ended).await
-    }
-
-    /// Kills a child, and waits until it runs again.
-    async fn kill_child(&self, name: &str) -> Result<()> {
-        let killed = self.pid(name)?;
-        kill_process(killed, Signal::KILL)?;
-        let restarted = async || Ok(self.pid(name).is_ok_and(|pid| pid != killed));
-        wait_until(&format!("{name} runs again"), TIMEOUT, restarted).await
-    }
-
-    fn pid(&self, name: &str) -> Result<Pid> {
-        let text = fs::read_to_string(self.data.join(name).with_extension("pid"))?;
-        Pid::from_raw(text.trim().parse()?).context("no process id")
-    }
-
-    fn children(&self) -> Vec<Pid> {
-        let names = ["worker", "sandbox", "node-1", "node-2", "node-3"];
-        names.iter().flat_map(|name| self.pid(name)).collect()
-    }
-}
-
-/// A zombie has no program file.
-fn runs(process: Pid) -> bool {
-    Path::new(&format!("/proc/{}/exe", process.as_raw_nonzero())).exists()
-}
-
-pub fn dev(billingctl: &Path, flags: &str) -> Command {
-    let mut command = Command::new(billingctl);
-    command.arg("dev").args(flags.split_whitespace());
-    command
-}
 
 #[tokio::test]
 #[ignore = "needs curl"]
@@ -338,8 +213,6 @@ async fn nodes_alone_end_with_a_killed_make_and_keep_their_data() -> Result<()> 
     // As if the node had been restored from the backup of another ledger.
     setup["ledger_id"] = "replaced".into();
     fs::write(data.join("dev.json"), setup.to_string())?;
-    run(dev(&billingctl, "--free-ports").current_dir(&folder))?
-        .expect(2, &["was created by `make cluster` or with --nodes-only"])?;
 
     // The nodes take the user's settings, even one that shuts out callers without a token.
     fs::write(folder.path().join("hashes"), "")?;
@@ -425,7 +298,6 @@ async fn it_says_why_it_does_not_start() -> Result<()> {
     fs::create_dir_all(folder.path().join("old/node-1"))?;
     for (flags, key, why) in [
         ("--data old", "", "is not from `billingctl dev`"),
-        ("--data old --nodes-only", "", "old/node-2 is missing"),
         ("--nodes-only", "", "dev` without --nodes-only"),
         ("--data .", "", "is not from `billingctl dev`"),
         ("--data dev.log", "", "cannot keep data in dev.log"),
@@ -504,5 +376,30 @@ async fn a_rehearsal_charges_the_due_rows_and_leaves_the_database_alone() -> Res
     rehearsal.stop().await?;
     assert!(fs::read(&file)? == before, "the database has changed");
     assert!(!data.exists(), "the next rehearsal needs a new ledger");
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_folder_of_nodes_alone_gets_no_worker() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let billingctl = binary("billingctl")?;
+    let nodes = Dev::start(folder.path(), dev(&billingctl, "--nodes-only")).await?;
+    let file = nodes.data.join("dev.json");
+    nodes.stop().await?;
+    // As if billingctl had been killed just before it recorded the bootstrap.
+    let mut setup: Value = serde_json::from_slice(&fs::read(&file)?)?;
+    setup["bootstrapped"] = false.into();
+    fs::write(file, setup.to_string())?;
+    run(dev(&billingctl, "--free-ports").current_dir(&folder))?
+        .expect(2, &["was created by `make cluster` or with --nodes-only"])?;
+    Ok(())
+}
+
+#[test]
+fn the_folder_of_an_earlier_make_cluster_that_has_lost_two_nodes_is_refused() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    fs::create_dir_all(folder.path().join("old/node-1"))?;
+    let line = "billingctl dev --free-ports --data old --nodes-only";
+    run_in(&folder, line)?.expect(2, &["old/node-2 is missing"])?;
     Ok(())
 }

@@ -1,29 +1,25 @@
 //! `billingctl doctor` on real clusters that answer, but need an operator.
 
-use std::{fs, os::unix::fs::FileExt, path::PathBuf};
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
 
 use anyhow::Result;
-use billing_testkit::harness::{Cluster, TIMEOUT, invoices, wait_until};
+use billing_testkit::harness::steps::{
+    back_up, billingctl, restore, run_in, start_cluster, wait_for_doctor,
+};
+use billing_testkit::harness::{invoice, invoices};
 
-use crate::common::{TestBed, back_up, billingctl, restore, run_in, start_cluster};
-
-/// Waits until `doctor` prints `line`, however wide its columns are.
-pub async fn check(cluster: &Cluster, line: &str) -> Result<()> {
-    wait_until(line, TIMEOUT, async || {
-        let printed = cluster.billingctl(&["doctor"]).await?.stdout;
-        let words: Vec<&str> = printed.split_whitespace().collect();
-        Ok(words.join(" ").contains(line))
-    })
-    .await
-}
+use crate::common::TestBed;
+use crate::office::{Office, declined_for_good};
 
 #[tokio::test]
 #[ignore = "long"]
 async fn only_voters_that_work_count_as_votes() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(3, &[]).await?;
-    check(&cluster, "ok votes 3 voters, 1 may fail").await?;
+    wait_for_doctor(&cluster, "ok votes 3 voters, 1 may fail").await?;
     cluster.kill(3)?;
-    check(
+    wait_for_doctor(
         &cluster,
         "WARN votes 2 of 3 voters work, no further one may fail",
     )
@@ -31,7 +27,7 @@ async fn only_voters_that_work_count_as_votes() -> Result<()> {
     // A leader without followers would report itself as leading until it notices their absence.
     let leader = cluster.wait_for_leader().await?;
     cluster.kill(leader)?;
-    check(&cluster, "FAIL votes 1 of 3 voters work").await
+    wait_for_doctor(&cluster, "FAIL votes 1 of 3 voters work").await
 }
 
 #[tokio::test]
@@ -40,29 +36,26 @@ async fn a_restored_cluster_says_that_it_grants_no_lease_yet() -> Result<()> {
     back_up(&lost).await?;
     lost.stop().await?;
     let mut cluster = restore(&lost, "restored").await?;
-    check(&cluster, "WARN leases no lease is granted for another").await?;
+    wait_for_doctor(&cluster, "WARN leases no lease is granted for another").await?;
     cluster.stop().await
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn failed_invoices_are_named_with_their_own_step() -> Result<()> {
-    let mut test = TestBed::start(&[]).await?;
+    let mut test = Office::start().await?;
     let cluster = &test.cluster;
     let mut bills: Vec<_> = invoices(3).collect();
     bills[1].amount_minor = 100_000_000_000;
     cluster.submit(bills).await?;
-    let stolen = ["--payment-method", "pm_card_visa_chargeDeclinedStolenCard"];
-    test.charge_all(&stolen, &["declined=2", "rejected=1"])
+    test.charge_all(&[("cus-1", declined_for_good("stolen_card"))])
         .await?;
-    check(cluster, "WARN failed 3 invoices, 1,000,000,020.02 EUR open").await?;
-    let amount = ["the provider refuses this amount or currency"];
-    billingctl(cluster, "invoice get inv-1", 0, &amount).await?;
+    wait_for_doctor(cluster, "WARN failed 3 invoices, 1,000,000,020.02 EUR open").await?;
     cluster
         .client
         .cancel_invoice("inv-1", "wrong amount")
         .await?;
-    check(cluster, "WARN failed 2 invoices, 20.02 EUR open").await?;
+    wait_for_doctor(cluster, "WARN failed 2 invoices, 20.02 EUR open").await?;
 
     // The earlier decline does not hide a refund.
     let client = &cluster.client;
@@ -70,8 +63,8 @@ async fn failed_invoices_are_named_with_their_own_step() -> Result<()> {
     client
         .strike_payment("inv-2", "transfer", "refunded")
         .await?;
-    check(cluster, "WARN money_returned 1 invoice, 10.02 EUR open").await?;
-    check(cluster, "inv-2: the customer may have been refunded").await?;
+    wait_for_doctor(cluster, "WARN money_returned 1 invoice, 10.02 EUR open").await?;
+    wait_for_doctor(cluster, "inv-2: first look at your provider").await?;
     test.cluster.stop().await
 }
 
@@ -86,14 +79,14 @@ async fn damage_to_the_log_is_found_while_the_nodes_run() -> Result<()> {
     };
     for id in 1..=3 {
         damage(cluster.data(id).join("identity"))?;
-        check(&cluster, &format!("node {id} has repaired damage")).await?;
+        wait_for_doctor(&cluster, &format!("node {id} has repaired damage")).await?;
         cluster.kill(id)?;
         cluster.start_node(id)?;
         cluster.wait_until_caught_up(id).await?;
     }
     damage(cluster.data(2).join("log/db"))?;
-    check(&cluster, "FAIL damage node 2 has a damaged file").await?;
-    check(&cluster, "the log of node 2 is damaged: do not restart").await?;
+    wait_for_doctor(&cluster, "FAIL damage node 2 has a damaged file").await?;
+    wait_for_doctor(&cluster, "the log of node 2 is damaged: do not restart").await?;
     // The `doctor` of version 0.3 fails only if both are set.
     let answer = cluster.client.damage_of(&cluster.endpoint(2)).await?;
     assert!(answer.repairing && !answer.obstacle.is_empty());
@@ -117,17 +110,42 @@ async fn a_token_that_is_revoked_at_one_worker_only_is_named() -> Result<()> {
     let mut first = start("first")?;
     let mut second = start("second")?;
     let cluster = &test.cluster;
-    check(cluster, "ok workers 2 running workers").await?;
+    wait_for_doctor(cluster, "ok workers 2 running workers").await?;
     token("revoke --hashes first --name agency")?;
-    check(cluster, "WARN workers the API tokens differ").await?;
+    wait_for_doctor(cluster, "WARN workers the API tokens differ").await?;
 
     // The node forgets a killed worker after a while, and a stopped one at once.
     second.kill()?;
-    check(cluster, "ok workers 1 running worker").await?;
+    wait_for_doctor(cluster, "ok workers 1 running worker").await?;
     first.terminate(&[]).await?;
     assert_eq!(
         cluster.client.workers_of(&cluster.endpoints()[0]).await?,
         []
     );
     Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn the_failed_invoices_of_a_worker_are_named_with_their_own_step() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    let cluster = &test.cluster;
+    let bills = [("stolen", 1_000), ("huge", 100_000_000_000)];
+    cluster
+        .submit(bills.map(|(id, minor)| invoice(id, "ana", minor)))
+        .await?;
+    let stolen = ["--payment-method", "pm_card_visa_chargeDeclinedStolenCard"];
+    test.charge_all(&stolen, &["declined=1", "rejected=1"])
+        .await?;
+    wait_for_doctor(cluster, "WARN failed 2 invoices, 1,000,000,010.00 EUR open").await?;
+    let amount = ["the provider refuses this amount or currency"];
+    billingctl(cluster, "invoice get huge", 0, &amount).await?;
+
+    // The earlier decline does not hide a refund.
+    let client = &cluster.client;
+    client.mark_invoice_paid("stolen", "transfer").await?;
+    client
+        .strike_payment("stolen", "transfer", "refunded")
+        .await?;
+    wait_for_doctor(cluster, "stolen: the customer may have been refunded").await
 }

@@ -3,12 +3,15 @@
 use anyhow::Result;
 use billing_client::{AttemptOutcome, Terms, v1};
 use billing_core::FencingToken;
+use billing_testkit::harness::steps::{billingctl, start_cluster};
 use billing_testkit::harness::{Cluster, invoice};
 
-use crate::common::{TestBed, Worker};
+use crate::common::TestBed;
+use crate::office::{Office, charged};
+use crate::shared::worker::Worker;
 
-async fn start(ids: &[&str]) -> Result<TestBed> {
-    let test = TestBed::start(&[]).await?;
+async fn start(ids: &[&str]) -> Result<Office> {
+    let test = Office::start().await?;
     let bills: Vec<_> = ids.iter().map(|id| invoice(*id, "ana", 8_000)).collect();
     test.cluster.submit(bills).await?;
     Ok(test)
@@ -61,7 +64,8 @@ async fn begin(cluster: &Cluster, id: &str, live: bool) -> Result<(FencingToken,
 }
 
 #[tokio::test]
-async fn a_worker_charges_what_is_left_after_a_part_payment_and_a_credit_note() -> Result<()> {
+async fn an_application_charges_what_is_left_after_a_part_payment_and_a_credit_note() -> Result<()>
+{
     let mut test = start(&["a", "b"]).await?;
     let cluster = &test.cluster;
     let part = "invoice paid a --reference t1 --amount 30,00 --date 2020-02-03";
@@ -89,10 +93,7 @@ async fn a_worker_charges_what_is_left_after_a_part_payment_and_a_credit_note() 
     let requeue = "invoice requeue b --reason x --dry-run";
     check(cluster, requeue, 0, &["1 invoice, 75.00 EUR"]).await?;
 
-    test.charge_all(&[], &["charged=1"]).await?;
-    let books = test.provider.books().await?;
-    let charged = books.invoices.values().flatten().map(|charge| charge.1);
-    assert_eq!(charged.collect::<Vec<_>>(), [4_000]);
+    assert_eq!(charged(&test).await?, [4_000]);
     let story = [
         "It is paid.",
         r#"The amount of "t1" is 30.00 EUR."#,
@@ -128,18 +129,40 @@ async fn a_recorded_refund_of_the_excess_ends_the_review() -> Result<()> {
 #[tokio::test]
 #[ignore = "long"]
 async fn doctor_names_the_test_payments_of_a_live_ledger() -> Result<()> {
-    let mut test = start(&["a", "b"]).await?;
-    let cluster = &test.cluster;
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    cluster
+        .submit(["a", "b"].map(|id| invoice(id, "ana", 8_000)))
+        .await?;
     let named =
         "WARN mode 1 invoice paid in test mode in a live ledger, so no money moved: a (pi_a)";
     for (id, live, said) in [("a", false, "ok mode"), ("b", true, named)] {
-        let (token, key) = begin(cluster, id, live).await?;
+        let (token, key) = begin(&cluster, id, live).await?;
         let paid = AttemptOutcome::charged(&format!("pi_{id}"))?;
         cluster.client.settle_charge(id, token, &key, &paid).await?;
-        check_doctor(cluster, said).await?;
+        check_doctor(&cluster, said).await?;
     }
     let strike = "charge strike a --reference pi_a --evidence test";
-    check(cluster, strike, 0, &["FAILED"]).await?;
-    check_doctor(cluster, "ok mode").await?;
-    test.cluster.stop().await
+    billingctl(&cluster, strike, 0, &["FAILED"]).await?;
+    check_doctor(&cluster, "ok mode").await?;
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_worker_charges_what_is_left_after_a_part_payment_and_a_credit_note() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    let cluster = &test.cluster;
+    cluster
+        .submit(["a", "b"].map(|id| invoice(id, "ana", 8_000)))
+        .await?;
+    for line in [
+        "invoice paid a --reference t1 --amount 30.00",
+        "invoice credit a --reference CN-1 --amount 10.00",
+        "invoice paid b --reference t2 --amount 5.00",
+        "invoice cancel b --reason x",
+    ] {
+        billingctl(cluster, line, 0, &[]).await?;
+    }
+    test.charge_all(&[], &["charged=1"]).await?;
+    assert_eq!(test.amounts().await?, [4_000]);
+    Ok(())
 }

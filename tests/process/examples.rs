@@ -3,14 +3,11 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use billing_client::{
-    Client,
-    v1::{GetInvoiceResponse, InvoiceStatus, ListInvoicesRequest},
-};
+use billing_client::Client;
+use billing_client::v1::{GetInvoiceResponse, InvoiceStatus, ListInvoicesRequest};
+use billing_testkit::harness::steps::{start_cluster, start_in};
 use billing_testkit::harness::{Cluster, Process, binary};
 use futures::TryStreamExt;
-
-use crate::common::{start_cluster, start_in};
 
 fn start_example(name: &str, cluster: &Cluster) -> Result<Process> {
     let mut command = Command::new(binary(&format!("examples/{name}"))?);

@@ -4,8 +4,7 @@
 use std::fs;
 
 use anyhow::Result;
-
-use crate::common::{command, start_cluster, start_in};
+use billing_testkit::harness::steps::{command, start_cluster, start_in};
 
 const PROCESSES: usize = 12;
 /// Runs under the lease. mkdir fails if another process is inside, and `set -e` then ends the shell

@@ -3,8 +3,7 @@
 
 use anyhow::Result;
 use billing_testkit::harness::AcquireLoad;
-
-use crate::common::start_cluster;
+use billing_testkit::harness::steps::start_cluster;
 
 const KILLS: usize = 3;
 const CLIENTS: usize = 4;

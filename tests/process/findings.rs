@@ -4,10 +4,11 @@
 use anyhow::{Context, Result};
 use billing_client::v1::{self, PersonReason};
 use billing_client::{Client, Token};
+use billing_testkit::harness::steps::{billingctl, one_node, run_in};
 use billing_testkit::harness::{Cluster, Finished, Provider, TIMEOUT, run};
 use billing_testkit::http;
 
-use crate::common::{TestBed, billingctl, one_node, run_in, worker_command};
+use crate::common::{TestBed, worker_command};
 use crate::source::shop::{Billing, Shop};
 
 /// A period that has none of the test's payments.

@@ -1,16 +1,20 @@
 //! Small disks that fill up. Nodes postpone snapshots and refuse new work, and none of them ends.
 //! The disks are tmpfs mounts in a private namespace, which needs root.
 
-use std::{fs, io::Write, ops::Range, path::PathBuf, time::Duration};
+use std::fs;
+use std::io::Write;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::{AcquireOptions, Client, SessionOptions, v1};
+use billing_testkit::harness::steps::billingctl;
 use billing_testkit::harness::{
     Cluster, ClusterOptions, NodeHost, TIMEOUT, check_leases, invoice, invoices, mount,
     private_mounts, wait_for, wait_until,
 };
 
-use crate::common::billingctl;
 use crate::full_memory::refusal;
 
 const MB: u64 = 1_000_000;

@@ -6,10 +6,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use billing_client::{Client, Failure, v1};
 use billing_core::limits::{AUDIT_CHUNK_RECORDS, AUDIT_RECORDS_KEPT};
+use billing_testkit::harness::steps::{back_up, billingctl, start_cluster};
 use billing_testkit::harness::{Cluster, TIMEOUT, invoice, wait_for, wait_until};
 use futures::TryStreamExt;
 
-use crate::common::{TestBed, back_up, billingctl, start_cluster};
+use crate::office::Office;
 
 /// `None`: the node has accepted the call, or has not answered in time.
 pub fn refusal<T>(answer: Result<T, Failure>) -> Result<Option<tonic::Status>> {
@@ -26,9 +27,10 @@ pub fn refusal<T>(answer: Result<T, Failure>) -> Result<Option<tonic::Status>> {
 #[ignore = "long"]
 async fn a_node_at_its_memory_limit_refuses_new_invoices_and_goes_on_charging() -> Result<()> {
     let limit = "--memory-max=128".to_owned();
-    let mut test = TestBed::with_options(&[], |options| options.flags.push(limit)).await?;
+    let mut test = Office::with_options(|options| options.flags.push(limit)).await?;
     let cluster = &test.cluster;
-    cluster.submit([invoice("first", "cus-1", 1_000)]).await?;
+    let bills = ["first", "a", "b", "c"].map(|id| invoice(id, "cus-1", 1_000));
+    cluster.submit(bills.clone()).await?;
 
     let hurried = Client::builder()
         .endpoints(cluster.endpoints())
@@ -64,8 +66,10 @@ async fn a_node_at_its_memory_limit_refuses_new_invoices_and_goes_on_charging() 
     let known = cluster.client.report_rows("shop", row("first")).await?;
     ensure!(known.corrected == 1, "{known:?}");
 
-    let mut worker = test.start_worker("worker", &["--limit", "3"])?;
-    worker.expect_exit(0, &["charged=3"]).await?;
+    for bill in &bills[1..] {
+        test.app.charge_due(&cluster.client, bill, None).await?;
+    }
+    assert_eq!(test.app.amounts(), [1_000; 3]);
     test.cluster.all_running()?;
     test.cluster.stop().await
 }

@@ -2,12 +2,13 @@
 
 use anyhow::{Result, ensure};
 use billing_core::AttemptOutcome;
+use billing_testkit::harness::steps::{billingctl, run_in, start_cluster};
 use billing_testkit::harness::{
     Cluster, ClusterOptions, FaultyDisks, Signal, TIMEOUT, invoices, wait_until,
 };
 use billing_testkit::http;
 
-use crate::common::{Worker, billingctl, run_in, start_cluster};
+use crate::shared::worker::Worker;
 
 #[tokio::test]
 async fn a_voter_whose_disk_hangs_does_not_count() -> Result<()> {

@@ -1,16 +1,18 @@
 //! `billingctl lease acquire ... -- COMMAND`: the command's environment and exit code, and the end
 //! of its descendants before the next holder starts.
 
-use std::{
-    fs,
-    os::unix::{fs::PermissionsExt, process::ExitStatusExt},
-    path::Path,
-    process::Command,
-    time::Duration,
-};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::{AcquireOptions, AttemptOutcome, FencingToken, Loss, Terms};
+use billing_testkit::harness::steps::{
+    back_up, billingctl, command, end_sessions, one_node, restore, start_cluster,
+};
 use billing_testkit::harness::{
     Cluster, Direction, HoldingProxy, Output, Process, Signal, TIMEOUT, binary, free_ports,
     invoice, mount, private_mounts, run, wait_for, wait_until,
@@ -18,8 +20,6 @@ use billing_testkit::harness::{
 use rustix::process::{Pid, kill_process, kill_process_group};
 use tempfile::TempDir;
 use tokio::time::Instant;
-
-use crate::common::{back_up, billingctl, command, end_sessions, one_node, restore, start_cluster};
 
 /// Starts a child without an environment, and an orphan in a session of its own. Both ignore
 /// SIGTERM. Then writes the ids of the shell and of both to the file `ids`.

@@ -4,9 +4,10 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use billing_client::{AcquireOptions, Client, Session, SessionOptions, v1};
+use billing_testkit::harness::steps::start_cluster;
 use billing_testkit::harness::{Cluster, TIMEOUT, invoice, wait_for, wait_until};
 
-use crate::common::{TestBed, start_cluster};
+use crate::common::TestBed;
 use crate::source::shop::{Billing, Shop};
 
 const HOUR: Duration = Duration::from_secs(3_600);

@@ -4,22 +4,22 @@
 //! An outcome is `LOG: END`. LOG is what the job has written to its log. END is `$?` in a terminal,
 //! and otherwise the exit code or the signal that the parent process sees.
 
-use std::{fs, os::unix::process::ExitStatusExt, process::Command};
+use std::fs;
+use std::os::unix::process::ExitStatusExt;
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use billing_testkit::{
-    harness::{Cluster, Output, Process, Signal, TIMEOUT, binary, run, wait_for, wait_until},
-    require_command,
+use billing_testkit::harness::steps::start_cluster;
+use billing_testkit::harness::{
+    Cluster, Output, Process, Signal, TIMEOUT, binary, run, wait_for, wait_until,
 };
+use billing_testkit::require_command;
 use futures::{StreamExt, stream};
 use rustix::process::{Pid, getpgid, kill_process, kill_process_group};
 use tempfile::TempDir;
 
-use self::{
-    Act::{Group, Keys, ProgramFile, Resume, Service, Timeout, Wrapper},
-    Start::{NoTerminal, Terminal},
-};
-use crate::common::start_cluster;
+use self::Act::{Group, Keys, ProgramFile, Resume, Service, Timeout, Wrapper};
+use self::Start::{NoTerminal, Terminal};
 
 /// The script `run`, which becomes the wrapper, or the job itself if there is no wrapper.
 const RUN: &str = "echo $$ >wrapper; ulimit -c 0; exec $UNDER sh job";

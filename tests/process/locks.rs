@@ -4,11 +4,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use billing_client::{Client, Failure, FencingToken, v1};
+use billing_testkit::harness::steps::{billingctl, start_cluster};
 use billing_testkit::harness::{Cluster, TIMEOUT, wait_until};
 use serde_json::Value;
 use v1::lease_service_client::LeaseServiceClient;
-
-use crate::common::{billingctl, start_cluster};
 
 /// Acquires a lease that no task renews or releases.
 async fn acquire(cluster: &Cluster, id: &str, ttl_ms: u64) -> Result<FencingToken> {

@@ -4,11 +4,10 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use billing_testkit::harness::steps::{one_node, start_cluster, start_in};
 use billing_testkit::harness::{
     AcquireLoad, Cluster, NodeView, TIMEOUT, binary, free_ports, wait_until,
 };
-
-use crate::common::{one_node, start_cluster, start_in};
 
 const EXIT_CONTRADICTED: i32 = 7;
 const EXIT_NOT_JOINED: i32 = 9;

@@ -1,17 +1,20 @@
-//! A clerk closes a month with `billingctl invoice movements` and the web UI, on a real node with
-//! the sandbox.
+//! A clerk closes a month with `billingctl invoice movements` and the web UI, on a real node.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
-use billing_client::v1::{self, EntryKind, act_request::Action};
+use billing_client::PaymentNews;
+use billing_client::v1::act_request::Action;
+use billing_client::v1::{self, EntryKind};
 use billing_core::{Day, WallTime};
 use billing_proto::convert::timestamp;
+use billing_testkit::harness::steps::billingctl;
 use billing_testkit::harness::{invoice, run};
 use billing_testkit::http::Request;
 use serde_json::{Value, json};
 
-use crate::common::{TestBed, billingctl, worker_command};
+use crate::common::{TestBed, worker_command};
+use crate::office::Office;
 
 const DAY_MS: u64 = 86_400_000;
 /// When 1 December 2025 begins in Berlin. It is 30 November in UTC.
@@ -30,14 +33,14 @@ fn berlin_day(days_after: i64) -> (WallTime, String) {
     (WallTime(at), Day::of(WallTime(at + DAY_MS)).to_string())
 }
 
-async fn act(test: &TestBed, action: Action) -> Result<()> {
+async fn act(test: &Office, action: Action) -> Result<()> {
     test.cluster.client.act(v1::ActRequest::new(action)).await?;
     Ok(())
 }
 
 /// Records a transfer. An empty day stands for a time that no person has typed.
 async fn transfer(
-    test: &TestBed,
+    test: &Office,
     invoice: &str,
     reference: &str,
     minor: i64,
@@ -51,7 +54,7 @@ async fn transfer(
     act(test, Action::Record(record)).await
 }
 
-async fn undo_newest_action(test: &TestBed, invoice: &str) -> Result<()> {
+async fn undo_newest_action(test: &Office, invoice: &str) -> Result<()> {
     let read = test.cluster.client.get_balance(invoice, false).await?;
     let journal = read.journal.context("no journal")?;
     let newest = journal.undoable.last().context("nothing to undo")?;
@@ -59,14 +62,14 @@ async fn undo_newest_action(test: &TestBed, invoice: &str) -> Result<()> {
     act(test, Action::Undo(undo)).await
 }
 
-async fn movements(test: &TestBed, flags: &str) -> Result<Value> {
+async fn movements(test: &Office, flags: &str) -> Result<Value> {
     let line = format!("invoice movements -o json {flags}");
     let printed = billingctl(&test.cluster, &line, 0, &[]).await?;
     Ok(serde_json::from_str(&printed)?)
 }
 
 /// Returns each row as `REFERENCE AMOUNT`.
-async fn movement_lines(test: &TestBed, flags: &str) -> Result<Vec<String>> {
+async fn movement_lines(test: &Office, flags: &str) -> Result<Vec<String>> {
     let list = movements(test, flags).await?;
     let rows = list["movements"].as_array().context("no rows")?;
     let line = |row: &Value| format!("{} {}", row["entry_id"], row["amount_minor"]);
@@ -74,7 +77,7 @@ async fn movement_lines(test: &TestBed, flags: &str) -> Result<Vec<String>> {
 }
 
 /// Gets a page as a browser with this cookie `billingd-zone` does.
-async fn page_in(test: &TestBed, zone: &str, path: &str) -> Result<String> {
+async fn page_in(test: &Office, zone: &str, path: &str) -> Result<String> {
     let request =
         Request::new(&format!("GET {path}")).header("Cookie", &format!("billingd-zone={zone}"));
     let response = request.send(&test.cluster.http_address(1)).await?.ok()?;
@@ -92,7 +95,7 @@ fn total(list: &Value, test: bool) -> i64 {
 
 #[tokio::test]
 async fn each_month_exports_its_own_part_of_an_invoice_in_every_time_zone() -> Result<()> {
-    let mut test = TestBed::with_http(1, &[]).await?;
+    let mut test = Office::with_http(1).await?;
     test.cluster
         .submit([invoice("RE-1", "Bolt", 8_000)])
         .await?;
@@ -172,7 +175,7 @@ async fn each_month_exports_its_own_part_of_an_invoice_in_every_time_zone() -> R
 #[tokio::test]
 #[ignore = "long"]
 async fn a_slip_and_its_quick_correction_count_in_the_same_month() -> Result<()> {
-    let mut test = TestBed::start(&[]).await?;
+    let mut test = Office::start().await?;
     let bills = ["=1+1", "b", "c"].map(|id| invoice(id, "ana", 8_000));
     test.cluster.submit(bills).await?;
     transfer(&test, "=1+1", "-7", 3_000, berlin_day(-11)).await?;
@@ -229,7 +232,7 @@ async fn a_slip_and_its_quick_correction_count_in_the_same_month() -> Result<()>
 #[tokio::test]
 #[ignore = "long"]
 async fn twelve_months_add_up_to_the_year_and_to_the_providers_books() -> Result<()> {
-    let mut test = TestBed::start(&[]).await?;
+    let mut test = Office::start().await?;
     let ids: Vec<_> = (0..12).map(|nth| format!("inv-{nth}")).collect();
     let bills: Vec<_> = ids.iter().map(|id| invoice(id, "ana", 8_000)).collect();
     test.cluster.submit(bills).await?;
@@ -240,52 +243,82 @@ async fn twelve_months_add_up_to_the_year_and_to_the_providers_books() -> Result
     }
     undo_newest_action(&test, "inv-11").await?;
     test.cluster.client.cancel_invoice("inv-11", "").await?;
-    test.charge_all(&[], &["charged=11"]).await?;
-    let books = test.provider.books().await?;
-    let charged: u64 = books
-        .invoices
-        .values()
-        .flatten()
-        .map(|charge| charge.1)
-        .sum();
-    let payment_of = async |id| -> Result<String> {
-        let read = test.cluster.client.get_invoice(id, false).await?;
-        read.charge_references.last().cloned().context("not paid")
-    };
-    let refund = format!("payment_intent={}&amount=250", payment_of("inv-1").await?);
-    test.provider.call("POST /v1/refunds", &refund).await?;
-    let dispute = format!("POST /_config/return/{}", payment_of("inv-2").await?);
-    test.provider.call(&dispute, "amount=100").await?;
-    let url = format!("http://{}", test.provider.address());
-    let mut reconcile = worker_command(&test.cluster, &url, "reconcile --since yesterday --fix")?;
-    // The totals below show whether it has recorded the refund and the dispute.
-    run(&mut reconcile)?;
+    test.charge_all(&[]).await?;
+    assert_eq!(test.app.amounts(), [7_000; 11]);
+    let received = 11_000 + test.app.amounts().iter().sum::<i64>();
+    // The application has charged inv-0 first, and then inv-1.
+    for news in [
+        PaymentNews::refunded("inv-0", "pay_0", "refund-1", 250),
+        PaymentNews::returned("inv-1", "pay_1", "return-1", 100),
+    ] {
+        test.cluster.client.report_payment(news).await?;
+    }
 
     let today = Day::of(now()?);
     let mut months: Vec<_> = (0..366).map(|ago| today.minus(ago).month()).collect();
     months.dedup();
     months.truncate(12);
     let mut real = 0;
-    let mut in_test = 0;
     for month in &months {
         let list = movements(&test, &format!("--month {month}")).await?;
         real += total(&list, false);
-        in_test += total(&list, true);
+        assert_eq!(total(&list, true), 0);
     }
-    assert_eq!(real, 11_000);
-    assert_eq!(in_test, charged.cast_signed() - 350);
+    assert_eq!(real, received - 350);
     let year = movements(&test, &format!("--from {} --to {}", months[11], months[0])).await?;
-    let totals = json!([
-        {
-            "currency": "EUR", "test": false, "movements": 13, "amount_minor": real,
-            "received_minor": real, "refunded_minor": 0, "disputed_minor": 0,
-        },
-        {
-            "currency": "EUR", "test": true, "movements": 13, "amount_minor": in_test,
-            "received_minor": charged, "refunded_minor": -250, "disputed_minor": -100,
-        },
-    ]);
+    let totals = json!([{
+        "currency": "EUR", "test": false, "movements": 26, "amount_minor": real,
+        "received_minor": received, "refunded_minor": -250, "disputed_minor": -100,
+    }]);
     assert_eq!(year["totals"], totals);
     assert_eq!(movements(&test, "").await?, year);
     test.cluster.stop().await
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn test_money_has_its_own_total_which_agrees_with_the_sandboxs_books() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    let cluster = &test.cluster;
+    cluster
+        .submit(["a", "b"].map(|id| invoice(id, "ana", 8_000)))
+        .await?;
+    let transfer = "invoice paid a --reference t1 --amount 10.00 --date 2020-02-03";
+    billingctl(cluster, transfer, 0, &[]).await?;
+    test.charge_all(&[], &["charged=2"]).await?;
+    let charged: u64 = test.amounts().await?.iter().sum();
+    let payment_of = async |id| -> Result<String> {
+        let read = cluster.client.get_invoice(id, false).await?;
+        read.charge_references.last().cloned().context("not paid")
+    };
+    let refund = format!("payment_intent={}&amount=250", payment_of("a").await?);
+    test.provider.call("POST /v1/refunds", &refund).await?;
+    let dispute = format!("POST /_config/return/{}", payment_of("b").await?);
+    test.provider.call(&dispute, "amount=100").await?;
+    let url = format!("http://{}", test.provider.address());
+    // The totals below show whether it has recorded the refund and the dispute.
+    run(&mut worker_command(
+        cluster,
+        &url,
+        "reconcile --since yesterday --fix",
+    )?)?;
+
+    let real = json!({
+        "currency": "EUR", "test": false, "movements": 1, "amount_minor": 1_000,
+        "received_minor": 1_000, "refunded_minor": 0, "disputed_minor": 0,
+    });
+    let in_test = json!({
+        "currency": "EUR", "test": true, "movements": 4, "amount_minor": charged - 350,
+        "received_minor": charged, "refunded_minor": -250, "disputed_minor": -100,
+    });
+    for (period, totals) in [
+        ("", json!([real, in_test])),
+        ("--month 2020-02", json!([real])),
+        ("--from yesterday --to today", json!([in_test])),
+    ] {
+        let line = format!("invoice movements -o json {period}");
+        let list: Value = serde_json::from_str(&billingctl(cluster, &line, 0, &[]).await?)?;
+        assert_eq!(list["totals"], totals, "{period}");
+    }
+    Ok(())
 }

@@ -1,18 +1,15 @@
 //! Invoices that need a person. The report, the web UI, `invoice list` and `doctor` must agree
 //! about them, and each step must lead to payment.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result, ensure};
 use billing_client::v1::{self, PaymentNews};
-use billing_testkit::harness::{Process, TIMEOUT, free_ports, invoice, wait_for, wait_until};
-use billing_testkit::http::{self, Request};
+use billing_testkit::harness::steps::billingctl;
+use billing_testkit::harness::{Process, TIMEOUT, free_ports, invoice, wait_for};
+use billing_testkit::http::Request;
 use serde_json::{Value, json};
 
-use crate::common::{TestBed, billingctl};
-
-/// Each reason with its invoices, which are separated by spaces and in order of id.
-type Needs<'a> = [(&'a str, &'a str)];
+use crate::common::TestBed;
+use crate::shared::needs::{check_all_agree, page};
 
 fn overdue(id: &str, customer: &str) -> Result<v1::Invoice> {
     Ok(v1::Invoice {
@@ -23,101 +20,6 @@ fn overdue(id: &str, customer: &str) -> Result<v1::Invoice> {
 
 async fn ctl(test: &TestBed, line: &str) -> Result<String> {
     billingctl(&test.cluster, line, 0, &[]).await
-}
-
-async fn page(test: &TestBed, path: &str) -> Result<String> {
-    let url = format!("http://{}{path}", test.cluster.http_address(1));
-    Ok(http::get(&url).await?.ok()?.body)
-}
-
-/// Returns the report's invoices that need a person, by the name of their reason.
-async fn reported(test: &TestBed) -> Result<BTreeMap<String, String>> {
-    let report = test.cluster.client.collection_report(false).await?;
-    let mut needs = BTreeMap::new();
-    for mut group in report.context("the cluster has no report")?.groups {
-        if group.case() == v1::CollectionCase::NeedsPerson {
-            let name = group.reason().as_str_name();
-            let name = name.trim_start_matches("PERSON_REASON_").to_lowercase();
-            group.oldest_invoice_ids.sort();
-            needs.insert(name, group.oldest_invoice_ids.join(" "));
-        }
-    }
-    Ok(needs)
-}
-
-/// Waits until the report has exactly these needs. Then checks that every tool shows the same.
-async fn check_all_agree(test: &TestBed, needs: &Needs<'_>) -> Result<()> {
-    let expected: BTreeMap<_, _> = needs
-        .iter()
-        .map(|(reason, ids)| (reason.to_string(), ids.to_string()))
-        .collect();
-    let is_reported = async || Ok(reported(test).await? == expected);
-    if let Err(error) = wait_until("the report has the needs", TIMEOUT, is_reported).await {
-        return Err(error.context(format!("{:?}, not {expected:?}", reported(test).await?)));
-    }
-    let overview = page(test, "/").await?;
-    assert_eq!(
-        overview.contains("Nothing needs a person"),
-        needs.is_empty()
-    );
-    assert_eq!(overview.matches("class=\"label\"").count(), needs.len());
-    let doctor = test.cluster.billingctl(&["doctor", "-o", "json"]).await?;
-    let doctor: Value = serde_json::from_str(&doctor.stdout)?;
-    let checks = doctor["checks"].as_array().context("no checks")?;
-    let check = |name: &str| checks.iter().find(|check| check["check"] == name);
-    let report = test.cluster.client.collection_report(false).await?;
-    let groups = report.context("the cluster has no report")?.groups;
-    let mut all = Vec::new();
-    for (reason, ids) in needs {
-        let ids: Vec<_> = ids.split(' ').collect();
-        let listed = ctl(
-            test,
-            &format!("invoice list -o name --needs-person {reason}"),
-        )
-        .await?;
-        assert_eq!(listed.lines().collect::<Vec<_>>(), ids, "{reason}");
-
-        let warning = check(reason).with_context(|| format!("no check {reason}: {doctor}"))?;
-        let said = warning["said"].as_str().unwrap_or_default();
-        assert_eq!(warning["level"], "WARN", "{warning}");
-        assert!(
-            said.starts_with(&format!("{} invoice", ids.len())),
-            "{said}"
-        );
-        assert!(
-            said.contains(ids[0]) && warning["next"].is_string(),
-            "{warning}"
-        );
-
-        let (_, rest) = overview
-            .split_once(&format!("<li data-key=\"{reason}\">"))
-            .with_context(|| format!("the overview lacks {reason}"))?;
-        let (line, _) = rest.split_once("</li>").context("no end of the line")?;
-        let count = format!("\"count\">{}<", ids.len());
-        let oldest = groups
-            .iter()
-            .filter_map(|group| group.oldest_invoice_ids.first())
-            .find(|id| ids.contains(&id.as_str()))
-            .context("no oldest invoice")?;
-        let link = format!(">{oldest}</a>");
-        assert!(line.contains(&count) && line.contains(&link), "{line}");
-        assert_eq!(downloaded(test, reason).await?, ids, "{reason}");
-        all.extend(ids);
-    }
-    all.sort_unstable();
-    let listed = ctl(test, "invoice list -o name --needs-person").await?;
-    assert_eq!(listed.lines().collect::<Vec<_>>(), all);
-    assert_eq!(downloaded(test, "any").await?, all);
-    let total = check("person").context("no check person")?;
-    assert_eq!(total["level"] == "ok", all.is_empty(), "{total}");
-    Ok(())
-}
-
-/// Returns the ids in the web UI's CSV file of this reason.
-async fn downloaded(test: &TestBed, reason: &str) -> Result<Vec<String>> {
-    let csv = page(test, &format!("/invoices.csv?needs={reason}")).await?;
-    let ids = csv.lines().skip(1).filter_map(|row| row.split(',').next());
-    Ok(ids.map(str::to_owned).collect())
 }
 
 /// Runs the `invoice retry` that `invoice explain` advises.
@@ -236,7 +138,7 @@ async fn every_tool_shows_the_same_needs_and_their_steps_lead_to_payment() -> Re
         ("other_account", "other"),
         ("no_worker", "row"),
     ];
-    check_all_agree(&test, &needs).await?;
+    check_all_agree(&test.cluster, &needs).await?;
     let sums = "3 invoices, 240.00 EUR open, due since 2020-11-01";
     billingctl(&test.cluster, "doctor", 1, &[sums, "FAIL  alarms"]).await?;
     let both = "invoice list --needs-person --status failed --customer struck -o csv";
@@ -244,13 +146,13 @@ async fn every_tool_shows_the_same_needs_and_their_steps_lead_to_payment() -> Re
     assert_eq!(csv.lines().count(), 2, "{csv}");
     assert!(csv.ends_with(",NEEDS_PERSON,MONEY_RETURNED,,\n"), "{csv}");
     // A plain retry would send the card that the application has named.
-    let offered = page(&test, "/invoice?id=called").await?;
+    let offered = page(&test.cluster, "/invoice?id=called").await?;
     assert!(offered.contains("do=retry-default&") && !offered.contains("do=retry&"));
 
     ctl(&test, "cluster pause-charges --reason x").await?;
     needs.truncate(6);
     needs.push(("charges_paused", "other row"));
-    check_all_agree(&test, &needs).await?;
+    check_all_agree(&test.cluster, &needs).await?;
     ctl(&test, "cluster resume-charges --reason x").await?;
 
     worker.terminate(&[]).await?;
@@ -273,7 +175,7 @@ async fn every_tool_shows_the_same_needs_and_their_steps_lead_to_payment() -> Re
     )
     .await?;
     ctl(&test, "invoice paid row --reference t4").await?;
-    check_all_agree(&test, &[]).await?;
+    check_all_agree(&test.cluster, &[]).await?;
     assert_eq!(test.provider.charged().await?, 8);
     test.cluster.stop().await
 }
@@ -287,10 +189,10 @@ async fn a_due_invoice_needs_a_person_while_no_worker_runs() -> Result<()> {
     worker.terminate(&[]).await?;
     // The node scans 1,000 invoices for a page, so the first page of the list is empty.
     ctl(&test, "invoice generate 1100 --due 2999-01-01 --submit").await?;
-    check_all_agree(&test, &[]).await?;
+    check_all_agree(&test.cluster, &[]).await?;
     test.cluster.submit([overdue("late", "ana")?]).await?;
-    check_all_agree(&test, &[("no_worker", "late")]).await?;
-    let listed = page(&test, "/invoices?needs=no_worker").await?;
+    check_all_agree(&test.cluster, &[("no_worker", "late")]).await?;
+    let listed = page(&test.cluster, "/invoices?needs=no_worker").await?;
     assert!(listed.contains("<tr data-key=\"late\"") && !listed.contains("Next page"));
     for command in ["get", "explain"] {
         let said = ctl(&test, &format!("invoice {command} late")).await?;
@@ -310,7 +212,7 @@ async fn a_due_invoice_needs_a_person_while_no_worker_runs() -> Result<()> {
     );
 
     test.charge_all(&[], &["charged=1"]).await?;
-    check_all_agree(&test, &[]).await?;
+    check_all_agree(&test.cluster, &[]).await?;
     test.cluster.stop().await
 }
 
@@ -322,11 +224,11 @@ async fn a_saved_card_that_is_no_default_needs_a_person() -> Result<()> {
     test.cluster.submit([overdue("inv-7", "cus_mira")?]).await?;
     let flags = ["--payers", "stripe", "--patience", "1s"];
     test.charge_all(&flags, &["postponed=1"]).await?;
-    check_all_agree(&test, &[("no_method", "inv-7")]).await?;
+    check_all_agree(&test.cluster, &[("no_method", "inv-7")]).await?;
 
     set_default(&test, "cus_mira", &card).await?;
     retry_as_advised(&test, "inv-7").await?;
     test.charge_all(&flags, &["charged=1"]).await?;
-    check_all_agree(&test, &[]).await?;
+    check_all_agree(&test.cluster, &[]).await?;
     test.cluster.stop().await
 }

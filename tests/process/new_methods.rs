@@ -4,13 +4,14 @@
 use anyhow::{Context, Result};
 use billing_client::v1::InvoiceStatus::{self, Failed, Paid, Pending};
 use billing_client::v1::PersonReason;
+use billing_testkit::harness::steps::{billingctl, run_in};
 use billing_testkit::harness::{
     Cluster, Process, Provider, TIMEOUT, free_ports, invoice, wait_until,
 };
 use billing_testkit::http::{Request, Response};
 use serde_json::{Value, json};
 
-use crate::common::{TestBed, billingctl, run_in};
+use crate::common::TestBed;
 use crate::source::shop::{Billing, Shop};
 use crate::webhooks::{SECRET, delivery, sign};
 

@@ -1,8 +1,9 @@
 //! An export may have a payment deducted that billingd then finds at the provider.
 
 use anyhow::Result;
+use billing_testkit::harness::steps::billingctl;
 
-use crate::common::{TestBed, billingctl};
+use crate::common::TestBed;
 
 #[tokio::test]
 #[ignore = "long"]

@@ -2,9 +2,10 @@
 //! counts only if an operator says so. `webhooks.rs` has the cases with events.
 
 use anyhow::{Context, Result};
+use billing_testkit::harness::steps::billingctl;
 use billing_testkit::harness::{TIMEOUT, free_ports, invoice, wait_until};
 
-use crate::common::{TestBed, billingctl};
+use crate::common::TestBed;
 use crate::source::shop::{Billing, Shop};
 use crate::webhooks::{SECRET, delivery, sign};
 

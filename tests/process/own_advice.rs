@@ -1,131 +1,20 @@
 //! An operator follows billingd's advice to the letter, for invoices that their application charges
 //! itself. No worker runs, and the books of the application's provider judge.
 
-use std::cell::RefCell;
-use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
-use billing_client::v1::{ChargeReason, ChargeState};
+use anyhow::{Context, Result, ensure};
+use billing_client::v1::ChargeReason;
 use billing_client::{ChargeOutcome, OwnCharge};
-use billing_testkit::harness::{Cluster, Finished, TIMEOUT, binary, run, wait_for, wait_until};
+use billing_testkit::harness::application::{Application, Fate, TOTAL, bill};
+use billing_testkit::harness::steps::{
+    back_up, billingctl, one_node, restore, shell, start_cluster,
+};
+use billing_testkit::harness::{Cluster, Finished, TIMEOUT, wait_until};
 
-use crate::common::{TestBed, back_up, billingctl, one_node, restore, start_cluster};
+use crate::common::TestBed;
 
-pub const TOTAL: i64 = 8_000;
 const RESTORE_PAGE: &str = include_str!("../../docs/operate/backup.md");
-
-/// What becomes of the application's request.
-#[derive(Clone, Copy, PartialEq)]
-pub enum Fate {
-    Charged,
-    /// The provider charges, and the application reports no payment id.
-    ChargedWithoutId,
-    ReplyLost,
-    RequestLost,
-    Declined,
-    DeclinedForGood,
-}
-
-/// An application, with the books of its provider: each payment's invoice and amount. A payment's
-/// id is `pay_` and its position.
-#[derive(Default)]
-pub struct Application {
-    books: RefCell<Vec<(String, i64)>>,
-}
-
-impl Application {
-    /// Charges an invoice of 80 euros.
-    pub async fn charge(&self, cluster: &Cluster, id: &str, fate: Fate) -> Result<ChargeState> {
-        self.charge_as(cluster, id, bill(id, TOTAL), fate).await
-    }
-
-    /// Gets a permission, and is cancelled before its request is known to have left. So the holder
-    /// never reports the end of its function.
-    pub async fn abandon(&self, cluster: &Cluster, id: &str) -> Result<()> {
-        let is_permitted = tokio::sync::Notify::new();
-        let charge = bill(id, TOTAL);
-        let hang = |_| {
-            is_permitted.notify_one();
-            std::future::pending()
-        };
-        tokio::select! {
-            result = cluster.client.charge_once(&charge, "app/1", hang) => bail!("{result:?}"),
-            () = is_permitted.notified() => {}
-        }
-        ensure!(cluster.client.given_back(TIMEOUT).await, "not reported");
-        Ok(())
-    }
-
-    /// Calls until the request has left, or `Begin` refuses for more than a moment.
-    async fn charge_as(
-        &self,
-        cluster: &Cluster,
-        id: &str,
-        charge: OwnCharge,
-        fate: Fate,
-    ) -> Result<ChargeState> {
-        wait_for("Begin decides", TIMEOUT, async || {
-            let send = |permission: billing_client::Permission| async move {
-                Ok(self.send(id, permission.amount_minor(), fate))
-            };
-            let result = cluster.client.charge_once(&charge, "app/1", send).await?;
-            let must_repeat = match result.outcome {
-                Some(outcome) => matches!(outcome, ChargeOutcome::NotSent { .. }),
-                None => matches!(
-                    result.state.reason(),
-                    ChargeReason::NotBefore | ChargeReason::Paused
-                ),
-            };
-            Ok((!must_repeat).then_some(result.state))
-        })
-        .await
-    }
-
-    fn send(&self, id: &str, amount_minor: i64, fate: Fate) -> ChargeOutcome {
-        let mut books = self.books.borrow_mut();
-        let payment_id = format!("pay_{}", books.len());
-        if matches!(
-            fate,
-            Fate::Charged | Fate::ChargedWithoutId | Fate::ReplyLost
-        ) {
-            books.push((id.to_owned(), amount_minor));
-        }
-        let code = "R05".to_owned();
-        match fate {
-            Fate::Charged => ChargeOutcome::charged(&payment_id),
-            Fate::ChargedWithoutId => ChargeOutcome::charged(""),
-            Fate::ReplyLost | Fate::RequestLost => ChargeOutcome::Unknown("time-out".to_owned()),
-            Fate::Declined => ChargeOutcome::Declined {
-                code,
-                retry_in: Some(Duration::from_secs(1)),
-            },
-            Fate::DeclinedForGood => ChargeOutcome::DeclinedForGood { code },
-        }
-    }
-
-    /// Returns the amounts that the provider has taken for the invoice.
-    fn taken(&self, id: &str) -> Vec<i64> {
-        let books = self.books.borrow();
-        let payments = books.iter().filter(|(invoice, _)| invoice == id);
-        payments.map(|(_, minor)| *minor).collect()
-    }
-}
-
-pub fn bill(id: &str, total_minor: i64) -> OwnCharge {
-    OwnCharge::new(id, total_minor, "EUR", "cus-1")
-        .send_window(Duration::from_secs(2))
-        .in_flight(Duration::from_secs(1))
-}
-
-/// Runs a command line as an operator's shell does.
-pub fn shell(cluster: &Cluster, line: &str) -> Result<Finished> {
-    let script = format!("PATH=\"$(dirname \"$BILLINGCTL\"):$PATH\"; {line}");
-    run(Command::new("sh")
-        .args(["-c", &script])
-        .env("BILLINGCTL", binary("billingctl")?)
-        .env("BILLINGCTL_ENDPOINTS", cluster.endpoints().join(",")))
-}
 
 /// Returns the story of an invoice. Fails if it or another view of the invoice names something that
 /// this cluster does not have.
@@ -413,7 +302,7 @@ async fn the_steps_after_a_restore_charge_each_invoice_once() -> Result<()> {
     let keyed = cluster.client.get_own_invoice("old-keyed").await?;
     let key = keyed.state.context("no state")?.payment_id;
     let today = jiff::Timestamp::now().strftime("%F");
-    for (position, (id, minor)) in app.books.borrow().iter().enumerate() {
+    for (position, (id, minor)) in app.payments().iter().enumerate() {
         let key = if id == "old-keyed" { &key } else { "" };
         let amount = minor / 100;
         export += &format!("pay_{position},succeeded,{today},{amount}.00,EUR,{id},{key}\n");

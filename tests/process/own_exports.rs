@@ -8,12 +8,11 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, ensure};
 use billing_client::v1::{self, ChargeReason, InvoiceStatus};
 use billing_client::{ChargeOutcome, OwnCharge, PaymentNews, Permission};
+use billing_testkit::harness::steps::{back_up, billingctl, one_node, restore, start_cluster};
 use billing_testkit::harness::{Cluster, TIMEOUT, binary, run, wait_for, wait_until};
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use serde_json::Value;
-
-use crate::common::{back_up, billingctl, one_node, restore, start_cluster};
 
 const HEADER: &str = "payment_id,status,date,amount,currency,reference,invoice_id,return_id";
 const LOAD: &str = "charge resolve --file export.csv --yes";

@@ -7,10 +7,11 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use billing_client::v1::ChargeReason;
 use billing_client::{ChargeOutcome, Client, Failure, OwnCharge, OwnEntry, PaymentNews};
+use billing_testkit::harness::application::{Application, Fate, TOTAL, bill};
+use billing_testkit::harness::steps::{billingctl, one_node, run_in, shell, start_cluster};
 use billing_testkit::harness::{Cluster, TIMEOUT, wait_until};
 
-use crate::common::{billingctl, one_node, run_in, start_cluster};
-use crate::own_advice::{Application, Fate, TOTAL, advised, bill, follow, shell};
+use crate::own_advice::{advised, follow};
 
 /// Long enough for a node's refusal to arrive.
 const SHORT_DEADLINE: Duration = Duration::from_secs(5);

@@ -8,10 +8,11 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use billing_client::v1::ChargeReason;
 use billing_client::{ChargeOutcome, LookUpOutcome, PaymentFailure, PaymentNews};
+use billing_testkit::harness::application::{TOTAL, bill};
+use billing_testkit::harness::steps::{billingctl, shell, start_cluster};
 use billing_testkit::harness::{Cluster, TIMEOUT, wait_until};
 
-use crate::common::{billingctl, start_cluster};
-use crate::own_advice::{TOTAL, advised, bill, explain, follow, shell};
+use crate::own_advice::{advised, explain, follow};
 
 const THREE_DAYS: Duration = Duration::from_secs(3 * 86_400);
 

@@ -1,65 +1,16 @@
 //! What the programs report to systemd, and the content of the Debian package and of the archive.
 //! Needs neither root nor a running systemd; `make test-install` tests with both.
 
-use std::{fs, path::Path, process::Command};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::{
-    Output, Process, Signal, TEST_KEY, TIMEOUT, binary, free_ports, run,
-};
-use tokio::net::UnixDatagram;
+use anyhow::{Result, ensure};
+use billing_testkit::harness::dev::{Dev, dev};
+use billing_testkit::harness::steps::repository_path;
+use billing_testkit::harness::{binary, run};
 
-use crate::dev::{Dev, dev};
-
-/// A process, and the socket on which systemd would listen to it.
-struct Service {
-    process: Process,
-    socket: UnixDatagram,
-}
-
-impl Service {
-    fn start(folder: &Path, name: &str, program: &str, arguments: &str) -> Result<Service> {
-        let path = folder.join(format!("{name}.socket"));
-        let socket = UnixDatagram::bind(&path)?;
-        let mut command = Command::new(binary(program)?);
-        command
-            .args(arguments.split(' '))
-            .current_dir(folder)
-            .env("NOTIFY_SOCKET", path)
-            .env("BILLINGD_HTTP_LISTEN", "off")
-            .env("BILLING_PROVIDER_KEY", TEST_KEY);
-        let log = Output::File(folder.join(format!("{name}.log")));
-        let process = Process::start(name, command, &log)?;
-        Ok(Service { process, socket })
-    }
-
-    /// Returns the next message that contains one of `words`.
-    async fn reports(&self, words: &[&str]) -> Result<String> {
-        let mut buffer = [0; 4096];
-        let found = tokio::time::timeout(TIMEOUT, async {
-            loop {
-                let length = self.socket.recv(&mut buffer).await?;
-                let message = String::from_utf8_lossy(&buffer[..length]);
-                if words.iter().any(|words| message.contains(words)) {
-                    return Ok(message.into_owned());
-                }
-            }
-        });
-        let missing = || format!("no {words:?}\n{}", self.process.printed());
-        found.await.with_context(missing)?
-    }
-
-    async fn stop(mut self) -> Result<()> {
-        self.process.signal(Signal::TERM)?;
-        self.reports(&["STOPPING=1"]).await?;
-        self.process.expect_exit(0, &[]).await
-    }
-}
-
-fn addresses<const N: usize>() -> Result<[String; N]> {
-    let ports = free_ports(N)?;
-    Ok(std::array::from_fn(|n| format!("127.0.0.1:{}", ports[n])))
-}
+use crate::shared::service::{Service, addresses};
 
 #[tokio::test]
 async fn a_bootstrapping_node_is_ready_without_a_quorum_and_a_new_node_when_it_has_joined()
@@ -128,7 +79,7 @@ async fn the_archive_charges_from_any_folder_and_has_its_notices() -> Result<()>
         return Ok(());
     }
     let folder = tempfile::tempdir()?;
-    let mut build = Command::new("crates/billing-server/packaging/archive");
+    let mut build = Command::new(repository_path("crates/billing-server/packaging/archive"));
     build
         .arg(binary("billingd")?.with_file_name(""))
         .arg("1.2.3")
@@ -154,7 +105,11 @@ async fn the_archive_charges_from_any_folder_and_has_its_notices() -> Result<()>
         "proto/typescript/lib/index.js",
         "proto/java/pom.xml",
     ] {
-        assert_eq!(fs::read(root.join(file))?, fs::read(file)?, "{file}");
+        assert_eq!(
+            fs::read(root.join(file))?,
+            fs::read(repository_path(file))?,
+            "{file}"
+        );
     }
     let notices = fs::read_to_string(root.join("THIRD-PARTY-LICENSES"))?;
     for words in [
@@ -180,7 +135,7 @@ async fn the_package_charges_and_has_valid_settings_and_hardened_units() -> Resu
         }
     }
     let folder = tempfile::tempdir()?;
-    let mut build = Command::new("crates/billing-server/packaging/deb/build");
+    let mut build = Command::new(repository_path("crates/billing-server/packaging/deb/build"));
     build
         .arg(binary("billingd")?.with_file_name(""))
         .arg("1.2.3")

@@ -2,18 +2,17 @@
 //! worker during a charge until its session has ended. After they resume, they must not act on
 //! their old state, and the provider's books show one charge.
 
-use std::{fs, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use billing_client::{AcquireOptions, SessionOptions, v1};
 use billing_proto::v1::lease_service_client::LeaseServiceClient;
+use billing_testkit::harness::steps::{end_sessions, one_node, start_cluster, suspend};
 use billing_testkit::harness::{
-    Cluster, Direction, HoldingProxy, Process, Provider, Signal, TIMEOUT, check_lease, free_ports,
-    invoice, wait_until,
+    Cluster, Direction, HoldingProxy, Provider, Signal, TIMEOUT, check_lease, free_ports, invoice,
+    wait_until,
 };
 use tonic::transport::{Channel, Endpoint};
-
-use crate::common::{end_sessions, one_node, start_cluster};
 
 /// No lease expires while the leader is suspended.
 const LONG_TTL: Duration = Duration::from_secs(300);
@@ -21,20 +20,6 @@ const ROUNDS: usize = 2;
 /// Longer than the leader lease and an election timeout together. A node that disturbs the others
 /// starts an election within this time.
 const STABLE_FOR: Duration = Duration::from_secs(3);
-
-/// Returns when every thread has stopped. On a busy machine that is well after the signal.
-async fn suspend(process: &mut Process) -> Result<()> {
-    process.signal(Signal::STOP)?;
-    wait_until("every thread has stopped", TIMEOUT, async || {
-        Ok(fs::read_dir(format!("/proc/{}/task", process.pid()))?
-            .flatten()
-            .all(|thread| {
-                let status = fs::read_to_string(thread.path().join("status"));
-                status.is_ok_and(|status| status.contains("(stopped)"))
-            }))
-    })
-    .await
-}
 
 async fn connect(address: &str) -> Result<LeaseServiceClient<Channel>> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?;

@@ -1,17 +1,14 @@
 //! Other users of the machine cannot read a data folder or a backup, with any umask and even if the
 //! folder existed before.
 
-use std::{
-    fs::{self, Permissions},
-    os::unix::fs::PermissionsExt,
-    path::Path,
-    process::Command,
-};
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use billing_testkit::harness::steps::{billingctl, start_cluster};
 use billing_testkit::harness::{invoice, run};
-
-use crate::common::{billingctl, start_cluster};
 
 const ALONE: &str = "PRIVATE_TEST_ALONE";
 

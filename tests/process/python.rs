@@ -1,24 +1,18 @@
 //! The Python client of `proto/python`, and its tests, against real nodes.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::Result;
 use billing_client::Token;
-use billing_testkit::{
-    harness::{
-        Cluster, ClusterOptions, NodeHost, Output, Process, Signal, VirtualNetwork, binary,
-        free_ports,
-    },
-    require, require_command,
+use billing_testkit::harness::steps::{
+    back_up, one_node, python_with_client, restore, run_in, start_cluster, start_in,
 };
-
-use crate::common::{
-    back_up, one_node, python_with, python_with_client, restore, run_in, start_cluster, start_in,
+use billing_testkit::harness::{
+    Cluster, ClusterOptions, NodeHost, Output, Process, Signal, VirtualNetwork, binary, free_ports,
 };
+use billing_testkit::{python_with, require, require_command};
 
 /// The path of a file in `proto/python/tests`.
 pub fn python_test(file: &str) -> PathBuf {

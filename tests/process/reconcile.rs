@@ -5,13 +5,14 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::{AttemptOutcome, Terms, v1};
+use billing_testkit::harness::steps::code_block;
 use billing_testkit::harness::{
     Finished, Output, Process, Signal, TIMEOUT, invoice, invoices, run, wait_until,
 };
 use futures::TryStreamExt;
 use serde_json::{Value, json};
 
-use crate::common::{TestBed, code_block, worker_command};
+use crate::common::{TestBed, worker_command};
 
 impl TestBed {
     fn command(&self, line: &str) -> Result<Command> {

@@ -3,17 +3,24 @@
 
 use anyhow::{Context, Result};
 use billing_client::{Terms, v1};
+use billing_testkit::harness::steps::{back_up, restore, shell};
 use billing_testkit::harness::{TIMEOUT, invoice, wait_until};
 use futures::TryStreamExt;
 use serde_json::Value;
 
-use crate::common::{TestBed, back_up, restore};
-use crate::debts::{ctl, submit};
+use crate::common::TestBed;
 use crate::reconcile::POOR;
-use crate::source::{balances::open_shop, shop::Shop};
+use crate::source::balances::open_shop;
+use crate::source::shop::Shop;
 
 const CHARGE: &str = "--until-empty --patience 30s --session-ttl 5s --skip-earlier-payments";
 const DEBIT: &str = "--payment-method pm_usBankAccount_processing";
+
+/// Runs `billingctl LINE` in a shell, checks its exit code and words, and returns its standard
+/// output.
+fn ctl(test: &TestBed, line: &str, code: i32, words: &[&str]) -> Result<String> {
+    shell(&test.cluster, &format!("billingctl {line}"))?.expect(code, words)
+}
 
 impl TestBed {
     async fn restorable() -> Result<TestBed> {
@@ -518,7 +525,11 @@ async fn a_second_restore_takes_no_cancellation_by_recover_for_a_change() -> Res
     let second = test.recover("", 0)?;
     // Charges were never allowed in between, so the lost time begins at the first backup.
     assert_eq!(second["backup_at"], first["backup_at"]);
-    ctl(&test, &submit(&test, "late,ana,500,EUR")?, 0, &[])?;
+    let late = test.write(
+        "late.csv",
+        "invoice_id,customer_id,amount_minor,currency\nlate,ana,500,EUR\n",
+    )?;
+    ctl(&test, &format!("invoice submit {late}"), 0, &[])?;
     test.expect_balances(&["late PENDING due=500"]).await
 }
 

@@ -3,10 +3,13 @@
 use anyhow::{Result, ensure};
 use billing_client::v1::InvoiceStatus;
 use billing_core::AttemptOutcome;
+use billing_testkit::harness::steps::{
+    back_up, billingctl, command, run_in, start_cluster, start_in,
+};
 use billing_testkit::harness::{Cluster, ClusterOptions, Process, TIMEOUT, invoices, wait_until};
 use billing_testkit::http;
 
-use crate::common::{Worker, back_up, billingctl, command, run_in, start_cluster, start_in};
+use crate::shared::worker::Worker;
 
 const STOPPED: &str = "this cluster has stopped, because the restore local+";
 const LIFT: &str = "cluster lift-stop --evidence mistake";

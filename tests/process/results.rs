@@ -1,10 +1,15 @@
 //! An operator reads the results of a charge run and changes many invoices at once, on a real
-//! cluster with the sandbox. Build the binaries first (`make test`).
+//! cluster.
+
+use std::time::Duration;
 
 use anyhow::Result;
+use billing_client::ChargeOutcome;
+use billing_testkit::harness::steps::{billingctl, start_cluster};
 use billing_testkit::harness::{Cluster, invoice, invoices};
 
-use crate::common::{TestBed, billingctl, start_cluster};
+use crate::common::TestBed;
+use crate::office::{Office, declined_for_good};
 
 /// Runs `billingctl invoice LINE`, checks its exit code and words, and returns its stdout.
 async fn check(cluster: &Cluster, line: &str, code: i32, words: &[&str]) -> Result<String> {
@@ -19,25 +24,32 @@ async fn ids(cluster: &Cluster, filter: &str) -> Result<String> {
 #[tokio::test]
 #[ignore = "long"]
 async fn unpaid_invoices_are_listed_explained_and_changed_together() -> Result<()> {
-    let mut test = TestBed::start(&[]).await?;
+    let mut test = Office::start().await?;
     let cluster = &test.cluster;
     let bills = [("=1+1", "cem"), ("a", "ana"), ("b", "ben"), ("c", "cem")];
     cluster
         .submit(bills.map(|(id, customer)| invoice(id, customer, 1_250)))
         .await?;
-    let payers = test.write_payers(&[
-        "ana,,pm_card_visa",
-        "ben,,pm_card_visa_chargeDeclinedInsufficientFunds",
-        "cem,,pm_card_chargeDeclinedExpiredCard",
-    ])?;
-    test.charge_all(&["--payers", &payers], &[]).await?;
+    let until_tomorrow = ChargeOutcome::Declined {
+        code: "insufficient_funds".to_owned(),
+        retry_in: Some(Duration::from_secs(24 * 3_600)),
+    };
+    let declines = [
+        ("ben", until_tomorrow),
+        ("cem", declined_for_good("expired_card")),
+    ];
+    test.charge_all(&declines).await?;
+    assert_eq!(test.app.amounts(), [1_250]);
 
     assert_eq!(ids(cluster, "--unpaid --since 1h").await?, "=1+1 b c");
     assert_eq!(ids(cluster, "--declined insufficient_funds").await?, "b");
     assert_eq!(ids(cluster, "--paid-since 1h").await?, "a");
     assert_eq!(ids(cluster, "--paid-before 1h").await?, "");
     check(cluster, "explain a", 0, &["12.50 EUR", "It is paid"]).await?;
-    let declined = ["declined the charge (insufficient_funds)", "follows in 23h"];
+    let declined = [
+        "declined the charge (insufficient_funds)",
+        "may do so in 23h",
+    ];
     check(cluster, "explain b", 0, &declined).await?;
 
     let csv = check(cluster, "list -o csv", 0, &["\n'=1+1,cem,1250,EUR,"]).await?;
@@ -89,4 +101,19 @@ async fn a_long_list_is_complete_and_has_the_same_payment_dates_as_a_short_one()
     let short = check(&cluster, "list --limit 70 -o csv", 0, &["there are more"]).await?;
     assert!(long.starts_with(&short), "{short}");
     cluster.stop().await
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn the_declines_of_a_worker_are_listed_and_explained() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    let cluster = &test.cluster;
+    cluster.submit([invoice("b", "ben", 1_250)]).await?;
+    let poor = "--payment-method=pm_card_visa_chargeDeclinedInsufficientFunds";
+    test.charge_all(&[poor], &["declined=1"]).await?;
+    let list = "invoice list -o name --declined insufficient_funds";
+    assert_eq!(billingctl(cluster, list, 0, &[]).await?, "b\n");
+    let declined = ["declined the charge (insufficient_funds)", "follows in 23h"];
+    billingctl(cluster, "invoice explain b", 0, &declined).await?;
+    Ok(())
 }

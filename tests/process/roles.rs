@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
-use std::os::unix::{fs::PermissionsExt, process::CommandExt};
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -11,11 +12,13 @@ use billing_client::{
 };
 use billing_core::SessionId;
 use billing_proto::Failure;
+use billing_testkit::harness::application::Application;
+use billing_testkit::harness::steps::{billingctl, code_block, command, start_cluster};
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Finished, NodeHost, Provider, TIMEOUT, binary, invoices, run,
+    Cluster, ClusterOptions, NodeHost, Provider, TIMEOUT, binary, invoice, invoices, run,
     wait_until,
 };
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use prost::Message;
 use tokio::io::AsyncReadExt;
 use tonic::transport::Channel;
@@ -23,58 +26,12 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use v1::balance_service_client::BalanceServiceClient;
 use v1::lease_service_client::LeaseServiceClient;
 
-use crate::common::{self, billingctl, code_block, command, run_in, start_cluster};
+use crate::common::TestBed;
+use crate::office::Office;
+use crate::shared::token_cluster::{ROLES, TokenCluster, actors_of};
 use crate::stated_totals::read_row;
 
-const ROLES: [&str; 7] = [
-    "reader", "worker", "gate", "operator", "node", "clerk", "charger",
-];
-
-/// A cluster with a token for each role, named like the role. `ben` is worker and gate.
-struct TestBed {
-    cluster: Cluster,
-    folder: tempfile::TempDir,
-}
-
-impl TestBed {
-    async fn start(nodes: usize) -> Result<TestBed> {
-        let folder = tempfile::tempdir()?;
-        for (name, roles) in ROLES.into_iter().zip(ROLES).chain([("ben", "worker,gate")]) {
-            let line =
-                format!("billingctl token create --hashes hashes --name {name} --roles {roles}");
-            let token = run_in(&folder, &line)?.expect(0, &[])?;
-            fs::write(folder.path().join(name), token)?;
-        }
-        let mut options = ClusterOptions::new(folder.path().join("cluster"));
-        options.nodes = nodes;
-        options.flags = vec![format!("--token-hashes={}/hashes", folder.path().display())];
-        let cluster = Cluster::spawn(options)?;
-        let mut bed = TestBed { cluster, folder };
-        bed.cluster.client = bed.client("operator", false)?;
-        bed.cluster.wait_for_agreement().await?;
-        bed.cluster.submit(invoices(20)).await?;
-        Ok(bed)
-    }
-
-    fn token_flag(&self, name: &str) -> String {
-        format!("--token-file={}/{name}", self.folder.path().display())
-    }
-
-    fn client(&self, name: &str, unary_only: bool) -> Result<Client> {
-        let client = Client::builder()
-            .endpoints(self.cluster.endpoints())
-            .deadline(TIMEOUT);
-        let token = Token::read(self.folder.path().join(name))?;
-        Ok(client.token(token).unary_only(unary_only).build()?)
-    }
-
-    fn billingctl(&self, line: &str) -> Result<Finished> {
-        let endpoints = self.cluster.endpoints().join(",");
-        run(command(&format!("billingctl {line}"))?
-            .current_dir(&self.folder)
-            .env("BILLINGCTL_ENDPOINTS", endpoints))
-    }
-
+impl TokenCluster {
     async fn channel(&self) -> Result<Channel> {
         let address = format!("http://{}", self.cluster.endpoint(1));
         Ok(Channel::from_shared(address)?.connect().await?)
@@ -117,20 +74,10 @@ fn is_documented_for(role: &str, method: &str) -> bool {
     })
 }
 
-async fn actors_of(client: &Client, what: &str) -> Result<String> {
-    let records: Vec<_> = client.read_audit_log(0, 0).try_collect().await?;
-    let actors: BTreeSet<String> = records
-        .into_iter()
-        .filter(|record| record.what.contains(what))
-        .map(|record| record.actor)
-        .collect();
-    Ok(actors.into_iter().collect::<Vec<_>>().join(", "))
-}
-
 #[tokio::test]
 #[ignore = "long"]
 async fn every_method_and_every_pipelined_request_needs_its_documented_role() -> Result<()> {
-    let bed = TestBed::start(1).await?;
+    let bed = TokenCluster::start(1).await?;
     let channel = bed.channel().await?;
     let mut files = prost_types::FileDescriptorSet::decode(billing_proto::DESCRIPTORS)?.file;
     files.retain(|file| file.package() == "billing.v1");
@@ -202,7 +149,7 @@ async fn every_method_and_every_pipelined_request_needs_its_documented_role() ->
 
 #[tokio::test]
 async fn a_charger_runs_its_own_invoice_and_touches_none_of_the_workers() -> Result<()> {
-    let bed = TestBed::start(1).await?;
+    let bed = TokenCluster::start(1).await?;
     let charge = async |client: &Client, charge: &OwnCharge| {
         let send = |_| async { Ok(ChargeOutcome::charged("pay-1")) };
         client.charge_once(charge, "app/1", send).await
@@ -256,7 +203,7 @@ async fn a_charger_runs_its_own_invoice_and_touches_none_of_the_workers() -> Res
 async fn a_worker_records_a_transfer_and_only_an_operator_takes_it_back() -> Result<()> {
     use v1::act_request::Action;
 
-    let bed = TestBed::start(1).await?;
+    let bed = TokenCluster::start(1).await?;
     let worker = bed.client("ben", false)?;
     let transfer = v1::RecordEntryRequest::new("inv-1", "t1", v1::EntryKind::Transfer);
     let record = v1::ActRequest::new(Action::Record(v1::RecordAction::new(transfer)));
@@ -291,7 +238,7 @@ async fn a_worker_records_a_transfer_and_only_an_operator_takes_it_back() -> Res
 
 #[tokio::test]
 async fn a_clerk_states_a_total_and_only_an_operator_raises_it() -> Result<()> {
-    let bed = TestBed::start(1).await?;
+    let bed = TokenCluster::start(1).await?;
     read_row(&bed.cluster.client, "row", 8_000, 0).await?;
     for (name, total, code, words) in [
         ("ben", "70.00", 2, "needs the role operator or clerk"),
@@ -318,7 +265,7 @@ async fn a_clerk_states_a_total_and_only_an_operator_raises_it() -> Result<()> {
 async fn a_clerk_decides_about_money_at_any_node_and_reports_no_payment() -> Result<()> {
     use v1::act_request::Action;
 
-    let mut bed = TestBed::start(3).await?;
+    let mut bed = TokenCluster::start(3).await?;
     let follower = bed.cluster.wait_for_leader().await? % 3 + 1;
     let at_follower = format!(
         "--token-file clerk --endpoints {}",
@@ -371,7 +318,7 @@ async fn a_clerk_decides_about_money_at_any_node_and_reports_no_payment() -> Res
 #[tokio::test]
 #[ignore = "long"]
 async fn only_an_operator_or_a_node_reads_the_hashes_of_the_tokens() -> Result<()> {
-    let bed = TestBed::start(1).await?;
+    let bed = TokenCluster::start(1).await?;
     let file = fs::read_to_string(bed.folder.path().join("hashes"))?;
     for role in ROLES {
         let client = bed.client(role, false)?;
@@ -385,7 +332,7 @@ async fn only_an_operator_or_a_node_reads_the_hashes_of_the_tokens() -> Result<(
 #[tokio::test]
 #[ignore = "long"]
 async fn sessions_and_leases_keep_their_owner_across_nodes_and_restarts() -> Result<()> {
-    let mut bed = TestBed::start(3).await?;
+    let mut bed = TokenCluster::start(3).await?;
     let open = v1::OpenSessionRequest {
         session_id: vec![7; 16],
         holder: "ben".to_owned(),
@@ -504,14 +451,12 @@ async fn sessions_and_leases_keep_their_owner_across_nodes_and_restarts() -> Res
 #[tokio::test]
 #[ignore = "long"]
 async fn a_worker_charges_and_a_node_joins_with_their_own_roles() -> Result<()> {
-    let mut bed = TestBed::start(1).await?;
-    let provider = Provider::start(bed.folder.path(), &[]).await?;
-    let flags = [&*bed.token_flag("ben"), "--until-empty"];
-    provider
-        .worker("ana", &bed.cluster.endpoints(), &flags)?
-        .expect_exit(0, &["charged=20 "])
-        .await?;
-    provider.expect_paid(&bed.cluster.client, 20).await?;
+    let mut bed = TokenCluster::start(1).await?;
+    let app = Application::default();
+    app.charge_all(&bed.client("ben", false)?, &[]).await?;
+    assert_eq!(app.amounts().len(), 20);
+    let paid = bed.billingctl("invoice list --status PAID -o name --token-file reader")?;
+    assert_eq!(paid.expect(0, &[])?.lines().count(), 20);
 
     let flags = [&*bed.token_flag("node"), "--voter", "--allow-even"];
     let joined = bed.cluster.join(None, &flags)?;
@@ -524,7 +469,7 @@ async fn a_worker_charges_and_a_node_joins_with_their_own_roles() -> Result<()> 
 #[tokio::test]
 #[ignore = "long"]
 async fn revoking_a_token_ends_its_streams_and_a_broken_file_opens_nothing() -> Result<()> {
-    let mut bed = TestBed::start(1).await?;
+    let mut bed = TokenCluster::start(1).await?;
     bed.billingctl("whoami --token-file ben")?
         .expect(0, &["ben", "reader,worker,gate"])?;
     let mut leases = LeaseServiceClient::new(bed.channel().await?);
@@ -633,7 +578,7 @@ async fn billingctl_finds_the_operator_token_of_each_leader() -> Result<()> {
 #[tokio::test]
 #[ignore = "long"]
 async fn billingctl_with_a_token_has_only_its_roles() -> Result<()> {
-    let bed = TestBed::start(1).await?;
+    let bed = TokenCluster::start(1).await?;
     let socket = format!("\0billingd/operator-1/{}", bed.cluster.endpoint(1));
     let socket = tokio::net::UnixListener::bind(socket)?.into_std()?;
     let refused = bed.billingctl("invoice generate 1 --submit --token-file reader")?;
@@ -649,7 +594,7 @@ async fn billingctl_with_a_token_has_only_its_roles() -> Result<()> {
 #[ignore = "long"]
 async fn without_the_operator_token_a_worker_charges_and_corrects_nothing() -> Result<()> {
     let flag = "--operator-token".to_owned();
-    let test = common::TestBed::with_options(&[], |options| options.flags.push(flag)).await?;
+    let test = Office::with_options(|options| options.flags.push(flag)).await?;
     let table = "invoice_id,customer_id,amount_minor,currency\ninv-1,ana,500,EUR\n";
     test.write("invoices.csv", table)?;
     billingctl(&test.cluster, "invoice submit invoices.csv", 0, &[]).await?;
@@ -705,31 +650,10 @@ async fn without_the_operator_token_a_worker_charges_and_corrects_nothing() -> R
             .is_err_and(|error| is_denied(&error))
     );
 
-    let secret = test.write("secret", "whsec_0123456789abcdef0123456789abcdef")?;
-    let manual = include_str!("../../docs/stripe/database.md");
-    let source = test.write("source.toml", code_block(manual, "toml")?)?;
-    for flags in [
-        &[
-            "--webhook-listen=127.0.0.1:0",
-            "--webhook-secret-file",
-            &secret,
-        ][..],
-        &["--source", &source],
-        &["reconcile", "--since=today", "--fix"],
-    ] {
-        let mut worker = test.start_worker("refused", flags)?;
-        worker
-            .expect_exit(2, &["needs a token", "--token-file"])
-            .await?;
-    }
-
-    let payers = test.write_payers(&["ben,,pm_card_visa"])?;
-    let _worker = test.start_worker("plain", &["--payers", &payers])?;
-    let is_postponed = async || Ok(!actors_of(client, "postponed").await?.is_empty());
-    wait_until("the invoice waits for its payer", TIMEOUT, is_postponed).await?;
-    test.write_payers(&["ana,,pm_card_visa"])?;
-    let is_charged = async || Ok(test.provider.charged().await? == 1);
-    wait_until("the invoice is charged", TIMEOUT, is_charged).await?;
+    test.app
+        .charge_due(client, &invoice("inv-1", "ana", 500), None)
+        .await?;
+    assert_eq!(test.app.amounts(), [500]);
     Ok(())
 }
 
@@ -784,5 +708,59 @@ async fn another_unix_user_is_neither_operator_nor_node() -> Result<()> {
     let socket = format!("\0billingd/nodes/127.0.0.1:{}", cluster.ports()[1]);
     let mut socket = tokio::net::UnixStream::connect(socket).await?;
     assert_eq!(socket.read(&mut [0]).await?, 0);
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn the_roles_worker_and_gate_are_enough_for_a_charge_run() -> Result<()> {
+    let bed = TokenCluster::start(1).await?;
+    let provider = Provider::start(bed.folder.path(), &[]).await?;
+    let flags = [&*bed.token_flag("ben"), "--until-empty"];
+    provider
+        .worker("ana", &bed.cluster.endpoints(), &flags)?
+        .expect_exit(0, &["charged=20 "])
+        .await?;
+    provider.expect_paid(&bed.cluster.client, 20).await?;
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn without_the_operator_token_a_worker_makes_only_a_plain_charge_run() -> Result<()> {
+    let flag = "--operator-token".to_owned();
+    let test = TestBed::with_options(&[], |options| options.flags.push(flag)).await?;
+    test.write(
+        "invoices.csv",
+        "invoice_id,customer_id,amount_minor,currency\ninv-1,ana,500,EUR\n",
+    )?;
+    billingctl(&test.cluster, "invoice submit invoices.csv", 0, &[]).await?;
+    let client = &test.cluster.client;
+
+    let secret = test.write("secret", "whsec_0123456789abcdef0123456789abcdef")?;
+    let manual = include_str!("../../docs/stripe/database.md");
+    let source = test.write("source.toml", code_block(manual, "toml")?)?;
+    for flags in [
+        &[
+            "--webhook-listen=127.0.0.1:0",
+            "--webhook-secret-file",
+            &secret,
+        ][..],
+        &["--source", &source],
+        &["reconcile", "--since=today", "--fix"],
+    ] {
+        let mut worker = test.start_worker("refused", flags)?;
+        worker
+            .expect_exit(2, &["needs a token", "--token-file"])
+            .await?;
+    }
+
+    let payers = test.write_payers(&["ben,,pm_card_visa"])?;
+    let _worker = test.start_worker("plain", &["--payers", &payers])?;
+    let is_postponed = async || Ok(!actors_of(client, "postponed").await?.is_empty());
+    wait_until("the invoice waits for its payer", TIMEOUT, is_postponed).await?;
+    test.write_payers(&["ana,,pm_card_visa"])?;
+    let is_charged = async || Ok(test.provider.charged().await? == 1);
+    wait_until("the invoice is charged", TIMEOUT, is_charged).await?;
     Ok(())
 }

@@ -1,24 +1,18 @@
 //! `billingctl dev --sample`, judged by the sandbox's books.
 
-use std::{collections::BTreeSet, fs, path::Path};
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
 
 use anyhow::{Context, Result};
-use billing_client::{
-    Client,
-    v1::{self, EntryKind, InvoiceStatus as Status},
-};
-use billing_testkit::{
-    books,
-    harness::{Output, Process, Signal, TIMEOUT, binary, run, wait_until},
-    require_command,
-};
+use billing_client::Client;
+use billing_client::v1::{self, EntryKind, InvoiceStatus as Status};
+use billing_testkit::harness::dev::{Dev, dev};
+use billing_testkit::harness::steps::command;
+use billing_testkit::harness::{Output, Process, Signal, TIMEOUT, binary, run, wait_until};
+use billing_testkit::{books, require_command};
 use futures::TryStreamExt;
 use serde_json::Value;
-
-use crate::{
-    common::command,
-    dev::{Dev, dev},
-};
 
 /// The name of a kind of invoice, and its test.
 type Kind = (&'static str, fn(&Shown) -> bool);

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result, ensure};
 use billing_client::v1::PersonReason;
+use billing_testkit::harness::steps::start_in;
 use billing_testkit::harness::{
     Process, Provider, TEST_KEY, TIMEOUT, free_ports, invoice, wait_until,
 };
@@ -15,7 +16,7 @@ use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::common::{TestBed, start_in, worker_command};
+use crate::common::{TestBed, worker_command};
 use crate::webhooks::{delivery, sign};
 
 const OLD_KEY: &str = "sk_test_old1secret";

@@ -2,14 +2,16 @@
 //! surviving node becomes the cluster with all that it has. `go_live/standby.rs` tests the
 //! package's scripts.
 
-use std::{fs, time::Duration};
+use std::fs;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use billing_testkit::harness::steps::{
+    back_up, billingctl, command, run_in, start_cluster, start_in,
+};
 use billing_testkit::harness::{
     Cluster, ClusterOptions, Finished, Signal, TIMEOUT, free_ports, invoice, invoices, wait_until,
 };
-
-use crate::common::{back_up, billingctl, command, run_in, start_cluster, start_in};
 
 const EXIT_DAMAGED: i32 = 4;
 const EXIT_CONTRADICTED: i32 = 7;

@@ -3,11 +3,12 @@
 use anyhow::{Context, Result};
 use billing_client::Client;
 use billing_client::v1::{self, EntryKind};
+use billing_testkit::harness::steps::billingctl;
 use billing_testkit::harness::{Cluster, invoice};
 use billing_testkit::http::Request;
 use serde_json::{Value, json};
 
-use crate::common::{TestBed, billingctl};
+use crate::common::TestBed;
 use crate::source::shop::{Billing, Shop};
 
 /// Reports a row whose application has booked `paid` of `total`, as a worker does.

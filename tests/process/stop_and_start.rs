@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use billing_testkit::harness::steps::wait_for_doctor;
 use billing_testkit::harness::{
     Direction, HoldingProxy, Process, Signal, TIMEOUT, free_ports, wait_for, wait_until,
 };
@@ -11,7 +12,6 @@ use billing_testkit::http::{Request, Response};
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use crate::doctor;
 use crate::source::shop::{Billing, Shop};
 
 /// The default grace and the wrap-up take 8 s. The rest is for a busy machine.
@@ -199,14 +199,14 @@ async fn an_unconfirmed_worker_serves_calls_shows_in_doctor_and_charges_no_row()
     worker.charge("order-1", "cus_42").await?.ok()?;
     assert_eq!(worker.charge("1", "1").await?.status, 409);
     let warning = "WARN workers billing.toml is not confirmed on oak";
-    doctor::check(&billing.cluster, warning).await?;
+    wait_for_doctor(&billing.cluster, warning).await?;
     let readiness = Request::new("GET /readyz").send(&worker.probes).await?;
     assert!(readiness.body.contains("not confirmed"), "{readiness}");
     assert_eq!(billing.charges().await?, "order-1:1999");
 
     confirm(&billing).await?;
     shop.wait_for_row("status = 'paid'").await?;
-    doctor::check(&billing.cluster, "ok workers 1 running worker").await?;
+    wait_for_doctor(&billing.cluster, "ok workers 1 running worker").await?;
     assert_eq!(billing.charges().await?, "1:1999 order-1:1999");
     Ok(())
 }

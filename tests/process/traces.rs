@@ -1,51 +1,12 @@
 //! Traces of real workers and nodes, as an OTLP collector receives them.
 
-use std::sync::{Arc, Mutex};
-
 use anyhow::{Context, Result};
 use billing_testkit::harness::{TEST_KEY, invoices};
-use opentelemetry_proto::tonic::collector::trace::v1::{
-    ExportTraceServiceRequest, ExportTraceServiceResponse,
-    trace_service_server::{TraceService, TraceServiceServer},
-};
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
-use opentelemetry_proto::tonic::trace::v1::Span;
 use tokio::net::TcpListener;
-use tokio_stream::wrappers::TcpListenerStream;
-use tonic::{Request, Response, Status, transport::Server};
 
 use crate::common::TestBed;
-
-#[derive(Clone, Default)]
-struct Collector(Arc<Mutex<Vec<Span>>>);
-
-#[tonic::async_trait]
-impl TraceService for Collector {
-    async fn export(
-        &self,
-        request: Request<ExportTraceServiceRequest>,
-    ) -> Result<Response<ExportTraceServiceResponse>, Status> {
-        let spans = request
-            .into_inner()
-            .resource_spans
-            .into_iter()
-            .flat_map(|resource| resource.scope_spans)
-            .flat_map(|scope| scope.spans);
-        self.0
-            .lock()
-            .expect("no test panics with the lock")
-            .extend(spans);
-        Ok(Response::new(ExportTraceServiceResponse::default()))
-    }
-}
-
-fn has(span: &Span, key: &str, value: &Value) -> bool {
-    let found = span
-        .attributes
-        .iter()
-        .find(|attribute| attribute.key == key);
-    found.and_then(|found| found.value.as_ref()?.value.as_ref()) == Some(value)
-}
+use crate::shared::collector::{Collector, has};
 
 /// Charges five invoices, with traces from the worker and the nodes, and ends all programs.
 async fn charge_run(collector: &str) -> Result<()> {
@@ -61,14 +22,10 @@ async fn charge_run(collector: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_charge_is_one_trace_through_worker_provider_and_node() -> Result<()> {
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let address = listener.local_addr()?.to_string();
-    let collector = Collector::default();
-    let server = Server::builder().add_service(TraceServiceServer::new(collector.clone()));
-    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+    let (collector, address) = Collector::start().await?;
     charge_run(&address).await?;
 
-    let spans = collector.0.lock().expect("no test panics with the lock");
+    let spans = collector.spans();
     let text = |text: &str| Value::StringValue(text.to_owned());
     let charge = spans
         .iter()
@@ -101,7 +58,7 @@ async fn a_charge_is_one_trace_through_worker_provider_and_node() -> Result<()> 
 
 #[tokio::test]
 #[ignore = "long"]
-async fn a_collector_that_never_answers_stops_no_charge() -> Result<()> {
+async fn a_collector_that_never_answers_stops_no_worker() -> Result<()> {
     let silent = TcpListener::bind("127.0.0.1:0").await?;
     charge_run(&silent.local_addr()?.to_string()).await
 }

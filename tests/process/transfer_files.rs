@@ -2,12 +2,14 @@
 //! result.
 
 use anyhow::Result;
+use billing_testkit::harness::invoice;
+use billing_testkit::harness::steps::billingctl;
 
 use crate::common::TestBed;
-use crate::debts::{charged, ctl, submit};
+use crate::office::{Office, charged, ctl, submit};
 
 /// Writes a statement with these lines, and returns the command that loads it.
-fn load(test: &TestBed, lines: &str) -> Result<String> {
+fn load(test: &Office, lines: &str) -> Result<String> {
     let text = format!("Date,Reference,Debit,Credit,invoice_id\n{lines}\n");
     Ok(format!(
         "invoice paid --file {} --yes",
@@ -16,8 +18,8 @@ fn load(test: &TestBed, lines: &str) -> Result<String> {
 }
 
 #[tokio::test]
-async fn workers_charge_what_a_statement_leaves_open() -> Result<()> {
-    let test = TestBed::start(&[]).await?;
+async fn an_application_charges_what_a_statement_leaves_open() -> Result<()> {
+    let test = Office::start().await?;
     let invoices = "a,ana,8000,EUR\nb,ben,8000,EUR\nc,cy,8000,EUR";
     ctl(&test, &submit(&test, invoices)?, 0, &[])?;
     let unmapped = load(
@@ -42,7 +44,7 @@ async fn workers_charge_what_a_statement_leaves_open() -> Result<()> {
 #[tokio::test]
 #[ignore = "long"]
 async fn no_transfer_is_dropped_for_its_reference_in_silence() -> Result<()> {
-    let test = TestBed::start(&[]).await?;
+    let test = Office::start().await?;
     ctl(&test, &submit(&test, "a,ana,8000,EUR")?, 0, &[])?;
     for (lines, words) in [
         (
@@ -65,7 +67,7 @@ async fn no_transfer_is_dropped_for_its_reference_in_silence() -> Result<()> {
 
 #[tokio::test]
 async fn a_typed_transfer_does_not_count_again_under_the_text_of_the_bank() -> Result<()> {
-    let test = TestBed::start(&[]).await?;
+    let test = Office::start().await?;
     let invoices = "a,ana,8000,EUR\nb,ben,8000,EUR\nc,cy,8000,EUR\nd,di,8000,EUR";
     ctl(&test, &submit(&test, invoices)?, 0, &[])?;
     for typed in [
@@ -98,5 +100,22 @@ async fn a_typed_transfer_does_not_count_again_under_the_text_of_the_bank() -> R
     load(&test, ",s6,,40.00,a")?;
     ctl(&test, &command, 1, &["already as 'transfer 1'"])?;
     assert_eq!(charged(&test).await?, [4000, 2000, 4000]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn workers_charge_what_a_statement_leaves_open() -> Result<()> {
+    let test = TestBed::start(&[]).await?;
+    test.cluster
+        .submit(["a", "b", "c"].map(|id| invoice(id, id, 8_000)))
+        .await?;
+    let statement = "invoice_id,reference,amount\na,t1,30.00\nb,t2,50.00\nb,t3,30.00\nc,t4,90.00\n";
+    let load = format!(
+        "invoice paid --file {} --yes",
+        test.write("bank.csv", statement)?
+    );
+    billingctl(&test.cluster, &load, 0, &[]).await?;
+    test.charge_all(&[], &[]).await?;
+    assert_eq!(test.amounts().await?, [5_000]);
     Ok(())
 }

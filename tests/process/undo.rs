@@ -6,25 +6,26 @@ use billing_client::v1::{self, EntryKind, PaymentNews};
 use billing_client::{AttemptOutcome, Terms};
 use billing_core::WallTime;
 use billing_testkit::harness::invoice;
+use billing_testkit::harness::steps::{back_up, restore};
 use serde_json::Value;
 
-use crate::common::{TestBed, Worker, back_up, restore};
-use crate::debts::{charged, ctl, submit};
+use crate::office::{Office, charged, ctl, submit};
+use crate::shared::worker::Worker;
 
-async fn start(ids: &[&str]) -> Result<TestBed> {
-    let test = TestBed::start(&[]).await?;
+async fn start(ids: &[&str]) -> Result<Office> {
+    let test = Office::start().await?;
     let bills: Vec<_> = ids.iter().map(|id| invoice(*id, "ana", 8_000)).collect();
     test.cluster.submit(bills).await?;
     Ok(test)
 }
 
-fn json(test: &TestBed, line: &str) -> Result<Value> {
+fn json(test: &Office, line: &str) -> Result<Value> {
     let printed = ctl(test, &format!("{line} -o json"), 0, &[])?;
     Ok(serde_json::from_str(&printed)?)
 }
 
 /// Checks an invoice's status, and the sums due and to refund in minor units.
-fn check(test: &TestBed, id: &str, expected: (&str, i64, i64)) -> Result<()> {
+fn check(test: &Office, id: &str, expected: (&str, i64, i64)) -> Result<()> {
     let state = json(test, &format!("invoice get {id}"))?;
     let sum = |name: &str| state["balance"][name].as_i64().context("a sum");
     let status = state["status"].as_str().context("a status")?;
@@ -34,14 +35,14 @@ fn check(test: &TestBed, id: &str, expected: (&str, i64, i64)) -> Result<()> {
 }
 
 /// Returns the command that undoes the invoice's newest action.
-fn undo_newest(test: &TestBed, id: &str) -> Result<String> {
+fn undo_newest(test: &Office, id: &str) -> Result<String> {
     let listed = ctl(test, &format!("invoice undo {id} -o name"), 0, &[])?;
     let action = listed.lines().last().context("an action")?;
     Ok(format!("invoice undo {id} --action {action}"))
 }
 
 /// Records a payment of 80.00 EUR that another program has made at Stripe.
-async fn pay_in_shop(test: &TestBed, id: &str, payment: &str) -> Result<()> {
+async fn pay_in_shop(test: &Office, id: &str, payment: &str) -> Result<()> {
     let mut entry = v1::RecordEntryRequest::new(id, payment, EntryKind::Payment);
     entry.amount_minor = 8_000;
     test.cluster.client.record_entry(entry).await?;
@@ -49,7 +50,7 @@ async fn pay_in_shop(test: &TestBed, id: &str, payment: &str) -> Result<()> {
 }
 
 /// Reports on a payment of the invoice `a`. News of a dispute is about `du_1`, for all of it.
-async fn report(test: &TestBed, payment: &str, news: PaymentNews) -> Result<()> {
+async fn report(test: &Office, payment: &str, news: PaymentNews) -> Result<()> {
     let mut request = v1::ReportOnPaymentRequest::new("a", payment, news);
     if news != PaymentNews::IsDebit {
         request.entry_id = "du_1".into();
@@ -231,7 +232,7 @@ async fn a_typed_day_is_that_day_in_every_time_zone() -> Result<()> {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_mistyped_split_is_corrected_or_undone() -> Result<()> {
-    let test = TestBed::start(&[]).await?;
+    let test = Office::start().await?;
     ctl(
         &test,
         &submit(&test, "a,ana,8000,EUR\nb,ana,5000,EUR")?,
@@ -466,7 +467,7 @@ async fn after_a_restore_the_key_of_an_attempt_admits_a_reference_that_is_no_str
 
 #[tokio::test]
 async fn an_early_transfer_without_an_amount_gets_one_before_its_confirmation() -> Result<()> {
-    let test = TestBed::start(&[]).await?;
+    let test = Office::start().await?;
     let early = "invoice paid a --even-if-unknown --reference";
     ctl(&test, &format!("{early} t1 --amount '80.00 EUR'"), 0, &[])?;
     ctl(&test, &format!("{early} t2"), 0, &[])?;

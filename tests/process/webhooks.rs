@@ -12,12 +12,13 @@ use billing_testkit::harness::{
     Cluster, Process, Provider, Signal, TIMEOUT, free_ports, invoice, run, wait_for, wait_until,
 };
 use billing_testkit::http::Request;
+use billing_testkit::python_with;
 use ring::hmac;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::common::{self, python_with};
+use crate::common;
 use crate::source::shop::Shop;
 
 pub const SECRET: &str = "whsec_new";

@@ -1,40 +1,19 @@
-//! `billingctl` says so when an endpoint is the port of the web UI or of a worker's HTTP API.
-
-use std::path::Path;
+//! `billingctl` says so when an endpoint is the port of the web UI.
 
 use anyhow::Result;
+use billing_testkit::harness::dev::Dev;
+use billing_testkit::harness::steps::{command, run_in, start_in};
 use billing_testkit::harness::{TIMEOUT, free_ports, wait_until};
 use tokio::net::TcpStream;
 
-use crate::common::{command, run_in, start_in};
-use crate::dev::Dev;
-
-/// Creates the certificates in `tls`. The node's is also valid for 127.0.0.1.
-fn create_certificates(folder: &Path) -> Result<()> {
-    let line = "billingctl cluster init-tls --dir tls --node 1=127.0.0.1";
-    run_in(folder, line)?.expect(0, &[])?;
-    Ok(())
-}
-
-/// Tries each way in which billingctl connects, with and without TLS.
-fn expect_http_port(folder: &Path, address: &str) -> Result<()> {
-    for flags in ["", "--cacert tls/ca.crt"] {
-        for words in ["invoice list", "cluster status", "doctor"] {
-            let line = format!("billingctl --endpoints {address} {flags} {words}");
-            run_in(folder, &line)?.expect(2, &["this is an HTTP port", "next: name a node's"])?;
-        }
-    }
-    Ok(())
-}
+use crate::shared::http_port::{create_certificates, expect_http_port};
 
 #[tokio::test]
 async fn a_plain_http_port_is_named_as_such() -> Result<()> {
     let folder = tempfile::tempdir()?;
     create_certificates(folder.path())?;
-    let dev = Dev::start(folder.path(), command("billingctl dev")?).await?;
-    for port in ["api", "nodes/0/web_ui"] {
-        expect_http_port(folder.path(), &dev.address(port)?)?;
-    }
+    let dev = Dev::start(folder.path(), command("billingctl dev --nodes-only")?).await?;
+    expect_http_port(folder.path(), &dev.address("nodes/0/web_ui")?)?;
     let node = dev.address("nodes/0/clients")?;
     let line = format!("billingctl --endpoints {node} --cacert tls/ca.crt invoice list");
     run_in(&folder, &line)?.expect(2, &["the node does not speak TLS"])?;
@@ -58,4 +37,13 @@ async fn an_http_port_with_tls_is_named_as_such() -> Result<()> {
     wait_until("the node serves HTTP", TIMEOUT, listens).await?;
     expect_http_port(folder.path(), &address)?;
     node.kill()
+}
+
+#[tokio::test]
+async fn the_port_of_a_workers_api_is_named_as_an_http_port() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    create_certificates(folder.path())?;
+    let dev = Dev::start(folder.path(), command("billingctl dev")?).await?;
+    expect_http_port(folder.path(), &dev.address("api")?)?;
+    dev.stop().await
 }

@@ -1,10 +1,10 @@
 //! Who may call, and the limits.
 
+use billing_testkit::harness::steps::command;
 use billing_testkit::harness::{Signal, invoices};
 use tokio::task::JoinSet;
 
 use super::*;
-use crate::common::command;
 use crate::tls::connect_tls;
 
 #[tokio::test]

@@ -1,10 +1,10 @@
 //! The charge call, and the calls that read and correct an invoice.
 
+use billing_testkit::harness::steps::billingctl;
 use billing_testkit::harness::{Direction, invoices};
 use futures::future::try_join_all;
 
 use super::*;
-use crate::common::billingctl;
 
 #[tokio::test]
 async fn a_hundred_calls_at_three_workers_make_one_charge_although_the_leader_is_killed()

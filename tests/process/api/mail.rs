@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use billing_testkit::harness::steps::start_in;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -55,7 +56,7 @@ impl Mailer {
             .arg(EXAMPLE)
             .env("API_URL", format!("http://{api}"))
             .env("SMTP_SERVER", self.listener.local_addr()?.to_string());
-        let mut example = common::start_in(&test.folder, "send_mail", command)?;
+        let mut example = start_in(&test.folder, "send_mail", command)?;
         let code = if server == Server::Accepts { 0 } else { 1 };
         let mut mails = Vec::new();
         loop {

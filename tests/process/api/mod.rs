@@ -17,13 +17,14 @@ mod server_errors;
 mod stripe;
 
 use anyhow::{Context, Result, ensure};
+use billing_testkit::harness::steps::run_in;
 use billing_testkit::harness::{
     Cluster, HoldingProxy, Process, Provider, TIMEOUT, free_ports, run, wait_for, wait_until,
 };
 use billing_testkit::http::{Request, Response};
 use serde_json::{Value, json};
 
-use crate::common::{self, run_in};
+use crate::common;
 
 const POOR: &str = "pm_card_visa_chargeDeclinedInsufficientFunds";
 const SECURE: &str = "pm_card_authenticationRequired";

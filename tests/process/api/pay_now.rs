@@ -1,10 +1,10 @@
 //! The customer pays the invoice's own PaymentIntent in the application's form.
 
+use billing_testkit::harness::application::{Application, Fate};
 use billing_testkit::harness::invoice;
+use billing_testkit::harness::steps::billingctl;
 
 use super::*;
-use crate::common::billingctl;
-use crate::own_advice::{Application, Fate};
 
 const PAY_NOW: &str = "POST /v1/invoices/inv-1/pay-now";
 

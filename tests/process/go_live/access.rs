@@ -3,34 +3,16 @@
 
 use anyhow::Result;
 
-use super::machines::Site;
-use super::{BOOTSTRAP, FIRST_START};
+use super::sandbox_site::SandboxSite;
+use crate::shared::machines::{
+    BOOTSTRAP, CA, FIRST_START, JOIN, Site, TOKENS, change_access, whoami,
+};
 
-const JOIN: &str = "join --cluster $NETWORK.1:7101";
-const TOKENS: &str = "$ROOT/etc/billingd/tokens";
-const CA: &str = "$ROOT/etc/billingd/ca.crt";
-
-/// The desk asks the node on a machine about the token in this file.
-fn whoami(machine: usize, token_file: &str) -> String {
-    format!("billingctl --endpoints $NETWORK.{machine}:7101 --token-file {token_file} whoami")
-}
-
-/// A node and a worker on machine 1. Since the setup, the node has lost Ana's token, and has gained
-/// Cy's token and a second CA. `saved.tar` has the worker's settings, with the first CA alone.
+/// A node on machine 1, whose tokens and CAs have changed since the setup.
 async fn changed_site() -> Result<Site> {
-    let site = Site::new(1, &[1], &[1]).await?;
-    site.check(&format!(
-        "1$ {FIRST_START} {BOOTSTRAP} => 0
-         1$ billingd-run export-settings >saved.tar => 0
-         1$ billingctl token revoke --hashes {TOKENS} --name ana => 0
-         1$ billingctl token create --hashes {TOKENS} --name cy --roles clerk >cy.token => 0 => before version 0.5
-         desk$ billingctl cluster init-tls --dir new --node 1=$NETWORK.1 => 0
-         desk$ billingctl cluster issue-cert --dir new --name dee --roles reader => 0
-         1$ cat new/ca.crt >>{CA} => 0"
-    ))?;
-    site.eventually(0, &whoami(1, "cy.token")).await?;
-    let dee = "billingctl --cert new/dee.crt --key new/dee.key whoami";
-    site.eventually(0, dee).await?;
+    let site = Site::new(1, &[1], &[], &[], "")?;
+    site.check(&format!("1$ {FIRST_START} {BOOTSTRAP} => 0"))?;
+    change_access(&site).await?;
     Ok(site)
 }
 
@@ -61,21 +43,16 @@ async fn a_node_does_not_join_with_a_revoked_token_or_a_ca_that_the_cluster_lack
 
 #[tokio::test]
 #[ignore = "long"]
-async fn a_new_voter_standby_and_worker_get_the_present_tokens_and_cas() -> Result<()> {
+async fn a_new_voter_and_a_new_standby_get_the_present_tokens_and_cas() -> Result<()> {
     let mut site = changed_site().await?;
     site.add_machine("--node 2=$NETWORK.2")?;
     site.add_machine("--standby 3=$NETWORK.3")?;
-    site.add_machine("--worker $NETWORK.4")?;
     site.check(&format!(
         "2$ {FIRST_START} join --cluster 127.0.0.1:1 --replaces 2 => 2 => accepts no token yet
          2$ [ ! -s {TOKENS} ] => 0
          2$ {FIRST_START} {JOIN} --voter --allow-even => 0 => of ana (operator)
          2$ [ ! -e {TOKENS}.unchecked ] => 0
          3$ {FIRST_START} {JOIN} => 0
-         4$ tar -cf other.tar -C new ca.crt; {FIRST_START} <other.tar => 2 => stdin must be
-         4$ {FIRST_START} <saved.tar => 0 => accepts these API tokens => application
-         4$ cmp 1/etc/billingd/ca.crt $ROOT/etc/billing-worker/ca.crt => 0
-         4$ [ ! -e $ROOT/bundle ] => 0
          desk$ billingctl doctor => 0 => the same tokens and CAs on nodes 1, 2 and 3"
     ))?;
     for machine in [2, 3] {
@@ -115,13 +92,13 @@ async fn doctor_names_a_token_and_a_ca_that_only_the_standby_still_accepts() -> 
 #[ignore = "long"]
 async fn a_restore_on_a_new_machine_accepts_no_token_of_its_bundle() -> Result<()> {
     let mut site = changed_site().await?;
-    site.add_machine("--node 2=$NETWORK.2 --worker $NETWORK.2")?;
-    let restore = format!("{FIRST_START} restore backup --keep-key --settings saved.tar");
+    site.add_machine("--node 2=$NETWORK.2")?;
+    let restore = format!("{FIRST_START} restore backup");
     let ana = whoami(2, "setup/ana.token");
     site.check(&format!(
         "desk$ billingctl cluster backup --out backup => 0
-         1$ systemctl stop billing-worker billingd => 0
-         2$ {restore} => 0 => accepts no token yet => accepts these API tokens
+         1$ systemctl stop billingd => 0
+         2$ {restore} => 0 => accepts no token yet
          desk$ {ana} => 2 => does not know the bearer token
          desk$ billingctl --endpoints $NETWORK.2:7101 whoami => 0 => operator
          2$ billingctl token revoke --hashes {TOKENS}.unchecked --name ana => 0
@@ -129,4 +106,54 @@ async fn a_restore_on_a_new_machine_accepts_no_token_of_its_bundle() -> Result<(
     ))?;
     site.eventually(0, &whoami(2, "setup/prometheus.token"))
         .await
+}
+
+/// A node and a worker on machine 1. The node's tokens and CAs have changed since the setup.
+/// `saved.tar` has the worker's settings, with the first CA alone.
+async fn changed_site_with_worker() -> Result<SandboxSite> {
+    let site = SandboxSite::new(1, &[1], &[], &[1]).await?;
+    site.check(&format!(
+        "1$ {FIRST_START} {BOOTSTRAP} => 0
+         1$ billingd-run export-settings >saved.tar => 0"
+    ))?;
+    change_access(&site).await?;
+    Ok(site)
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_new_voter_standby_and_worker_get_the_present_tokens_and_cas() -> Result<()> {
+    let mut site = changed_site_with_worker().await?;
+    for machine in [
+        "--node 2=$NETWORK.2",
+        "--standby 3=$NETWORK.3",
+        "--worker $NETWORK.4",
+    ] {
+        site.site.add_machine(machine)?;
+    }
+    site.check(&format!(
+        "2$ {FIRST_START} {JOIN} --voter --allow-even => 0
+         3$ {FIRST_START} {JOIN} => 0
+         4$ tar -cf other.tar -C new ca.crt; {FIRST_START} <other.tar => 2 => stdin must be
+         4$ {FIRST_START} <saved.tar => 0 => accepts these API tokens => application
+         4$ cmp 1/etc/billingd/ca.crt $ROOT/etc/billing-worker/ca.crt => 0
+         4$ [ ! -e $ROOT/bundle ] => 0
+         desk$ billingctl doctor => 0 => the same tokens and CAs on nodes 1, 2 and 3"
+    ))
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_restore_on_a_new_machine_names_the_api_tokens_of_its_worker() -> Result<()> {
+    let mut site = changed_site_with_worker().await?;
+    site.site
+        .add_machine("--node 2=$NETWORK.2 --worker $NETWORK.2")?;
+    let restore = format!("{FIRST_START} restore backup --keep-key --settings saved.tar");
+    let ana = whoami(2, "setup/ana.token");
+    site.check(&format!(
+        "desk$ billingctl cluster backup --out backup => 0
+         1$ systemctl stop billing-worker billingd => 0
+         2$ {restore} => 0 => accepts no token yet => accepts these API tokens
+         desk$ {ana} => 2 => does not know the bearer token"
+    ))
 }

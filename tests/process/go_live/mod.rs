@@ -2,19 +2,18 @@
 //! nor systemd; `make test-install` tests with both.
 
 mod access;
-mod machines;
+mod sandbox_site;
 mod standby;
 
-use std::{fs, process::Command};
+use std::process::Command;
 
 use anyhow::Result;
 use billing_testkit::harness::run;
+use billing_testkit::python_with;
 
-use self::machines::Site;
-use crate::common::python_with;
+use self::sandbox_site::SandboxSite;
+use crate::shared::machines::{BOOTSTRAP, FIRST_START, are, submit};
 
-const FIRST_START: &str = "billingd-first-start --bundle $ROOT/bundle";
-const BOOTSTRAP: &str = "--bootstrap --no-prior-charges";
 const GO_LIVE: &str = "echo sk_live_invented | billingd-go-live";
 const CUSTOMER: &str = "cus_NffrFeUfNV2Hib";
 
@@ -25,24 +24,16 @@ fn charge(mode: &str, machine: usize, invoice: &str) -> String {
     format!("curl -K setup/api-{mode}.curl {url} --json '{body}'")
 }
 
-/// Submits an invoice of 10.00 EUR.
-fn submit(invoice: &str) -> String {
-    let csv = format!(r"invoice_id,customer_id,amount_minor,currency\n{invoice},cus-1,1000,EUR\n");
-    format!("printf '{csv}' | billingctl invoice submit -")
-}
-
-/// Succeeds if exactly these invoices have the status.
-fn are(status: &str, invoices: &str) -> String {
-    let list = format!("billingctl invoice list --status {status} -o name");
-    format!(r#"found=$({list}); [ "$(echo $found)" = '{invoices}' ]"#)
-}
-
 /// A rehearsal that has started on all machines. `None`: the test is skipped.
-async fn rehearsal(machines: usize, nodes: &[usize], workers: &[usize]) -> Result<Option<Site>> {
+async fn rehearsal(
+    machines: usize,
+    nodes: &[usize],
+    workers: &[usize],
+) -> Result<Option<SandboxSite>> {
     if !billing_testkit::require_command("curl", &["--json", "{}", "--version"]) {
         return Ok(None);
     }
-    let site = Site::new(machines, nodes, workers).await?;
+    let site = SandboxSite::new(machines, nodes, &[], workers).await?;
     for machine in 1..=machines {
         let arguments = if nodes.contains(&machine) {
             BOOTSTRAP
@@ -188,7 +179,7 @@ async fn no_worker_charges_in_the_other_ledger_while_only_some_machines_are_live
 
 /// A rehearsal with one node. The worker of the last machine charges the two rows of `shop.db`, of
 /// which `real.db` is a copy. `setting` is another line of its settings.
-async fn rehearsal_with_rows(workers: &[usize], setting: &str) -> Result<Option<Site>> {
+async fn rehearsal_with_rows(workers: &[usize], setting: &str) -> Result<Option<SandboxSite>> {
     const SHOP: &str = "
         create table invoices (id integer primary key, customer_id text, amount_cents integer,
             currency text, status text, payment_method text, billing_reference text,
@@ -265,13 +256,9 @@ async fn check_interruptions(boots: bool) -> Result<()> {
            1$ billingd-run export-settings => 2 => rehearses at a sandbox
            desk$ {test} => 0 => "paid""#
     ))?;
-    let interrupt = site.path().join("1/interrupt");
     let mut tried = String::new();
     loop {
-        fs::write(&interrupt, &tried)?;
-        let finished = site.run(1, GO_LIVE)?;
-        tried = fs::read_to_string(&interrupt)?;
-        fs::remove_file(&interrupt)?;
+        let finished = site.run_interrupted(1, GO_LIVE, &mut tried)?;
         if finished.code.is_some() {
             finished.expect(0, &["acme-live"])?;
             break;
@@ -308,7 +295,7 @@ async fn a_machine_may_boot_between_any_two_steps_of_its_go_live() -> Result<()>
 
 #[tokio::test]
 async fn a_worker_with_a_bundle_of_the_last_release_is_told_what_it_lacks() -> Result<()> {
-    let site = Site::new(2, &[1], &[2]).await?;
+    let site = SandboxSite::new(2, &[1], &[], &[2]).await?;
     // This machine starts no service, so nothing connects to the URL of Stripe.
     let settings = "$ROOT/etc/billing-worker/worker.env";
     site.check(&format!(

@@ -4,26 +4,28 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 
-use super::machines::Site;
-use super::{BOOTSTRAP, FIRST_START, GO_LIVE, are, charge, submit};
+use super::sandbox_site::SandboxSite;
+use super::{GO_LIVE, charge};
+use crate::shared::machines::{
+    AT_STANDBY, BOOTSTRAP, FIRST_START, JOIN, RESTORE, Site, are, submit,
+};
 
-const RESTORE: &str = "billingd-first-start restore";
+/// The arguments of `billingctl` that charge inv-1. The file `books` stands for the provider.
+const CHARGE: &str = "charge run inv-1 --total 49.00 --currency EUR --customer cus-1 -- \
+                      sh -c 'echo 4900 >>books; echo charged pay-1 >$BILLING_OUTCOME'";
 const WORKER_STATE: &str = "systemctl show --value --property ActiveState billing-worker";
-const AT_STANDBY: &str = "export BILLINGCTL_ENDPOINTS=$NETWORK.2:7101";
 
 /// A live ledger with a voter on machine 1 and a standby on machine 2. The standby has the paid
 /// invoice inv-1, and inv-2 with a transfer. `None`: the test is skipped.
-async fn live_site() -> Result<Option<Site>> {
+async fn live_site() -> Result<Option<SandboxSite>> {
     if !billing_testkit::require_command("curl", &["--json", "{}", "--version"]) {
         return Ok(None);
     }
-    let site = Site::with_standbys(2, &[1], &[2], &[2, 1]).await?;
+    let site = SandboxSite::new(2, &[1], &[2], &[2, 1]).await?;
     let live = charge("live", 1, "inv-1");
     let second = submit("inv-2");
     site.check(&format!(
         r#"1$ {FIRST_START} {BOOTSTRAP} => 0
-           2$ {FIRST_START} {BOOTSTRAP} => 2 => bootstraps no cluster
-           2$ {FIRST_START} join --cluster $NETWORK.1:7101 --voter => 2 => gets no vote
            2$ {FIRST_START} join --cluster $NETWORK.1:7101 => 0 => only after a restore
            2$ {GO_LIVE} => 2 => A standby comes last
            2$ systemctl stop billingd => 0
@@ -54,15 +56,12 @@ async fn an_interrupted_restore_of_a_standby_is_repeated_and_loses_nothing() -> 
          desk$ billingctl cluster members => 0 => learner
          1$ systemctl stop billing-worker billingd => 0"
     ))?;
-    let interrupt = site.path().join("2/interrupt");
     let decided = site.path().join("2/var/lib/billingd-restoring/decided");
     let mut was_decided = false;
     let mut tried = String::new();
     loop {
-        fs::write(&interrupt, &tried)?;
-        let finished = site.run(2, &format!("echo sk_live_new | {RESTORE}"))?;
-        tried = fs::read_to_string(&interrupt)?;
-        fs::remove_file(&interrupt)?;
+        let finished =
+            site.run_interrupted(2, &format!("echo sk_live_new | {RESTORE}"), &mut tried)?;
         if finished.code.is_some() {
             finished.expect(0, &["The old data is in"])?;
             break;
@@ -101,17 +100,15 @@ async fn an_interrupted_restore_of_a_standby_is_repeated_and_loses_nothing() -> 
 #[tokio::test]
 #[ignore = "long"]
 async fn a_backup_replaces_newer_data_only_on_request_and_the_standby_joins_again() -> Result<()> {
-    let Some(site) = live_site().await? else {
-        return Ok(());
-    };
+    let site = site_with_standby().await?;
     let third = submit("inv-3");
     let none_pending = are("PENDING", "");
     site.check(&format!(
         "desk$ billingctl cluster backup --compress --out backup; {third} => 0
-         1$ {RESTORE} backup --keep-key => 7 => newer data than the backup
-         1$ head -c 100 backup >cut; {RESTORE} cut --keep-key --even-if-older => 2 => cut short
+         1$ {RESTORE} backup => 7 => newer data than the backup
+         1$ head -c 100 backup >cut; {RESTORE} cut --even-if-older => 2 => cut short
          2$ systemctl stop billingd => 0
-         1$ {RESTORE} backup --keep-key --even-if-older => 0 => is given up => could not ask node 2
+         1$ {RESTORE} backup --even-if-older => 0 => is given up => could not ask node 2
          desk$ {none_pending} => 0
          2$ billingd-first-start join --cluster $NETWORK.1:7101 => 9 => move the folder aside
          2$ mv $ROOT/var/lib/billingd $ROOT/var/lib/billingd-old => 0
@@ -120,9 +117,9 @@ async fn a_backup_replaces_newer_data_only_on_request_and_the_standby_joins_agai
     ))
 }
 
-#[tokio::test]
-async fn setup_says_what_a_standby_lacks() -> Result<()> {
-    let site = Site::new(0, &[1], &[1]).await?;
+#[test]
+fn setup_says_what_a_standby_lacks() -> Result<()> {
+    let site = Site::new(0, &[1], &[], &[1], "")?;
     let new = "billingctl cluster setup --dir other --ledger-id acme --operator ana";
     let join = "billingctl cluster setup --dir setup --join";
     site.check(&format!(
@@ -139,7 +136,7 @@ async fn setup_says_what_a_standby_lacks() -> Result<()> {
 #[tokio::test]
 #[ignore = "long"]
 async fn an_application_needs_no_worker_from_its_setup_to_a_restore() -> Result<()> {
-    let site = Site::with_standbys(2, &[1], &[2], &[]).await?;
+    let site = Site::new(2, &[1], &[2], &[], "")?;
     let says_no_worker = |machine: usize, line: &str, words: &[&str]| -> Result<String> {
         let printed = site.run(machine, &format!("exec 2>&1; {line}"))?;
         let printed = printed.expect(0, words)?;
@@ -163,9 +160,7 @@ async fn an_application_needs_no_worker_from_its_setup_to_a_restore() -> Result<
 
     let charge = format!(
         "env -u BILLINGCTL_CERT -u BILLINGCTL_KEY billingctl --ledger {ledger} \
-         --cacert setup/application/ca.crt --token-file setup/application/token \
-         charge run inv-1 --total 49.00 --currency EUR --customer cus-1 -- \
-         sh -c 'echo 4900 >>books; echo charged pay-1 >$BILLING_OUTCOME'"
+         --cacert setup/application/ca.crt --token-file setup/application/token {CHARGE}"
     );
     says_no_worker(0, &charge, &["paid"])?;
     says_no_worker(0, "billingctl doctor", &[])?;
@@ -178,6 +173,51 @@ async fn an_application_needs_no_worker_from_its_setup_to_a_restore() -> Result<
     says_no_worker(2, &restore, &[ledger, ".2:7101", "backup.md"])?;
     says_no_worker(0, &format!("{AT_STANDBY}; billingctl doctor"), &["WARN"])?;
     says_no_worker(0, &format!("{AT_STANDBY}; {charge}"), &["paid"])?;
+    assert_eq!(fs::read_to_string(site.path().join("books"))?, "4900\n");
+    Ok(())
+}
+
+/// A voter on machine 1 and a standby on machine 2. The standby has inv-1, which the application
+/// has charged, and inv-2 with a transfer.
+async fn site_with_standby() -> Result<Site> {
+    let site = Site::new(2, &[1], &[2], &[], "")?;
+    let second = submit("inv-2");
+    site.check(&format!(
+        "1$ {FIRST_START} {BOOTSTRAP} => 0
+         2$ {FIRST_START} {BOOTSTRAP} => 2 => bootstraps no cluster
+         2$ {FIRST_START} {JOIN} --voter => 2 => gets no vote
+         2$ {FIRST_START} {JOIN} => 0
+         desk$ billingctl {CHARGE} => 0 => paid
+         desk$ {second}; billingctl invoice paid inv-2 --reference t-1 => 0
+         desk$ billingctl cluster members => 0 => learner"
+    ))?;
+    let has_both = format!("{AT_STANDBY}; {}", are("PAID", "inv-1 inv-2"));
+    site.eventually(0, &has_both).await?;
+    Ok(site)
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn an_interrupted_restore_without_workers_is_repeated_and_loses_no_charge() -> Result<()> {
+    let site = site_with_standby().await?;
+    site.check(&format!(
+        "2$ {RESTORE} </dev/null => 7 => in a running cluster
+         1$ systemctl stop billingd => 0"
+    ))?;
+    let restore = format!("{RESTORE} </dev/null");
+    let mut tried = String::new();
+    // The name of the last step's folder has the time, so that step is always a new one.
+    while !tried.contains("--no-target-directory") {
+        let finished = site.run_interrupted(2, &restore, &mut tried)?;
+        ensure!(finished.code.is_none(), "{finished:?}");
+    }
+    assert!(tried.lines().count() >= 10, "{tried}");
+    site.check(&format!("2$ {restore} => 0 => Finishing the restore"))?;
+    let both = are("PAID", "inv-1 inv-2");
+    site.eventually(0, &format!("{AT_STANDBY}; {both}")).await?;
+    site.check(&format!(
+        "desk$ {AT_STANDBY}; billingctl {CHARGE} => 0 => paid"
+    ))?;
     assert_eq!(fs::read_to_string(site.path().join("books"))?, "4900\n");
     Ok(())
 }

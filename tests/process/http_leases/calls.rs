@@ -3,13 +3,12 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use billing_testkit::harness::{Signal, TIMEOUT, invoice, wait_until};
+use billing_testkit::harness::steps::billingctl;
+use billing_testkit::harness::{NodeSetup, Signal, TIMEOUT, invoice, wait_until};
 use billing_testkit::http::Request;
 use serde_json::{Value, json};
 
 use super::{acquire, call, held, lease_on, post, problem, start, with};
-use crate::common::billingctl;
-use crate::node_setup::NodeSetup;
 
 const REQUEST_ID: &str = "0b5ad2c6-41f7-4d0e-9c55-8f3a7e1d6b24";
 

@@ -1,12 +1,12 @@
 //! The answers of Begin and Finish: to good requests, to repeats and to bad input.
 
 use anyhow::{Context, Result};
+use billing_testkit::harness::steps::billingctl;
 use billing_testkit::harness::{TIMEOUT, invoice, wait_for};
 use billing_testkit::http::{Request, Response};
 use serde_json::{Value, json};
 
 use super::{acquire, begin, call, charge_request, problem, start, with};
-use crate::common::billingctl;
 
 pub async fn post(node: &str, route: &str, body: &Value) -> Result<Response> {
     charge_request(route, body).send(node).await

@@ -4,11 +4,10 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use billing_testkit::harness::{Process, run};
+use billing_testkit::harness::steps::run_in;
+use billing_testkit::harness::{NodeSetup, Process, run};
 use billing_testkit::http::Request;
-
-use crate::common::{python_with, run_in};
-use crate::node_setup::NodeSetup;
+use billing_testkit::python_with;
 
 /// A generated request could wait for minutes for the lease of an earlier one. This hook shortens
 /// valid waits, and leaves invalid ones as they are.

@@ -7,6 +7,8 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
+use billing_testkit::harness::scrape::wait_for_value;
+use billing_testkit::harness::steps::{code_block, start_in};
 use billing_testkit::harness::{
     Cluster, ClusterOptions, Process, Signal, TIMEOUT, VirtualNetwork, run, wait_for, wait_until,
 };
@@ -14,8 +16,6 @@ use billing_testkit::{require, require_command};
 use serde_json::Value;
 
 use super::{acquire, call, held, lease_on, start};
-use crate::common::{code_block, start_in};
-use crate::metrics::http::wait_for_value;
 
 const PAGE: &str = include_str!("../../../docs/reference/http-leases.md");
 const NODE_CLIENT: &str = include_str!("../../releases/examples/lease.mjs");

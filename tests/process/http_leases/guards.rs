@@ -1,12 +1,12 @@
 //! Who may use the routes: programs with the role, and no web page.
 
 use anyhow::{Context, Result};
+use billing_testkit::harness::NodeSetup;
+use billing_testkit::harness::steps::run_in;
 use billing_testkit::http::Request;
 use serde_json::{Value, json};
 
 use super::{acquire, begin, charge_request, held, lease_on, post, problem, request, start};
-use crate::common::run_in;
-use crate::node_setup::NodeSetup;
 use crate::tls::connect_tls;
 
 const BOOTSTRAP: &str = "--bootstrap --no-prior-charges";

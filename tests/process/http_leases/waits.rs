@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use anyhow::Result;
 use billing_client::{AcquireOptions, SessionOptions};
+use billing_testkit::harness::scrape::{get, value};
 use billing_testkit::harness::{TIMEOUT, wait_until};
 use billing_testkit::http::Response;
 use serde_json::Value;
@@ -12,7 +13,6 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
 use super::{acquire, call, held, lease_on, post, problem, request, start, with};
-use crate::metrics::http::{get, value};
 
 fn waiting(holder: &str) -> Value {
     with(acquire("job", holder), "wait_ms", 300_000)

@@ -4,14 +4,12 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use billing_client::Client;
-use billing_testkit::harness::{Signal, TIMEOUT, is_free, run, wait_until};
+use billing_testkit::harness::scrape::{ask, get, wait_for_answer};
+use billing_testkit::harness::steps::{command, start_in};
+use billing_testkit::harness::{NodeSetup, SERVING, Signal, TIMEOUT, is_free, run, wait_until};
 use billing_testkit::http::Request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-
-use super::http::{ask, get, wait_for_answer};
-use crate::common::{command, start_in};
-use crate::node_setup::{NodeSetup, SERVING};
 
 #[tokio::test]
 async fn a_node_starts_without_its_default_port_but_not_without_a_named_one() -> Result<()> {

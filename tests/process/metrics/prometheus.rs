@@ -1,114 +1,26 @@
 //! A real Prometheus runs the shipped configuration, alert rules and dashboard queries against
-//! three nodes and a worker. A node of a second cluster has TLS and roles.
+//! three nodes. A node of a second cluster has TLS and roles.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use billing_client::{AttemptOutcome, Terms};
-use billing_testkit::harness::{
-    Output, Process, TIMEOUT, free_ports, invoice, invoices, run, wait_until,
-};
+use billing_testkit::harness::scrape::{ask, get, value, wait_for_answer};
+use billing_testkit::harness::steps::{repository_path, run_in};
+use billing_testkit::harness::{NodeSetup, Process, free_ports, invoice, invoices, run};
 use billing_testkit::http::Request;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use super::http::{ask, get, value, wait_for_answer};
-use crate::common::{TestBed, run_in};
-use crate::node_setup::NodeSetup;
+use crate::common::TestBed;
+use crate::office::{Office, declined_for_good};
+use crate::shared::prometheus::{
+    MONITORING, Program, Prometheus, check_names, check_queries, is_missing, panel, shipped,
+};
 use crate::tls::connect_tls;
-
-const MONITORING: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/crates/support/observe/monitoring"
-);
-const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/monitoring.md");
-
-fn shipped(name: &str) -> Result<String> {
-    Ok(fs::read_to_string(Path::new(MONITORING).join(name))?)
-}
-
-fn is_missing(program: &str) -> bool {
-    !billing_testkit::require_command(program, &["--version"])
-}
-
-struct Prometheus {
-    process: Process,
-    address: String,
-}
-
-impl Prometheus {
-    async fn start(folder: &Path, config: &str) -> Result<Prometheus> {
-        fs::write(folder.join("prometheus.yml"), config.replace("15s", "1s"))?;
-        fs::write(
-            folder.join("alerts.yml"),
-            shipped("alerts.yml")?.replace("15s", "1s"),
-        )?;
-        let address = format!("127.0.0.1:{}", free_ports(1)?[0]);
-        let mut command = Command::new("prometheus");
-        command
-            .current_dir(folder)
-            .args(["--config.file=prometheus.yml", "--storage.tsdb.path=series"])
-            .args(["--web.listen-address", &address]);
-        let log = Output::File(folder.join("prometheus.log"));
-        let mut process = Process::start("prometheus", command, &log)?;
-        process
-            .wait_for_words("ready to receive web requests")
-            .await?;
-        Ok(Prometheus { process, address })
-    }
-
-    async fn api(&self, path: &str) -> Result<Value> {
-        let body = get(&self.address, &format!("/api/v1/{path}")).await?;
-        Ok(serde_json::from_str::<Value>(&body)?["data"].take())
-    }
-
-    async fn query(&self, query: &str) -> Result<Value> {
-        let escaped = query.bytes().map(|byte| format!("%{byte:02x}"));
-        let path = format!("query?query={}", escaped.collect::<Vec<_>>().concat());
-        Ok(self.api(&path).await.context(query.to_owned())?["result"].take())
-    }
-
-    /// Waits until the query returns a number.
-    async fn expect(&mut self, query: &str) -> Result<()> {
-        wait_until(query, TIMEOUT, async || {
-            self.process.check_running()?;
-            let found = self.query(query).await?;
-            Ok(items(&found).any(|series| series["value"][1] != "NaN"))
-        })
-        .await
-    }
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-/// The dashboard's queries for one cluster, each with the title of its panel.
-fn dashboard_queries(ledger: &str) -> Result<Vec<(String, String)>> {
-    let text = shipped("dashboard.json")?.replace("$ledger", ledger);
-    let dashboard: Value = serde_json::from_str(&text.replace("$__rate_interval", "5m"))?;
-    let mut queries = Vec::new();
-    for panel in items(&dashboard["panels"]) {
-        for target in items(&panel["targets"]) {
-            let title = panel["title"].as_str().context("no title")?;
-            let query = target["expr"].as_str().context("no query")?;
-            queries.push((title.to_owned(), query.to_owned()));
-        }
-    }
-    Ok(queries)
-}
-
-fn panel(title: &str, ledger: &str) -> Result<String> {
-    let (_, query) = dashboard_queries(ledger)?
-        .into_iter()
-        .find(|query| query.0 == title)
-        .context("no panel")?;
-    Ok(format!("({query})"))
-}
 
 /// Starts a node with TLS and roles. Its folder has the files that `prometheus.yml` names.
 async fn secure_node(setup: &NodeSetup) -> Result<Process> {
@@ -187,7 +99,7 @@ fn each_alert_passes_its_unit_test() -> Result<()> {
     }
     let mut promtool = Command::new("promtool");
     promtool.args(["test", "rules", "alerts.test.yml"]);
-    run(promtool.current_dir(MONITORING))?.expect(0, &["SUCCESS"])?;
+    run(promtool.current_dir(repository_path(MONITORING)))?.expect(0, &["SUCCESS"])?;
     Ok(())
 }
 
@@ -223,23 +135,17 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
     if is_missing("prometheus") || is_missing("promtool") {
         return Ok(());
     }
-    let mut test = TestBed::with_http(3, &["--delay-ms", "25"]).await?;
+    let mut test = Office::with_http(3).await?;
     let cluster = &test.cluster;
     let folder = &test.folder;
     let secure = NodeSetup::new()?;
     let _secure_node = secure_node(&secure).await?;
-    let ports = free_ports(4)?;
-    let [worker, webhooks, source, api] =
-        [0, 1, 2, 3].map(|nth| format!("127.0.0.1:{}", ports[nth]));
-    let mut config =
-        shipped("prometheus.yml")?.replace("targets: []", &format!("targets: ['{worker}']"));
+    let mut config = shipped("prometheus.yml")?;
     for id in 1..=3 {
         config = config.replace(&format!("127.0.0.1:810{id}"), &cluster.http_address(id));
     }
     config = config.replace("127.0.0.1:9100", &serve_task_metrics(folder.path()).await?);
     config += &secure_job(&secure.http)?;
-    let (_shop, _source_worker, job) = source_worker(&source).await?;
-    config += &job;
     let mut prometheus = Prometheus::start(secure.folder(), &config).await?;
 
     cluster.submit([invoice("twice", "ana", 100)]).await?;
@@ -248,29 +154,15 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
     let attempt = lease.begin_charge(Terms::default()).await?;
     attempt.settle(AttemptOutcome::charged("first")?).await?;
 
-    let declined = "ben,,pm_card_chargeDeclinedExpiredCard";
-    let payers = test.write_payers(&["cus-1,,pm_card_visa", declined])?;
-    let secret = test.write("secret", "whsec_test")?;
-    let flags = [
-        ["--http-listen", &worker],
-        ["--api-listen", &api],
-        ["--payers", &payers],
-        ["--rate", "200"],
-        ["--webhook-listen", &webhooks],
-        ["--webhook-secret-file", &secret],
-    ];
-    let _worker = test.start_worker("w", flags.as_flattened())?;
     prometheus
         .expect("sum(billingd_ready offset 2s) == 4")
-        .await?;
-    prometheus
-        .expect("billingd_worker_ready{job='billing-worker'} == 1")
         .await?;
     cluster
         .submit(invoices(20).chain([invoice("declined", "ben", 100)]))
         .await?;
-    ask(&webhooks, "POST /unsigned").await?;
-    get(&api, "/v1/events").await?;
+    test.charge_all(&[("ben", declined_for_good("expired_card"))])
+        .await?;
+    assert_eq!(test.app.amounts().len(), 20);
     // The second request waits until the lease of the first expires.
     let lock = json!({"id": "lock", "holder": "ana", "ttl_ms": 2_000, "wait_ms": 60_000});
     for _ in 0..2 {
@@ -286,7 +178,7 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
         "count(0 < billingd_invoice_oldest_age_seconds{status='FAILED'} < 600) == 3",
         "count(billingd_member_lag_entries{ledger='local'} == 0) == 3",
         "count(billingd_fsync_duration_seconds_sum > 0) == 4",
-        "count(1e6 < process_resident_memory_bytes < 1e9) == 6",
+        "count(1e6 < process_resident_memory_bytes < 1e9) == 4",
         "count(billingd_certificate_expiry_timestamp_seconds > time() < 1e10) == 2",
         "sum(billingd_is_leader) == 2",
         "sum(billingd_leases_expired_total{ledger='local'}) >= 2",
@@ -294,15 +186,7 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
         "time() - billingd_task_success_timestamp_seconds{task='backup'} < 3600",
         "sum(billingd_commands_total) > 3 * 21",
         "0 < billingd_grants_in_seconds{ledger='secure'} <= 330",
-        "billingd_worker_outcomes_total{outcome='charged'} == 20",
-        "billingd_worker_outcomes_total{outcome='declined'} == 1",
-        "billingd_gate_requests_total{answer='charged'} == 20",
-        "billingd_gate_requests_total{answer='declined'} == 1",
-        "sum(billingd_gate_requests_total) == sum(billingd_gate_request_duration_seconds_count)",
-        "billingd_gate_rate_limit_per_second == 200",
-        "billingd_gate_webhooks_total{result='bad_signature'} == 1",
         "absent(ALERTS{alertstate='firing'})",
-        &(panel("Latency of the provider", "local")? + "> 0.02 < 10"),
         &(panel("Voters that may fail", "local")? + "== 1"),
         &(panel("Charges", "local")? + "== 2"),
         &(panel("Charges", "secure")? + "== 0"),
@@ -316,19 +200,10 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
     prometheus
         .expect("billingd_standby_lag_seconds{member='9'} > 1")
         .await?;
-    check_queries(&mut prometheus).await?;
-    // A scrape that has timed out hides all series of its target until the next scrape.
-    let mut last = Ok(());
-    let agreed = wait_until("the manual lists the metrics", TIMEOUT, async || {
-        last = check_manual(&prometheus).await;
-        Ok(last.is_ok())
-    });
-    agreed.await.with_context(|| format!("{last:?}"))?;
+    check_queries(&mut prometheus, Program::Node).await?;
     let cluster = &mut test.cluster;
     let leader = cluster.wait_for_leader().await?;
-    for address in [&cluster.http_address(leader), &worker] {
-        check_names(folder.path(), address).await?;
-    }
+    check_names(folder.path(), &cluster.http_address(leader)).await?;
 
     attempt.settle(AttemptOutcome::charged("second")?).await?;
     for query in [
@@ -361,66 +236,61 @@ async fn prometheus_follows_a_charge_run_a_second_payment_and_an_outage() -> Res
         .await
 }
 
-/// Every query of the dashboard returns data, and every rule runs on metrics that exist.
-async fn check_queries(prometheus: &mut Prometheus) -> Result<()> {
-    for (title, query) in dashboard_queries("local")? {
-        if query.contains("certificate") {
-            prometheus.expect(&panel(&title, "secure")?).await?
-        } else {
-            prometheus.expect(&query).await?
-        }
+#[tokio::test]
+#[ignore = "long"]
+async fn prometheus_follows_the_charge_run_of_a_worker() -> Result<()> {
+    if is_missing("prometheus") || is_missing("promtool") {
+        return Ok(());
     }
-    let rules = prometheus.api("rules").await?;
-    let mut metrics = BTreeSet::new();
-    for rule in items(&rules["groups"]).flat_map(|group| items(&group["rules"])) {
-        ensure!(rule["health"] == "ok", "{rule}");
-        // Prometheus prints a selector with its labels as one word.
-        // This test has neither Kubernetes nor a scheduled reconcile.
-        let words = rule["query"]
-            .as_str()
-            .context("no query")?
-            .split([' ', '(', ')', '['])
-            .filter(|word| !word.contains("billingd-") && !word.contains("reconcile"));
-        metrics.extend(words.filter(|word| word.contains("billingd") || word.contains("process_")));
-    }
-    ensure!(metrics.len() > 20, "{metrics:?}");
-    for metric in metrics {
-        prometheus.expect(metric).await?;
-    }
-    Ok(())
-}
+    let test = TestBed::with_http(1, &["--delay-ms", "25"]).await?;
+    let cluster = &test.cluster;
+    let ports = free_ports(4)?;
+    let [worker, webhooks, source, api] =
+        [0, 1, 2, 3].map(|nth| format!("127.0.0.1:{}", ports[nth]));
+    let (_shop, _source_worker, job) = source_worker(&source).await?;
+    let config = shipped("prometheus.yml")?
+        .replace("targets: []", &format!("targets: ['{worker}']"))
+        .replace(r#", "127.0.0.1:8102", "127.0.0.1:8103""#, "")
+        .replace("127.0.0.1:8101", &cluster.http_address(1))
+        .replace(r#""127.0.0.1:9100""#, "");
+    let mut prometheus = Prometheus::start(test.folder.path(), &(config + &job)).await?;
 
-/// The manual lists exactly the metrics that exist, with their labels.
-async fn check_manual(prometheus: &Prometheus) -> Result<()> {
-    let mut found = BTreeMap::new();
-    let all = "{__name__=~'(billingd|process)_.*', __name__!~'.*_(bucket|sum)'}";
-    for series in items(&prometheus.query(all).await?) {
-        let mut labels: BTreeMap<String, String> =
-            serde_json::from_value(series["metric"].clone())?;
-        let name = labels.remove("__name__").context("no name")?;
-        labels.retain(|label, _| !["job", "instance", "ledger"].contains(&label.as_str()));
-        let labels = labels.into_keys().collect::<Vec<_>>().join(", ");
-        found.insert(name.trim_end_matches("_count").to_owned(), labels);
+    let declined = "ben,,pm_card_chargeDeclinedExpiredCard";
+    let payers = test.write_payers(&["cus-1,,pm_card_visa", declined])?;
+    let secret = test.write("secret", "whsec_test")?;
+    let flags = [
+        ["--http-listen", &worker],
+        ["--api-listen", &api],
+        ["--payers", &payers],
+        ["--rate", "200"],
+        ["--webhook-listen", &webhooks],
+        ["--webhook-secret-file", &secret],
+    ];
+    let _worker = test.start_worker("w", flags.as_flattened())?;
+    prometheus
+        .expect("billingd_worker_ready{job='billing-worker'} == 1")
+        .await?;
+    cluster
+        .submit(invoices(20).chain([invoice("declined", "ben", 100)]))
+        .await?;
+    ask(&webhooks, "POST /unsigned").await?;
+    get(&api, "/v1/events").await?;
+    for query in [
+        "billingd_invoices{status='PAID'} == 20",
+        "billingd_invoices_awaiting_customer{reason='failed'} == 1",
+        "count(1e6 < process_resident_memory_bytes < 1e9) == 3",
+        "billingd_worker_outcomes_total{outcome='charged'} == 20",
+        "billingd_worker_outcomes_total{outcome='declined'} == 1",
+        "billingd_gate_requests_total{answer='charged'} == 20",
+        "billingd_gate_requests_total{answer='declined'} == 1",
+        "sum(billingd_gate_requests_total) == sum(billingd_gate_request_duration_seconds_count)",
+        "billingd_gate_rate_limit_per_second == 200",
+        "billingd_gate_webhooks_total{result='bad_signature'} == 1",
+        &(panel("Latency of the provider", "local")? + "> 0.02 < 10"),
+        "absent(ALERTS{alertstate='firing'})",
+    ] {
+        prometheus.expect(query).await?;
     }
-    for row in fs::read_to_string(MANUAL)?.replace('`', "").lines() {
-        if let ["", name, labels, ..] = row.split('|').map(str::trim).collect::<Vec<_>>()[..]
-            && (name.starts_with("billingd_") || name.starts_with("process_"))
-        {
-            let seen = found.remove(name);
-            ensure!(seen.as_deref() == Some(labels), "{name} has {seen:?}");
-        }
-    }
-    ensure!(found.is_empty(), "the manual lacks {found:?}");
-    Ok(())
-}
-
-/// promtool has no complaint about the metrics at `address`.
-async fn check_names(folder: &Path, address: &str) -> Result<()> {
-    let scrape = folder.join("scrape");
-    fs::write(&scrape, get(address, "/metrics").await?)?;
-    let mut promtool = Command::new("promtool");
-    promtool
-        .args(["check", "metrics"])
-        .stdin(fs::File::open(scrape)?);
-    run(&mut promtool)?.expect(0, &[]).map(drop)
+    check_queries(&mut prometheus, Program::Worker).await?;
+    check_names(test.folder.path(), &worker).await
 }

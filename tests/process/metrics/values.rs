@@ -5,12 +5,13 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, ensure};
 use billing_client::{AcquireOptions, AttemptOutcome, SessionOptions, Terms};
+use billing_testkit::harness::scrape::{get, value, wait_for_answer, wait_for_value};
 use billing_testkit::harness::{TIMEOUT, free_ports, invoice, invoices};
 use billing_testkit::http::Request;
 use serde_json::json;
 
-use super::http::{get, value, wait_for_answer, wait_for_value};
 use crate::common::TestBed;
+use crate::office::Office;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -38,7 +39,7 @@ async fn timed<T>(work: impl Future<Output = T>) -> (T, Range<SystemTime>) {
 
 #[tokio::test]
 async fn ages_count_from_the_due_date_the_lease_and_the_attempt() -> Result<()> {
-    let test = TestBed::with_http(1, &[]).await?;
+    let test = Office::with_http(1).await?;
     let cluster = &test.cluster;
     let node = &cluster.http_address(1);
     let client = &cluster.client;
@@ -87,7 +88,7 @@ async fn ages_count_from_the_due_date_the_lease_and_the_attempt() -> Result<()> 
 
 #[tokio::test]
 async fn unfinished_invoices_are_counted_by_case_and_reason() -> Result<()> {
-    let test = TestBed::with_http(1, &[]).await?;
+    let test = Office::with_http(1).await?;
     let cluster = &test.cluster;
     let node = &cluster.http_address(1);
     let case = |case: &str| format!("invoices_unfinished{{case=\"{case}\"}}");
@@ -152,7 +153,7 @@ async fn the_refusal_of_a_payer_counts_as_no_failure_of_provider_account_or_api(
 
 #[tokio::test]
 async fn pauses_and_snapshots_are_reported() -> Result<()> {
-    let test = TestBed::with_http(1, &[]).await?;
+    let test = Office::with_http(1).await?;
     let cluster = &test.cluster;
     let node = &cluster.http_address(1);
     let client = &cluster.client;

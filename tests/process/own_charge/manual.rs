@@ -5,9 +5,9 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use billing_client::v1::InvoiceStatus;
+use billing_testkit::harness::steps::{billingctl, start_cluster, start_in};
 use billing_testkit::harness::{Cluster, TIMEOUT, wait_until};
-
-use crate::common::{billingctl, python_with, start_cluster, start_in};
+use billing_testkit::python_with;
 
 const PAGE: &str = include_str!("../../../docs/reference/grpc.md");
 const CHARGE_HERE: &str = "# Charge the customer here";

@@ -9,9 +9,8 @@ use std::process::Command;
 use anyhow::Result;
 use billing_client::{ChargeOutcome, OwnCharge};
 use billing_testkit::harness::own_charges::{Fault, OwnChargeRun, RunOptions, TOTAL_MINOR, Tally};
+use billing_testkit::harness::steps::{python_with_client, run_in, start_cluster};
 use billing_testkit::harness::{Cluster, binary};
-
-use crate::common::{python_with_client, run_in, start_cluster};
 
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/own_charge");
 const FAULTS: [(&str, Fault); 2] = [("crash", Fault::KillCaller), ("lost", Fault::LoseReply)];

@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::Result;
 use billing_testkit::by_size;
 use billing_testkit::harness::binary;
+use billing_testkit::harness::steps::{python_with_client, start_cluster, start_in};
 
 use super::HERE;
-use crate::common::{python_with_client, start_cluster, start_in};
 
 /// Longer than the patience of `month.py`, which names the invoices that are left.
 const RUN_TIME_MAX: Duration = Duration::from_secs(600);

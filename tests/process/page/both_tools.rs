@@ -6,11 +6,13 @@ use billing_client::v1::{self, EntryKind};
 use billing_explain::advice::Advice;
 use billing_explain::audience::Audience;
 use billing_explain::facts::InvoiceFacts;
+use billing_testkit::harness::steps::{billingctl, end_sessions, run_in};
 use billing_testkit::harness::{Cluster, invoice};
 use billing_testkit::http::{Request, Response};
 
 use super::{HOUR_MS, add_troubled_payments, attempt, put_into_review, running_debit};
-use crate::common::{TestBed, Worker, billingctl, end_sessions, run_in};
+use crate::office::Office;
+use crate::shared::worker::Worker;
 
 async fn page(cluster: &Cluster, path: &str) -> Result<String> {
     let request = Request::new(&format!("GET {path}"));
@@ -29,7 +31,7 @@ fn between<'a>(text: &'a str, start: &str, end: &str) -> Result<&'a str> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn both_tools_show_every_choice() -> Result<()> {
-    let mut test = TestBed::with_http(1, &[]).await?;
+    let mut test = Office::with_http(1).await?;
     let cluster = &mut test.cluster;
     cluster.submit([invoice("twice", "Tom", 1_000)]).await?;
     put_into_review(cluster).await?;
@@ -116,7 +118,7 @@ async fn add_money(cluster: &Cluster) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn both_tools_notice_each_slip() -> Result<()> {
-    let mut test = TestBed::with_http(1, &[]).await?;
+    let mut test = Office::with_http(1).await?;
     let cluster = &mut test.cluster;
     add_money(cluster).await?;
     // The web UI records none of these. `billingctl` refuses those with the exit code 1.

@@ -162,19 +162,6 @@ test("the other steps end their reviews as the form has shown", async (t) => {
   assert.doesNotMatch(billingctl("charge list --review"), /REVIEW/);
 });
 
-test("a decline is told to the clerk, with a step that can work", async (t) => {
-  const page = await open(t, "/invoice?id=secure");
-  await sees(page, "Ask the customer to pay on your site");
-  assert.deepEqual(await offered(page), ["Record a transfer"]);
-  await checkAccessible(page);
-  for (const path of ["/invoice?id=secure", "/invoice?id=INV-2026-2001", "/invoices?needs=failed"]) {
-    await page.goto(path);
-    assert.doesNotMatch(await page.innerText("main"), /your card/i, path);
-  }
-  await sees(page, "The card has expired (expired_card). Ask for another payment method.");
-  await sees(page, "(authentication_required). Ask the customer to pay.");
-});
-
 test("a part payment and a credit note are recorded with their dates", async (t) => {
   const [page, id] = [await open(t, "/", { timezoneId: "Asia/Tokyo" }), "INV-2026-2001"];
   const part = { amount: "100,00", reference: "Ü 17", date: "2020-02-03" };

@@ -3,42 +3,26 @@
 
 mod both_tools;
 
-use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Result;
 use billing_client::v1::{self, EntryKind, PaymentNews};
-use billing_client::{AcquireOptions, AttemptOutcome, Terms};
+use billing_client::{AcquireOptions, AttemptOutcome, ChargeOutcome, Terms};
 use billing_core::{AmountMinor, Charged, DeclineCode, Finality, Reference, WallTime};
-use billing_testkit::harness::{
-    Cluster, ClusterOptions, TIMEOUT, binary, invoice, invoices, run, wait_until,
-};
+use billing_testkit::harness::application::{Application, Fate};
+use billing_testkit::harness::steps::{repository_path, run_in};
+use billing_testkit::harness::{Cluster, ClusterOptions, TIMEOUT, invoice, invoices, wait_until};
 
-use crate::common::{TestBed, Worker, run_in};
-use crate::own_advice::{Application, Fate};
+use crate::common::TestBed;
+use crate::office::{Office, ctl, declined_for_good};
+use crate::shared::browser::{has_browser, run_script};
+use crate::shared::worker::Worker;
 use crate::stated_totals::{add_row_paid_twice, read_row};
 
-const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/page");
-
-fn has_browser() -> bool {
-    let probe = r#"command -v chromium &&
-        node -e "require.resolve('playwright-core'); require.resolve('axe-core')""#;
-    let found = run(Command::new("sh").args(["-c", probe])).is_ok_and(|ran| ran.code == Some(0));
-    let tools = "chromium, and the packages of tests/process/page/package.json";
-    billing_testkit::require(tools, found)
-}
-
-/// Runs a script in the cluster's folder, against the page of node `id`.
+/// Runs a script of this folder against the page of node `id`.
 fn browse(cluster: &Cluster, id: usize, script: &str, arguments: &[String]) -> Result<()> {
-    let mut node = Command::new("node");
-    node.arg(format!("{HERE}/{script}"))
-        .args(arguments)
-        .current_dir(cluster.folder())
-        .env("PAGE_ADDRESS", cluster.http_address(id))
-        .env("BILLINGCTL", binary("billingctl")?)
-        .env("BILLINGCTL_ENDPOINTS", cluster.endpoint(id));
-    print!("{}", run(&mut node)?.expect(0, &[])?);
-    Ok(())
+    let script = repository_path("tests/process/page").join(script);
+    run_script(cluster, id, &script, arguments)
 }
 
 /// Makes one attempt through the object `pi_ID`, and reports these outcomes for it.
@@ -69,7 +53,7 @@ async fn a_team_watches_a_run_and_corrects_invoices() -> Result<()> {
     if !has_browser() {
         return Ok(());
     }
-    let mut test = TestBed::with_http(2, &[]).await?;
+    let mut test = Office::with_http(2).await?;
     let cluster = &mut test.cluster;
     cluster.submit(invoices(60)).await?;
     let worker = Worker::start(cluster).await?;
@@ -105,7 +89,7 @@ async fn a_clerk_answers_for_an_application_that_charges_by_itself() -> Result<(
     if !has_browser() {
         return Ok(());
     }
-    let mut test = TestBed::with_http(1, &[]).await?;
+    let mut test = Office::with_http(1).await?;
     let cluster = &mut test.cluster;
     let app = Application::default();
     app.abandon(cluster, "lost").await?;
@@ -147,21 +131,13 @@ async fn a_follower_shows_declines_and_a_lost_node() -> Result<()> {
     if !has_browser() {
         return Ok(());
     }
-    let mut test = TestBed::with_http(3, &[]).await?;
-    for (numbers, card, totals) in [
-        (
-            0..4,
-            "pm_card_visa_chargeDeclinedInsufficientFunds",
-            "declined=4",
-        ),
-        (4..10, "pm_card_visa", "charged=6"),
-    ] {
-        test.cluster
-            .submit(invoices(numbers.end).skip(numbers.start))
-            .await?;
-        test.charge_all(&["--payment-method", card], &[totals])
-            .await?;
-    }
+    let mut test = Office::with_http(3).await?;
+    let poor = [("cus-1", ChargeOutcome::declined("insufficient_funds"))];
+    test.cluster.submit(invoices(4)).await?;
+    test.charge_all(&poor).await?;
+    test.cluster.submit(invoices(10).skip(4)).await?;
+    test.charge_all(&[]).await?;
+    assert_eq!(test.app.amounts().len(), 6);
     let cluster = &mut test.cluster;
     let viewer = cluster.wait_for_leader().await? % 3 + 1;
     let other = viewer % 3 + 1;
@@ -180,27 +156,21 @@ async fn a_viewer_sees_sums_names_and_the_mode() -> Result<()> {
     if !has_browser() {
         return Ok(());
     }
-    let mut test = TestBed::with_http(1, &[]).await?;
+    let mut test = Office::with_http(1).await?;
     let cluster = &test.cluster;
-    let declined = [("small", 5_000), ("large", 90_000)];
-    for (bills, card) in [
-        (&[("paid", 33_333)][..], "pm_card_visa"),
-        (&declined, "pm_card_visa_chargeDeclinedInsufficientFunds"),
-    ] {
-        let bills = bills
-            .iter()
-            .map(|(id, amount)| invoice(*id, "ben", *amount));
-        cluster.submit(bills.collect::<Vec<_>>()).await?;
-        if card != "pm_card_visa" {
-            let part =
-                "invoice|paid|large|--amount=100.00|--date=2020-02-03T12:00:00Z|--reference=Ü 4711";
-            cluster
-                .billingctl(&part.split('|').collect::<Vec<_>>())
-                .await?
-                .expect(0, &[])?;
-        }
-        test.charge_all(&["--payment-method", card], &[]).await?;
-    }
+    cluster.submit([invoice("paid", "ben", 33_333)]).await?;
+    test.charge_all(&[]).await?;
+    cluster
+        .submit([
+            invoice("small", "ben", 5_000),
+            invoice("large", "ben", 90_000),
+        ])
+        .await?;
+    let part =
+        "invoice paid large --amount 100.00 --date 2020-02-03T12:00:00Z --reference 'Ü 4711'";
+    ctl(&test, part, 0, &[])?;
+    test.charge_all(&[("ben", ChargeOutcome::declined("insufficient_funds"))])
+        .await?;
     browse(cluster, 1, "money.js", &[])?;
     test.cluster.stop().await
 }
@@ -211,17 +181,18 @@ async fn a_clerk_works_through_a_day() -> Result<()> {
     if !has_browser() {
         return Ok(());
     }
-    let mut test = TestBed::with_http(1, &[]).await?;
+    let mut test = Office::with_http(1).await?;
     let cluster = &test.cluster;
-    for (id, customer, amount, card) in [
-        ("twice", "Bolt", 15_000, "visa"),
-        ("secure", BAKERY, 8_000, "authenticationRequired"),
-        ("INV-2026-2001", BAKERY, 24_900, "chargeDeclinedExpiredCard"),
-    ] {
-        cluster.submit([invoice(id, customer, amount)]).await?;
-        let card = format!("--payment-method=pm_card_{card}");
-        test.charge_all(&[&card], &[]).await?;
-    }
+    let bills = [
+        invoice("secure", BAKERY, 8_000),
+        invoice("INV-2026-2001", BAKERY, 24_900),
+    ];
+    cluster.submit(bills).await?;
+    test.charge_all(&[(BAKERY, declined_for_good("expired_card"))])
+        .await?;
+    cluster.submit([invoice("twice", "Bolt", 15_000)]).await?;
+    let charged = AttemptOutcome::charged("pi_twice")?;
+    attempt(&Worker::start(cluster).await?, "twice", HOUR_MS, &[charged]).await?;
     put_into_review(cluster).await?;
     browse(cluster, 1, "day.js", &[])?;
     test.cluster.stop().await
@@ -284,7 +255,7 @@ async fn a_clerk_undoes_slips_and_sees_disputes() -> Result<()> {
     if !has_browser() {
         return Ok(());
     }
-    let mut test = TestBed::with_http(1, &[]).await?;
+    let mut test = Office::with_http(1).await?;
     add_troubled_payments(&test.cluster).await?;
     add_failed_refund(&test.cluster).await?;
     add_late_return(&test.cluster).await?;
@@ -374,7 +345,7 @@ async fn a_clerk_reads_five_currencies_and_every_status() -> Result<()> {
     if !has_browser() {
         return Ok(());
     }
-    let mut test = TestBed::with_http(1, &[]).await?;
+    let mut test = Office::with_http(1).await?;
     let cluster = &test.cluster;
     let worker = Worker::start(cluster).await?;
     for currency in ["CHF", "EUR", "GBP", "JPY", "USD"] {
@@ -522,4 +493,24 @@ async fn tokens_and_certificates_decide_what_a_viewer_may_do() -> Result<()> {
     })?;
     browse(&cluster, 1, "access.js", &[])?;
     cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the browser"]
+async fn a_clerk_sees_the_test_mode_and_the_declines_of_a_worker() -> Result<()> {
+    if !has_browser() {
+        return Ok(());
+    }
+    let mut test = TestBed::with_http(1, &[]).await?;
+    for (id, amount, card) in [
+        ("paid", 33_333, "visa"),
+        ("secure", 8_000, "authenticationRequired"),
+        ("expired", 24_900, "chargeDeclinedExpiredCard"),
+    ] {
+        test.cluster.submit([invoice(id, "ben", amount)]).await?;
+        let card = format!("--payment-method=pm_card_{card}");
+        test.charge_all(&[&card], &[]).await?;
+    }
+    browse(&test.cluster, 1, "worker.js", &[])?;
+    test.cluster.stop().await
 }

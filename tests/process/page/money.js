@@ -1,4 +1,4 @@
-// The page of a ledger in test mode. Of the EUR invoices, `paid` was charged, and `small` and
+// The page of a ledger with own charges. Of the EUR invoices, `paid` was charged, and `small` and
 // `large` were declined. A transfer has paid a part of `large`.
 
 const assert = require("node:assert/strict");
@@ -108,19 +108,17 @@ test("a clerk chooses a month, and downloads its movements", async (t) => {
   await page.getByRole("link", { name: "Next month" }).click();
   await sees(page, "No money has moved in this period.");
   await page.goto("/movements?month=all");
-  assert.deepEqual(await ids(page.locator("#totals")), ["EUR", "EUR Test"]);
+  assert.deepEqual(await ids(page.locator("#totals")), ["EUR"]);
   await page.setViewportSize({ width: 360, height: 740 });
   assert(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
 });
 
-test("every view says that workers move no real money", async (t) => {
+test("no view of an application's real money speaks of a test mode", async (t) => {
   const page = await open(t, "/invoices?status=PAID");
-  const stripe = await page.getByRole("link", { name: "at Stripe" }).getAttribute("href");
-  assert.match(stripe, /^https:\/\/dashboard\.stripe\.com\/(acct_\w+\/)?test\/payments\/pi_\w+$/);
-  for (const path of "/ /invoices /invoice?id=paid /cluster /action?do=pause /search?q=x /x".split(" ")) {
+  assert.equal(await page.getByRole("link", { name: "at Stripe" }).count(), 0);
+  for (const path of ["/", "/invoices", "/invoice?id=paid", "/cluster"]) {
     await page.goto(path);
-    await sees(page, "Test mode. Workers move no real money.");
-    assert.doesNotMatch(await page.innerText("body"), /\bLive\b/, path);
+    assert.doesNotMatch(await page.innerText("body"), /Test mode/, path);
   }
 });
 
@@ -137,9 +135,8 @@ test("movements are in order of date across pages, and each page has both subtot
   const page = await open(t, "/movements?month=all");
   const column = (name) => page.locator(`[data-label="${name}"]`).allTextContents();
   const pages = await readPages(page, async () => {
-    // Test money has a row of its own.
-    assert.deepEqual(await column("Net by transfer"), ["160.00 EUR", ""]);
-    assert.deepEqual(await column("Net at the provider"), ["", "333.33 EUR"]);
+    assert.deepEqual(await column("Net by transfer"), ["160.00 EUR"]);
+    assert.deepEqual(await column("Net at the provider"), ["333.33 EUR"]);
     const days = await column("Date");
     return (await ids(page.locator("#movements"))).map((id, row) => [days[row], id]);
   });

@@ -3,13 +3,12 @@
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use billing_testkit::harness::steps::command;
 use billing_testkit::harness::{
     Output, Process, Provider, Signal, TEST_KEY, TIMEOUT, free_ports, run, wait_until,
 };
 use serde_json::Value;
 use tempfile::TempDir;
-
-use crate::common::command;
 
 /// The sandbox's JSON API.
 const ACME: &str = r#"

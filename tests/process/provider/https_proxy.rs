@@ -1,14 +1,13 @@
 //! The worker reaches the provider through the proxy in `HTTPS_PROXY`.
 
 use anyhow::{Result, ensure};
+use billing_testkit::harness::steps::{start_cluster, start_in};
 use billing_testkit::harness::{Provider, invoice};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional},
-    net::{TcpListener, TcpStream},
-};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
+use tokio::net::{TcpListener, TcpStream};
 
 use super::front::TlsProxy;
-use crate::common::{start_cluster, start_in, worker_command};
+use crate::common::worker_command;
 
 /// Only the test's proxy knows this name.
 const PROVIDER_HOST: &str = "provider.invalid";

@@ -3,13 +3,12 @@
 
 use anyhow::Result;
 use billing_testkit::books::Books;
+use billing_testkit::harness::steps::{billingctl, one_node, run_in, start_in};
 use billing_testkit::harness::{Cluster, Process, Provider, free_ports, invoice};
 use billing_testkit::http::Request;
 use serde_json::json;
 
-use crate::common::{
-    TestBed, billingctl, charge_lines, one_node, run_in, start_in, worker_command,
-};
+use crate::common::{TestBed, charge_lines, worker_command};
 use crate::tls::connect_tls;
 
 const ADVICE: &str = "BILLING_WORKER_PAYERS";

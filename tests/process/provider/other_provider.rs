@@ -4,18 +4,23 @@
 //! Needs a Python with localstripe, which `PYTHON` names (python3 by default), and is skipped
 //! without it.
 
-use std::{collections::BTreeMap, path::Path, process::Command, time::Duration};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::AcquireOptions;
+use billing_testkit::harness::steps::{one_node, start_in};
 use billing_testkit::harness::{
     Cluster, Output, Process, Signal, TEST_KEY, TIMEOUT, free_ports, invoice, run, wait_until,
 };
 use billing_testkit::http::Request;
+use billing_testkit::python_with;
 use tokio::net::TcpStream;
 
 use super::front::TlsProxy;
-use crate::common::{one_node, python_with, start_in, worker_command};
+use crate::common::worker_command;
 
 const INVOICES: usize = 30;
 /// Invoices of a customer whose card is declined.

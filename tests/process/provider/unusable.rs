@@ -1,18 +1,18 @@
 //! Providers, certificates and keys that cannot be used. The worker names the cause, shows no key,
 //! and leaves the invoice to a correctly started worker.
 
-use std::{path::Path, process::Command};
+use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Result, bail, ensure};
 use billing_client::v1;
+use billing_testkit::harness::steps::start_cluster;
 use billing_testkit::harness::{Output, Process, binary, invoice};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpSocket},
-};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpSocket};
 
 use super::front::TlsProxy;
-use crate::common::{TestBed, start_cluster};
+use crate::common::TestBed;
 
 /// Starts a server that gives the same response to every request. Returns its URL.
 async fn start_server(head: &str, body: &str) -> Result<String> {

@@ -2,12 +2,13 @@
 //! provider's books and the shop's journal show the result.
 
 use anyhow::{Context, Result};
-use billing_client::v1::{self, EntryKind, InvoiceStatus, act_request::Action};
+use billing_client::v1::act_request::Action;
+use billing_client::v1::{self, EntryKind, InvoiceStatus};
 use billing_client::{AcquireOptions, Failure, LeaseGuard, Rejection};
+use billing_testkit::harness::steps::{back_up, one_node, restore};
 use billing_testkit::harness::{Cluster, Signal, TIMEOUT, invoice, wait_until};
 
 use super::shop::{Billing, Shop, on_all_databases};
-use crate::common::{back_up, one_node, restore};
 
 on_all_databases!(
     #[ignore = "long"]

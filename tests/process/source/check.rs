@@ -2,10 +2,10 @@
 
 use anyhow::Result;
 use billing_testkit::harness::run;
+use billing_testkit::harness::steps::command;
 use serde_json::{Value, json};
 
 use super::shop::{Billing, Shop, on_all_databases};
-use crate::common::command;
 
 on_all_databases!(
     check_shows_three_payers_the_oldest_row_and_duplicates,

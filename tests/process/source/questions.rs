@@ -2,10 +2,10 @@
 
 use anyhow::{Context, Result};
 use billing_client::v1::{self, EntryKind};
+use billing_testkit::harness::steps::billingctl;
 
 use super::balances::{COLUMNS, DECLINED, JOURNAL, open_shop};
 use super::shop::{Billing, Shop};
-use crate::common::billingctl;
 
 const VISA: &str = "pm_card_visa";
 const RECONCILE: &str = "reconcile --since 1d --wait 0s --source billing.toml";

@@ -1,15 +1,17 @@
 //! A user's database with a working folder, and the programs that run there.
 
-use std::{fs, path::PathBuf};
+use std::fs;
+use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use billing_source::{Config, Database, Location, Source};
+use billing_testkit::harness::steps::{billingctl, command, end_sessions, one_node, start_in};
 use billing_testkit::harness::{
     Cluster, Direction, Finished, HoldingProxy, MariaDb, Postgres, Process, Provider, TIMEOUT, run,
     wait_until,
 };
 
-use crate::common::{billingctl, command, end_sessions, one_node, start_in, worker_command};
+use crate::common::worker_command;
 
 /// Runs each story on SQLite and on PostgreSQL, the databases of version 1 files. The attributes of a
 /// story apply to SQLite, which is the only database of `make test`.

@@ -4,11 +4,11 @@ use anyhow::{Context, Result};
 use billing_client::v1::EntryKind;
 use billing_core::Currency;
 use billing_source::{Row, Source};
+use billing_testkit::harness::steps::code_block;
 use billing_testkit::harness::{TIMEOUT, wait_until};
 
 use super::shop::{Billing, Shop, on_all_databases};
 use super::trial::ShopCopy;
-use crate::common::code_block;
 
 on_all_databases!(
     #[ignore = "long"]

@@ -4,10 +4,10 @@
 use anyhow::{Context, Result};
 use billing_client::v1::{self, EntryKind, NextStepKind};
 use billing_testkit::harness::invoice;
+use billing_testkit::harness::steps::billingctl;
 
 use super::balances::DECLINED;
 use super::shop::{Billing, Shop, on_all_databases};
-use crate::common::billingctl;
 
 on_all_databases!(
     #[ignore = "long"]

@@ -2,11 +2,11 @@
 
 use anyhow::{Context, Result};
 use billing_source::Database;
+use billing_testkit::harness::steps::command;
 use billing_testkit::harness::{Finished, run};
 use serde_json::Value;
 
 use super::shop::{Billing, Shop, on_all_databases};
-use crate::common::command;
 
 on_all_databases!(
     a_trial_names_what_on_paid_leaves_out,

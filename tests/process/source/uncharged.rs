@@ -4,9 +4,9 @@ use anyhow::{Context, Result};
 use billing_client::v1::PersonReason;
 use billing_core::limits::UNCHARGED_ROWS_MAX;
 use billing_testkit::harness::invoice;
+use billing_testkit::harness::steps::billingctl;
 
 use super::shop::{Billing, Shop};
-use crate::common::billingctl;
 
 /// Creates a table with these values of id, customer, cents and due date.
 async fn shop_with(rows: &str) -> Result<Shop> {

@@ -8,11 +8,10 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use billing_testkit::harness::steps::{command, start_cluster};
 use billing_testkit::harness::{Provider, binary, invoices, run};
-use billing_testkit::require_command;
+use billing_testkit::{python_with, require_command};
 use serde_json::Value;
-
-use crate::common::{command, python_with, start_cluster};
 
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/verdict");
 

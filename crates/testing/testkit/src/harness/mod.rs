@@ -2,20 +2,26 @@
 //! workers.
 
 mod acquire_load;
+pub mod application;
 mod cluster;
 mod command;
 mod data_template;
+pub mod dev;
 mod faketime;
 mod faulty_disks;
 mod holding_proxy;
+pub mod manual;
 mod mariadb;
 mod mounts;
+mod node_setup;
 pub mod own_charges;
 mod ports;
 mod postgres;
 mod process;
 mod provider;
 mod released;
+pub mod scrape;
+pub mod steps;
 mod virtual_network;
 mod wait;
 
@@ -27,6 +33,7 @@ pub use faulty_disks::FaultyDisks;
 pub use holding_proxy::{Direction, HoldingProxy};
 pub use mariadb::MariaDb;
 pub use mounts::{mount, private_mounts};
+pub use node_setup::{NodeSetup, SERVING};
 pub use ports::{free_ports, is_free};
 pub use postgres::Postgres;
 pub use process::{HTTP_LISTEN, Output, Process, Signal, binary};

@@ -1,12 +1,23 @@
 //! Machines for the package's scripts. Each is a folder with its own `etc` and `var`, and an address
 //! of the loopback network. `systemd.sh` runs their services.
 
+use std::fs;
 use std::os::unix::process::CommandExt;
-use std::{fs, path::Path, process::Command};
+use std::path::Path;
+use std::process::Command;
 
 use anyhow::Result;
-use billing_testkit::harness::{Finished, Provider, TIMEOUT, binary, free_ports, run, wait_until};
+use billing_testkit::harness::steps::repository_path;
+use billing_testkit::harness::{Finished, TIMEOUT, binary, free_ports, run, wait_until};
 use tempfile::TempDir;
+
+pub const FIRST_START: &str = "billingd-first-start --bundle $ROOT/bundle";
+pub const BOOTSTRAP: &str = "--bootstrap --no-prior-charges";
+pub const JOIN: &str = "join --cluster $NETWORK.1:7101";
+pub const TOKENS: &str = "$ROOT/etc/billingd/tokens";
+pub const CA: &str = "$ROOT/etc/billingd/ca.crt";
+pub const RESTORE: &str = "billingd-first-start restore";
+pub const AT_STANDBY: &str = "export BILLINGCTL_ENDPOINTS=$NETWORK.2:7101";
 
 /// Installs the scripts and the units below `$ROOT`, with all paths moved there.
 const INSTALL: &str = r#"
@@ -20,58 +31,37 @@ const INSTALL: &str = r#"
     sed -i -E "s,/(etc|var/lib|run)/,$ROOT&,g; s,/usr/bin/,,; s/ -g .\\\$1.//" bin/* units/* \
         $(find bundle -name '*.env' -o -name '*.toml')
     for name in systemctl systemd-run journalctl id chown runuser cp mv rm touch; do
-        ln -s "$REPOSITORY/tests/process/go_live/systemd.sh" bin/$name
+        ln -s "$REPOSITORY/tests/process/shared/systemd.sh" bin/$name
     done
     # All workers use the site's provider.
     rm -f bundle/billing-worker/sandbox.env
     if [ -d bundle/billing-worker ]; then cat ../provider.env >>bundle/billing-worker/worker.env; fi"#;
 
-/// The operator's desk, the machines, and a sandbox that takes test keys and live keys.
+/// The operator's desk and the machines.
 pub struct Site {
     folder: TempDir,
     network: String,
     machines: usize,
-    _provider: Provider,
 }
 
 impl Site {
-    /// Copies the package and the bundles to machines 1 to `machines`. Starts nothing on them.
-    pub async fn new(machines: usize, nodes: &[usize], workers: &[usize]) -> Result<Site> {
-        Site::with_standbys(machines, nodes, &[], workers).await
-    }
-
-    /// Like [`Site::new`], with a standby on each of the machines `standbys`.
-    pub async fn with_standbys(
+    /// Copies the package and the bundles to machines 1 to `machines`. Starts nothing on them. Each
+    /// worker's settings get the lines of `provider`.
+    pub fn new(
         machines: usize,
         nodes: &[usize],
         standbys: &[usize],
         workers: &[usize],
+        provider: &str,
     ) -> Result<Site> {
         let folder = tempfile::tempdir()?;
-        let file = |name: &str, text: &str| {
-            let path = folder.path().join(name);
-            fs::write(&path, text).map(|()| path.display().to_string())
-        };
-        let key = rcgen::KeyPair::generate()?;
-        let cert = rcgen::CertificateParams::new(["127.0.0.1".to_owned()])?.self_signed(&key)?;
-        let cert = file("provider.crt", &cert.pem())?;
-        let key = file("provider.pem", &key.serialize_pem())?;
-        let flags = ["--live", "--tls-cert", &cert, "--tls-key", &key];
-        let provider = Provider::start(folder.path(), &flags).await?;
-        let url = format!("https://{}", provider.address());
-        let payers = "customer_id,provider_customer,payment_method\ncus-1,,pm_card_visa\n";
-        let payers = file("payers.csv", payers)?;
-        let settings = format!(
-            "BILLING_WORKER_PROVIDER_URL={url}\nBILLING_WORKER_PROVIDER_CA={cert}\nBILLING_WORKER_PAYERS={payers}\n"
-        );
-        file("provider.env", &settings)?;
+        fs::write(folder.path().join("provider.env"), provider)?;
         // A bundle has fixed ports. No other test has this port, so none has this network.
         let [high, low] = free_ports(1)?[0].to_be_bytes();
         let site = Site {
             folder,
             network: format!("127.{high}.{low}"),
             machines,
-            _provider: provider,
         };
         let nodes = nodes.iter().map(|n| format!(" --node {n}=$NETWORK.{n}"));
         let workers = workers.iter().map(|n| format!(" --worker $NETWORK.{n}"));
@@ -115,7 +105,7 @@ impl Site {
                 "PATH",
                 format!("{}:{}:{path}", bin.display(), programs.display()),
             )
-            .env("REPOSITORY", env!("CARGO_MANIFEST_DIR"))
+            .env("REPOSITORY", repository_path("."))
             .env("ROOT", root)
             .env("NETWORK", &self.network)
             .env("HOST", format!("{}.{machine}", self.network))
@@ -133,6 +123,21 @@ impl Site {
             finished.expect(parts[1].parse()?, &parts[2..])?;
         }
         Ok(())
+    }
+
+    /// Runs a line that is killed before its first step that is not in `tried`, and adds that step.
+    pub fn run_interrupted(
+        &self,
+        machine: usize,
+        line: &str,
+        tried: &mut String,
+    ) -> Result<Finished> {
+        let interrupt = self.path().join(format!("{machine}/interrupt"));
+        fs::write(&interrupt, &tried)?;
+        let finished = self.run(machine, line)?;
+        *tried = fs::read_to_string(&interrupt)?;
+        fs::remove_file(&interrupt)?;
+        Ok(finished)
     }
 
     /// Waits until the line succeeds.
@@ -156,4 +161,36 @@ impl Drop for Site {
             let _ = self.run(machine, "systemctl stop billing-worker billingd");
         }
     }
+}
+
+/// Submits an invoice of 10.00 EUR.
+pub fn submit(invoice: &str) -> String {
+    let csv = format!(r"invoice_id,customer_id,amount_minor,currency\n{invoice},cus-1,1000,EUR\n");
+    format!("printf '{csv}' | billingctl invoice submit -")
+}
+
+/// Succeeds if exactly these invoices have the status.
+pub fn are(status: &str, invoices: &str) -> String {
+    let list = format!("billingctl invoice list --status {status} -o name");
+    format!(r#"found=$({list}); [ "$(echo $found)" = '{invoices}' ]"#)
+}
+
+/// The desk asks the node on a machine about the token in this file.
+pub fn whoami(machine: usize, token_file: &str) -> String {
+    format!("billingctl --endpoints $NETWORK.{machine}:7101 --token-file {token_file} whoami")
+}
+
+/// The running node on machine 1 loses Ana's token, and gains Cy's token and a second CA.
+pub async fn change_access(site: &Site) -> Result<()> {
+    site.check(&format!(
+        "1$ billingctl token revoke --hashes {TOKENS} --name ana => 0
+         1$ billingctl token create --hashes {TOKENS} --name cy --roles clerk >cy.token => 0 => before version 0.5
+         desk$ billingctl cluster init-tls --dir new --node 1=$NETWORK.1 => 0
+         desk$ billingctl cluster issue-cert --dir new --name dee --roles reader => 0
+         1$ cat new/ca.crt >>{CA} => 0"
+    ))?;
+    site.eventually(0, &whoami(1, "cy.token")).await?;
+    let dee = "billingctl --cert new/dee.crt --key new/dee.key whoami";
+    site.eventually(0, dee).await?;
+    Ok(())
 }

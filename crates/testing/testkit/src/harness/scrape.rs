@@ -1,8 +1,9 @@
 //! Requests over plain HTTP, and the values in a scrape.
 
 use anyhow::{Context, Result};
-use billing_testkit::harness::{TIMEOUT, wait_until};
-use billing_testkit::http::{self, Request};
+
+use super::{TIMEOUT, wait_until};
+use crate::http::{self, Request};
 
 /// Sends a request such as `GET /livez`. Returns the status, a space and the body.
 pub async fn ask(address: &str, request: &str) -> Result<String> {

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use billing_testkit::harness::{HTTP_LISTEN, Process, free_ports};
 
-use crate::common::{command, start_in};
+use super::steps::{command, start_in};
+use super::{HTTP_LISTEN, Process, free_ports};
 
 /// A line in the log of a node that answers clients.
 pub const SERVING: &str = "serving=true";

@@ -1,0 +1,12 @@
+//! The pages of the manual whose examples need only nodes.
+
+pub const README: &str = include_str!("../../../README.md");
+pub const OWN_CHARGE: &str = include_str!("../../../docs/clients/own-charge.md");
+pub const WEBHOOKS: &str = include_str!("../../../docs/clients/webhooks.md");
+pub const INVOICE_CHANGES: &str = include_str!("../../../docs/clients/invoice-changes.md");
+pub const LEASES: &str = include_str!("../../../docs/clients/leases.md");
+pub const DAILY_WORK: &str = include_str!("../../../docs/operate/daily-work.md");
+pub const PYTHON: &str = include_str!("../../../docs/reference/python.md");
+pub const GRPC: &str = include_str!("../../../docs/reference/grpc.md");
+/// `http_leases/examples.rs` runs its lease client for the shell.
+pub const HTTP_LEASES: &str = include_str!("../../../docs/reference/http-leases.md");
