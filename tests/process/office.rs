@@ -1,5 +1,7 @@
 //! What an operator works on: a cluster, and an application that charges its invoices itself.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use billing_client::ChargeOutcome;
 use billing_testkit::harness::application::Application;
@@ -77,5 +79,13 @@ pub async fn charged(test: &Office) -> Result<Vec<i64>> {
 pub fn declined_for_good(code: &str) -> ChargeOutcome {
     ChargeOutcome::DeclinedForGood {
         code: code.to_owned(),
+    }
+}
+
+/// The provider's answer for a card that the application may try again in a day.
+pub fn declined_for_a_day(code: &str) -> ChargeOutcome {
+    ChargeOutcome::Declined {
+        code: code.to_owned(),
+        retry_in: Some(Duration::from_secs(24 * 3_600)),
     }
 }

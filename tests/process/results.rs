@@ -1,15 +1,12 @@
 //! An operator reads the results of a charge run and changes many invoices at once, on a real
 //! cluster.
 
-use std::time::Duration;
-
 use anyhow::Result;
-use billing_client::ChargeOutcome;
 use billing_testkit::harness::steps::{billingctl, start_cluster};
 use billing_testkit::harness::{Cluster, invoice, invoices};
 
 use crate::common::TestBed;
-use crate::office::{Office, declined_for_good};
+use crate::office::{Office, declined_for_a_day, declined_for_good};
 
 /// Runs `billingctl invoice LINE`, checks its exit code and words, and returns its stdout.
 async fn check(cluster: &Cluster, line: &str, code: i32, words: &[&str]) -> Result<String> {
@@ -30,12 +27,8 @@ async fn unpaid_invoices_are_listed_explained_and_changed_together() -> Result<(
     cluster
         .submit(bills.map(|(id, customer)| invoice(id, customer, 1_250)))
         .await?;
-    let until_tomorrow = ChargeOutcome::Declined {
-        code: "insufficient_funds".to_owned(),
-        retry_in: Some(Duration::from_secs(24 * 3_600)),
-    };
     let declines = [
-        ("ben", until_tomorrow),
+        ("ben", declined_for_a_day("insufficient_funds")),
         ("cem", declined_for_good("expired_card")),
     ];
     test.charge_all(&declines).await?;

@@ -18,8 +18,9 @@ test("a run is complete when only retries, a later invoice and a lock are left",
   await sees(page, /100% (\d+) of \1 invoices processed/);
   await part(/^Pending4$/);
   await sees(page, "Nothing is left to charge now. 1 invoice is not due yet.");
-  billingctl("invoice retry inv-1");
-  await part(/^Pending3$/);
+  fs.writeFileSync("due.csv", `${header}\ndue,cus-1,5000,EUR,2020-01-01\n`);
+  billingctl("invoice submit due.csv");
+  await page.getByText("Nothing is left to charge now").waitFor({ state: "detached" });
   assert.equal(await page.getByText("100%").count(), 0);
 });
 

@@ -7,14 +7,14 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Result;
 use billing_client::v1::{self, EntryKind, PaymentNews};
-use billing_client::{AcquireOptions, AttemptOutcome, ChargeOutcome, Terms};
+use billing_client::{AcquireOptions, AttemptOutcome, Terms};
 use billing_core::{AmountMinor, Charged, DeclineCode, Finality, Reference, WallTime};
 use billing_testkit::harness::application::{Application, Fate};
 use billing_testkit::harness::steps::{repository_path, run_in};
 use billing_testkit::harness::{Cluster, ClusterOptions, TIMEOUT, invoice, invoices, wait_until};
 
 use crate::common::TestBed;
-use crate::office::{Office, ctl, declined_for_good};
+use crate::office::{Office, ctl, declined_for_a_day, declined_for_good};
 use crate::shared::browser::{has_browser, run_script};
 use crate::shared::worker::Worker;
 use crate::stated_totals::{add_row_paid_twice, read_row};
@@ -132,7 +132,7 @@ async fn a_follower_shows_declines_and_a_lost_node() -> Result<()> {
         return Ok(());
     }
     let mut test = Office::with_http(3).await?;
-    let poor = [("cus-1", ChargeOutcome::declined("insufficient_funds"))];
+    let poor = [("cus-1", declined_for_a_day("insufficient_funds"))];
     test.cluster.submit(invoices(4)).await?;
     test.charge_all(&poor).await?;
     test.cluster.submit(invoices(10).skip(4)).await?;
@@ -169,7 +169,7 @@ async fn a_viewer_sees_sums_names_and_the_mode() -> Result<()> {
     let part =
         "invoice paid large --amount 100.00 --date 2020-02-03T12:00:00Z --reference 'Ü 4711'";
     ctl(&test, part, 0, &[])?;
-    test.charge_all(&[("ben", ChargeOutcome::declined("insufficient_funds"))])
+    test.charge_all(&[("ben", declined_for_a_day("insufficient_funds"))])
         .await?;
     browse(cluster, 1, "money.js", &[])?;
     test.cluster.stop().await
@@ -191,8 +191,18 @@ async fn a_clerk_works_through_a_day() -> Result<()> {
     test.charge_all(&[(BAKERY, declined_for_good("expired_card"))])
         .await?;
     cluster.submit([invoice("twice", "Bolt", 15_000)]).await?;
+    let at_stripe = v1::ChargeTerms {
+        provider: "stripe".into(),
+        ..(&Terms::manual()).into()
+    };
+    let worker = Worker::start(cluster).await?;
+    let (lease, key) = worker.begin("twice", Some(at_stripe)).await?;
     let charged = AttemptOutcome::charged("pi_twice")?;
-    attempt(&Worker::start(cluster).await?, "twice", HOUR_MS, &[charged]).await?;
+    worker
+        .client
+        .settle_charge("twice", lease.token(), &key, &charged)
+        .await?;
+    lease.settled();
     put_into_review(cluster).await?;
     browse(cluster, 1, "day.js", &[])?;
     test.cluster.stop().await
@@ -506,6 +516,7 @@ async fn a_clerk_sees_the_test_mode_and_the_declines_of_a_worker() -> Result<()>
         ("paid", 33_333, "visa"),
         ("secure", 8_000, "authenticationRequired"),
         ("expired", 24_900, "chargeDeclinedExpiredCard"),
+        ("poor", 5_000, "visa_chargeDeclinedInsufficientFunds"),
     ] {
         test.cluster.submit([invoice(id, "ben", amount)]).await?;
         let card = format!("--payment-method=pm_card_{card}");

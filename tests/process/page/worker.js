@@ -1,9 +1,19 @@
-// The page of a ledger in test mode. A worker has charged `paid`. The provider has declined `secure`
-// and `expired`.
+// The page of a ledger in test mode. A worker has charged `paid`. The provider has declined
+// `secure` and `expired` for good, and `poor` until its retry.
 
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
 const { open, billingctl, sees, ids, checkAccessible } = require("./browser.js");
+
+test("a retry that is due opens the run again", async (t) => {
+  const page = await open(t, "/");
+  const waiting = page.locator(".legend div", { hasText: /^Pending1$/ });
+  await sees(page, /100% (\d+) of \1 invoices processed/);
+  await waiting.waitFor();
+  billingctl("invoice retry poor");
+  await waiting.waitFor({ state: "detached" });
+  assert.equal(await page.getByText("100%").count(), 0);
+});
 
 test("every view says that workers move no real money", async (t) => {
   const page = await open(t, "/invoices?status=PAID");
