@@ -5,10 +5,14 @@
 use std::{fs, process::Command, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use billing_client::{AcquireOptions, Client, Failure, Rejection};
+use billing_client::v1::{self, ChargeReason};
+use billing_client::{AcquireOptions, ChargeOutcome, Client, Failure, Rejection};
+use billing_testkit::books::ledger;
+use billing_testkit::harness::own_charges::{OwnChargeLoad, load_invoice};
 use billing_testkit::harness::{
     Cluster, ClusterOptions, Finished, Provider, TIMEOUT, binary, invoices, run, wait_for,
 };
+use futures::TryStreamExt;
 use tempfile::TempDir;
 
 use crate::common::{back_up, billingctl, restore, run_in, start_cluster as start_nodes};
@@ -129,6 +133,114 @@ async fn expect_charges_refused(client: &Client) -> Result<()> {
     }
     ensure!(tried > INVOICES / 2, "only {tried} could be tried");
     Ok(())
+}
+
+/// Backs up in the middle of own charges, charges `more` invoices, and loses all nodes and
+/// instances. The backup and the loss each meet a payment that is not reported yet.
+async fn back_up_and_lose(
+    cluster: &mut Cluster,
+    load: &mut OwnChargeLoad,
+    more: usize,
+) -> Result<()> {
+    load.wait_for_charges(more).await?;
+    let open_in_backup = load.hold_reply().await?;
+    // A follower may serve the backup.
+    for node in 1..=3 {
+        cluster.wait_until_caught_up(node).await?;
+    }
+    billingctl(cluster, "cluster backup --compress --out backup", 0, &[]).await?;
+    billingctl(cluster, "cluster verify backup", 0, &["PAID"]).await?;
+    drop(open_in_backup);
+    load.wait_for_charges(more).await?;
+    let _open_at_loss = load.hold_reply().await?;
+    destroy(cluster)?;
+    load.kill_instances();
+    Ok(())
+}
+
+/// Follows "Before you allow charges" of docs/operate/backup.md. Returns the number of attempts
+/// that were open in the backup, because only those may be left for a person.
+async fn bring_up_to_date(cluster: &Cluster, load: &mut OwnChargeLoad) -> Result<usize> {
+    let client = &cluster.client;
+    // Step 1: the instances are dead, and this provider shows each payment at once.
+    let books = load.books().await;
+    let mut charged = load.invoices();
+    charged.retain(|id| !books.amounts(id).is_empty());
+    let restored = ledger(client).await?;
+    ensure!(
+        charged.iter().any(|id| !restored.contains_key(id)),
+        "the backup lacks no charge"
+    );
+    let all = client.invoices(v1::ListInvoicesRequest::default());
+    let all: Vec<_> = all.try_collect().await?;
+    let open: Vec<String> = all
+        .into_iter()
+        .filter(|state| state.open_attempt.is_some())
+        .filter_map(|state| Some(state.invoice?.invoice_id))
+        .collect();
+    ensure!(!open.is_empty(), "the backup has no open attempt");
+
+    // Step 2: the application states its invoices.
+    for id in load.invoices() {
+        let send = |_| async { Ok(ChargeOutcome::not_sent("a restore")) };
+        let result = client
+            .charge_once(&load_invoice(&id), "restore", send)
+            .await?;
+        ensure!(result.outcome.is_none(), "{id} has got a permission");
+        if !restored.contains_key(&id) {
+            assert_eq!(result.state.reason(), ChargeReason::Paused, "{id}");
+        }
+    }
+
+    // Step 3: the provider's export.
+    let today = jiff::Timestamp::now().strftime("%Y-%m-%d").to_string();
+    fs::write(cluster.folder().join("export.csv"), books.export(&today))?;
+    billingctl(cluster, "charge resolve --file export.csv --yes", 0, &[]).await?;
+
+    // Step 4: no invoice that will be charged has a payment. An attempt of the backup that has no
+    // payment stays open and blocks its invoice, also if a later attempt has paid that.
+    charged.retain(|id| !open.contains(id));
+    let unpaid = billingctl(cluster, "invoice list --unpaid --limit 0", 0, &[]).await?;
+    let mut words = unpaid.split_whitespace();
+    ensure!(
+        !words.any(|word| charged.iter().any(|id| id == word)),
+        "{unpaid}"
+    );
+
+    // Step 5.
+    billingctl(cluster, "cluster allow-charges --evidence export", 0, &[]).await?;
+    load.start_instances()?;
+    Ok(open.len())
+}
+
+/// Loses and restores the cluster `losses` times, with `more` own charges between any two events.
+async fn restore_during_own_charges(losses: usize, more: usize) -> Result<()> {
+    let (_folder, mut cluster) = start_cluster(0).await?;
+    let mut load = OwnChargeLoad::start(&cluster.client).await?;
+    let mut open_in_backup = 0;
+    for _ in 0..losses {
+        back_up_and_lose(&mut cluster, &mut load, more).await?;
+        cluster = restore(&cluster, "restored").await?;
+        open_in_backup = bring_up_to_date(&cluster, &mut load).await?;
+    }
+    load.wait_for_charges(more).await?;
+    // The export has settled the attempt whose reply was held.
+    let tally = load
+        .stop_and_tally(&cluster.client, open_in_backup - 1)
+        .await?;
+    println!("{tally:?}");
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_restore_by_the_manual_repeats_no_own_charge() -> Result<()> {
+    restore_during_own_charges(1, 5).await
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_restored_cluster_that_is_lost_again_repeats_no_own_charge() -> Result<()> {
+    restore_during_own_charges(3, 25).await
 }
 
 #[tokio::test]

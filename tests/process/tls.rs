@@ -5,7 +5,10 @@ use std::path::{Path, PathBuf};
 use std::{fs, process::Command, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
-use billing_client::{BuildError, Client, ClientBuilder, Failure, Tls, Token, is_denied};
+use billing_client::{
+    BuildError, ChargeError, ChargeOutcome, Client, ClientBuilder, Failure, Tls, Token, is_denied,
+};
+use billing_testkit::harness::own_charges::{OwnChargeLoad, load_invoice};
 use billing_testkit::harness::{
     Cluster, ClusterOptions, Finished, NodeHost, Process, Provider, TIMEOUT, binary, invoices, run,
     wait_until,
@@ -96,8 +99,7 @@ impl Site {
     }
 
     fn operator(&self, endpoints: Vec<String>) -> Result<ClientBuilder> {
-        let [cacert, cert, key] = self.files("ana");
-        Ok(client(endpoints).tls(Tls::mutual(cacert, cert, key)?))
+        Ok(client(endpoints).tls(self.tls("ana")?))
     }
 
     async fn start(&self, options: ClusterOptions) -> Result<Cluster> {
@@ -105,6 +107,17 @@ impl Site {
         cluster.client = self.operator(cluster.endpoints())?.build()?;
         cluster.wait_for_agreement().await?;
         Ok(cluster)
+    }
+
+    /// Issues the certificate `shop` in `dir`, with the role of an application.
+    fn certify_application(&self, dir: &str, valid_for: &str) -> Result<()> {
+        let issue = format!("--dir {dir} --name shop --roles charger --valid-for {valid_for} => 0");
+        self.check("billingctl cluster issue-cert", &issue)
+    }
+
+    fn tls(&self, name: &str) -> Result<Tls> {
+        let [cacert, cert, key] = self.files(name);
+        Ok(Tls::mutual(cacert, cert, key)?)
     }
 
     fn worker(&self, name: &str, cluster: &Cluster, provider: &Provider) -> Result<Process> {
@@ -178,6 +191,99 @@ async fn expect_not_forwarded(site: &Site, cluster: &Cluster, id: usize) -> Resu
         }
     })
     .await
+}
+
+#[tokio::test]
+async fn own_charges_need_the_role_charger_and_go_on_while_certificates_are_renewed() -> Result<()>
+{
+    let site = Site::new()?;
+    site.certify_application("tls", "365d")?;
+    let issue = "--dir tls --name viewer --roles reader => 0";
+    site.check("billingctl cluster issue-cert", issue)?;
+    let mut cluster = site.start(site.options("data", 1)).await?;
+
+    let viewer = client(cluster.endpoints())
+        .tls(site.tls("viewer")?)
+        .build()?;
+    let send = |_| async { Ok(ChargeOutcome::charged("pay_7")) };
+    match viewer
+        .charge_once(&load_invoice("inv-7"), "viewer", send)
+        .await
+    {
+        Err(ChargeError::NotBegun(failure)) if is_denied(&failure) => {}
+        other => bail!("{other:?}"),
+    }
+
+    let tls = site.tls("shop")?;
+    let shop = client(cluster.endpoints()).tls(tls.clone()).build()?;
+    let load = OwnChargeLoad::start(&shop).await?;
+    let held = load.hold_reply().await?;
+    let expires = tls.certificate_expires_unix();
+    site.check(
+        "billingctl cluster issue-cert --dir tls --renew --valid-for 400d",
+        "--node 1=127.0.0.1          => 0
+         --name shop --roles charger => 0",
+    )?;
+    cluster.node(1)?.wait_for_words(RELOADED).await?;
+    wait_until("the application has reloaded", TIMEOUT, async || {
+        Ok(tls.certificate_expires_unix() > expires)
+    })
+    .await?;
+    // Only new connections use the new certificates.
+    cluster.kill(1)?;
+    cluster.start_node(1)?;
+    load.wait_for_charges(3).await?;
+    drop(held);
+    load.stop_and_check(&cluster.client).await?;
+    let records: Vec<_> = cluster.client.read_audit_log(0, 0).try_collect().await?;
+    assert!(
+        records
+            .iter()
+            .any(|record| record.actor == "shop (127.0.0.1)")
+    );
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn own_charges_go_on_while_the_authority_is_replaced_without_a_restart() -> Result<()> {
+    let site = Site::new()?;
+    site.certify_application("tls", "365d")?;
+    let mut cluster = site.start(site.options("data", 3)).await?;
+    let tls = site.tls("shop")?;
+    let shop = client(cluster.endpoints()).tls(tls.clone()).build()?;
+    let load = OwnChargeLoad::start(&shop).await?;
+    site.create_certificates("new")?;
+    // The expiry tells the application's new certificate from its old one.
+    site.certify_application("new", "400d")?;
+    let steps = [
+        "cat tls/ca.crt new/ca.crt > both; mv both tls/ca.crt",
+        "mv new/node-* new/ana.* new/shop.* tls",
+        "mv new/ca.crt tls",
+    ];
+    let loaded = || (tls.authorities(), tls.certificate_expires_unix());
+    for (done, step) in (1..).zip(steps) {
+        let held = load.hold_reply().await?;
+        let before = loaded();
+        run(Command::new("sh").args(["-ec", step]).current_dir(&site.0))?.expect(0, &[])?;
+        wait_until("all have reloaded", TIMEOUT, async || {
+            let mut printed = String::new();
+            for id in 1..=3 {
+                printed += &cluster.node(id)?.printed();
+            }
+            // Either end may be the first to close a connection of the old authority.
+            let closed = printed.contains("closing a connection");
+            Ok(printed.matches(RELOADED).count() >= 3 * done
+                && loaded() != before
+                && closed == (done == steps.len()))
+        })
+        .await?;
+        load.wait_for_charges(5).await?;
+        drop(held);
+    }
+    let operator = site.operator(cluster.endpoints())?.build()?;
+    load.stop_and_check(&operator).await?;
+    cluster.all_running()
 }
 
 #[tokio::test]
