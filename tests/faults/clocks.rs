@@ -9,13 +9,15 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use billing_client::{AcquireOptions, Client};
+use billing_client::{AcquireOptions, Client, v1::InvoiceStatus};
+use billing_testkit::books::ledger;
+use billing_testkit::harness::own_charges::OwnChargeLoad;
 use billing_testkit::harness::{
     AcquireLoad, Cluster, ClusterOptions, NodeHost, Provider, TIMEOUT, faketime, invoices,
     wait_for, wait_until,
 };
 
-use crate::{Fault, GRANTS, NODES, needs::Need};
+use crate::{CHARGES, Fault, GRANTS, NODES, needs::Need};
 
 pub const FAULTS: &[Fault] = &[
     Fault {
@@ -32,6 +34,16 @@ pub const FAULTS: &[Fault] = &[
         name: "clock: nodes run at double and half speed, far beyond the declared drift",
         needs: &[Need::Faketime],
         run: || Box::pin(drift_beyond_the_declared()),
+    },
+    Fault {
+        name: "clock: the wall clock steps back between a worker's claim and its charge",
+        needs: &[Need::Faketime],
+        run: || Box::pin(wall_clock_steps_back_after_a_claim()),
+    },
+    Fault {
+        name: "clock: own charges at double and half speed",
+        needs: &[Need::Faketime],
+        run: || Box::pin(own_charges_beyond_the_declared_drift()),
     },
 ];
 
@@ -95,6 +107,18 @@ impl TestBed {
         )?)
     }
 
+    /// Starts own charges whose clients are configured for [`DRIFT`].
+    async fn start_charges(&self) -> Result<OwnChargeLoad> {
+        OwnChargeLoad::start_with(&self.client, |client| client.drift(DRIFT)).await
+    }
+
+    /// Checks that each invoice of the load is charged once, and stops the cluster.
+    async fn stop_and_check(mut self, charges: OwnChargeLoad) -> Result<()> {
+        let paid = charges.stop_and_check(&self.client).await?;
+        println!("  {paid} own charges are paid, each once");
+        self.cluster.stop().await
+    }
+
     /// The difference between the wall clock of node `id` and the real one, in seconds.
     async fn wall_clock_offset(&self, id: usize) -> Result<i64> {
         let view = self.client.status_of(&self.cluster.endpoint(id)).await?;
@@ -146,6 +170,7 @@ async fn wall_clocks_jump() -> Result<()> {
     let (leader, term) = test.cluster.wait_for_agreement().await?;
     let load = AcquireLoad::start(&test.client, 2).await?;
     load.wait_for_grants(GRANTS).await?;
+    let charges = test.start_charges().await?;
     let follower = leader % NODES + 1;
     for (node, offset) in [
         (follower, HOUR),
@@ -153,6 +178,7 @@ async fn wall_clocks_jump() -> Result<()> {
         (leader, -HOUR),
         (leader, 0),
     ] {
+        let unreported = charges.hold_reply().await?;
         test.set_clock(node, &format!("{offset:+}"))?;
         wait_until("the clock has jumped", TIMEOUT, async || {
             Ok((test.wall_clock_offset(node).await? - offset).abs() <= TOLERANCE)
@@ -171,6 +197,8 @@ async fn wall_clocks_jump() -> Result<()> {
             "the wall clock extended the lease: {granted:?}"
         );
         load.wait_for_grants(GRANTS).await?;
+        charges.wait_for_charges(CHARGES).await?;
+        drop(unreported);
         let now = test.cluster.wait_for_agreement().await?;
         ensure!(
             now == (leader, term),
@@ -181,7 +209,7 @@ async fn wall_clocks_jump() -> Result<()> {
     println!(
         "  {checked} acknowledged leases kept their tokens, node {leader} leads in term {term} as before"
     );
-    test.cluster.stop().await
+    test.stop_and_check(charges).await
 }
 
 async fn drift_within_the_declared() -> Result<()> {
@@ -191,7 +219,9 @@ async fn drift_within_the_declared() -> Result<()> {
     // rate changes. No monotonic clock does that.
     let mut test = TestBed::start(WrongClocks::All, ["+0 x1.2", "+0 x0.8", "+0"]).await?;
     let load = AcquireLoad::start(&test.client, 2).await?;
+    let charges = test.start_charges().await?;
     for (id, rate) in (1..).zip(RATES) {
+        let unreported = charges.hold_reply().await?;
         let (leads, _) = test.cluster.wait_for_agreement().await?;
         if leads != id {
             test.client.transfer_leader(Some(id as u64)).await?;
@@ -214,6 +244,8 @@ async fn drift_within_the_declared() -> Result<()> {
             );
         }
         load.wait_for_grants(GRANTS).await?;
+        charges.wait_for_charges(CHARGES).await?;
+        drop(unreported);
         let (leads, _) = test.cluster.wait_for_agreement().await?;
         ensure!(
             leads == id,
@@ -222,7 +254,7 @@ async fn drift_within_the_declared() -> Result<()> {
     }
     let checked = load.stop_and_check(&test.client).await?;
     println!("  {checked} acknowledged leases kept their tokens");
-    test.cluster.stop().await
+    test.stop_and_check(charges).await
 }
 
 async fn drift_beyond_the_declared() -> Result<()> {
@@ -252,4 +284,57 @@ async fn drift_beyond_the_declared() -> Result<()> {
     provider.expect_paid(&test.client, INVOICES).await?;
     println!("  {INVOICES} invoices are paid, each charged once");
     test.cluster.stop().await
+}
+
+/// An invoice without a due date is due from its submission, by the ledger's wall clock. That clock
+/// steps back when the next leader's is behind, and a claimed invoice is then not due for a while.
+/// The worker must charge it later, and report no failure.
+async fn wall_clock_steps_back_after_a_claim() -> Result<()> {
+    const FLAGS: [&str; 3] = ["--until-empty", "--concurrency", "1"];
+    let mut test = TestBed::start(WrongClocks::WallOnly, ["+0"; NODES]).await?;
+    // The second invoice is claimed while the first charge waits, for longer than a clock needs to
+    // change.
+    let provider = Provider::start(test.folder.path(), &["--confirm-delay-ms", "4000"]).await?;
+    test.cluster.submit(invoices(2)).await?;
+    let mut worker = provider.worker("worker", &test.cluster.endpoints(), &FLAGS)?;
+    wait_until("both invoices are claimed", TIMEOUT, async || {
+        let all = ledger(&test.client).await?;
+        Ok(all
+            .values()
+            .all(|entry| entry.status != InvoiceStatus::Pending))
+    })
+    .await?;
+    // Less than the 30 s from which the nodes distrust a clock.
+    (1..=NODES).try_for_each(|id| test.set_clock(id, "-25"))?;
+    worker.wait_for_words("is not due for another").await?;
+    (1..=NODES).try_for_each(|id| test.set_clock(id, "+0"))?;
+    worker.expect_exit(0, &["charged=2"]).await?;
+    provider.expect_paid(&test.client, 2).await?;
+    test.cluster.stop().await
+}
+
+/// Each change of the leader changes the speed of the ledger's clocks. From the fast leader to the
+/// slow one, its wall clock also steps back.
+async fn own_charges_beyond_the_declared_drift() -> Result<()> {
+    let mut test = TestBed::start(WrongClocks::All, ["+0 x2", "+0 x0.5", "+0"]).await?;
+    let charges = test.start_charges().await?;
+    for id in 1..=NODES {
+        // The fast node may win an election at any time.
+        wait_until(&format!("node {id} leads"), TIMEOUT, async || {
+            let (leader, _) = test.cluster.wait_for_agreement().await?;
+            if leader != id {
+                let _ = test.client.transfer_leader(Some(id as u64)).await;
+            }
+            Ok(leader == id)
+        })
+        .await?;
+        charges.wait_for_charges(CHARGES).await?;
+        let unreported = charges.hold_reply().await?;
+        test.cluster.kill(id)?;
+        let elapsed = charges.wait_for_charges(CHARGES).await?;
+        println!("  {CHARGES} own charges after the kill of node {id} took {elapsed:.1?}");
+        drop(unreported);
+        test.cluster.start_node(id)?;
+    }
+    test.stop_and_check(charges).await
 }

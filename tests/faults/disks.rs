@@ -10,13 +10,14 @@ use std::{
 
 use anyhow::{Context, Result};
 use billing_env::Env;
+use billing_testkit::harness::own_charges::OwnChargeLoad;
 use billing_testkit::harness::{
     AcquireLoad, Cluster, ClusterOptions, NodeHost, Output, Process, TIMEOUT, private_mounts, run,
     wait_until,
 };
 
 use crate::{
-    Fault, GRANTS, NODES,
+    CHARGES, Fault, GRANTS, NODES,
     needs::{Need, lossy_disk},
 };
 
@@ -102,6 +103,7 @@ async fn power_fails() -> Result<()> {
     let mut cluster = Cluster::start(options).await?;
     let client = cluster.client.clone();
     let load = AcquireLoad::start(&client, 8).await?;
+    let charges = OwnChargeLoad::start(&client).await?;
     for round in 0..ROUNDS {
         load.wait_for_grants(GRANTS).await?;
         // The random pause puts each power cut at another moment.
@@ -112,6 +114,8 @@ async fn power_fails() -> Result<()> {
             2 => vec![cluster.wait_for_leader().await?],
             _ => (1..=NODES).collect(),
         };
+        // If the disks lose this payment's attempt, another instance charges the invoice again.
+        let unreported = charges.hold_reply().await?;
         for &id in &affected {
             cluster.kill(id)?;
         }
@@ -126,14 +130,19 @@ async fn power_fails() -> Result<()> {
             cluster.start_node(id)?;
         }
         cluster.wait_for_leader().await?;
+        charges.wait_for_charges(CHARGES).await?;
+        drop(unreported);
         println!(
-            "  round {round}: power cut for nodes {affected:?} after {} grants",
-            load.granted()
+            "  round {round}: power cut for nodes {affected:?}; {} grants and {} own charges so far",
+            load.granted(),
+            charges.charged()
         );
     }
     load.wait_for_grants(GRANTS).await?;
     cluster.wait_for_agreement().await?;
     let checked = load.stop_and_check(&client).await?;
     println!("  {checked} acknowledged leases kept their tokens after {ROUNDS} power cuts");
+    let paid = charges.stop_and_check(&client).await?;
+    println!("  {paid} own charges are paid, each once");
     cluster.stop().await
 }

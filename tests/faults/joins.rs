@@ -4,11 +4,12 @@
 use std::{fs, path::Path, process::Command, time::Duration};
 
 use anyhow::{Result, ensure};
+use billing_testkit::harness::own_charges::OwnChargeLoad;
 use billing_testkit::harness::{
     Cluster, ClusterOptions, NodeHost, TIMEOUT, binary, compile_library, invoices, run, wait_for,
 };
 
-use crate::{Fault, NODES};
+use crate::{CHARGES, Fault, NODES};
 
 pub const FAULTS: &[Fault] = &[
     Fault {
@@ -20,6 +21,11 @@ pub const FAULTS: &[Fault] = &[
         name: "join: killed at every step in a busy cluster",
         needs: &[],
         run: || Box::pin(killed_at_every_step(true)),
+    },
+    Fault {
+        name: "join: killed at every tenth step during own charges",
+        needs: &[],
+        run: || Box::pin(killed_during_own_charges()),
     },
 ];
 
@@ -39,12 +45,7 @@ const CHANGES: &str = "changes";
 async fn killed_at_every_step(is_busy: bool) -> Result<()> {
     let temporary = tempfile::tempdir()?;
     let folder = temporary.path();
-    let mut options = restored(folder).await?;
-    options.hosts = vec![NodeHost::here([]); NODES];
-    options
-        .hosts
-        .resize(NODES + 1 + STEPS_MAX, interrupted_host(folder)?);
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = start_restored(folder).await?;
     let client = cluster.client.clone();
     let load = tokio::spawn(async move {
         let mut pace = tokio::time::interval(SUBMIT_EVERY);
@@ -55,11 +56,8 @@ async fn killed_at_every_step(is_busy: bool) -> Result<()> {
         }
     });
 
-    fs::write(folder.join(CHANGES), "")?;
-    fs::write(folder.join(KILL_AT), "0")?;
-    replace_last(&mut cluster).await?;
     let mut kills = 0;
-    for step in steps(&fs::read_to_string(folder.join(CHANGES))?) {
+    for step in watch_a_join(&mut cluster, folder).await? {
         fs::write(folder.join(KILL_AT), step.to_string())?;
         kills += usize::from(replace_last(&mut cluster).await?);
     }
@@ -67,6 +65,48 @@ async fn killed_at_every_step(is_busy: bool) -> Result<()> {
     println!("{kills} joins were killed and repeated");
     ensure!(kills >= STEPS_MIN, "only {kills} steps");
     Ok(())
+}
+
+async fn killed_during_own_charges() -> Result<()> {
+    const KILL_EVERY: usize = 10;
+    let temporary = tempfile::tempdir()?;
+    let folder = temporary.path();
+    let mut cluster = start_restored(folder).await?;
+    let allow = ["cluster", "allow-charges", "--evidence", "none was made"];
+    cluster.billingctl(&allow).await?.expect(0, &[])?;
+    let charges = OwnChargeLoad::start(&cluster.client).await?;
+    charges.wait_for_charges(CHARGES).await?;
+    let mut kills = 0;
+    let steps = watch_a_join(&mut cluster, folder).await?;
+    for step in steps.into_iter().step_by(KILL_EVERY) {
+        fs::write(folder.join(KILL_AT), step.to_string())?;
+        let unreported = charges.hold_reply().await?;
+        kills += usize::from(replace_last(&mut cluster).await?);
+        charges.wait_for_charges(CHARGES).await?;
+        drop(unreported);
+    }
+    let paid = charges.stop_and_check(&cluster.client).await?;
+    println!("  {kills} joins were killed and repeated; {paid} own charges are paid, each once");
+    ensure!(kills >= STEPS_MIN / KILL_EVERY, "only {kills} steps");
+    Ok(())
+}
+
+/// Starts a restored cluster whose later nodes can be killed at a step of their join.
+async fn start_restored(folder: &Path) -> Result<Cluster> {
+    let mut options = restored(folder).await?;
+    options.hosts = vec![NodeHost::here([]); NODES];
+    options
+        .hosts
+        .resize(NODES + 1 + STEPS_MAX, interrupted_host(folder)?);
+    Cluster::start(options).await
+}
+
+/// Lets one join run to its end, and returns its steps.
+async fn watch_a_join(cluster: &mut Cluster, folder: &Path) -> Result<Vec<usize>> {
+    fs::write(folder.join(CHANGES), "")?;
+    fs::write(folder.join(KILL_AT), "0")?;
+    replace_last(cluster).await?;
+    Ok(steps(&fs::read_to_string(folder.join(CHANGES))?))
 }
 
 /// The numbers of the changes, from 1. Of equal changes in a row, only the first and the last.
@@ -106,7 +146,10 @@ async fn replace_last(cluster: &mut Cluster) -> Result<bool> {
 
 /// Restores the backup of a small cluster. Returns the options that start the restored nodes.
 async fn restored(folder: &Path) -> Result<ClusterOptions> {
-    let mut lost = Cluster::start(ClusterOptions::new(folder.join("lost"))).await?;
+    let mut options = ClusterOptions::new(folder.join("lost"));
+    // A restored cluster permits no charge for this time.
+    options.bootstrap_flags = vec!["--ttl-max=2s".to_owned()];
+    let mut lost = Cluster::start(options).await?;
     lost.submit(invoices(100)).await?;
     let backup = [
         "cluster",

@@ -2,6 +2,8 @@
 //! Runs those whose name contains a word of the command line, and fails if none ran, or if the
 //! machine lacks the tools for all of them that need any.
 //!
+//! Own charges run through each kind of fault, and the provider's books judge them.
+//!
 //! Each test runs on its own thread, because namespaces belong to threads. The kernel removes a
 //! namespace with its last process, so nothing is left behind. Clocks and elections are measured,
 //! so the machine should not be busy.
@@ -27,6 +29,8 @@ use needs::Need;
 const NODES: usize = 3;
 /// Leases granted before, during and after a fault.
 const GRANTS: usize = 40;
+/// Own charges made before, during and after a fault.
+const CHARGES: usize = 10;
 /// For each test. The processes of a test that exceeds it end with this program.
 const TIME_LIMIT: Duration = Duration::from_secs(30 * 60);
 

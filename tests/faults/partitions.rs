@@ -1,16 +1,18 @@
 //! Cut networks: each node has its own network namespace, connected to a virtual switch. A cut
-//! drops packets silently, in one or both directions.
+//! drops packets silently, in one or both directions. Leases and own charges go on through each
+//! cut, which begins between a payment and its report.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::AcquireOptions;
+use billing_testkit::harness::own_charges::OwnChargeLoad;
 use billing_testkit::harness::{
     AcquireLoad, Cluster, ClusterOptions, Output, Process, TIMEOUT, VirtualNetwork, binary,
     wait_until,
 };
 
-use crate::{Fault, GRANTS, NODES, needs::Need};
+use crate::{CHARGES, Fault, GRANTS, NODES, needs::Need};
 
 pub const FAULTS: &[Fault] = &[
     Fault {
@@ -56,6 +58,7 @@ struct TestBed {
     lan: VirtualNetwork,
     cluster: Cluster,
     load: AcquireLoad,
+    charges: OwnChargeLoad,
     leader: usize,
     term: u64,
 }
@@ -70,12 +73,15 @@ impl TestBed {
         let mut cluster = Cluster::start(options).await?;
         let (leader, term) = cluster.wait_for_agreement().await?;
         let load = AcquireLoad::start(&cluster.client, 2).await?;
+        let charges = OwnChargeLoad::start(&cluster.client).await?;
         load.wait_for_grants(GRANTS).await?;
+        charges.wait_for_charges(CHARGES).await?;
         Ok(TestBed {
             folder,
             lan,
             cluster,
             load,
+            charges,
             leader,
             term,
         })
@@ -102,14 +108,24 @@ impl TestBed {
         Ok(())
     }
 
-    /// Checks that all nodes follow one leader, and that every acknowledged lease still has its
-    /// token.
+    /// Checks that own charges go on during a cut.
+    async fn expect_charges(&self) -> Result<()> {
+        let elapsed = self.charges.wait_for_charges(CHARGES).await?;
+        println!("  {CHARGES} own charges during the cut took {elapsed:.1?}");
+        Ok(())
+    }
+
+    /// Checks that all nodes follow one leader, that every acknowledged lease still has its token,
+    /// and that each invoice is charged once.
     async fn stop_and_check(mut self) -> Result<()> {
         let (_, term) = self.cluster.wait_for_agreement().await?;
         println!("  term {} before, {term} after", self.term);
         self.load.wait_for_grants(GRANTS).await?;
         let checked = self.load.stop_and_check(&self.cluster.client).await?;
         println!("  {checked} acknowledged leases kept their tokens");
+        self.charges.wait_for_charges(CHARGES).await?;
+        let paid = self.charges.stop_and_check(&self.cluster.client).await?;
+        println!("  {paid} own charges are paid, each once");
         self.cluster.stop().await
     }
 }
@@ -123,12 +139,15 @@ async fn leader_is_alone() -> Result<()> {
     let held = client.acquire("held", "ana", options).await?;
     let read = ["lease", "get", "held"];
     let acquire = ["lease", "acquire", "new"];
+    let unreported = test.charges.hold_reply().await?;
     test.lan.disconnect(old_leader)?;
     // Immediately after the cut, the old leader still believes that it leads.
     test.expect_failure_at(old_leader, &read).await?;
     test.expect_failure_at(old_leader, &acquire).await?;
     let elapsed = test.load.wait_for_grants(GRANTS).await?;
     println!("  {GRANTS} grants by the majority took {elapsed:.1?}");
+    test.expect_charges().await?;
+    drop(unreported);
     held.release().await?;
     let next = client.acquire("held", "ben", options).await?;
     let others = (1..=NODES).filter(|&id| id != old_leader);
@@ -153,10 +172,13 @@ async fn leader_is_alone() -> Result<()> {
 async fn follower_cannot_receive() -> Result<()> {
     let mut test = TestBed::start().await?;
     let cut_off = test.leader % NODES + 1;
+    let unreported = test.charges.hold_reply().await?;
     for other in (1..=NODES).filter(|&id| id != cut_off) {
         test.lan.block_packets_from(cut_off, other)?;
     }
     test.load.wait_for_grants(GRANTS).await?;
+    test.expect_charges().await?;
+    drop(unreported);
     tokio::time::sleep(CUT_FOR).await; // The cut lasts.
     let elapsed = test.load.wait_for_grants(GRANTS).await?;
     println!("  {GRANTS} more grants in {elapsed:.1?}");
@@ -200,11 +222,14 @@ async fn leader_partly_cut_off(cut: Cut) -> Result<()> {
         // Machine 0 has the clients.
         Cut::ClientsAndLeader => vec![(leader, 0)],
     };
+    let unreported = test.charges.hold_reply().await?;
     for &(receiver, sender) in &blocked {
         test.lan.block_packets_from(receiver, sender)?;
     }
     let elapsed = test.load.wait_for_grants(GRANTS).await?;
     println!("  {GRANTS} grants took {elapsed:.1?}");
+    test.expect_charges().await?;
+    drop(unreported);
     tokio::time::sleep(CUT_FOR).await; // The cut lasts.
     let elapsed = test.load.wait_for_grants(GRANTS).await?;
     println!("  {GRANTS} later grants took {elapsed:.1?}");
