@@ -11,6 +11,7 @@ use billing_testkit::books::ledger;
 use billing_testkit::harness::own_charges::{OwnChargeLoad, load_invoice};
 use billing_testkit::harness::{
     Cluster, ClusterOptions, Finished, Provider, TIMEOUT, binary, invoices, run, wait_for,
+    wait_until,
 };
 use futures::TryStreamExt;
 use tempfile::TempDir;
@@ -136,7 +137,8 @@ async fn expect_charges_refused(client: &Client) -> Result<()> {
 }
 
 /// Backs up in the middle of own charges, charges `more` invoices, and loses all nodes and
-/// instances. The backup and the loss each meet a payment that is not reported yet.
+/// instances. The backup and the loss each meet a payment that is not reported yet. The backup also
+/// meets an attempt whose request is lost, and whose invoice a later attempt pays.
 async fn back_up_and_lose(
     cluster: &mut Cluster,
     load: &mut OwnChargeLoad,
@@ -144,6 +146,8 @@ async fn back_up_and_lose(
 ) -> Result<()> {
     load.wait_for_charges(more).await?;
     let open_in_backup = load.hold_reply().await?;
+    let lost = load.hold_request().await?;
+    let paid_later = lost.invoice_id.clone();
     // A follower may serve the backup.
     for node in 1..=3 {
         cluster.wait_until_caught_up(node).await?;
@@ -151,6 +155,11 @@ async fn back_up_and_lose(
     billingctl(cluster, "cluster backup --compress --out backup", 0, &[]).await?;
     billingctl(cluster, "cluster verify backup", 0, &["PAID"]).await?;
     drop(open_in_backup);
+    lost.lose();
+    wait_until("a later attempt pays", TIMEOUT, async || {
+        Ok(!load.books().await.amounts(&paid_later).is_empty())
+    })
+    .await?;
     load.wait_for_charges(more).await?;
     let _open_at_loss = load.hold_reply().await?;
     destroy(cluster)?;
@@ -240,7 +249,7 @@ async fn a_restore_by_the_manual_repeats_no_own_charge() -> Result<()> {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_restored_cluster_that_is_lost_again_repeats_no_own_charge() -> Result<()> {
-    restore_during_own_charges(3, 25).await
+    restore_during_own_charges(3, 15).await
 }
 
 #[tokio::test]

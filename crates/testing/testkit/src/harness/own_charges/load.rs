@@ -33,7 +33,15 @@ pub struct OwnChargeLoad {
 #[must_use]
 pub struct HeldCharge {
     pub invoice_id: String,
-    _release: oneshot::Sender<()>,
+    release: oneshot::Sender<()>,
+}
+
+impl HeldCharge {
+    /// Loses the held request or reply, so that its instance reports an unknown outcome.
+    pub fn lose(self) {
+        // Fails only if the instance was killed.
+        let _ = self.release.send(());
+    }
 }
 
 impl OwnChargeLoad {
@@ -138,7 +146,7 @@ impl OwnChargeLoad {
             .with_context(|| format!("no charge to hold: {}", self.shop.last_answer()))??;
         Ok(HeldCharge {
             invoice_id,
-            _release: release,
+            release,
         })
     }
 

@@ -62,6 +62,7 @@ pub(super) struct Hold {
     pub moment: Moment,
     /// Takes the id of the invoice.
     pub began: oneshot::Sender<String>,
+    /// A message loses the connection. Without one, the charge goes on.
     pub released: oneshot::Receiver<()>,
 }
 
@@ -179,7 +180,7 @@ impl Shop {
         {
             return Err("the request is lost".into());
         }
-        self.wait_if_held(Moment::BeforePayment, &id).await;
+        self.wait_if_held(Moment::BeforePayment, &id).await?;
         let mut books = self.books.lock().await;
         let payment_id = books.charge(charge, false);
         if books.amounts(&id).len() > 1 {
@@ -187,20 +188,23 @@ impl Shop {
             self.state().violation.get_or_insert(violation);
         }
         drop(books);
-        self.wait_if_held(Moment::AfterPayment, &id).await;
+        self.wait_if_held(Moment::AfterPayment, &id).await?;
         if (number + 1).is_multiple_of(LOSE_REPLY_EVERY) {
             return Err("the reply is lost".into());
         }
         Ok(ChargeOutcome::charged(&payment_id))
     }
 
-    async fn wait_if_held(&self, moment: Moment, id: &str) {
+    async fn wait_if_held(&self, moment: Moment, id: &str) -> Result<(), AnyError> {
         let hold = self.state().hold.take_if(|hold| hold.moment == moment);
         if let Some(hold) = hold {
-            // Both fail only when the test has dropped its end, which releases the charge.
+            // Fails only if the test has given up, which releases the charge.
             let _ = hold.began.send(id.to_owned());
-            let _ = hold.released.await;
+            if hold.released.await.is_ok() {
+                return Err("the connection is lost".into());
+            }
         }
+        Ok(())
     }
 
     async fn look_up(&self, attempt: LookUp) -> Result<LookUpOutcome, AnyError> {
