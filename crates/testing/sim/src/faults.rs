@@ -207,6 +207,13 @@ impl Faults {
         ));
     }
 
+    /// Cuts a client off from all nodes for this long.
+    pub fn cut_off_client(&mut self, world: &mut World, name: &str, lasts: Duration) {
+        for id in world.node_ids() {
+            self.cut(world, name, &node_name(id), lasts);
+        }
+    }
+
     /// Injects a fault of this kind with a random target, often the leader, and schedules its end
     /// if it lasts. Does nothing when the fault is impossible at the moment.
     pub fn bring(&mut self, world: &mut World, kind: Kind) -> Result<()> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use billing_core::LedgerId;
+use billing_core::{LedgerId, TtlMs};
 use billing_env::{Clock, Net};
 use billing_server::node::{BootstrapConfig, FailStop, Node, NodeConfig};
 use billing_server::raft::{Offload, Peer};
@@ -50,6 +50,8 @@ pub struct NodeMachine {
     /// damage free of background reads.
     pub scrub_every: Mutex<Option<Duration>>,
     settings: NodeSettings,
+    /// For the bootstrap.
+    ttl_max: TtlMs,
     /// The name that a new data folder gets. A restored cluster has a name of its own.
     cluster: String,
     /// The initial members; for a node that joins later, these and itself.
@@ -90,6 +92,7 @@ impl NodeMachine {
         cluster: String,
         machine: Machine,
         settings: NodeSettings,
+        ttl_max: TtlMs,
     ) -> NodeMachine {
         let mut members = members(nodes);
         members.entry(id).or_insert_with(|| peer(id));
@@ -99,6 +102,7 @@ impl NodeMachine {
             machine,
             scrub_every: Mutex::default(),
             settings,
+            ttl_max,
             cluster,
             members,
             bootstraps: id <= nodes,
@@ -184,7 +188,7 @@ impl NodeMachine {
             Some(BootstrapConfig {
                 ledger_id: LedgerId::new(LEDGER)?,
                 no_prior_charges: true,
-                ttl_max: billing_core::TtlMs::MAX,
+                ttl_max: self.ttl_max,
             })
         } else {
             None

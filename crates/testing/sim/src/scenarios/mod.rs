@@ -8,6 +8,7 @@ mod cut_off_holder;
 mod cut_off_worker;
 mod damaged_archive;
 mod duplicates;
+mod faulty_phase;
 mod half_cut;
 mod interrupted_join;
 mod late_completion;
@@ -49,12 +50,18 @@ mod waits;
 mod wall_jump;
 mod wall_split;
 
+use std::sync::LazyLock;
+
 use anyhow::Result;
 
 use crate::random::SeededRandom;
 use crate::world::{World, WorldSettings};
 
-pub use shop::{CHOICES, FailedStories, FailedStory, Nuisance, print_shrunk, story_count};
+pub use shop::{FailedStories, FailedStory, Nuisance, print_shrunk, story_count};
+
+/// What a simulated operator must do for a run to pass. A canary hides each from the operator.
+pub static CHOICES: LazyLock<Vec<&str>> =
+    LazyLock::new(|| [shop::CHOICES, own_charges::restores::STEPS].concat());
 
 /// A scenario and its world.
 pub struct Scenario {
@@ -95,7 +102,7 @@ const fn in_fast_shop(name: &'static str, run: fn(&mut World) -> Result<()>) -> 
     }
 }
 
-pub const ALL: [Scenario; 47] = [
+pub const ALL: [Scenario; 49] = [
     scenario!(swarm),
     scenario!(swarm_changes),
     scenario!(swarm_restores),
@@ -141,6 +148,16 @@ pub const ALL: [Scenario; 47] = [
     scenario!(waits, |_| callers(0)),
     scenario!(tunnel, |_| callers(0)),
     scenario!(own_charges),
+    Scenario {
+        name: "own_charges_changes",
+        settings: own_charges::changes::settings,
+        run: own_charges::changes::run,
+    },
+    Scenario {
+        name: "own_charges_restores",
+        settings: own_charges::restores::settings,
+        run: own_charges::restores::run,
+    },
     Scenario {
         name: "own_stories",
         settings: |_| callers(0),

@@ -162,24 +162,7 @@ pub(super) fn check_until_charges_allowed(
     greatest: u64,
     mut submit_again: impl FnMut(&mut World) -> Result<()>,
 ) -> Result<()> {
-    world.wait_until("the ledger is restored, and a node leads", |world| {
-        restored(world).is_some() && world.current_leader().is_some()
-    })?;
-    let (index, at) = restored(world).context("no record of the restore")?;
-    let leader = world.current_leader().context("no node leads")?;
-    let token = world.run_on_node(leader, |node| async move {
-        let read = node.read(Consistency::Stale, |ledger| ledger.token_last());
-        read.await.map(|(token, _)| token.0)
-    })??;
-    world.note(format_args!(
-        "restored at record {index}, tokens from {token}"
-    ));
-    // The next lease gets a greater token.
-    if token < greatest {
-        let what =
-            format!("tokens begin at {token} after the restore, {greatest} was granted before it");
-        return Err(broken("tokens_grow", None, what));
-    }
+    let (index, at) = wait_until_restored(world, greatest)?;
     charge_by_hand(world)?;
     // Charges that are not in the backup must have ended, and the ledger must be told of them.
     let quiet = world.guarantees.valid_for + world.guarantees.in_flight_max;
@@ -205,8 +188,37 @@ pub(super) fn check_until_charges_allowed(
         "a lease is granted again, or nothing is left to do",
         |world| granted_after(world, index).is_some() || nothing_is_under_way(world),
     )?;
+    check_leases_waited(world, index, at)
+}
+
+/// Waits for the restored cluster's leader, and returns the index and the cluster time of the
+/// restore's audit record. Fails if the token counter is below `greatest`.
+pub(super) fn wait_until_restored(world: &mut World, greatest: u64) -> Result<(u64, u64)> {
+    world.wait_until("the ledger is restored, and a node leads", |world| {
+        restored(world).is_some() && world.current_leader().is_some()
+    })?;
+    let (index, at) = restored(world).context("no record of the restore")?;
+    let leader = world.current_leader().context("no node leads")?;
+    let token = world.run_on_node(leader, |node| async move {
+        let read = node.read(Consistency::Stale, |ledger| ledger.token_last());
+        read.await.map(|(token, _)| token.0)
+    })??;
+    world.note(format_args!(
+        "restored at record {index}, tokens from {token}"
+    ));
+    // The next lease gets a greater token.
+    if token < greatest {
+        let what =
+            format!("tokens begin at {token} after the restore, {greatest} was granted before it");
+        return Err(broken("tokens_grow", None, what));
+    }
+    Ok((index, at))
+}
+
+/// Fails if a lease was granted within the longest TTL after the restore with this index and time.
+pub(super) fn check_leases_waited(world: &World, index: u64, at: u64) -> Result<()> {
     if let Some((record, granted)) = granted_after(world, index)
-        && granted < at + GRANTS_AFTER.as_millis() as u64
+        && granted < at + world.settings.ttl_max.get()
     {
         let what = format!("record {record}: granted at {granted} ms, restored at {at} ms");
         return Err(broken("one_holder", None, what));

@@ -11,8 +11,9 @@ use billing_gate::{GateConfig, Payer, Payers};
 use billing_sandbox::Faults;
 use serde_json::json;
 
+use super::faulty_phase::FaultyPhase;
 use super::steps::{bill, submit_until_done};
-use super::swarm::{self, FaultyPhase};
+use super::swarm;
 use crate::machines::webhook_sender::{NEEDS_AUTHENTICATION, WebhookSender};
 use crate::profile::Provider;
 use crate::properties::broken;

@@ -1,21 +1,19 @@
 //! Everything at once: workers charge, callers compete for leases and charge by hand, and each seed
 //! draws its kinds of faults, their times and durations. Then the faults stop, and every invoice
 //! must end well.
-//!
-//! Drawing the set of faults is swarm testing (Groce and others, ISSTA 2012): if all faults were
-//! possible in every run, some combinations would never occur.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use billing_client::v1;
 
+use super::faulty_phase::{FaultyPhase, Load};
 use super::queue::Queue;
 use super::steps::{
     bill, nothing_is_under_way, rest_callers, submit_until_done, under_way, wait_until_idle,
 };
 use crate::clock::EPOCH_S;
-use crate::faults::{Faults, Kind, open_key};
+use crate::faults::{Faults, open_key};
 use crate::machines::node::NodeSettings;
 use crate::profile::{Provider, draw_customer};
 use crate::random::SeededRandom;
@@ -74,84 +72,21 @@ pub fn run(world: &mut World) -> Result<()> {
     end(world)
 }
 
-/// The part of a run in which faults occur.
-pub(super) struct FaultyPhase {
-    submissions: Submissions,
-    kinds: Vec<Kind>,
-    pub faults: Faults,
-    /// The average pause between two faults, in ms.
-    pause_ms: u64,
-}
-
-impl FaultyPhase {
-    /// Draws the kinds of faults, each with a chance of one half. One run in eight also lets clocks
-    /// exceed the declared drift. Such a run checks for a second charge only if the provider has
-    /// single-use objects.
-    pub fn begin(world: &mut World) -> Result<FaultyPhase> {
-        if world.random.below(8) == 0 {
-            world.guarantees.clocks_keep_drift = false;
-            world.guarantees.one_charge = world.settings.provider == Provider::Objects;
-        }
-        // The operator's machine accepts tasks from its first step on.
-        world.run_for(Duration::from_millis(5))?;
-        let kinds: Vec<Kind> = Kind::ALL
-            .into_iter()
-            .filter(|_| world.random.below(2) == 0)
-            .collect();
-        world.note(format_args!(
-            "faults of this seed: {kinds:?}, clocks keep drift: {}",
-            world.guarantees.clocks_keep_drift
-        ));
-        Ok(FaultyPhase {
-            submissions: Submissions::default(),
-            kinds,
-            faults: Faults::default(),
-            pause_ms: 2_000,
-        })
-    }
-
-    /// Adds this kind of fault to the run, with a chance of one half.
-    pub fn maybe_enable(&mut self, world: &World, kind: Kind) {
-        if world.random.below(2) == 0 {
-            self.kinds.push(kind);
-            world.note(format_args!("and {kind:?}"));
-        }
+impl FaultyPhase<Submissions> {
+    /// Begins a run whose invoices go to workers, or to callers that charge by hand.
+    pub fn begin(world: &mut World) -> Result<Self> {
+        FaultyPhase::with_load(world, Submissions::default(), Faults::default(), &[])
     }
 
     /// Leaves out `due_at` in invoices from now on.
     pub fn submit_due_at_once(&mut self) {
-        self.submissions.at_once = true;
-    }
-
-    /// Advances the simulation by `lasts`. Meanwhile it injects faults, ends the faults that are
-    /// due, and submits invoices. Calls `also` at each step. Faults may remain when it returns.
-    pub fn run_for(
-        &mut self,
-        world: &mut World,
-        lasts: Duration,
-        mut also: impl FnMut(&mut World) -> Result<()>,
-    ) -> Result<()> {
-        let until = world.elapsed() + lasts;
-        let mut next = world.elapsed();
-        while world.elapsed() < until {
-            self.faults.heal_due(world)?;
-            self.submissions.by_now(world)?;
-            also(world)?;
-            if world.elapsed() >= next && !self.kinds.is_empty() {
-                let kind = world.random.one_of(&self.kinds);
-                self.faults.bring(world, kind)?;
-                let pause = Duration::from_millis(50 + world.random.below(2 * self.pause_ms));
-                next = world.elapsed() + pause;
-            }
-            world.step()?;
-        }
-        Ok(())
+        self.load.at_once = true;
     }
 
     /// Submits every invoice again. Known invoices do not change.
     pub fn submit_again(&self, world: &mut World) -> Result<()> {
         let record = world.record.clone();
-        let all = self.submissions.all.clone();
+        let all = self.load.all.clone();
         let wanted = all.len() as u64;
         let job = world.start_as_operator(move |client| submit_until_done(client, record, all))?;
         let known = world.done("submit all invoices again", job)?;
@@ -180,7 +115,7 @@ pub(super) fn end(world: &mut World) -> Result<()> {
 /// Submits a few invoices at a time for the workers, some of customers who cannot pay. Where
 /// callers charge by hand it submits all invoices at once.
 #[derive(Default)]
-struct Submissions {
+pub(super) struct Submissions {
     next: Duration,
     number: u64,
     /// Invoices have no `due_at`, so each is due when it is submitted, even with a wrong wall
@@ -189,8 +124,8 @@ struct Submissions {
     all: Vec<v1::Invoice>,
 }
 
-impl Submissions {
-    fn by_now(&mut self, world: &mut World) -> Result<()> {
+impl Load for Submissions {
+    fn advance(&mut self, world: &mut World, _faults: &mut Faults) -> Result<()> {
         if world.elapsed() < self.next {
             return Ok(());
         }
@@ -227,7 +162,7 @@ impl Submissions {
 }
 
 /// Checks that a lease without keep-alives ends in time, and that its waiters are granted in order.
-fn waiters_are_served(world: &mut World) -> Result<()> {
+pub(super) fn waiters_are_served(world: &mut World) -> Result<()> {
     // The time limit applies only while clocks keep the declared drift.
     let patience = if world.guarantees.clocks_keep_drift {
         GRANT_PATIENCE

@@ -6,8 +6,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use tokio::sync::oneshot;
 
+use super::faulty_phase::{FaultyPhase, Load};
 use super::steps::{begin_add, begin_promote, begin_remove, pick, wait_until_ended};
-use super::swarm::{self, FaultyPhase};
+use super::swarm;
 use crate::faults::Kind;
 use crate::random::SeededRandom;
 use crate::world::{World, WorldSettings};
@@ -36,7 +37,11 @@ pub fn run(world: &mut World) -> Result<()> {
 }
 
 /// Runs faults and changes for some time, then ends the faults and completes the changes.
-fn run_faults(world: &mut World, faulty: &mut FaultyPhase, changes: &mut Changes) -> Result<()> {
+pub(super) fn run_faults(
+    world: &mut World,
+    faulty: &mut FaultyPhase<impl Load>,
+    changes: &mut Changes,
+) -> Result<()> {
     let lasts = world.random.between_ms(15_000, 40_000);
     faulty.run_for(world, lasts, |world| changes.advance(world))?;
     faulty.faults.heal_all(world)?;
@@ -46,7 +51,7 @@ fn run_faults(world: &mut World, faulty: &mut FaultyPhase, changes: &mut Changes
 /// The changes of the membership, in the steps of an operator: add a learner, start it, make it a
 /// voter in place of another member. Removed nodes exit.
 #[derive(Default)]
-struct Changes {
+pub(super) struct Changes {
     under_way: Option<Change>,
     /// The next change does not begin earlier.
     next: Duration,

@@ -7,13 +7,14 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use tokio::sync::oneshot;
 
+use super::faulty_phase::{FaultyPhase, Load};
 use super::restore::{
     backup_length, check_until_charges_allowed, comparable, greatest_token, lose_all, restore,
     take_backup,
 };
 use super::steps::until_done;
-use super::swarm::{self, FaultyPhase};
-use crate::faults::Kind;
+use super::swarm;
+use crate::faults::{Faults, Kind};
 use crate::random::SeededRandom;
 use crate::world::{World, WorldSettings};
 
@@ -37,44 +38,49 @@ pub fn run(world: &mut World) -> Result<()> {
     let mut faulty = FaultyPhase::begin(world)?;
     faulty.submit_due_at_once();
     faulty.maybe_enable(world, Kind::ReadsFail);
-    run_faults(world, &mut faulty, 2_000, 20_000)?;
+    faulty.run_between_ms(world, 2_000, 20_000)?;
     let file = back_up(world, &mut faulty)?;
     let kept = backup_length(&file)?;
     world.note(format_args!("a backup holds {kept} records"));
     let mut greatest = 0;
     // One run in three loses all disks twice.
     for attempt in 0..=world.random.below(3) / 2 {
-        run_faults(world, &mut faulty, 500, 30_000)?;
-        world.wait_until("the backup is of what is known", |world| {
-            world.records().len() as u64 >= kept
-        })?;
-        lose_all(world)?;
+        faulty.run_between_ms(world, 500, 30_000)?;
+        lose_cluster(world, &mut faulty.faults, kept)?;
         greatest = greatest.max(greatest_token(world));
-        faulty.faults.nodes_are_lost(world);
-        run_faults(world, &mut faulty, 0, 20_000)?;
-        faulty.faults.let_arrive(world)?;
-        world.run_for(ALL_ARRIVED)?;
+        faulty.run_between_ms(world, 0, 20_000)?;
+        let_last_messages_arrive(world, &mut faulty.faults)?;
         restore(world, &file, kept, u8::try_from(attempt)?)?;
-        run_faults(world, &mut faulty, 1_000, 30_000)?;
+        faulty.run_between_ms(world, 1_000, 30_000)?;
         faulty.faults.heal_all(world)?;
         check_until_charges_allowed(world, greatest, |world| faulty.submit_again(world))?;
     }
-    run_faults(world, &mut faulty, 15_000, 40_000)?;
+    faulty.run_between_ms(world, 15_000, 40_000)?;
     faulty.faults.heal_all(world)?;
     world.wait_for_leader(&world.node_ids())?;
     swarm::end(world)
 }
 
-fn run_faults(world: &mut World, faulty: &mut FaultyPhase, from_ms: u64, to_ms: u64) -> Result<()> {
-    let lasts = world.random.between_ms(from_ms, to_ms);
-    faulty.run_for(world, lasts, |_| Ok(()))
+/// Crashes all nodes for good, once the driver has seen the backup's `kept` records.
+pub(super) fn lose_cluster(world: &mut World, faults: &mut Faults, kept: u64) -> Result<()> {
+    world.wait_until("the backup is of what is known", |world| {
+        world.records().len() as u64 >= kept
+    })?;
+    lose_all(world)?;
+    faults.nodes_are_lost(world);
+    Ok(())
+}
+
+/// Waits until no message of the lost nodes is on its way.
+pub(super) fn let_last_messages_arrive(world: &mut World, faults: &mut Faults) -> Result<()> {
+    faults.let_arrive(world)?;
+    world.run_for(ALL_ARRIVED)
 }
 
 /// Takes a backup during the faults. If they prevent it, ends the faults first.
-fn back_up(world: &mut World, faulty: &mut FaultyPhase) -> Result<Vec<u8>> {
+pub(super) fn back_up(world: &mut World, faulty: &mut FaultyPhase<impl Load>) -> Result<Vec<u8>> {
     let mut job = world.start_as_operator(|client| until_done(client, take_backup))?;
-    let lasts = world.random.between_ms(5_000, 30_000);
-    faulty.run_for(world, lasts, |_| Ok(()))?;
+    faulty.run_between_ms(world, 5_000, 30_000)?;
     match job.try_recv() {
         Ok(file) => Ok(file),
         Err(oneshot::error::TryRecvError::Empty) => {

@@ -208,6 +208,7 @@ impl World {
             running.map_or(LEDGER.to_owned(), |status| status.cluster),
             machine,
             self.settings.node,
+            self.settings.ttl_max,
         ));
         add_host(&mut self.sim, &node_name(id), &host, NodeMachine::run);
         self.hosts.insert(id, host);
@@ -787,10 +788,15 @@ impl World {
     /// that within [`BLIND_FOR`] after a node's own exit, whose last records may be unread.
     pub fn all_lost(&mut self) -> Result<()> {
         self.note(format_args!("every disk is lost"));
-        match self.blind {
-            Some((_, until)) if self.sim.elapsed() < until => Ok(()),
-            _ => self.check_all(|property, end| property.lost(end)),
+        if self.may_lack_records() {
+            return Ok(());
         }
+        self.check_all(|property, end| property.lost(end))
+    }
+
+    /// Whether a node has exited by itself so recently that its last records may be unread.
+    pub fn may_lack_records(&self) -> bool {
+        self.blind.is_some_and(|(_, until)| self.elapsed() < until)
     }
 
     /// Rewinds the records, the replay and the properties to a backup of the first `kept` records,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use billing_core::TtlMs;
 use billing_gate::GateConfig;
 
 use crate::machines::node::NodeSettings;
@@ -15,6 +16,8 @@ pub struct WorldSettings {
     pub callers: u64,
     pub provider: Provider,
     pub node: NodeSettings,
+    /// The longest TTL of a lease. A restored cluster grants none for this long.
+    pub ttl_max: TtlMs,
     /// How many plain locks, and how many invoices to charge without a gate, the callers share.
     pub locks: u64,
     pub by_hand: u64,
@@ -31,7 +34,7 @@ pub struct WorldSettings {
     pub live: bool,
     /// Each message takes one tick, and the provider answers at once and has no rate limit.
     pub fast: bool,
-    /// For a canary: the shop's operator does not see the choices with this action.
+    /// For a canary: the operator leaves out this one of `scenarios::CHOICES`.
     pub hidden_choice: Option<String>,
 }
 
@@ -55,6 +58,7 @@ impl Default for WorldSettings {
                 snapshot_every: 200,
                 log_kept: 50,
             },
+            ttl_max: TtlMs::MAX,
             locks: 3,
             by_hand: 0,
             worker_ttl: Duration::from_secs(3),

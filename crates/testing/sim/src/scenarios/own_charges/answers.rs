@@ -50,7 +50,7 @@ pub async fn answer_as_application(
 pub async fn run_operator(client: Client, company: Arc<Company>) {
     loop {
         client.env().clock.sleep(VISIT_EVERY).await;
-        if company.phase() == Phase::NoAnswers {
+        if company.phase() == Phase::NoAnswers || company.is_stopped() {
             continue;
         }
         let Ok(listed) = list(&client).await else {

@@ -29,7 +29,12 @@ impl Status {
 
     /// Whether the customer has paid, or still may.
     pub fn is_live(self) -> bool {
-        self.is_paid() || matches!(self, Status::Pending | Status::WillRetry)
+        self.is_paid() || self.is_running()
+    }
+
+    /// Whether the provider has not decided yet.
+    pub fn is_running(self) -> bool {
+        matches!(self, Status::Pending | Status::WillRetry)
     }
 }
 
@@ -72,6 +77,11 @@ impl Payment {
     pub fn was_presented_again(&self) -> bool {
         let mut later = self.history.iter().skip(1);
         later.any(|(_, status)| *status == Status::Pending)
+    }
+
+    /// The payment as it was after each change, the oldest first.
+    pub fn stages(&self) -> impl Iterator<Item = Payment> {
+        self.history.iter().filter_map(|(at, _)| self.as_of(*at))
     }
 
     /// The payment as it was at this time. None: it did not exist yet.

@@ -4,15 +4,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use billing_client::Permission;
+use billing_client::{OwnCharge, Permission};
 use parking_lot::Mutex;
 
 use super::books::Status;
-use super::debt::{Answerer, Change, Debt};
+use super::debt::{Answerer, Change, Debt, FEE};
 use super::events::{Event, Events};
 use super::provider::{ARRIVAL_MAX, Provider};
 use super::setup::Setup;
-use crate::random::SeededRandom;
 use crate::record::RunRecord;
 use crate::world::World;
 
@@ -53,8 +52,8 @@ pub struct FunctionCall {
     pub entered_at: Duration,
     /// None: the function still runs, so it may still send.
     pub ended_at: Option<Duration>,
-    /// The function has returned, and the ledger has confirmed its report.
-    pub is_reported: bool,
+    /// When the ledger has confirmed the report of the function's result.
+    pub reported_at: Option<Duration>,
 }
 
 pub struct Company {
@@ -66,6 +65,8 @@ pub struct Company {
 
 struct State {
     phase: Phase,
+    /// For a restore, the instances are stopped, and no person answers questions.
+    is_stopped: bool,
     debts: Vec<Debt>,
     calls: Vec<FunctionCall>,
     /// With the name of the instance.
@@ -75,6 +76,8 @@ struct State {
     issued_at: BTreeMap<String, Duration>,
     /// By invoice: when the ledger first confirmed its fee or its cancellation.
     told_at: BTreeMap<String, Duration>,
+    /// By invoice: when the ledger confirmed a credit note for its fee.
+    waived_at: BTreeMap<String, Duration>,
 }
 
 impl Company {
@@ -86,12 +89,14 @@ impl Company {
             record: world.record.clone(),
             state: Mutex::new(State {
                 phase: Phase::Faults,
+                is_stopped: false,
                 debts: Vec::new(),
                 calls: Vec::new(),
                 mishaps: Vec::new(),
                 changes: BTreeMap::new(),
                 issued_at: BTreeMap::new(),
                 told_at: BTreeMap::new(),
+                waived_at: BTreeMap::new(),
             }),
         }
     }
@@ -104,9 +109,20 @@ impl Company {
         self.state.lock().phase = phase;
     }
 
-    pub fn issue_invoice(&self, random: &SeededRandom) -> Debt {
+    pub fn is_stopped(&self) -> bool {
+        self.state.lock().is_stopped
+    }
+
+    /// While this is set, no new process of an instance begins its work.
+    pub fn set_stopped(&self, is_stopped: bool) {
+        self.state.lock().is_stopped = is_stopped;
+        self.note(format_args!("the application is stopped: {is_stopped}"));
+    }
+
+    pub fn issue_invoice(&self, world: &World) -> Debt {
         let mut state = self.state.lock();
-        let debt = Debt::draw(state.debts.len() as u64 + 1, random);
+        let number = state.debts.len() as u64 + 1;
+        let debt = Debt::draw(number, &world.random, world.guarantees.clocks_keep_drift);
         self.record.note(format_args!("issued: {debt:?}"));
         self.provider.open_account(&debt);
         state.issued_at.insert(debt.id.clone(), self.record.now());
@@ -138,6 +154,38 @@ impl Company {
     /// Whether the invoice was issued at least this long ago.
     pub fn is_older(&self, debt: &Debt, age: Duration) -> bool {
         self.state.lock().issued_at[&debt.id] + age <= self.record.now()
+    }
+
+    /// Whether the invoice has its fee by now.
+    pub fn has_fee(&self, debt: &Debt) -> bool {
+        matches!(debt.change, Some(Change::Fee(after)) if self.is_older(debt, after))
+    }
+
+    /// What an instance with this setup passes to the client. `has_fee`: it has read the invoice
+    /// with its fee.
+    pub fn charge_of(&self, debt: &Debt, setup: &Setup, has_fee: bool) -> OwnCharge {
+        match debt.change {
+            None => setup.charge(&debt.id, debt.amount),
+            Some(_) if has_fee => setup
+                .charge(&debt.id, debt.amount + FEE)
+                .version(2)
+                .amount_minor(self.owed_with_fee(debt, self.record.now()).cast_signed()),
+            Some(_) => setup.charge(&debt.id, debt.amount).version(1),
+        }
+    }
+
+    /// Notes that the ledger has confirmed a credit note for the invoice's fee.
+    pub fn note_fee_waived(&self, debt: &Debt) {
+        let mut state = self.state.lock();
+        state.waived_at.insert(debt.id.clone(), self.record.now());
+    }
+
+    /// What version 2 of the invoice asks for at this time.
+    pub fn owed_with_fee(&self, debt: &Debt, time: Duration) -> u64 {
+        match self.state.lock().waived_at.get(&debt.id) {
+            Some(waived_at) if *waived_at <= time => debt.amount,
+            _ => debt.amount + FEE,
+        }
     }
 
     /// Notes that the ledger has confirmed the invoice's fee or its cancellation.
@@ -174,7 +222,7 @@ impl Company {
             asked_at,
             entered_at: self.record.now(),
             ended_at: None,
-            is_reported: false,
+            reported_at: None,
         });
         RunningFunction {
             company: self,
@@ -186,7 +234,7 @@ impl Company {
     pub fn note_reported(&self, token: u64) {
         let mut state = self.state.lock();
         if let Some(call) = state.calls.iter_mut().find(|call| call.token == token) {
-            call.is_reported = true;
+            call.reported_at = Some(self.record.now());
         }
     }
 

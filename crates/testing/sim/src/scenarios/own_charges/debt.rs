@@ -77,14 +77,22 @@ pub struct Debt {
 }
 
 impl Debt {
-    pub fn draw(number: u64, random: &SeededRandom) -> Debt {
+    /// Draws an invoice. Look-ups and keys rely on measured times, so it has neither unless the
+    /// clocks keep the declared drift.
+    pub fn draw(number: u64, random: &SeededRandom, clocks_keep_drift: bool) -> Debt {
         let method = match random.below(12) {
             0 => Method::EmptyCard,
             1 => Method::LostCard,
             2..7 => Method::Card,
             _ => Method::Debit,
         };
-        let setups = draw_setups(random);
+        let mut setups = draw_setups(random);
+        if !clocks_keep_drift {
+            for setup in &mut setups {
+                setup.look_up = None;
+                setup.keys_honoured = None;
+            }
+        }
         let all_look_up = setups.iter().all(|setup| {
             setup.look_up.is_some() && setup.sends_reference == setups[0].sends_reference
         });

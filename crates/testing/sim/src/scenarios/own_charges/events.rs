@@ -6,65 +6,87 @@ use std::sync::Arc;
 use billing_core::{AuditEvent, FencingToken};
 use parking_lot::Mutex;
 
+use super::holders::is_of_lock;
 use crate::record::RunRecord;
 use crate::replay::SeenRecord;
 
 macro_rules! events {
-    ($($name:ident,)*) => {
+    ($($(#[$doc:meta])+ $group:ident { $($name:ident,)* })*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Event {
-            $($name,)*
+            $($($name,)*)*
         }
 
-        const ALL: &[Event] = &[$(Event::$name,)*];
+        $($(#[$doc])+ pub const $group: &[Event] = &[$(Event::$name,)*];)*
     };
 }
 
 events! {
-    KilledAfterChargeWithKeys,
-    KilledAfterChargeWithoutKeys,
-    PermissionFromRepeatedBegin,
-    PermissionUnderAcquiredLease,
-    PermissionGivenBack,
-    ContinuedWithKey,
-    SentAfterWindow,
-    LateReport,
-    UnknownAfterNotCharged,
-    FunctionFailed,
-    FunctionPanicked,
-    FunctionCancelled,
-    NotSent,
-    LibraryHidRequest,
-    KeyKept,
-    UnsentKeyLookedUp,
-    Declined,
-    Pending,
-    FailureEndedAttempt,
-    RetriedByProvider,
-    PresentedAgain,
-    Returned,
-    Refunded,
-    WebhookRepeated,
-    WebhookOvertaken,
-    LookUpRaised,
-    LookUpAnsweredLate,
-    LookUpFoundCharge,
-    LookUpFoundPending,
-    LookUpFoundFailure,
-    LookUpEndedAttempt,
-    ListedAfterFaults,
-    ApplicationFoundCharge,
-    ApplicationFoundNothing,
-    OperatorFoundCharge,
-    OperatorFoundNothing,
-    OperatorCheckedPayment,
-    OperatorRetried,
-    OutdatedCallRefused,
-    FeeWaitedForAttempt,
-    FeeCameAfterPayment,
-    CancelledBeforeBegin,
-    CancelledDuringCharge,
-    ApplicationRetried,
+    /// The events of `own_charges`, which its variants have too.
+    ALWAYS {
+        KilledAfterChargeWithKeys,
+        KilledAfterChargeWithoutKeys,
+        PermissionFromRepeatedBegin,
+        PermissionUnderAcquiredLease,
+        PermissionGivenBack,
+        ContinuedWithKey,
+        SentAfterWindow,
+        LateReport,
+        UnknownAfterNotCharged,
+        FunctionFailed,
+        FunctionPanicked,
+        FunctionCancelled,
+        NotSent,
+        LibraryHidRequest,
+        KeyKept,
+        UnsentKeyLookedUp,
+        Declined,
+        Pending,
+        FailureEndedAttempt,
+        RetriedByProvider,
+        PresentedAgain,
+        Returned,
+        Refunded,
+        WebhookRepeated,
+        WebhookOvertaken,
+        LookUpRaised,
+        LookUpAnsweredLate,
+        LookUpFoundCharge,
+        LookUpFoundPending,
+        LookUpFoundFailure,
+        LookUpEndedAttempt,
+        ListedAfterFaults,
+        ApplicationFoundCharge,
+        ApplicationFoundNothing,
+        OperatorFoundCharge,
+        OperatorFoundNothing,
+        OperatorCheckedPayment,
+        OperatorRetried,
+        OutdatedCallRefused,
+        FeeWaitedForAttempt,
+        FeeCameAfterPayment,
+        CancelledBeforeBegin,
+        CancelledDuringCharge,
+        ApplicationRetried,
+        PlainLeaseGranted,
+        PlainLeaseReleased,
+        PlainLeaseLost,
+    }
+    /// The events that only `own_charges_changes` has.
+    WITH_CHANGES {
+        MemberAdded,
+        MemberRemoved,
+    }
+    /// The events that only `own_charges_restores` has.
+    WITH_RESTORE {
+        InvoiceLost,
+        PaymentLost,
+        RunningDebitLost,
+        ReturnLost,
+        OpenAttemptRestored,
+        LateFeeWaived,
+        PermittedAfterRestore,
+    }
 }
 
 /// Clones share their counts.
@@ -76,17 +98,16 @@ pub struct Events {
 
 impl Events {
     pub fn new(record: RunRecord) -> Events {
-        let counts = ALL.iter().map(|event| (*event, 0)).collect();
         Events {
             record,
-            counts: Arc::new(Mutex::new(counts)),
+            counts: Arc::default(),
         }
     }
 
-    /// Counts the event, and adds it to the trace.
-    pub fn count(&self, event: Event, invoice: &str) {
+    /// Counts the event of an invoice, a lease or a node, and adds it to the trace.
+    pub fn count(&self, event: Event, subject: &str) {
         *self.counts.lock().entry(event).or_default() += 1;
-        self.record.note(format_args!("{invoice}: {event:?}"));
+        self.record.note(format_args!("{subject}: {event:?}"));
     }
 
     /// Counts the events that only the audit log shows.
@@ -94,9 +115,17 @@ impl Events {
         let mut ended_leases = BTreeSet::new();
         let mut begun = BTreeSet::new();
         let mut resolved = BTreeSet::new();
-        for record in records.iter().map(|seen| &seen.record) {
+        for seen in records {
+            let record = &seen.record;
             let has_no_token = record.token == FencingToken::NONE;
             let event = match &record.what {
+                AuditEvent::Acquired { .. } if is_of_lock(seen) => Some(Event::PlainLeaseGranted),
+                AuditEvent::Released { .. } if is_of_lock(seen) => Some(Event::PlainLeaseReleased),
+                AuditEvent::LeaseExpired { .. } | AuditEvent::SessionLost { .. }
+                    if is_of_lock(seen) =>
+                {
+                    Some(Event::PlainLeaseLost)
+                }
                 AuditEvent::LeaseExpired { .. }
                 | AuditEvent::SessionLost { .. }
                 | AuditEvent::ForceReleased { .. } => {
@@ -131,9 +160,10 @@ impl Events {
         }
     }
 
-    /// Adds all counts to the trace, where `tests/smoke.rs` reads them.
-    pub fn note_counts(&self) {
-        for (event, count) in self.counts.lock().iter() {
+    /// Adds the counts of these events to the trace, where `tests/smoke.rs` reads them.
+    pub fn note_counts(&self, events: &[Event]) {
+        for event in events {
+            let count = self.counts.lock().get(event).copied().unwrap_or(0);
             self.record.note(format_args!("counted {event:?}: {count}"));
         }
     }

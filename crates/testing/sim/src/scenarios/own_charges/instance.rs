@@ -18,7 +18,7 @@ use futures::FutureExt;
 use super::answers;
 use super::books::{Request, Status};
 use super::company::{Company, Mishap, Phase};
-use super::debt::{Change, Debt, FEE, Method};
+use super::debt::{Change, Debt, Method};
 use super::events::Event;
 use super::lost_replies::LossyNet;
 use super::provider::Delivery;
@@ -61,6 +61,9 @@ impl Instance {
 
     /// Runs one process, with a task for each invoice. It remembers nothing of earlier processes.
     pub async fn run(self: Arc<Instance>) -> turmoil::Result {
+        while self.company.is_stopped() {
+            self.machine.clock.sleep(SCAN_EVERY).await;
+        }
         let net = LossyNet::new(self.machine.clone(), self.company.clone());
         let env = Env {
             net: Arc::new(net.clone()),
@@ -159,11 +162,6 @@ impl Process {
         }
     }
 
-    /// Whether the invoice has its fee by now.
-    fn has_fee(&self, debt: &Debt) -> bool {
-        matches!(debt.change, Some(Change::Fee(after)) if self.company.is_older(debt, after))
-    }
-
     /// Notes what the ledger has made of a call's version.
     fn note_version(&self, call: &Call<'_>, state: &ChargeState) {
         let debt = call.debt;
@@ -190,7 +188,7 @@ impl Process {
             let call = Call {
                 debt: &debt,
                 setup,
-                has_fee: self.has_fee(&debt) && !self.happens(OLD_DATA_ONE_IN),
+                has_fee: self.company.has_fee(&debt) && !self.happens(OLD_DATA_ONE_IN),
                 asked_at: self.machine.record.now(),
             };
             let Some(state) = self.call_block(&call).await else {
@@ -200,7 +198,7 @@ impl Process {
             match state.reason() {
                 ChargeReason::Paid => {
                     while self.company.changes(&debt) == changes
-                        && self.has_fee(&debt) == call.has_fee
+                        && self.company.has_fee(&debt) == call.has_fee
                     {
                         self.machine.clock.sleep(pause).await;
                     }
@@ -226,11 +224,7 @@ impl Process {
     /// Calls the block once. None: the call has failed, has panicked or was cancelled.
     async fn call_block(&self, call: &Call<'_>) -> Option<ChargeState> {
         let debt = call.debt;
-        let mut charge = match debt.change {
-            None => call.setup.charge(&debt.id, debt.amount),
-            Some(_) if call.has_fee => call.setup.charge(&debt.id, debt.amount + FEE).version(2),
-            Some(_) => call.setup.charge(&debt.id, debt.amount).version(1),
-        };
+        let mut charge = self.company.charge_of(debt, &call.setup, call.has_fee);
         let lease = self.maybe_acquire(debt).await;
         if let Some(lease) = &lease {
             charge = charge.under_lease(lease.token());

@@ -11,7 +11,7 @@ use billing_core::AuditEvent;
 use super::answers::{is_of, list, names};
 use super::books::{Books, Status};
 use super::company::{Company, FunctionCall};
-use super::debt::{Change, Debt, FEE};
+use super::debt::{Change, Debt};
 use super::events::Event;
 use super::setup::{SEND_WINDOW, Search};
 use crate::properties::broken;
@@ -36,6 +36,28 @@ pub struct Verdict {
 }
 
 impl Verdict {
+    /// The recorded total. None: the ledger does not have the invoice.
+    pub fn total(&self) -> Option<u64> {
+        let stated = self.invoice.invoice.as_ref()?;
+        Some(stated.amount_minor.cast_unsigned())
+    }
+
+    /// Whether the ledger has this payment as pending.
+    pub fn has_pending(&self, payment_id: &str) -> bool {
+        let mut pending = self
+            .collection
+            .own_charge
+            .iter()
+            .flat_map(|own| &own.pending);
+        pending.any(|pending| pending.payment_id == payment_id)
+    }
+
+    /// Whether the ledger has this payment as failed or returned.
+    pub fn has_lost(&self, payment_id: &str) -> bool {
+        let mut lost = self.collection.own_charge.iter().flat_map(|own| &own.lost);
+        lost.any(|lost| lost.payment_id == payment_id)
+    }
+
     fn is_paid(&self) -> bool {
         self.invoice.status() == InvoiceStatus::Paid && !self.is_listed
     }
@@ -100,9 +122,11 @@ fn check_change_is_told(
         return Ok(());
     };
     let wrong = |what| Err(broken("change_is_told", Some(&debt.id), what));
-    let owed = (!company.is_cancelled(debt)).then_some(debt.amount + FEE);
+    let owed_at = |time| (!company.is_cancelled(debt)).then(|| company.owed_with_fee(debt, time));
     let is_wrong = |call: &&FunctionCall| {
-        call.invoice == debt.id && call.asked_at > told_at && Some(call.amount) != owed
+        call.invoice == debt.id
+            && call.asked_at > told_at
+            && Some(call.amount) != owed_at(call.asked_at)
     };
     if let Some(call) = company.calls().iter().find(is_wrong) {
         let FunctionCall {
@@ -112,7 +136,7 @@ fn check_change_is_told(
             "told at {told_at:?}, and permitted {amount} at {entered_at:?}"
         ));
     }
-    match (books.paid(), owed) {
+    match (books.paid(), owed_at(Duration::MAX)) {
         (Some(paid), Some(owed)) if paid.request.amount != owed && !verdict.is_listed => wrong(
             format!("{paid:?} pays {owed}, and the ledger has {verdict:?}"),
         ),
@@ -128,6 +152,7 @@ fn settles_by_itself(world: &World, company: &Company, debt: &Debt, key: &str) -
     // A search by invoice then shows that payment, and says nothing about this attempt.
     let has_other_paid = books.paid().is_some_and(|paid| paid.request.key != key);
     let sees_attempt = |search| search == Search::ByAttempt || !has_other_paid;
+    let forgotten = world.record.forgotten();
     let is_settled_by_look_up = |permission: &SeenRecord| {
         let token = permission.record.token.0;
         calls.iter().any(|call| {
@@ -135,7 +160,9 @@ fn settles_by_itself(world: &World, company: &Company, debt: &Debt, key: &str) -
                 setup.look_up.is_some_and(sees_attempt)
                     && setup.sends_reference == call.sends_reference
             });
-            call.token == token && call.is_reported && can_look_up
+            // A restore may have lost the report.
+            let is_reported = call.reported_at.is_some_and(|at| !forgotten.heard_at(at));
+            call.token == token && is_reported && can_look_up
         })
     };
     let mut payments = books.payments().iter();
@@ -155,6 +182,7 @@ fn permissions<'a>(world: &'a World, invoice: &str) -> impl Iterator<Item = &'a 
 /// first retry.
 fn check_returns_wait(world: &World, company: &Company) -> Result<()> {
     let calls = company.calls();
+    let forgotten = world.record.forgotten();
     for debt in company.debts() {
         let records = world.records().iter().filter(|seen| seen.is_of(&debt.id));
         let retries = records.filter(|seen| {
@@ -175,7 +203,13 @@ fn check_returns_wait(world: &World, company: &Company) -> Result<()> {
         let Some(heard_at) = company.provider.return_heard_at(&debt) else {
             continue;
         };
-        let mut calls = calls.iter().filter(|call| call.invoice == debt.id);
+        // A restore may have lost a retry together with the attempts after it.
+        let may_follow_lost_retry = |call: &FunctionCall| {
+            debt.change == Some(Change::Retry) && forgotten.heard_at(call.entered_at)
+        };
+        let mut calls = calls
+            .iter()
+            .filter(|call| call.invoice == debt.id && !may_follow_lost_retry(call));
         if let Some(call) = calls.find(|call| call.asked_at > heard_at && !call.is_continued) {
             let what = format!(
                 "a return was reported at {heard_at:?}, and an attempt has begun at {:?}",
@@ -259,8 +293,8 @@ pub fn read_verdicts(world: &mut World, ids: Vec<String>) -> Result<Vec<Verdict>
 }
 
 /// The property `ledger_matches_books`: an invoice that is not listed has exactly the money and the
-/// refunds of the books. A payment that counts has the recorded total, and the ledger asks for no
-/// refund unless the invoice was cancelled.
+/// refunds of the books. A payment that counts has the recorded total less any credit note, and
+/// the ledger asks for no refund unless the invoice was cancelled.
 pub fn check_books(books: &Books, verdict: &Verdict) -> Result<()> {
     let balance = &verdict.balance;
     let has_its_money = books.paid().is_some_and(|paid| {
@@ -276,7 +310,7 @@ pub fn check_books(books: &Books, verdict: &Verdict) -> Result<()> {
             && balance.refunded_minor == refunded.cast_signed()
     });
     let total = verdict.invoice.invoice.as_ref();
-    let total = total.map(|stated| stated.amount_minor);
+    let total = total.map(|stated| stated.amount_minor - balance.credited_minor);
     let mut live = books
         .payments()
         .iter()
@@ -303,16 +337,22 @@ pub fn check_books(books: &Books, verdict: &Verdict) -> Result<()> {
 }
 
 /// The property `function_needs_permission`: the block enters the charge function once at most for
-/// each permission in the audit log, and within its send window.
-fn check_function_calls(world: &World, company: &Company) -> Result<()> {
+/// each permission in the audit log, and within its send window if the clocks keep the declared
+/// drift. To be called before a restore too, because it cannot check the calls that one has lost.
+pub fn check_function_calls(world: &World, company: &Company) -> Result<()> {
     let mut used = BTreeSet::new();
+    let forgotten = world.record.forgotten();
     for call in company.calls() {
+        if forgotten.heard_at(call.entered_at) {
+            continue;
+        }
         let permission =
             permissions(world, &call.invoice).find(|seen| seen.record.token.0 == call.token);
         // Clocks may drift by 1 % each.
         let until = permission.map(|seen| seen.at + SEND_WINDOW.mul_f64(1.02));
         let is_first = used.insert(call.token);
-        if !is_first || until.is_none_or(|until| call.entered_at > until) {
+        let is_late = |until| world.guarantees.clocks_keep_drift && call.entered_at > until;
+        if !is_first || until.is_none_or(is_late) {
             let what = format!(
                 "entered at {:?} with token {}; first use: {is_first}, permitted until {until:?}",
                 call.entered_at, call.token

@@ -1,0 +1,173 @@
+//! Tells a restored ledger what it has lost, by "Before you allow charges" in docs/operate/backup.md.
+//! Uses only the application's records and the provider's export.
+//!
+//! `billingctl` does not run in the simulation, so this file turns the export into news as
+//! `billingctl charge resolve --file` does.
+
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use billing_client::{ChargeError, Client, Failure, OwnEntry, PaymentNews, Rejection};
+
+use super::books::{Payment, Status};
+use super::company::Company;
+use super::debt::{Debt, FEE};
+use super::events::Event;
+use super::judge::{Verdict, read_verdicts};
+use super::setup::{CURRENCY, dated_news_of, failure, news_of, not_sent};
+use crate::scenarios::steps::insist;
+use crate::world::World;
+
+/// Step 2: states these invoices with their versions and cancellations. Returns those that the
+/// ledger has refused.
+pub fn state_invoices(
+    world: &mut World,
+    company: &Arc<Company>,
+    debts: Vec<Debt>,
+) -> Result<Vec<Debt>> {
+    let mut refused = Vec::new();
+    for debt in debts {
+        let shared = company.clone();
+        let stated = debt.clone();
+        let answer = insist(world, "state an invoice", async move |client| {
+            keep_refusal(state(&client, &shared, &stated).await)
+        })?;
+        if let Err(rejection) = answer {
+            world.note(format_args!("{} is refused: {rejection}", debt.id));
+            refused.push(debt);
+        }
+    }
+    Ok(refused)
+}
+
+/// The manual's function `state`.
+async fn state(client: &Client, company: &Company, debt: &Debt) -> Result<(), Failure> {
+    let has_fee = company.has_fee(debt);
+    let charge = company.charge_of(debt, &debt.setups[0], has_fee);
+    let send = async |_| Ok(not_sent("a restore"));
+    // No other error can occur without a permission, and the properties report a permission.
+    if let Err(ChargeError::NotBegun(failure)) = client.charge_once(&charge, "restore", send).await
+    {
+        return Err(failure);
+    }
+    if has_fee {
+        company.note_told(debt);
+    }
+    if company.is_cancelled(debt) {
+        client.cancel_own_invoice(&debt.id, "void").await?;
+    }
+    Ok(())
+}
+
+/// Makes a refusal the result of a request, so that only other failures are retried.
+fn keep_refusal<T>(answer: Result<T, Failure>) -> Result<Result<T, Rejection>, Failure> {
+    match answer {
+        Ok(answer) => Ok(Ok(answer)),
+        Err(Failure::Rejected(rejection)) => Ok(Err(rejection)),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// The provider's payments at one moment, the oldest of each invoice first.
+pub struct Export(Vec<Payment>);
+
+impl Export {
+    /// Exports all payments, because a run is shorter than the manual's hour.
+    pub fn take(company: &Company) -> Export {
+        let mut payments = Vec::new();
+        for debt in company.debts() {
+            payments.extend_from_slice(company.provider.books(&debt).payments());
+        }
+        Export(payments)
+    }
+
+    /// Step 3: records each payment. Fails if the ledger refuses a line.
+    pub fn load(&self, world: &mut World) -> Result<()> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        let ids = self.0.iter().map(|payment| payment.invoice.clone());
+        let verdicts = read_verdicts(world, ids.collect())?;
+        for (payment, verdict) in self.0.iter().zip(&verdicts) {
+            let id = &payment.id;
+            world.note(format_args!("export: {id} is {:?}", payment.status()));
+            for news in news_in_export(payment, verdict) {
+                let answer = insist(world, "load the export", async move |client| {
+                    keep_refusal(client.report_payment(news.clone()).await)
+                })?;
+                answer.with_context(|| format!("a line of {id} is refused"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Step 6: waits until this export's running debits have ended, and loads them from a new
+    /// export. Leaves out those whose end a webhook reports.
+    pub fn load_ended_debits(&self, world: &mut World, company: &Company) -> Result<()> {
+        let mut ended = Vec::new();
+        for debt in company.debts() {
+            let running = self.0.iter().filter(|payment| {
+                payment.invoice == debt.id
+                    && payment.status().is_running()
+                    && debt.webhooks.only_money_back
+            });
+            for debit in running {
+                let end_of_debit = || {
+                    let books = company.provider.books(&debt);
+                    let now = books.payments().iter().find(|now| now.id == debit.id);
+                    now.filter(|now| !now.status().is_running()).cloned()
+                };
+                world.wait_until("a debit ends", |_| end_of_debit().is_some())?;
+                ended.extend(end_of_debit());
+            }
+        }
+        Export(ended).load(world)
+    }
+}
+
+/// Returns the news for a payment's lines: its newest status, and its returns and refunds. Only a
+/// first success and money that went back have a date, and an export calls no failure final.
+fn news_in_export(payment: &Payment, verdict: &Verdict) -> Vec<PaymentNews> {
+    let mut all_news = Vec::new();
+    let mut is_returned = false;
+    for stage in payment.stages() {
+        let is_newest = stage.changed_at() == payment.changed_at();
+        let news = match stage.status() {
+            Status::Succeeded if is_returned => news_of(&stage),
+            Status::Succeeded if !is_newest && verdict.has_lost(&payment.id) => continue,
+            Status::Succeeded | Status::Returned | Status::Refunded(_) => dated_news_of(&stage),
+            _ if !is_newest => continue,
+            Status::Pending | Status::WillRetry => news_of(&stage),
+            Status::Failed | Status::FailedForGood => {
+                PaymentNews::failed(&payment.invoice, &payment.id, failure())
+            }
+        };
+        is_returned |= stage.status() == Status::Returned;
+        all_news.push(news.reference(&payment.request.text));
+    }
+    all_news
+}
+
+/// Step 4: finds the invoices whose total has risen since the customer's payment began. The company
+/// does not want such a fee, so the operator records a credit note for it.
+pub fn waive_late_fees(world: &mut World, company: &Company) -> Result<()> {
+    let debts = company.debts();
+    let ids = debts.iter().map(|debt| debt.id.clone()).collect();
+    for (debt, verdict) in debts.iter().zip(read_verdicts(world, ids)?) {
+        let books = company.provider.books(debt);
+        let lacks_fee = |payment: &Payment| {
+            payment.status().is_live() && verdict.total() == Some(payment.request.amount + FEE)
+        };
+        if !books.payments().iter().any(lacks_fee) {
+            continue;
+        }
+        let id = debt.id.clone();
+        insist(world, "waive a fee", async move |client| {
+            let note = OwnEntry::new(&format!("waiver_{id}"), FEE.cast_signed(), CURRENCY);
+            client.record_own_credit_note(&id, note).await
+        })?;
+        company.note_fee_waived(debt);
+        company.count(Event::LateFeeWaived, debt);
+    }
+    Ok(())
+}
