@@ -8,12 +8,6 @@ use billing_testkit::harness::steps::{command, one_node, write_in};
 use billing_testkit::harness::{Cluster, ClusterOptions, Process, Provider, TEST_KEY};
 use tempfile::TempDir;
 
-// kills.rs, restore.rs and tls.rs import these from here.
-pub use billing_testkit::harness::steps::{
-    back_up, billingctl, code_block, python_with_client, restore, run_in, start_cluster,
-};
-pub use billing_testkit::python_with;
-
 /// A cluster and a sandbox in one temporary folder.
 pub struct TestBed {
     pub cluster: Cluster,

@@ -5,31 +5,18 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use billing_env::Env;
 use billing_testkit::harness::own_charges::{
     Fault, OwnChargeLoad, OwnChargeRun, RunOptions, Tally,
 };
+use billing_testkit::harness::steps::start_cluster;
 use billing_testkit::harness::{
     Process, Provider, TEST_KEY, TIMEOUT, binary, invoices, wait_until,
 };
 
-use crate::common::start_cluster;
+use crate::shared::random::{NODES, random_below, random_nodes};
 
-const NODES: usize = 3;
 /// A killed worker's session really expires. If a stall ends one early, its worker opens another.
 const WORKER_FLAGS: [&str; 3] = ["--until-empty", "--session-ttl", "2s"];
-
-/// A random number below `bound`.
-fn random_below(bound: u64) -> u64 {
-    Env::real().random.next_u64() % bound
-}
-
-/// One, two or all nodes, chosen at random.
-fn random_nodes() -> Vec<usize> {
-    let first = random_below(NODES as u64) as usize;
-    let count = [1, 1, 2, NODES][random_below(4) as usize];
-    (0..count).map(|nth| (first + nth) % NODES + 1).collect()
-}
 
 #[tokio::test]
 async fn own_charges_go_on_after_a_follower_the_leader_and_all_nodes_are_killed() -> Result<()> {
@@ -163,12 +150,7 @@ async fn each_invoice_is_charged_once_while_nodes_and_workers_are_killed() -> Re
     for round in 0..ROUNDS {
         // The random pause puts each kill at another moment of the run.
         tokio::time::sleep(Duration::from_millis(random_below(400))).await;
-        let first = 1 + random_below(NODES as u64) as usize;
-        // Kills one, two or all nodes.
-        let count = [1, 1, 2, NODES][random_below(4) as usize];
-        let killed: Vec<usize> = (0..count)
-            .map(|nth| (first - 1 + nth) % NODES + 1)
-            .collect();
+        let killed = random_nodes();
         let mut summary = format!("round {round}: killed nodes {killed:?}");
         for &id in &killed {
             cluster.kill(id)?;

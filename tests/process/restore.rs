@@ -2,51 +2,31 @@
 //! and the cluster is restored from a backup that is older than the last charges. The provider's
 //! books show the charges.
 
-use std::{fs, process::Command, time::Duration};
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_client::v1::{self, ChargeReason};
 use billing_client::{AcquireOptions, ChargeOutcome, Client, Failure, Rejection};
 use billing_testkit::books::ledger;
 use billing_testkit::harness::own_charges::{OwnChargeLoad, load_invoice};
+use billing_testkit::harness::steps::{
+    back_up, billingctl, restore, run_in, start_cluster as start_nodes,
+};
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Finished, Provider, TIMEOUT, binary, invoices, run, wait_for,
-    wait_until,
+    Cluster, ClusterOptions, Finished, Provider, TIMEOUT, binary, invoices, run, wait_until,
 };
 use futures::TryStreamExt;
-use tempfile::TempDir;
 
-use crate::common::{back_up, billingctl, restore, run_in, start_cluster as start_nodes};
+use crate::shared::disaster::{TTL, destroy, next_token, start_cluster, submit_to_all_nodes};
 
 const INVOICES: usize = 60;
-/// The ledger's longest TTL, which is also the workers' TTL. A restored cluster grants no lease for
-/// this time.
-const TTL: Duration = Duration::from_secs(2);
 const WORKER_FLAGS: [&str; 3] = ["--session-ttl", "2s", "--until-empty"];
 /// The restore id of nodes that are restored one by one.
 const RESTORE_ID: &str = "00000000000000f1";
 /// Longer than the leader lease and an election timeout together.
 const ELECTED_WITHIN: Duration = Duration::from_secs(3);
-
-/// Starts a cluster of three nodes with `count` invoices.
-async fn start_cluster(count: usize) -> Result<(TempDir, Cluster)> {
-    let folder = tempfile::tempdir()?;
-    let mut options = ClusterOptions::new(folder.path());
-    options.bootstrap_flags = vec!["--ttl-max=2s".to_owned()];
-    let mut cluster = Cluster::start(options).await?;
-    submit_to_all_nodes(&mut cluster, count).await?;
-    Ok((folder, cluster))
-}
-
-/// Submits `count` invoices and waits until every node has them, because a follower may serve the
-/// next backup or snapshot.
-async fn submit_to_all_nodes(cluster: &mut Cluster, count: usize) -> Result<()> {
-    cluster.submit(invoices(count)).await?;
-    for node in 1..=3 {
-        cluster.wait_until_caught_up(node).await?;
-    }
-    Ok(())
-}
 
 /// Runs `billingd restore ARGUMENTS` for a node of the lost cluster, into its usual data folder.
 fn restore_node(lost: &Cluster, id: usize, arguments: &str) -> Result<Finished> {
@@ -60,46 +40,11 @@ fn restore_node(lost: &Cluster, id: usize, arguments: &str) -> Result<Finished> 
     )
 }
 
-/// Kills all nodes and deletes their data.
-fn destroy(cluster: &mut Cluster) -> Result<()> {
-    for node in 1..=3 {
-        cluster.kill(node)?;
-        fs::remove_dir_all(cluster.data(node))?;
-    }
-    Ok(())
-}
-
 /// Starts the restored nodes in the folder and at the addresses of the lost ones.
 fn spawn_in_place_of(lost: &Cluster) -> Result<Cluster> {
     let mut options = ClusterOptions::new(lost.folder());
     options.ports = lost.ports();
     Cluster::spawn(options)
-}
-
-async fn acquire_and_release(client: &Client) -> Result<u64, Failure> {
-    let guard = client
-        .acquire("probe", "drill", AcquireOptions::default().ttl(TTL))
-        .await?;
-    let token = guard.token();
-    guard.release().await?;
-    Ok(token.0)
-}
-
-/// Waits until the cluster grants a lease, and returns its token.
-async fn next_token(client: &Client) -> Result<u64> {
-    let granted = async || match acquire_and_release(client).await {
-        Ok(token) => Ok(Some(token)),
-        Err(Failure::Rejected(Rejection::GrantsNotYet { in_ms })) => {
-            ensure!(in_ms <= TTL.as_millis() as u64, "waits for {in_ms} ms");
-            Ok(None)
-        }
-        // The client repeated its request after a stall, and the TTL had passed by then.
-        Err(Failure::Rejected(Rejection::LeaseEnded { .. } | Rejection::SessionEnded { .. })) => {
-            Ok(None)
-        }
-        Err(other) => Err(other.into()),
-    };
-    wait_for("a lease is granted", TIMEOUT, granted).await
 }
 
 /// Checks that no charge can begin before an operator allows charges.
@@ -254,6 +199,36 @@ async fn a_restored_cluster_that_is_lost_again_repeats_no_own_charge() -> Result
 
 #[tokio::test]
 #[ignore = "long"]
+async fn each_restore_of_one_backup_grants_higher_tokens_and_refuses_charges() -> Result<()> {
+    let (folder, mut cluster) = start_cluster(INVOICES).await?;
+    back_up(&cluster).await?;
+    // The backup does not overwrite a file.
+    billingctl(&cluster, "cluster backup --out backup", 2, &[]).await?;
+    let ours = [r#""ledger_id": "local""#];
+    billingctl(&cluster, "cluster verify backup -o json", 0, &ours).await?;
+    let mut highest_token = next_token(&cluster.client).await?;
+    destroy(&mut cluster)?;
+    let lost = cluster;
+
+    for name in ["second", "third"] {
+        // A new file system has this folder, and the restore must accept it.
+        fs::create_dir_all(folder.path().join(name).join("node-1/lost+found"))?;
+        let mut cluster = restore(&lost, name).await?;
+        let token = next_token(&cluster.client).await?;
+        ensure!(
+            token > highest_token,
+            "token {token} was granted after {highest_token}"
+        );
+        expect_charges_refused(&cluster.client).await?;
+        assert!(!cluster.client.status().await?.charges_allowed);
+        highest_token = next_token(&cluster.client).await?;
+        destroy(&mut cluster)?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "long"]
 async fn a_cluster_that_lost_every_disk_twice_charges_each_invoice_once() -> Result<()> {
     let (folder, mut cluster) = start_cluster(INVOICES).await?;
     let provider = Provider::start(folder.path(), &["--delay-ms", "20..80"]).await?;
@@ -267,40 +242,26 @@ async fn a_cluster_that_lost_every_disk_twice_charges_each_invoice_once() -> Res
 
     back_up(&cluster).await?;
     worker.kill()?;
-    // The backup does not overwrite a file.
-    billingctl(&cluster, "cluster backup --out backup", 2, &[]).await?;
-    let ours = [r#""ledger_id": "local""#];
-    billingctl(&cluster, "cluster verify backup -o json", 0, &ours).await?;
 
     let charged = provider.charged().await?;
     let mut worker = provider.worker("after-backup", &endpoints, &limited)?;
     provider.wait_for_charges(charged + 8).await?;
     // The workers are lost with the site.
     worker.kill()?;
-    let mut highest_token = next_token(&cluster.client).await?;
     destroy(&mut cluster)?;
     let lost = cluster;
 
     // Restores twice from the same backup. Each restored ledger knows nothing of the leases and
     // charges since the backup.
     for name in ["second", "third"] {
-        // A new file system has this folder, and the restore must accept it.
-        fs::create_dir_all(folder.path().join(name).join("node-1/lost+found"))?;
         let mut cluster = restore(&lost, name).await?;
-        let token = next_token(&cluster.client).await?;
-        ensure!(
-            token > highest_token,
-            "token {token} was granted after {highest_token}"
-        );
-        expect_charges_refused(&cluster.client).await?;
-        assert!(!cluster.client.status().await?.charges_allowed);
+        next_token(&cluster.client).await?;
         billingctl(&cluster, "cluster allow-charges --evidence books", 0, &[]).await?;
         let charged = provider.charged().await?;
         let mut worker = provider.worker(name, &endpoints, &WORKER_FLAGS)?;
         if name == "second" {
             provider.wait_for_charges(charged + 5).await?;
             worker.kill()?;
-            highest_token = next_token(&cluster.client).await?;
             destroy(&mut cluster)?;
             continue;
         }

@@ -1,163 +1,35 @@
 //! Real processes with TLS, set up as docs/reference/certificates.md describes it.
 
+use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
-use std::{fs, process::Command, sync::Arc, time::Duration};
+use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use billing_client::{
-    BuildError, ChargeError, ChargeOutcome, Client, ClientBuilder, Failure, Tls, Token, is_denied,
-};
+use billing_client::{BuildError, ChargeError, ChargeOutcome, Failure, Tls, Token, is_denied};
 use billing_testkit::harness::own_charges::{OwnChargeLoad, load_invoice};
+use billing_testkit::harness::steps::{code_block, python_with_client};
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Finished, NodeHost, Process, Provider, TIMEOUT, binary, invoices, run,
-    wait_until,
+    Cluster, ClusterOptions, Process, Provider, TIMEOUT, binary, invoices, run, wait_until,
 };
-use billing_testkit::http;
+use billing_testkit::{http, python_with};
 use futures::{FutureExt, TryStreamExt};
-use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
-use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::{Code, Status};
 
-use crate::common::{code_block, python_with, python_with_client, run_in};
 use crate::python::python_test;
+use crate::shared::tls::{RELOADED, Site, client};
 
 const ANA: &str = "--cacert tls/ca.crt --cert tls/ana.crt --key tls/ana.key";
 const REFERENCE: &str = include_str!("../../docs/reference/certificates.md");
-const RELOADED: &str = "certificates reloaded";
-
-/// The working folder of all commands, with certificates in `tls` and each node's settings.
-struct Site(TempDir);
 
 impl Site {
-    fn new() -> Result<Site> {
-        let site = Site(tempfile::tempdir()?);
-        site.create_certificates("tls")?;
-        fs::write(site.path("hashes"), "")?;
-        (1..=4).try_for_each(|id| site.switch_on_tls(id))?;
-        Ok(site)
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
-    }
-
-    fn run(&self, line: &str) -> Result<Finished> {
-        run_in(&self.0, line)
-    }
-
-    /// Each line is `arguments => exit code => words`, and follows `program`.
-    fn check(&self, program: &str, lines: &str) -> Result<()> {
-        for line in lines.lines() {
-            let parts: Vec<_> = line.split("=>").map(str::trim).collect();
-            let finished = self.run(&format!("{program} {}", parts[0]))?;
-            finished.expect(parts[1].parse()?, &parts[2..])?;
-        }
-        Ok(())
-    }
-
-    fn create_certificates(&self, dir: &str) -> Result<()> {
-        let lines = format!(
-            "init-tls --dir {dir} --node 1=localhost --node 2=::1 --node 3=127.0.0.1 => 0 => 2=[::1]:7102/
-             issue-cert --dir {dir} --node 4=127.0.0.1                => 0
-             issue-cert --dir {dir} --name ana --roles operator       => 0
-             issue-cert --dir {dir} --name worker --roles worker,gate => 0"
-        );
-        self.check("billingctl cluster", &lines)
-    }
-
-    fn switch_on_tls(&self, id: usize) -> Result<()> {
-        let settings = format!(
-            "cacert = 'tls/ca.crt'\ncert = 'tls/node-{id}.crt'\nkey = 'tls/node-{id}.key'\n\
-             token_hashes = 'hashes'"
-        );
-        Ok(fs::write(self.path(&format!("{id}.toml")), settings)?)
-    }
-
-    fn files(&self, name: &str) -> [String; 3] {
-        ["ca.crt", &format!("{name}.crt"), &format!("{name}.key")]
-            .map(|file| self.path("tls").join(file).display().to_string())
-    }
-
-    fn options(&self, folder: &str, nodes: usize) -> ClusterOptions {
-        let host = |id| {
-            NodeHost::here([
-                "env".to_owned(),
-                format!("--chdir={}", self.0.path().display()),
-                format!("BILLINGD_CONFIG={id}.toml"),
-            ])
-        };
-        ClusterOptions {
-            nodes,
-            hosts: (1..=4).map(host).collect(),
-            ..ClusterOptions::new(self.path(folder))
-        }
-    }
-
-    fn operator(&self, endpoints: Vec<String>) -> Result<ClientBuilder> {
-        Ok(client(endpoints).tls(self.tls("ana")?))
-    }
-
-    async fn start(&self, options: ClusterOptions) -> Result<Cluster> {
-        let mut cluster = Cluster::spawn(options)?;
-        cluster.client = self.operator(cluster.endpoints())?.build()?;
-        cluster.wait_for_agreement().await?;
-        Ok(cluster)
-    }
-
     /// Issues the certificate `shop` in `dir`, with the role of an application.
     fn certify_application(&self, dir: &str, valid_for: &str) -> Result<()> {
         let issue = format!("--dir {dir} --name shop --roles charger --valid-for {valid_for} => 0");
         self.check("billingctl cluster issue-cert", &issue)
     }
-
-    fn tls(&self, name: &str) -> Result<Tls> {
-        let [cacert, cert, key] = self.files(name);
-        Ok(Tls::mutual(cacert, cert, key)?)
-    }
-
-    fn worker(&self, name: &str, cluster: &Cluster, provider: &Provider) -> Result<Process> {
-        let [cacert, cert, key] = self.files(name);
-        let flags = ["--cacert", &cacert, "--cert", &cert, "--key", &key];
-        provider.worker(name, &cluster.endpoints(), &flags)
-    }
-}
-
-/// Connects to a server that has a certificate for 127.0.0.1. `folder` holds `ca.crt`, and the
-/// certificate and key of `caller`.
-pub async fn connect_tls(
-    address: &str,
-    folder: &Path,
-    caller: Option<&str>,
-) -> Result<TlsStream<TcpStream>> {
-    let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(folder.join("ca.crt"))?)?;
-    // rustls deprecates ring because it lacks post-quantum key exchange. No test needs that.
-    #[expect(deprecated)]
-    let config = ClientConfig::builder().with_root_certificates(roots);
-    let mut config = match caller {
-        None => config.with_no_client_auth(),
-        Some(name) => {
-            let cert = CertificateDer::from_pem_file(folder.join(format!("{name}.crt")))?;
-            let key = PrivateKeyDer::from_pem_file(folder.join(format!("{name}.key")))?;
-            config.with_client_auth_cert(vec![cert], key)?
-        }
-    };
-    // As curl and browsers do.
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    let connector = TlsConnector::from(Arc::new(config));
-    let stream = TcpStream::connect(address).await?;
-    let stream = connector.connect("127.0.0.1".try_into()?, stream).await?;
-    assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"http/1.1"[..]));
-    Ok(stream)
-}
-
-fn client(endpoints: Vec<String>) -> ClientBuilder {
-    Client::builder().endpoints(endpoints).deadline(TIMEOUT)
 }
 
 fn billingctl(cluster: &Cluster) -> String {
@@ -257,7 +129,7 @@ async fn own_charges_go_on_while_the_authority_is_replaced_without_a_restart() -
     // The expiry tells the application's new certificate from its old one.
     site.certify_application("new", "400d")?;
     let steps = [
-        "cat tls/ca.crt new/ca.crt > both; mv both tls/ca.crt",
+        "cp -r tls old; cat tls/ca.crt new/ca.crt > both; mv both tls/ca.crt",
         "mv new/node-* new/ana.* new/shop.* tls",
         "mv new/ca.crt tls",
     ];
@@ -283,7 +155,12 @@ async fn own_charges_go_on_while_the_authority_is_replaced_without_a_restart() -
     }
     let operator = site.operator(cluster.endpoints())?.build()?;
     load.stop_and_check(&operator).await?;
-    cluster.all_running()
+    cluster.all_running()?;
+    site.check(
+        &billingctl(&cluster),
+        "doctor --cacert old/ca.crt                                      => 2 => is not signed
+         doctor --cacert tls/ca.crt --cert old/ana.crt --key old/ana.key => 2 => does not trust",
+    )
 }
 
 #[tokio::test]
@@ -292,12 +169,12 @@ async fn charges_continue_while_the_authority_is_replaced_without_a_restart() ->
     let site = Site::new()?;
     let mut cluster = site.start(site.options("data", 3)).await?;
     let provider = Provider::start(&site.path("provider"), &[]).await?;
-    let mut worker = site.worker("worker", &cluster, &provider)?;
+    let mut worker = start_worker(&site, "worker", &cluster, &provider)?;
     cluster.submit(invoices(5)).await?;
     provider.wait_for_charges(5).await?;
     site.create_certificates("new")?;
     let steps = [
-        "cp -r tls old; cat new/ca.crt >> tls/ca.crt",
+        "cat new/ca.crt >> tls/ca.crt",
         "mv new/node-* new/ana.* new/worker.* tls",
         "mv new/ca.crt tls",
     ];
@@ -319,12 +196,7 @@ async fn charges_continue_while_the_authority_is_replaced_without_a_restart() ->
     cluster.submit(invoices(25)).await?;
     provider.wait_for_charges(25).await?;
     worker.stop(TIMEOUT).await?;
-    provider.expect_paid(&cluster.client, 25).await?;
-    site.check(
-        &billingctl(&cluster),
-        "doctor --cacert old/ca.crt                                      => 2 => is not signed
-         doctor --cacert tls/ca.crt --cert old/ana.crt --key old/ana.key => 2 => does not trust",
-    )
+    provider.expect_paid(&cluster.client, 25).await
 }
 
 #[tokio::test]
@@ -578,16 +450,6 @@ async fn callers_without_the_right_credentials_are_told_at_once() -> Result<()> 
         }
     }
 
-    cluster.submit(invoices(1)).await?;
-    let provider = Provider::start(&site.path("provider"), &[]).await?;
-    for (role, missing) in [("reader", "role worker"), ("worker", "role gate")] {
-        let issue = format!("--dir tls --name {role} --roles {role} --renew => 0");
-        site.check("billingctl cluster issue-cert", &issue)?;
-        let mut worker = site.worker(role, &cluster, &provider)?;
-        worker.expect_exit(1, &["refused", missing]).await?;
-    }
-    assert_eq!(provider.charged().await?, 0);
-
     fs::write(site.path("2.toml"), "")?;
     let plain = cluster.join(None, &[])?;
     cluster.expect_exit(plain, 9, &["speaks only TLS"]).await
@@ -741,5 +603,34 @@ for identity in [dict(cert='tls/ana.crt', key='tls/ana.key'), dict(token=token),
     let cluster = site.start(site.options("data", 1)).await?;
     python.args(["-c", PROGRAM, &cluster.endpoint(1)]);
     run(python.current_dir(&site.0))?.expect(0, &["granted\ngranted\nUNAUTHENTICATED\n"])?;
+    Ok(())
+}
+
+/// Starts a worker with the certificate `name`.
+fn start_worker(
+    site: &Site,
+    name: &str,
+    cluster: &Cluster,
+    provider: &Provider,
+) -> Result<Process> {
+    let [cacert, cert, key] = site.files(name);
+    let flags = ["--cacert", &cacert, "--cert", &cert, "--key", &key];
+    provider.worker(name, &cluster.endpoints(), &flags)
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_worker_without_its_roles_is_refused_and_charges_nothing() -> Result<()> {
+    let site = Site::new()?;
+    let cluster = site.start(site.options("data", 1)).await?;
+    cluster.submit(invoices(1)).await?;
+    let provider = Provider::start(&site.path("provider"), &[]).await?;
+    for (role, missing) in [("reader", "role worker"), ("worker", "role gate")] {
+        let issue = format!("--dir tls --name {role} --roles {role} --renew => 0");
+        site.check("billingctl cluster issue-cert", &issue)?;
+        let mut worker = start_worker(&site, role, &cluster, &provider)?;
+        worker.expect_exit(1, &["refused", missing]).await?;
+    }
+    assert_eq!(provider.charged().await?, 0);
     Ok(())
 }

@@ -5,7 +5,7 @@ use billing_testkit::harness::{Signal, invoices};
 use tokio::task::JoinSet;
 
 use super::*;
-use crate::tls::connect_tls;
+use crate::shared::tls::connect_tls;
 
 #[tokio::test]
 async fn without_tokens_only_programs_of_this_machine_are_served() -> Result<()> {

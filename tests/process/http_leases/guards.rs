@@ -7,7 +7,7 @@ use billing_testkit::http::Request;
 use serde_json::{Value, json};
 
 use super::{acquire, begin, charge_request, held, lease_on, post, problem, request, start};
-use crate::tls::connect_tls;
+use crate::shared::tls::connect_tls;
 
 const BOOTSTRAP: &str = "--bootstrap --no-prior-charges";
 

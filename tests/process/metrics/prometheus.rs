@@ -20,7 +20,7 @@ use crate::office::{Office, declined_for_good};
 use crate::shared::prometheus::{
     MONITORING, Program, Prometheus, check_names, check_queries, is_missing, panel, shipped,
 };
-use crate::tls::connect_tls;
+use crate::shared::tls::connect_tls;
 
 /// Starts a node with TLS and roles. Its folder has the files that `prometheus.yml` names.
 async fn secure_node(setup: &NodeSetup) -> Result<Process> {

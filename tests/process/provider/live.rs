@@ -9,7 +9,7 @@ use billing_testkit::http::Request;
 use serde_json::json;
 
 use crate::common::{TestBed, charge_lines, worker_command};
-use crate::tls::connect_tls;
+use crate::shared::tls::connect_tls;
 
 const ADVICE: &str = "BILLING_WORKER_PAYERS";
 

@@ -3,11 +3,14 @@
 
 pub mod browser;
 pub mod collector;
+pub mod disaster;
 pub mod http_port;
 pub mod machines;
 pub mod needs;
 pub mod pages;
 pub mod prometheus;
+pub mod random;
 pub mod service;
+pub mod tls;
 pub mod token_cluster;
 pub mod worker;
