@@ -12,8 +12,6 @@ use billing_testkit::harness::steps::{
 };
 use billing_testkit::harness::{Cluster, Finished, TIMEOUT, wait_until};
 
-use crate::common::TestBed;
-
 const RESTORE_PAGE: &str = include_str!("../../docs/operate/backup.md");
 
 /// Returns the story of an invoice. Fails if it or another view of the invoice names something that
@@ -218,29 +216,6 @@ async fn an_attempt_with_keys_is_continued_and_a_cancellation_waits_for_it() -> 
     shell(&cluster, &charged.replace("PAYMENT_ID", "pay_0"))?.expect(0, &["REVIEW"])?;
     follow(&cluster, "inv", "refund 80.00 EUR of", "CANCELLED")?;
     cluster.stop().await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
-async fn reconcile_neither_misses_nor_repeats_an_applications_payment() -> Result<()> {
-    let test = TestBed::start(&["--create-payers", "all"]).await?;
-    let app = Application::default();
-    app.charge(&test.cluster, "elsewhere", Fate::Charged)
-        .await?;
-    // These two go through the workers' account, with the invoice in their metadata.
-    for (id, fate) in [("keyed", Fate::ChargedWithoutId), ("open", Fate::ReplyLost)] {
-        app.charge(&test.cluster, id, fate).await?;
-        let form = format!(
-            "amount={TOTAL}&currency=eur&customer=cus-1&payment_method=pm_card_visa&confirm=true&metadata[invoice_id]={id}"
-        );
-        test.post("/v1/payment_intents", &form).await?;
-    }
-    test.reconcile("--since yesterday --fix --wait 1s", &[])?;
-    for (id, paid) in [("elsewhere", TOTAL), ("keyed", TOTAL), ("open", 0)] {
-        let invoice = test.cluster.client.get_balance(id, false).await?;
-        assert_eq!(invoice.balance.context("no balance")?.paid_minor, paid);
-    }
-    Ok(())
 }
 
 /// Returns the manual's command for a step after a restore, for this invoice.

@@ -1,8 +1,6 @@
 //! Runs the examples of the README and of the first pages of the manual against the nodes of `make
 //! cluster`. The tests create no invoice themselves.
 
-mod with_worker;
-
 use anyhow::Result;
 use billing_testkit::harness::manual::{Reader, has_tools_for};
 use billing_testkit::require_command;

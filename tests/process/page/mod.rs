@@ -13,11 +13,9 @@ use billing_testkit::harness::application::{Application, Fate};
 use billing_testkit::harness::steps::{repository_path, run_in};
 use billing_testkit::harness::{Cluster, ClusterOptions, TIMEOUT, invoice, invoices, wait_until};
 
-use crate::common::TestBed;
 use crate::office::{Office, ctl, declined_for_a_day, declined_for_good};
 use crate::shared::browser::{has_browser, run_script};
 use crate::shared::worker::Worker;
-use crate::stated_totals::{add_row_paid_twice, read_row};
 
 /// Runs a script of this folder against the page of node `id`.
 fn browse(cluster: &Cluster, id: usize, script: &str, arguments: &[String]) -> Result<()> {
@@ -110,19 +108,6 @@ async fn a_clerk_answers_for_an_application_that_charges_by_itself() -> Result<(
     wait_until("a look-up counts", TIMEOUT, may_look_up).await?;
     browse(cluster, 1, "own.js", &[])?;
     cluster.stop().await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the browser"]
-async fn a_person_compares_both_books_and_enters_the_total() -> Result<()> {
-    if !has_browser() {
-        return Ok(());
-    }
-    let mut test = TestBed::with_http(1, &[]).await?;
-    add_row_paid_twice(&test.cluster.client, "twice").await?;
-    read_row(&test.cluster.client, "open", 8_000, 3_000).await?;
-    browse(&test.cluster, 1, "total.js", &[])?;
-    test.cluster.stop().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -503,25 +488,4 @@ async fn tokens_and_certificates_decide_what_a_viewer_may_do() -> Result<()> {
     })?;
     browse(&cluster, 1, "access.js", &[])?;
     cluster.stop().await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the browser"]
-async fn a_clerk_sees_the_test_mode_and_the_declines_of_a_worker() -> Result<()> {
-    if !has_browser() {
-        return Ok(());
-    }
-    let mut test = TestBed::with_http(1, &[]).await?;
-    for (id, amount, card) in [
-        ("paid", 33_333, "visa"),
-        ("secure", 8_000, "authenticationRequired"),
-        ("expired", 24_900, "chargeDeclinedExpiredCard"),
-        ("poor", 5_000, "visa_chargeDeclinedInsufficientFunds"),
-    ] {
-        test.cluster.submit([invoice(id, "ben", amount)]).await?;
-        let card = format!("--payment-method=pm_card_{card}");
-        test.charge_all(&[&card], &[]).await?;
-    }
-    browse(&test.cluster, 1, "worker.js", &[])?;
-    test.cluster.stop().await
 }

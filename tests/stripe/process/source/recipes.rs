@@ -8,7 +8,7 @@ use billing_client::v1::EntryKind;
 
 use super::shop::{Billing, Shop};
 
-const RECIPES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/stripe/recipes");
+const RECIPES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/stripe/recipes");
 
 struct Recipe {
     /// Each owed invoice as `id:minor units:currency`, in the order of the ids.

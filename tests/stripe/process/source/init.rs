@@ -1,9 +1,9 @@
 //! `source init` on many kinds of tables: a draft charges what is owed, or it asks.
 
 use std::fs;
-use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use billing_testkit::harness::steps::repository_path;
 use toml::Value;
 
 use super::shop::{Billing, Shop, on_all_databases, on_both_databases};
@@ -569,11 +569,13 @@ fn texts<'a>(table: &'a Value, key: &str) -> Vec<&'a str> {
 }
 
 fn project_file(path: &str) -> std::io::Result<String> {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path))
+    fs::read_to_string(repository_path(path))
 }
 
 async fn each_schema_charges_what_is_owed_or_asks(shop: Shop) -> Result<()> {
-    let cases: Value = toml::from_str(&project_file("tests/process/source/schemas/cases.toml")?)?;
+    let cases: Value = toml::from_str(&project_file(
+        "tests/stripe/process/source/schemas/cases.toml",
+    )?)?;
     let (database, reset) = match (&shop.postgres, &shop.mariadb) {
         (Some(_), _) => (
             "postgres",

@@ -13,7 +13,7 @@ use billing_testkit::harness::{Provider, binary, invoices, run};
 use billing_testkit::{python_with, require_command};
 use serde_json::Value;
 
-const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/verdict");
+const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/process/verdict");
 
 fn has_node_library() -> bool {
     require_command("node", &["-e", "require.resolve('stripe')"])

@@ -11,7 +11,7 @@ use super::*;
 
 const EXAMPLE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/crates/stripe/sandbox/examples/send_mail.py"
+    "/../../crates/stripe/sandbox/examples/send_mail.py"
 );
 /// The mail server refuses this recipient for good.
 const GONE: &str = "gone@example.org";

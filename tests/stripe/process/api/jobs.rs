@@ -583,11 +583,8 @@ async fn stripe_s_python_library_raises_the_errors_that_a_job_expects() -> Resul
     };
     let (test, _stripe) = behind_restricted_key().await?;
     let mut job = Command::new(python);
-    job.arg(concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/process/api/job.py"
-    ))
-    .args([&test.addresses[0], test.provider.address()]);
+    job.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/process/api/job.py"))
+        .args([&test.addresses[0], test.provider.address()]);
     tokio::task::spawn_blocking(move || run(&mut job))
         .await??
         .expect(0, &[])?;

@@ -46,7 +46,7 @@ impl OtherProvider {
         command
             .arg(concat!(
                 env!("CARGO_MANIFEST_DIR"),
-                "/tests/process/provider/provider.py"
+                "/process/provider/provider.py"
             ))
             .arg(port.to_string())
             .args(flags);

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: GPL-3.0-or-later
 # This file imports localstripe, which is under that licence. It is a test's own process and no part of what is shipped.
-"""localstripe (https://pypi.org/project/localstripe/) as the provider of tests/process/provider.
+"""localstripe (https://pypi.org/project/localstripe/) as the provider of tests/stripe/process/provider.
 
 usage: provider.py PORT [--no-idempotency] [--lose-reply-every N]
 

@@ -6,7 +6,10 @@ use billing_testkit::python_with;
 
 use super::*;
 
-const COPY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/openapi.json");
+const COPY: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../docs/reference/openapi.json"
+);
 
 /// Starts a worker, and returns a token for all of its calls.
 async fn start() -> Result<(TestBed, String)> {

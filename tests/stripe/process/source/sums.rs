@@ -32,7 +32,7 @@ const SCHEMA: &str = "
     INSERT INTO payments VALUES (1, 100, 'bank-1'), (3, 50, 'bank-3')";
 
 fn manuals_file() -> Result<&'static str> {
-    code_block(include_str!("../../../docs/stripe/database.md"), "toml")
+    code_block(include_str!("../../../../docs/stripe/database.md"), "toml")
 }
 
 /// Writes the manual's file with one text replaced.

@@ -10,7 +10,7 @@ use super::{expect_cured, expect_twice, python_with, verdict};
 
 const EXAMPLES: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/crates/stripe/sandbox/examples"
+    "/../../crates/stripe/sandbox/examples"
 );
 
 /// For each column of the page's table: the flags of the verdict, and those of the job.
@@ -24,7 +24,7 @@ const THROUGH_BILLINGD: usize = 3;
 
 /// Checks one cell of the page's table.
 fn check(python: &str, example: &str, column: usize, variable: Option<(&str, &str)>) -> Result<()> {
-    let row = include_str!("../../../docs/stripe/reference/verdict.md")
+    let row = include_str!("../../../../docs/stripe/reference/verdict.md")
         .lines()
         .find(|line| line.starts_with(&format!("| [{example}]")));
     let cell = row.and_then(|row| row.split('|').nth(3 + column));

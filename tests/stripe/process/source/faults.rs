@@ -1,10 +1,12 @@
 //! The database is restored, read-only or migrated, or the ledger has a rehearsal. The customer
 //! still pays what is owed, once, and no unpaid row is called paid.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use billing_testkit::harness::steps::repository_path;
 use billing_testkit::harness::{
     Output, Process, Provider, Signal, TIMEOUT, binary, free_ports, run, wait_until,
 };
@@ -469,7 +471,7 @@ async fn a_read_only_file_gets_no_charge() -> Result<()> {
 #[tokio::test]
 async fn the_files_of_the_last_release_keep_their_confirmation() -> Result<()> {
     let shop = Shop::sqlite()?;
-    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/27cb240");
+    let released = repository_path("tests/released/27cb240");
     for name in ["shop.db", "billing.toml"] {
         std::fs::copy(released.join(name), shop.path(name))?;
     }
