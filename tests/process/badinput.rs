@@ -12,7 +12,7 @@ use billing_proto::v1;
 use billing_proto::v1::invoice_service_client::InvoiceServiceClient;
 use billing_testkit::harness::steps::{command, start_in};
 use billing_testkit::harness::{
-    NodeSetup, Process, SERVING, Signal, TIMEOUT, copy_folder, free_ports, invoice, run, wait_until,
+    NodeSetup, Process, SERVING, Signal, TIMEOUT, copy_folder, invoice, run, wait_until,
 };
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -358,33 +358,6 @@ async fn every_program_refuses_a_file_that_is_too_large() -> Result<()> {
         command.env("BILLINGCTL_ENDPOINTS", &setup.client);
         let mut program = start_in(setup.folder(), "program", command)?;
         program.expect_exit(EXIT_USAGE, &[words]).await?;
-    }
-    Ok(())
-}
-
-#[tokio::test]
-async fn worker_and_sandbox_refuse_a_file_that_is_too_large() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    fs::File::create(folder.path().join("large.csv"))?.set_len(2 << 30)?;
-    let nobody = format!("127.0.0.1:{}", free_ports(1)?[0]);
-    let small = "has more than 1048576 bytes";
-    for (line, words) in [
-        (
-            "billing-sandbox --tls-cert /dev/zero --tls-key /dev/zero",
-            small,
-        ),
-        ("billing-worker --profiles /dev/zero", small),
-        ("billing-worker --provider-key-file /dev/zero", small),
-        ("billing-worker --payers large.csv", "split it"),
-    ] {
-        let mut command = command(line)?;
-        command
-            .env("BILLING_SANDBOX_LISTEN", "127.0.0.1:0")
-            .env("BILLING_WORKER_ENDPOINTS", &nobody)
-            .env("BILLING_WORKER_PROVIDER_URL", format!("http://{nobody}"));
-        start_in(&folder, "program", command)?
-            .expect_exit(2, &[words])
-            .await?;
     }
     Ok(())
 }

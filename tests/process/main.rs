@@ -6,7 +6,6 @@ mod balances;
 mod changed_ids;
 mod charge_look_up;
 mod charge_script;
-mod common;
 mod corrections;
 mod crowd;
 mod debts;

@@ -15,14 +15,13 @@ use billing_testkit::harness::steps::{
     back_up, billingctl, restore, run_in, start_cluster as start_nodes,
 };
 use billing_testkit::harness::{
-    Cluster, ClusterOptions, Finished, Provider, TIMEOUT, binary, invoices, run, wait_until,
+    Cluster, ClusterOptions, Finished, TIMEOUT, binary, invoices, run, wait_until,
 };
 use futures::TryStreamExt;
 
 use crate::shared::disaster::{TTL, destroy, next_token, start_cluster, submit_to_all_nodes};
 
 const INVOICES: usize = 60;
-const WORKER_FLAGS: [&str; 3] = ["--session-ttl", "2s", "--until-empty"];
 /// The restore id of nodes that are restored one by one.
 const RESTORE_ID: &str = "00000000000000f1";
 /// Longer than the leader lease and an election timeout together.
@@ -223,55 +222,6 @@ async fn each_restore_of_one_backup_grants_higher_tokens_and_refuses_charges() -
         assert!(!cluster.client.status().await?.charges_allowed);
         highest_token = next_token(&cluster.client).await?;
         destroy(&mut cluster)?;
-    }
-    Ok(())
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn a_cluster_that_lost_every_disk_twice_charges_each_invoice_once() -> Result<()> {
-    let (folder, mut cluster) = start_cluster(INVOICES).await?;
-    let provider = Provider::start(folder.path(), &["--delay-ms", "20..80"]).await?;
-    let endpoints = cluster.endpoints();
-    // However slow the test is, most invoices are unpaid in the backup, and the two workers of the
-    // first cluster leave 20 for the restored ones. They are slow, so that the backup and the loss
-    // meet open attempts.
-    let limited = [&WORKER_FLAGS[..], &["--limit", "20", "--concurrency", "2"]].concat();
-    let mut worker = provider.worker("before-backup", &endpoints, &limited)?;
-    provider.wait_for_charges(4).await?;
-
-    back_up(&cluster).await?;
-    worker.kill()?;
-
-    let charged = provider.charged().await?;
-    let mut worker = provider.worker("after-backup", &endpoints, &limited)?;
-    provider.wait_for_charges(charged + 8).await?;
-    // The workers are lost with the site.
-    worker.kill()?;
-    destroy(&mut cluster)?;
-    let lost = cluster;
-
-    // Restores twice from the same backup. Each restored ledger knows nothing of the leases and
-    // charges since the backup.
-    for name in ["second", "third"] {
-        let mut cluster = restore(&lost, name).await?;
-        next_token(&cluster.client).await?;
-        billingctl(&cluster, "cluster allow-charges --evidence books", 0, &[]).await?;
-        let charged = provider.charged().await?;
-        let mut worker = provider.worker(name, &endpoints, &WORKER_FLAGS)?;
-        if name == "second" {
-            provider.wait_for_charges(charged + 5).await?;
-            worker.kill()?;
-            destroy(&mut cluster)?;
-            continue;
-        }
-        worker.expect_exit(0, &[]).await?;
-        provider.expect_paid(&cluster.client, INVOICES).await?;
-        ensure!(
-            cluster.client.status().await?.charge_alarms == 0,
-            "a charge raised an alarm"
-        );
-        cluster.stop().await?;
     }
     Ok(())
 }

@@ -5,7 +5,6 @@ use anyhow::Result;
 use billing_testkit::harness::steps::{billingctl, start_cluster};
 use billing_testkit::harness::{Cluster, invoice, invoices};
 
-use crate::common::TestBed;
 use crate::office::{Office, declined_for_a_day, declined_for_good};
 
 /// Runs `billingctl invoice LINE`, checks its exit code and words, and returns its stdout.
@@ -94,19 +93,4 @@ async fn a_long_list_is_complete_and_has_the_same_payment_dates_as_a_short_one()
     let short = check(&cluster, "list --limit 70 -o csv", 0, &["there are more"]).await?;
     assert!(long.starts_with(&short), "{short}");
     cluster.stop().await
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn the_declines_of_a_worker_are_listed_and_explained() -> Result<()> {
-    let test = TestBed::start(&[]).await?;
-    let cluster = &test.cluster;
-    cluster.submit([invoice("b", "ben", 1_250)]).await?;
-    let poor = "--payment-method=pm_card_visa_chargeDeclinedInsufficientFunds";
-    test.charge_all(&[poor], &["declined=1"]).await?;
-    let list = "invoice list -o name --declined insufficient_funds";
-    assert_eq!(billingctl(cluster, list, 0, &[]).await?, "b\n");
-    let declined = ["declined the charge (insufficient_funds)", "follows in 23h"];
-    billingctl(cluster, "invoice explain b", 0, &declined).await?;
-    Ok(())
 }

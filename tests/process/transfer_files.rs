@@ -2,10 +2,7 @@
 //! result.
 
 use anyhow::Result;
-use billing_testkit::harness::invoice;
-use billing_testkit::harness::steps::billingctl;
 
-use crate::common::TestBed;
 use crate::office::{Office, charged, ctl, submit};
 
 /// Writes a statement with these lines, and returns the command that loads it.
@@ -100,22 +97,5 @@ async fn a_typed_transfer_does_not_count_again_under_the_text_of_the_bank() -> R
     load(&test, ",s6,,40.00,a")?;
     ctl(&test, &command, 1, &["already as 'transfer 1'"])?;
     assert_eq!(charged(&test).await?, [4000, 2000, 4000]);
-    Ok(())
-}
-
-#[tokio::test]
-async fn workers_charge_what_a_statement_leaves_open() -> Result<()> {
-    let test = TestBed::start(&[]).await?;
-    test.cluster
-        .submit(["a", "b", "c"].map(|id| invoice(id, id, 8_000)))
-        .await?;
-    let statement = "invoice_id,reference,amount\na,t1,30.00\nb,t2,50.00\nb,t3,30.00\nc,t4,90.00\n";
-    let load = format!(
-        "invoice paid --file {} --yes",
-        test.write("bank.csv", statement)?
-    );
-    billingctl(&test.cluster, &load, 0, &[]).await?;
-    test.charge_all(&[], &[]).await?;
-    assert_eq!(test.amounts().await?, [5_000]);
     Ok(())
 }

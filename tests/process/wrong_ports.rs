@@ -39,11 +39,3 @@ async fn an_http_port_with_tls_is_named_as_such() -> Result<()> {
     node.kill()
 }
 
-#[tokio::test]
-async fn the_port_of_a_workers_api_is_named_as_an_http_port() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    create_certificates(folder.path())?;
-    let dev = Dev::start(folder.path(), command("billingctl dev")?).await?;
-    expect_http_port(folder.path(), &dev.address("api")?)?;
-    dev.stop().await
-}

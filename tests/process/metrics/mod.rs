@@ -1,4 +1,4 @@
-//! Probes and metrics of real nodes and workers. Build the binaries first (`make test`).
+//! Probes and metrics of real nodes.
 
 mod port;
 mod prometheus;

@@ -1,4 +1,4 @@
-//! Steps that tests of several topics share.
+//! A cluster with the sandbox and workers, which tests of several topics share.
 
 use std::process::Command;
 

@@ -1,0 +1,4 @@
+//! Metrics of real workers.
+
+mod prometheus;
+mod values;
