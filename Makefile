@@ -30,7 +30,7 @@ EVENT_TESTS := every_kind_of_event_occurs_in_ a_failed_story_of_the_shop
 SKIP_SEPARATE_TESTS := $(addprefix --skip ,$(UPGRADE_TESTS) $(STRIPE_TYPES_TESTS) $(EVENT_TESTS))
 # The Python files that `make check` checks.
 PYTHON_FILES := tests/stalls.py tests/install/application.py tests/releases/python_api.py proto/python crates/testing/bench/src/failover/callers.py \
-	crates/stripe/sandbox/examples/send_mail.py tests/stripe/process/api/job.py tests/process/own_charge tests/clients/adapters
+	crates/stripe/sandbox/examples/send_mail.py tests/stripe/process/api/job.py tests/process/charge/own_charge tests/clients/adapters
 # This test builds on run.py, which has no types.
 LINTED_FILES := $(PYTHON_FILES) tests/install/own_charge.py
 # The shell scripts that `make check` checks. Most have no extension, so their first line finds them.

@@ -1,56 +1,9 @@
-//! Tests with real processes, one module for each topic. Build the programs first (`make debug`).
-//! The tests run side by side, so none may change the state of this process, such as its umask.
+//! Tests with real processes, one folder for each topic. The tests run side by side, so none may
+//! change the state of this process, such as its umask. `make debug-product` builds their programs.
 
-mod badinput;
-mod balances;
-mod changed_ids;
-mod charge_look_up;
-mod charge_script;
-mod corrections;
-mod crowd;
-mod debts;
-mod dev;
-mod disks;
-mod divergence;
-mod doctor;
-mod entries;
-mod examples;
-mod exclusion;
-mod failover;
-mod full_disks;
-mod full_memory;
-mod go_live;
-mod health;
-mod hold;
-mod http_leases;
-mod idle_sessions;
-mod kills;
-mod like_flock;
-mod locks;
-mod manual;
-mod membership;
-mod metrics;
-mod month;
+mod charge;
+mod cluster;
+mod lease;
 mod office;
-mod own_advice;
-mod own_charge;
-mod own_exports;
-mod own_invoices;
-mod own_needs;
-mod own_payment_advice;
-mod own_traces;
-mod package;
-mod page;
-mod pauses;
-mod private;
-mod python;
-mod replaced;
-mod restore;
-mod results;
-mod roles;
+mod operator;
 mod shared;
-mod standby;
-mod tls;
-mod transfer_files;
-mod undo;
-mod wrong_ports;

@@ -1,6 +1,6 @@
 """usage: new_cluster.py FILE
 
-Uses a cluster. tests/process/python.rs then starts nodes with new data folders at the same
+Uses a cluster. tests/process/lease/python.rs then starts nodes with new data folders at the same
 addresses, as a restore does, and creates FILE. The same client must use these nodes.
 """
 

@@ -1,4 +1,4 @@
-"""The client against one real node. tests/process/python.rs starts it, and sets the variables."""
+"""The client against one real node. tests/process/lease/python.rs starts it, and sets the variables."""
 
 import math
 import os

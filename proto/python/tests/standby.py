@@ -1,4 +1,4 @@
-"""Waits for a lease at a node that is down. tests/process/python.rs then restores the cluster,
+"""Waits for a lease at a node that is down. tests/process/lease/python.rs then restores the cluster,
 which grants no lease at first.
 """
 

@@ -1,4 +1,4 @@
-"""What the tests share. tests/process/python.rs starts the nodes, and sets the variables."""
+"""What the tests share. tests/process/lease/python.rs starts the nodes, and sets the variables."""
 
 import functools
 import os

@@ -11,7 +11,7 @@ pub fn has_browser() -> bool {
     let probe = r#"command -v chromium &&
         node -e "require.resolve('playwright-core'); require.resolve('axe-core')""#;
     let found = run(Command::new("sh").args(["-c", probe])).is_ok_and(|ran| ran.code == Some(0));
-    let tools = "chromium, and the packages of tests/process/page/package.json";
+    let tools = "chromium, and the packages of tests/process/operator/page/package.json";
     billing_testkit::require(tools, found)
 }
 

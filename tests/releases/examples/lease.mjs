@@ -1,4 +1,4 @@
-// An earlier manual told users to copy this lease client, so tests/process/http_leases/examples.rs keeps it working.
+// An earlier manual told users to copy this lease client, so tests/process/lease/http_leases/examples.rs keeps it working.
 // New code uses proto/typescript.
 import assert from "node:assert";
 import { setTimeout as sleep } from "node:timers/promises";

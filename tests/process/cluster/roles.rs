@@ -59,7 +59,7 @@ async fn first<T>(responses: Response<Streaming<T>>) -> Result<T> {
 
 /// Whether the table in the manual lets `role` call `method`.
 fn is_documented_for(role: &str, method: &str) -> bool {
-    let mut rows = include_str!("../../docs/reference/access.md").lines();
+    let mut rows = include_str!("../../../docs/reference/access.md").lines();
     let included = match role {
         "operator" => &ROLES[..4],
         _ => &["reader", role],

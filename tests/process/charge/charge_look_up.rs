@@ -11,7 +11,7 @@ use billing_testkit::harness::{Process, Signal, TIMEOUT, wait_until};
 use billing_testkit::require_command;
 use serde_json::Value;
 
-use crate::charge_script::{CHARGED, INVOICE, NOT_RUN, Shop, TAKE, UNTIL_GO};
+use crate::charge::charge_script::{CHARGED, INVOICE, NOT_RUN, Shop, TAKE, UNTIL_GO};
 
 /// The time in flight is short, so that a look-up soon counts. The send window also limits the
 /// script and the look-up, so it must outlast the stalls of a busy machine.
@@ -186,7 +186,7 @@ async fn the_scripts_of_the_manual_read_the_providers_answers() -> Result<()> {
         return Ok(());
     }
     let shop = Shop::start(1).await?;
-    let blocks = include_str!("../../docs/reference/shell.md").split("```sh\n");
+    let blocks = include_str!("../../../docs/reference/shell.md").split("```sh\n");
     let scripts: Vec<&str> = blocks
         .filter(|block| block.starts_with("#!/bin/sh"))
         .filter_map(|block| block.split("```").next())

@@ -18,11 +18,11 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tonic::{Code, Status};
 
-use crate::python::python_test;
+use crate::lease::python::python_test;
 use crate::shared::tls::{RELOADED, Site, client};
 
 const ANA: &str = "--cacert tls/ca.crt --cert tls/ana.crt --key tls/ana.key";
-const REFERENCE: &str = include_str!("../../docs/reference/certificates.md");
+const REFERENCE: &str = include_str!("../../../docs/reference/certificates.md");
 
 impl Site {
     /// Issues the certificate `shop` in `dir`, with the role of an application.

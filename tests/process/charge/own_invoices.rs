@@ -11,7 +11,7 @@ use billing_testkit::harness::application::{Application, Fate, TOTAL, bill};
 use billing_testkit::harness::steps::{billingctl, one_node, run_in, shell, start_cluster};
 use billing_testkit::harness::{Cluster, TIMEOUT, wait_until};
 
-use crate::own_advice::{advised, follow};
+use crate::charge::own_advice::{advised, follow};
 
 /// Long enough for a node's refusal to arrive.
 const SHORT_DEADLINE: Duration = Duration::from_secs(5);

@@ -12,7 +12,7 @@ use billing_testkit::harness::application::{TOTAL, bill};
 use billing_testkit::harness::steps::{billingctl, shell, start_cluster};
 use billing_testkit::harness::{Cluster, TIMEOUT, wait_until};
 
-use crate::own_advice::{advised, explain, follow};
+use crate::charge::own_advice::{advised, explain, follow};
 
 const THREE_DAYS: Duration = Duration::from_secs(3 * 86_400);
 

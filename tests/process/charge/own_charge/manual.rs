@@ -9,7 +9,7 @@ use billing_testkit::harness::steps::{billingctl, start_cluster, start_in};
 use billing_testkit::harness::{Cluster, TIMEOUT, wait_until};
 use billing_testkit::python_with;
 
-const PAGE: &str = include_str!("../../../docs/reference/grpc.md");
+const PAGE: &str = include_str!("../../../../docs/reference/grpc.md");
 const CHARGE_HERE: &str = "# Charge the customer here";
 /// The provider's books are a file, with one line for each charge.
 const CHARGE: &str = "print(permission.amount_minor, file=open('books', 'a'), flush=True) #";

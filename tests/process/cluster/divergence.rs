@@ -2,7 +2,7 @@
 //! and a message that says how to replace it. The test changes the node's files, so it also works
 //! with release binaries. Build the binary first (`make test`).
 
-#[path = "../../crates/billing-server/tests/nodes/replication/forge.rs"]
+#[path = "../../../crates/billing-server/tests/nodes/replication/forge.rs"]
 mod forge;
 
 use std::time::Duration;

@@ -16,8 +16,8 @@ use serde_json::Value;
 
 const HEADER: &str = "payment_id,status,date,amount,currency,reference,invoice_id,return_id";
 const LOAD: &str = "charge resolve --file export.csv --yes";
-const RESTORE_PAGE: &str = include_str!("../../docs/operate/backup.md");
-const SHELL_PAGE: &str = include_str!("../../docs/reference/shell.md");
+const RESTORE_PAGE: &str = include_str!("../../../docs/operate/backup.md");
+const SHELL_PAGE: &str = include_str!("../../../docs/reference/shell.md");
 
 /// What becomes of the application's request.
 #[derive(Clone, Copy, PartialEq)]

@@ -15,7 +15,7 @@ use billing_testkit::harness::{
     private_mounts, wait_for, wait_until,
 };
 
-use crate::full_memory::refusal;
+use crate::cluster::full_memory::refusal;
 
 const MB: u64 = 1_000_000;
 /// The exit code of `billingd` for a disk that fails or is full.

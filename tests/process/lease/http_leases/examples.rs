@@ -17,8 +17,8 @@ use serde_json::Value;
 
 use super::{acquire, call, held, lease_on, start};
 
-const PAGE: &str = include_str!("../../../docs/reference/http-leases.md");
-const NODE_CLIENT: &str = include_str!("../../releases/examples/lease.mjs");
+const PAGE: &str = include_str!("../../../../docs/reference/http-leases.md");
+const NODE_CLIENT: &str = include_str!("../../../releases/examples/lease.mjs");
 const DEFAULT_NODES: [&str; 3] = ["127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103"];
 /// The TTL in both examples.
 const TTL: Duration = Duration::from_secs(15);
@@ -389,7 +389,7 @@ async fn they_run_as_the_page_says() -> Result<()> {
     in_folder(lint)?.expect(0, &[])?;
     in_folder(shell("a \"b\"/é", "echo under $LEASE_TOKEN; exit 3"))?.expect(3, &["under "])?;
     in_folder(shell("", "true"))?.expect(75, &["no lease", "id must be"])?;
-    let usage = include_str!("../../releases/examples/daily_report.mjs");
+    let usage = include_str!("../../../releases/examples/daily_report.mjs");
     in_folder(node(usage))?.expect(0, &["page 3 under token "])?;
     Ok(())
 }

@@ -12,7 +12,7 @@ use billing_testkit::harness::steps::{
 };
 use billing_testkit::harness::{Cluster, Finished, TIMEOUT, wait_until};
 
-const RESTORE_PAGE: &str = include_str!("../../docs/operate/backup.md");
+const RESTORE_PAGE: &str = include_str!("../../../docs/operate/backup.md");
 
 /// Returns the story of an invoice. Fails if it or another view of the invoice names something that
 /// this cluster does not have.

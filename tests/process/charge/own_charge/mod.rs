@@ -12,7 +12,10 @@ use billing_testkit::harness::own_charges::{Fault, OwnChargeRun, RunOptions, TOT
 use billing_testkit::harness::steps::{python_with_client, run_in, start_cluster};
 use billing_testkit::harness::{Cluster, binary};
 
-const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/own_charge");
+const HERE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/process/charge/own_charge"
+);
 const FAULTS: [(&str, Fault); 2] = [("crash", Fault::KillCaller), ("lost", Fault::LoseReply)];
 
 #[tokio::test]

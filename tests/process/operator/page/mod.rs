@@ -19,7 +19,7 @@ use crate::shared::worker::Worker;
 
 /// Runs a script of this folder against the page of node `id`.
 fn browse(cluster: &Cluster, id: usize, script: &str, arguments: &[String]) -> Result<()> {
-    let script = repository_path("tests/process/page").join(script);
+    let script = repository_path("tests/process/operator/page").join(script);
     run_script(cluster, id, &script, arguments)
 }
 

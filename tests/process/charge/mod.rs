@@ -1,0 +1,13 @@
+//! Own charges: an application charges its invoices with its own call to a provider, and the
+//! provider's books judge.
+
+mod balances;
+mod charge_look_up;
+mod charge_script;
+mod kills;
+mod own_advice;
+mod own_charge;
+mod own_exports;
+mod own_invoices;
+mod own_needs;
+mod own_payment_advice;

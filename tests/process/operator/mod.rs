@@ -1,0 +1,17 @@
+//! What operators and clerks work with: `billingctl`, the web UI, metrics, traces and the manual.
+
+mod changed_ids;
+mod corrections;
+mod debts;
+mod dev;
+mod doctor;
+mod entries;
+mod manual;
+mod metrics;
+mod month;
+mod page;
+mod results;
+mod traces;
+mod transfer_files;
+mod undo;
+mod wrong_ports;
