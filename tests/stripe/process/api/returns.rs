@@ -5,7 +5,7 @@
 use billing_client::v1::{self, act_request::Action};
 
 use super::*;
-use crate::webhooks::{SECRET, delivery, sign};
+use crate::money::webhooks::{SECRET, delivery, sign};
 
 const ID: &str = "inv-1";
 const CARD: &str = "pm_card_visa";

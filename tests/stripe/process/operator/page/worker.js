@@ -3,7 +3,7 @@
 
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
-const { open, billingctl, sees, ids, checkAccessible } = require("../../../process/operator/page/browser.js");
+const { open, billingctl, sees, ids, checkAccessible } = require("../../../../process/operator/page/browser.js");
 
 test("a retry that is due opens the run again", async (t) => {
   const page = await open(t, "/");

@@ -17,7 +17,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::common::{TestBed, worker_command};
-use crate::webhooks::{delivery, sign};
+use crate::money::webhooks::{delivery, sign};
 
 const OLD_KEY: &str = "sk_test_old1secret";
 const NEW_KEY: &str = "rk_test_new2secret";

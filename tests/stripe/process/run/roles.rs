@@ -5,8 +5,8 @@ use billing_testkit::harness::steps::{billingctl, code_block};
 use billing_testkit::harness::{Provider, TIMEOUT, wait_until};
 
 use crate::common::TestBed;
+use crate::money::stated_totals::read_row;
 use crate::shared::token_cluster::{TokenCluster, actors_of};
-use crate::stated_totals::read_row;
 
 #[tokio::test]
 async fn a_clerk_states_a_total_and_only_an_operator_raises_it() -> Result<()> {
@@ -59,7 +59,7 @@ async fn without_the_operator_token_a_worker_makes_only_a_plain_charge_run() -> 
     let client = &test.cluster.client;
 
     let secret = test.write("secret", "whsec_0123456789abcdef0123456789abcdef")?;
-    let manual = include_str!("../../../docs/stripe/database.md");
+    let manual = include_str!("../../../../docs/stripe/database.md");
     let source = test.write("source.toml", code_block(manual, "toml")?)?;
     for flags in [
         &[

@@ -4,7 +4,7 @@ const assert = require("node:assert/strict");
 const { test } = require("node:test");
 const {
   open, sees, follow, choose, get, fill, press, confirm, checkAccessible,
-} = require("../../../process/operator/page/browser");
+} = require("../../../../process/operator/page/browser");
 
 async function previewTotal(page, amount, other_money, outcome) {
   await fill(page, { amount, other_money });

@@ -12,8 +12,8 @@ use billing_testkit::http::{Request, Response};
 use serde_json::{Value, json};
 
 use crate::common::TestBed;
+use crate::money::webhooks::{SECRET, delivery, sign};
 use crate::source::shop::{Billing, Shop};
-use crate::webhooks::{SECRET, delivery, sign};
 
 const FLAG: &str = "--retry-new-method";
 const EXPIRED: &str = "pm_card_chargeDeclinedExpiredCard";

@@ -9,7 +9,7 @@ use futures::TryStreamExt;
 use serde_json::Value;
 
 use crate::common::TestBed;
-use crate::reconcile::POOR;
+use crate::money::reconcile::POOR;
 use crate::source::balances::open_shop;
 use crate::source::shop::Shop;
 

@@ -6,8 +6,8 @@ use billing_testkit::harness::steps::billingctl;
 use billing_testkit::harness::{TIMEOUT, free_ports, invoice, wait_until};
 
 use crate::common::TestBed;
+use crate::money::webhooks::{SECRET, delivery, sign};
 use crate::source::shop::{Billing, Shop};
-use crate::webhooks::{SECRET, delivery, sign};
 
 /// The form of a payment of 3 euros by the other shop's customer.
 fn strangers_payment(invoice: &str) -> String {

@@ -7,10 +7,10 @@ use anyhow::Result;
 use billing_testkit::harness::invoice;
 
 use crate::common::TestBed;
+use crate::money::stated_totals::{add_row_paid_twice, read_row};
 use crate::shared::browser::has_browser;
-use crate::stated_totals::{add_row_paid_twice, read_row};
 
-const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/process/page");
+const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/process/operator/page");
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the browser"]

@@ -486,7 +486,7 @@ async fn an_incomplete_comparison_leaves_no_result_and_no_statement() -> Result<
     waiting.expect_exit(2, &["no result: interrupted"]).await?;
     assert_eq!(files()?, 0);
 
-    let manual = include_str!("../../../docs/stripe/internals/providers.md");
+    let manual = include_str!("../../../../docs/stripe/internals/providers.md");
     test.write("acme.toml", code_block(manual, "toml")?)?;
     test.worker(&format!("{line} --profiles acme.toml --provider acme"))?
         .expect(2, &["cannot list its charges"])?;

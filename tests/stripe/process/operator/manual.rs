@@ -12,8 +12,8 @@ use crate::shared::pages::{
     DAILY_WORK, GRPC, HTTP_LEASES, INVOICE_CHANGES, LEASES, OWN_CHARGE, PYTHON, README, WEBHOOKS,
 };
 
-const STRIPE: &str = include_str!("../../../docs/stripe/README.md");
-const HTTP: &str = include_str!("../../../docs/stripe/http.md");
+const STRIPE: &str = include_str!("../../../../docs/stripe/README.md");
+const HTTP: &str = include_str!("../../../../docs/stripe/http.md");
 /// The invoices for which the examples of these two pages take money at the sandbox.
 const CHARGED: [&str; 4] = ["inv-7", "inv-8", "inv-9", "inv-10"];
 /// The examples' invoice ids begin with this, and those of `--sample` do not.
