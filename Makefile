@@ -226,8 +226,10 @@ target/tools/python/installed: tests/requirements.txt crates/stripe/sandbox/exam
 	$(@D)/bin/pip install --quiet --disable-pip-version-check --requirement tests/requirements.txt ./proto/python
 	@touch $@
 
-target/tools/%/installed: tests/process/%/package.json
-	install -D -m 0644 $< $(@D)/package.json
+target/tools/page/installed: tests/process/operator/page/package.json
+target/tools/verdict/installed: tests/stripe/process/verdict/package.json
+target/tools/page/installed target/tools/verdict/installed:
+	install -D -m 0644 $^ $(@D)/package.json
 	npm install --silent --no-audit --no-fund --prefix $(@D)
 	@touch $@
 
