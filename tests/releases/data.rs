@@ -1,67 +1,22 @@
 //! This version opens the data folders and backups of all released versions without loss.
 //! `tests/released/` has both for each version, and the expected invoices.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, process::Command};
 
 use anyhow::{Context, Result, ensure};
 use billing_client::v1;
 use billing_core::release::RELEASE;
-use billing_testkit::harness::{
-    Cluster, ClusterOptions, NodeHost, TIMEOUT, binary, free_ports, run, wait_until,
-};
+use billing_testkit::harness::{Cluster, NodeHost, TIMEOUT, binary, run, wait_until};
 use futures::TryStreamExt;
 use serde_json::{Value, json};
 
-use crate::table::{RELEASES, Release};
+use crate::shared::{
+    features::{RELEASES, Release},
+    node::{restore, start, unpack},
+};
 
 /// More than the number of invoices in any of these ledgers.
 const PAGE: u32 = 1_000;
-
-/// Starts a cluster of one node. `create_data` gets the path of its data folder and the value of
-/// `--peers`.
-pub async fn start(
-    host: NodeHost,
-    folder: &Path,
-    create_data: impl FnOnce(&Path, &str) -> Result<()>,
-) -> Result<Cluster> {
-    let mut options = ClusterOptions::new(folder);
-    options.nodes = 1;
-    options.hosts = vec![host];
-    options.ports = free_ports(2)?;
-    let peers = format!(
-        "1=127.0.0.1:{}/127.0.0.1:{}",
-        options.ports[0], options.ports[1]
-    );
-    fs::create_dir_all(folder)?;
-    create_data(&folder.join("node-1"), &peers)?;
-    Cluster::start(options).await
-}
-
-/// Starts a cluster of one node from a backup.
-pub async fn restore(backup: &Path, folder: &Path) -> Result<Cluster> {
-    restore_on(NodeHost::here([]), backup, folder).await
-}
-
-/// As [`restore`], with a node that runs on `host`.
-pub async fn restore_on(host: NodeHost, backup: &Path, folder: &Path) -> Result<Cluster> {
-    start(host, folder, |node, peers| {
-        let mut restore = Command::new(binary("billingctl")?);
-        restore.args(["cluster", "restore"]).arg(backup);
-        restore.args(["--peers", peers, "--node"]);
-        run(restore.arg(format!("1={}", node.display())))?.expect(0, &[])?;
-        Ok(())
-    })
-    .await
-}
-
-/// Writes the content of the archive's only folder to `folder`.
-pub fn unpack(archive: &Path, folder: &Path) -> Result<()> {
-    fs::create_dir_all(folder)?;
-    let mut tar = Command::new("tar");
-    tar.arg("-xJf").arg(archive).arg("--strip-components=1");
-    run(tar.arg("-C").arg(folder))?.expect(0, &[])?;
-    Ok(())
-}
 
 /// An invoice in the format of `expected.json`.
 fn invoice_json(found: &v1::GetInvoiceResponse) -> Result<Value> {

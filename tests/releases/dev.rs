@@ -8,16 +8,16 @@ use billing_core::release::JOURNAL;
 use billing_source::Database;
 use billing_testkit::{
     books,
-    harness::{Cluster, Output, Process, Signal, TIMEOUT, binary, is_free, wait_until},
+    harness::{Output, Process, Signal, TIMEOUT, binary, is_free, wait_until},
     http,
 };
 use serde_json::Value;
 
-use crate::{
-    data::{restore, restore_on, unpack},
+use crate::shared::{
     facts::Facts,
-    output::{Compare, add_csv, add_json, host_at_time_of},
-    table::{HTTP_API, Release, since},
+    features::{HTTP_API, Release, since},
+    node::{host_at_time_of, restore, restore_on, unpack},
+    printed::{Compare, add_json, check_csv, pause_own_charges},
 };
 
 /// These invoices change as time passes: the worker retries or completes them, or a deferral or a
@@ -48,19 +48,19 @@ async fn free_address(port: &Value) -> Result<String> {
 }
 
 /// Today's `billingctl dev`, which runs on a copy of a release's folder.
-pub struct ReleasedDev {
+struct ReleasedDev {
     process: Process,
     api: String,
     sandbox: String,
     /// The node's address for clients.
-    pub endpoint: String,
+    endpoint: String,
     /// Every copy of the folder has the same ports, so only one test at a time may run one.
     _lock: fs::File,
 }
 
 impl ReleasedDev {
     /// Unpacks the release's `api.tar.xz` to `files`, and waits until the programs are ready.
-    pub async fn start(release: &Release, files: &Path) -> Result<ReleasedDev> {
+    async fn start(release: &Release, files: &Path) -> Result<ReleasedDev> {
         let archive = release.folder().join("api.tar.xz");
         let lock = fs::File::open(&archive)?;
         rustix::fs::flock(&lock, rustix::fs::FlockOperation::LockExclusive)?;
@@ -86,7 +86,7 @@ impl ReleasedDev {
         })
     }
 
-    pub async fn stop(mut self) -> Result<()> {
+    async fn stop(mut self) -> Result<()> {
         self.process.signal(Signal::INT)?;
         self.process.expect_exit(0, &[]).await?;
         Ok(())
@@ -253,33 +253,6 @@ async fn the_folder_of_billingctl_dev_gives_the_same_answers_and_charges_on() ->
         dev.stop().await?;
     }
     Ok(())
-}
-
-/// Fails unless `billingctl invoice SUBCOMMAND` prints the rows and columns of the recorded file.
-pub async fn check_csv(cluster: &Cluster, subcommand: &str, recorded: &Path) -> Result<()> {
-    let listed = cluster
-        .billingctl(&["invoice", subcommand, "-o", "csv"])
-        .await?;
-    let [released, today] = [fs::read_to_string(recorded)?, listed.expect(0, &[])?].map(|csv| {
-        let mut facts = Facts::default();
-        add_csv(&mut facts, subcommand, &csv, Compare::Values);
-        facts
-    });
-    today.check_includes(&released)
-}
-
-/// Rewrites the recorded list as the release prints it after a restore. Charges are paused then, so
-/// an own charge that is due needs a person. The ids of own charges begin with `prefix`.
-pub fn pause_own_charges(list: &Path, prefix: &str) -> Result<()> {
-    let mut paused = String::new();
-    for line in fs::read_to_string(list)?.split_inclusive('\n') {
-        if line.starts_with(prefix) {
-            paused += &line.replace(",AWAITS_APPLICATION,,", ",NEEDS_PERSON,CHARGES_PAUSED,");
-        } else {
-            paused += line;
-        }
-    }
-    Ok(fs::write(list, paused)?)
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use billing_proto::DESCRIPTORS;
 use prost::Message;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 
-use crate::{facts::Facts, table::RELEASES};
+use crate::shared::{facts::Facts, features::RELEASES};
 
 /// These files have `non_exhaustive` messages and enums, which may grow.
 const GROWING: [&str; 10] = [

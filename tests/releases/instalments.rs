@@ -7,7 +7,7 @@ use billing_testkit::harness::{
 };
 use billing_testkit::http::Request;
 
-use crate::table::RELEASES;
+use crate::shared::features::RELEASES;
 
 const CALL: &str = "amount=1000&currency=eur&customer=cus_42&confirm=true&off_session=true\
     &payment_method=pm_card_visa&metadata[invoice_id]=a&metadata[part]=1";

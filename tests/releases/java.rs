@@ -14,9 +14,9 @@ use billing_testkit::{
 };
 use tempfile::TempDir;
 
-use crate::{
+use crate::shared::{
     facts::Facts,
-    table::{PACKAGES, Release, since},
+    features::{PACKAGES, Release, since},
 };
 
 const TODAYS_CLIENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/proto/java");

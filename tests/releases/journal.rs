@@ -12,8 +12,8 @@ use billing_testkit::harness::{
     Cluster, ClusterOptions, ReleasedPrograms, TIMEOUT, invoice, wait_until,
 };
 
-use crate::leadership::{NODE_FLAGS, make_leader};
-use crate::table::since;
+use crate::shared::features::since;
+use crate::shared::leadership::{NODE_FLAGS, make_leader};
 
 /// How long a client repeats a call that the test expects to be refused.
 const PATIENCE: Duration = Duration::from_secs(3);

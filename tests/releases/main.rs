@@ -1,15 +1,16 @@
 //! What released versions wrote, and programs written for them, work with this version.
 
+#[macro_use]
+mod shared;
+
 mod charge_examples;
 mod data;
 mod dev;
-mod facts;
 mod flags;
 mod grpc;
 mod instalments;
 mod java;
 mod journal;
-mod leadership;
 mod openapi;
 mod output;
 mod own_lives;

@@ -1,103 +1,16 @@
 //! The HTTP API still has every released route, parameter, status and field, and accepts every
 //! request that it accepted. `process/api/manual.rs` checks that the worker follows the same file.
 
-use std::fs;
-
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-use crate::{
-    facts::Facts,
-    table::{HTTP_API, HTTP_LEASES, since},
+use crate::shared::{
+    features::{HTTP_API, HTTP_LEASES},
+    openapi::{breaking_changes, check_releases},
 };
 
 const TODAY: &str = include_str!("../../docs/reference/openapi.json");
 const LEASES_TODAY: &str = include_str!("../../docs/reference/openapi-leases.json");
-
-/// Adds what `node` and the nodes below it say. Follows references within `file`.
-fn add_node(api: &mut Facts, file: &Value, subject: &str, node: &Value) {
-    let add_child = |api: &mut Facts, name: &str, child: &Value| {
-        api.add(subject, format!("has {name}"));
-        if child["required"] == true {
-            api.add(subject, format!("required {name}"));
-        }
-        add_node(api, file, &format!("{subject} {name}"), child);
-    };
-    for (key, value) in node.as_object().into_iter().flatten() {
-        match (key.as_str(), value) {
-            (_, Value::Object(_)) => add_child(api, key, value),
-            ("description" | "summary" | "example" | "deprecated", _) => {}
-            // The parent has this fact.
-            ("required", Value::Bool(_)) => {}
-            ("$ref", Value::String(target)) => {
-                api.add(subject, format!("is {target}"));
-                let target = file.pointer(target.trim_start_matches('#'));
-                add_node(api, file, subject, target.unwrap_or(&Value::Null));
-            }
-            ("allOf", Value::Array(parts)) => {
-                for part in parts {
-                    add_node(api, file, subject, part);
-                }
-            }
-            ("oneOf", Value::Array(cases)) => {
-                for (place, case) in cases.iter().enumerate() {
-                    add_child(api, &format!("case {place}"), case);
-                }
-            }
-            ("parameters", Value::Array(parameters)) => {
-                for parameter in parameters {
-                    add_child(api, &format!("parameter {}", parameter["name"]), parameter);
-                }
-            }
-            ("enum" | "required", Value::Array(items)) => {
-                for item in items {
-                    api.add(subject, format!("{key} {item}"));
-                }
-            }
-            _ => api.add(subject, format!("{key} {value}")),
-        }
-    }
-}
-
-/// One line for each difference that can break a caller of the released API.
-fn breaking_changes(released: &Value, today: &Value) -> Vec<String> {
-    let [mut released, mut today] = [released, today].map(|file| {
-        let mut api = Facts::default();
-        add_node(&mut api, file, "route", &file["paths"]);
-        api
-    });
-    // A parameter that has lost its pattern accepts all that it has accepted.
-    for (subject, facts) in &mut released.0 {
-        if let Some(now) = today
-            .0
-            .get(subject)
-            .filter(|_| subject.contains(" parameter "))
-        {
-            facts.retain(|fact| !fact.starts_with("pattern ") || now.contains(fact));
-        }
-    }
-    let gone = released.missing_in(&today);
-    // A released part of a request may gain fields and values. Any other new fact restricts it.
-    today.0.retain(|subject, facts| {
-        facts.retain(|fact| !fact.starts_with("has ") && !fact.starts_with("enum "));
-        released.0.contains_key(subject) && !subject.contains(" responses")
-    });
-    let new = today.missing_in(&released);
-    gone.iter()
-        .map(|fact| format!("gone: {fact}"))
-        .chain(new.iter().map(|fact| format!("new: {fact}")))
-        .collect()
-}
-
-/// Compares `today` with the file `name` of each release from the number `first` on.
-fn check_releases(first: u32, name: &str, today: &str) -> Result<()> {
-    for release in since(first) {
-        let released = serde_json::from_slice(&fs::read(release.folder().join(name))?)?;
-        let broken = breaking_changes(&released, &serde_json::from_str(today)?);
-        assert!(broken.is_empty(), "{}: {broken:#?}", release.version);
-    }
-    Ok(())
-}
 
 #[test]
 fn the_http_api_of_every_release_is_still_there() -> Result<()> {

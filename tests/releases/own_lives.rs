@@ -8,11 +8,12 @@ use anyhow::{Context, Result};
 use billing_testkit::harness::{Cluster, binary, run};
 
 use crate::{
-    data::{restore_on, start, unpack},
-    dev::{check_csv, pause_own_charges},
-    output::host_at_time_of,
     python::{both_clients, python_with_client},
-    table::{OWN_LIVES, Release, since},
+    shared::{
+        features::{OWN_LIVES, Release, since},
+        node::{host_at_time_of, restore_on, start, unpack},
+        printed::{check_csv, pause_own_charges},
+    },
 };
 
 /// Unpacks the release's `own.tar.xz` to `files`, and starts its node. The node's clock shows that

@@ -2,6 +2,7 @@
 //! with today's node. The release's folder has a copy of its client, and of that client's tests.
 
 use std::{
+    fs,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -9,14 +10,16 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use billing_client::Client;
 use billing_testkit::{
-    harness::{Cluster, ClusterOptions, Output, Process, TIMEOUT, binary, run, wait_until},
+    harness::{
+        Cluster, ClusterOptions, NodeHost, Output, Process, TIMEOUT, binary, run, wait_until,
+    },
     python_with,
 };
 
-use crate::{
-    dev::ReleasedDev,
+use crate::shared::{
     facts::Facts,
-    table::{OWN_CHARGES, PYTHON_CLIENT, Release, since},
+    features::{OWN_CHARGES, PYTHON_CLIENT, Release, since},
+    node::{start, unpack},
 };
 
 const TODAYS_CLIENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/proto/python");
@@ -141,14 +144,17 @@ async fn both_clients_continue_the_own_charges_that_a_release_has_stored() -> Re
     for release in since(OWN_CHARGES) {
         for client in &both_clients(release) {
             let folder = tempfile::tempdir()?;
-            let dev = ReleasedDev::start(release, folder.path()).await?;
+            let files = folder.path();
+            unpack(&release.folder().join("api.tar.xz"), files)?;
+            let move_data = |node: &Path, _: &str| Ok(fs::rename(files.join("dev/node-1"), node)?);
+            let mut cluster = start(NodeHost::here([]), &files.join("cluster"), move_data).await?;
             let program = OwnChargesProgram {
                 release,
                 client,
-                endpoint: &dev.endpoint,
+                endpoint: &cluster.endpoint(1),
             };
             program.check().await.context(release.version)?;
-            dev.stop().await?;
+            cluster.stop().await?;
         }
     }
     Ok(())

@@ -1,37 +1,11 @@
-//! Which released version has which feature. The table of the versions is `RELEASES` in
-//! billing-testkit.
+//! The table of the released versions is `RELEASES` in billing-testkit. `shared/features.rs` says
+//! which version has which feature.
 //!
 //! To add a version, add its row there, and its folder in `tests/released/`, whose README lists the
-//! files. Then run these tests with the version's programs and sources and
-//! `RECORD_RELEASE=VERSION`, which writes its facts there. Never record one again.
+//! files. Then run the binaries `releases` of both packages, one after the other, with the
+//! version's programs and `RECORD_RELEASE=VERSION`. That writes its facts. Never record one again.
 
-pub use billing_testkit::harness::{RELEASES, Release};
-
-/// The first number with the archive and corrections.
-pub const ARCHIVE: u32 = 2;
-/// The first number with files of facts. It has kept the flags and JSON fields of the one before.
-pub const FACTS: u32 = 2;
-/// The first number with the HTTP API, `billingctl dev` and bundles.
-pub const HTTP_API: u32 = 3;
-/// The first number with the Python client.
-pub const PYTHON_CLIENT: u32 = 4;
-/// The first number with the HTTP routes for leases.
-pub const HTTP_LEASES: u32 = 5;
-/// The first number with own charges.
-pub const OWN_CHARGES: u32 = 6;
-/// The first number with pending payments, later news and changes of an own invoice.
-pub const OWN_LIVES: u32 = 7;
-/// The first number with the packages for TypeScript and Java.
-pub const PACKAGES: u32 = 7;
-/// The first number whose nodes name their ledger.
-pub const LEDGER_NAMES: u32 = 7;
-
-/// The releases with this number or a higher one.
-pub fn since(number: u32) -> impl Iterator<Item = &'static Release> {
-    RELEASES
-        .iter()
-        .filter(move |release| release.number >= number)
-}
+use billing_testkit::harness::RELEASES;
 
 #[test]
 fn the_changelog_and_the_manifests_name_these_versions() {

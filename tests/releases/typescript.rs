@@ -9,9 +9,9 @@ use billing_testkit::{
     require, require_command,
 };
 
-use crate::{
+use crate::shared::{
     facts::Facts,
-    table::{PACKAGES, Release, since},
+    features::{PACKAGES, Release, since},
 };
 
 const TODAYS_CLIENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/proto/typescript");

@@ -2,49 +2,38 @@
 //! `make test-upgrade` runs this test, because it builds the released version first. That is the
 //! newest one, unless `UPGRADE_FROM` is a version, a commit or `all`.
 
-use std::{
-    env,
-    fmt::Debug,
-    fs,
-    path::{Path, PathBuf},
-    process::Command,
-    time::Duration,
-};
+use std::{fmt::Debug, fs, path::Path, process::Command, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use billing_client::v1::act_request::Action;
 use billing_client::v1::{self, ChargeReason, EntryKind, InvoiceStatus, RecordEntryRequest};
 use billing_client::{ChargeOutcome, Client, Failure, FencingToken, OwnCharge, Rejection};
-use billing_core::release::{BALANCES, DEBTS, Formats, JOURNAL, RELEASE};
+use billing_core::release::{BALANCES, DEBTS, JOURNAL, RELEASE};
 use billing_env::VERSION;
 use billing_testkit::{
     books,
     harness::{
-        Cluster, ClusterOptions, Finished, NodeView, Provider, ReleasedPrograms, Signal, TIMEOUT,
-        binary, free_ports, invoice, run, wait_for, wait_until,
+        Cluster, ClusterOptions, NodeView, Provider, ReleasedPrograms, TIMEOUT, binary, free_ports,
+        invoice, run, wait_until,
     },
 };
 use futures::{StreamExt, TryStreamExt, stream};
-use serde_json::Value;
 
-use crate::{
+use crate::shared::{
+    features::{ARCHIVE, LEDGER_NAMES, OWN_CHARGES, Release},
     leadership::{NODE_FLAGS, check_changes_of_leader, make_leader},
-    table::{ARCHIVE, LEDGER_NAMES, OWN_CHARGES, RELEASES, Release},
+    upgrade::{CTL_TIMEOUT, compare_nodes, go_back, restart_node, restore_with, selected_releases},
 };
 
 /// How many settled invoices a released node keeps in memory. It archives the older ones.
 const SETTLED_KEPT: usize = 50_000;
 /// How many invoices the test needs in the archive.
 const ARCHIVED: usize = 5;
-/// This node is killed, so the new version opens a folder that was not closed.
-const KILLED: usize = 1;
 /// Invoices that are submitted before each restart of a node.
 const PER_RESTART: usize = 60;
 const PAYERS_HEAD: &str = "customer_id,provider_customer,payment_method";
 /// How long a client repeats a call that the test expects to be refused.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// An unoptimized node needs seconds for a backup of this ledger.
-const CTL_TIMEOUT: &str = "--timeout=2m";
 
 /// An invoice of 10.09 that is declined under the old release, and paid in parts after the upgrade.
 const IN_PARTS: &str = "inv-9";
@@ -390,28 +379,6 @@ impl Upgrade {
         Ok(())
     }
 
-    /// Starts node 3 with the old `billingd`, and lets that restore a backup of the upgraded
-    /// cluster. Both work if the release has today's formats. Otherwise it refuses both.
-    async fn go_back(&mut self, release: &Release, billingd: &Path, backup: &Path) -> Result<()> {
-        let folder = backup.with_extension("restored");
-        let restored = restore_with(billingd, backup, &self.cluster.peers(), &folder)?;
-        self.cluster.kill(3)?;
-        self.cluster.run_from_now_on(Some(billingd.to_owned()));
-        self.cluster.start_node(3)?;
-        if release.number == RELEASE {
-            restored.expect(0, &[])?;
-        } else {
-            restored.expect(2, &[&format!("format {}", Formats::NEWEST.ledger)])?;
-            let old = self.cluster.node(3)?;
-            let status = old.ended(TIMEOUT).await?.context("the old release runs")?;
-            let printed = old.last_lines(3);
-            ensure!(!status.success() && printed.contains("format"), "{printed}");
-            self.cluster.run_from_now_on(None);
-            self.cluster.start_node(3)?;
-        }
-        self.cluster.wait_until_caught_up(3).await
-    }
-
     /// Every PAID invoice has the payments that pay it, whichever release recorded them.
     async fn check_balances(&self) -> Result<()> {
         let client = &self.cluster.client;
@@ -457,17 +424,7 @@ impl Upgrade {
         let charged = self.provider.charged().await?;
         self.submit().await?;
         self.provider.wait_for_charges(charged + 5).await?;
-        if id == KILLED {
-            self.cluster.kill(id)?;
-        } else {
-            self.cluster.node(id)?.signal(Signal::TERM)?;
-            self.cluster.expect_exit(id, 0, &[]).await?;
-        }
-        self.cluster
-            .run_from_now_on(billingd.map(Path::to_path_buf));
-        self.cluster.start_node(id)?;
-        self.cluster.wait_until_caught_up(id).await?;
-        self.cluster.all_running()
+        restart_node(&mut self.cluster, id, billingd).await
     }
 
     /// Waits until every invoice is paid or has failed.
@@ -485,39 +442,6 @@ impl Upgrade {
             let paid = self.paid();
             Ok(count(InvoiceStatus::Paid) == paid as u64
                 && count(InvoiceStatus::Failed) == self.broke as u64)
-        })
-        .await
-    }
-
-    /// Writes a backup of each node to `folder` until all have applied the same entries. Then their
-    /// ledgers must be the same. Returns one of the files.
-    async fn compare_nodes(&self, folder: &Path) -> Result<PathBuf> {
-        wait_for("all nodes have the same entries", TIMEOUT, async || {
-            // All backups start together. Each takes seconds, in which the leader may add an entry.
-            let mut backups = Vec::new();
-            for id in 1..=3 {
-                let mut backup = Command::new(binary("billingctl")?);
-                backup.args(["--endpoints", &self.cluster.endpoint(id), "-o", "json"]);
-                backup.args([CTL_TIMEOUT, "cluster", "backup", "--force", "--out"]);
-                backup.arg(folder.join(format!("{id}.backup")));
-                backups.push(tokio::task::spawn_blocking(move || run(&mut backup)));
-            }
-            let mut states = Vec::new();
-            for backup in backups {
-                let printed: Value = serde_json::from_str(&backup.await??.expect(0, &[])?)?;
-                states.push((
-                    printed["applied_index"].clone(),
-                    printed["state_hash"].clone(),
-                ));
-            }
-            if states.iter().any(|(index, _)| *index != states[0].0) {
-                return Ok(None);
-            }
-            ensure!(
-                states.iter().all(|state| *state == states[0]),
-                "the nodes have different ledgers: {states:?}"
-            );
-            Ok(Some(folder.join("1.backup")))
         })
         .await
     }
@@ -547,14 +471,6 @@ impl Upgrade {
         let client = Client::builder().endpoints([self.cluster.endpoint(id)]);
         Ok(client.deadline(deadline).build()?)
     }
-}
-
-/// Runs `billingd restore` for node 1.
-fn restore_with(billingd: &Path, backup: &Path, peers: &str, folder: &Path) -> Result<Finished> {
-    let mut restore = Command::new(billingd);
-    restore.arg("restore").arg(backup);
-    restore.args(["--node-id", "1", "--peers", peers, "--data-dir"]);
-    run(restore.arg(folder))
 }
 
 /// Restores a backup with the old release. Then a new node joins the old leader, and an old node
@@ -607,19 +523,7 @@ async fn exchange_snapshots(
 #[tokio::test]
 #[ignore = "builds a released version first: make test-upgrade"]
 async fn a_cluster_is_upgraded_node_by_node_during_a_charge_run() -> Result<()> {
-    let selected: Vec<&Release> = match env::var("UPGRADE_FROM").unwrap_or_default().as_str() {
-        "" => RELEASES.last().into_iter().collect(),
-        "all" => RELEASES.iter().collect(),
-        name => RELEASES
-            .iter()
-            .filter(|release| release.is_named(name))
-            .collect(),
-    };
-    let versions = RELEASES.each_ref().map(|release| release.version);
-    ensure!(
-        !selected.is_empty(),
-        "UPGRADE_FROM is `all` or one of {versions:?}"
-    );
+    let selected = selected_releases()?;
     let commits: Vec<_> = selected.iter().map(|release| release.commit).collect();
     for (release, programs) in selected.iter().zip(ReleasedPrograms::build(&commits)?) {
         let upgraded = upgrade_from(release, &programs).await;
@@ -683,7 +587,7 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
     old_worker.terminate(&[]).await?;
     new_worker.terminate(&[]).await?;
     check_changes_of_leader(&mut test.cluster, &released.billingd).await?;
-    let backup = test.compare_nodes(folder.path()).await?;
+    let backup = compare_nodes(&test.cluster, folder.path()).await?;
     let restored = folder.path().join("restored");
     exchange_snapshots(release, released, &backup, &restored).await?;
 
@@ -719,7 +623,7 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
     } else {
         test.correct_archived_invoices(&released.billingctl).await?;
     }
-    test.compare_nodes(folder.path()).await?;
+    compare_nodes(&test.cluster, folder.path()).await?;
 
     let mut old_worker = start_old_worker(&test.provider, "old-again")?;
     let mut new_worker = test.provider.worker("new-again", &endpoints, &flags)?;
@@ -774,9 +678,9 @@ async fn upgrade_from(release: &Release, released: &ReleasedPrograms) -> Result<
 
     test.pay_in_parts(&payers).await?;
     test.check_balances().await?;
-    let backup = test.compare_nodes(folder.path()).await?;
+    let backup = compare_nodes(&test.cluster, folder.path()).await?;
     test.check_reports().await?;
-    test.go_back(release, &released.billingd, &backup).await?;
-    test.compare_nodes(folder.path()).await?;
+    go_back(&mut test.cluster, release, &released.billingd, &backup).await?;
+    compare_nodes(&test.cluster, folder.path()).await?;
     test.cluster.stop().await
 }

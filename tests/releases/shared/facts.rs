@@ -4,11 +4,12 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     env, fs,
+    path::Path,
 };
 
 use anyhow::{Context, Result, ensure};
 
-use crate::table::{FACTS, Release, since};
+use super::features::{FACTS, Release, since};
 
 /// Changes that docs/CHANGELOG.md announces: subject, released fact, today's fact.
 const ANNOUNCED: [(&str, &str, &str); 9] = [
@@ -38,6 +39,31 @@ const ANNOUNCED: [(&str, &str, &str); 9] = [
     ("list row 19", "to_refund_minor=5000", "to_refund_minor=0"),
     ("list row 22", "to_refund_minor=5000", "to_refund_minor=0"),
 ];
+
+/// Which package checks the facts about a command.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Part {
+    /// The root package.
+    Product,
+    /// The package in `tests/stripe`.
+    Stripe,
+}
+
+impl Part {
+    fn of(command: &str) -> Part {
+        // With `-o`, it is a run of `source check`, and not one of its flags.
+        let starts = [
+            "billing-worker",
+            "billing-sandbox",
+            "billingctl source check -o ",
+        ];
+        if starts.iter().any(|start| command.starts_with(start)) {
+            Part::Stripe
+        } else {
+            Part::Product
+        }
+    }
+}
 
 /// Facts by subject. A file has one line for each subject, with a tab before each fact.
 #[derive(Default)]
@@ -104,17 +130,42 @@ impl Facts {
 
     /// Fails unless these facts include those in the release's file `name`.
     pub fn check(&self, release: &Release, name: &str) -> Result<()> {
+        self.check_subjects(release, name, |_| true)
+    }
+
+    /// Like [`Facts::check`], for one part of a file whose subjects are commands.
+    pub fn check_part(&self, release: &Release, name: &str, part: Part) -> Result<()> {
+        self.check_subjects(release, name, |command| Part::of(command) == part)
+    }
+
+    fn check_subjects(
+        &self,
+        release: &Release,
+        name: &str,
+        is_checked: impl Fn(&str) -> bool,
+    ) -> Result<()> {
         let path = release.folder().join(name);
         if env::var("RECORD_RELEASE").is_ok_and(|name| release.is_named(&name)) {
-            let lines = self.0.iter().map(|(subject, facts)| {
-                let facts: Vec<_> = facts.iter().map(String::as_str).collect();
-                format!("{subject}\t{}\n", facts.join("\t"))
-            });
-            return Ok(fs::write(path, lines.collect::<String>())?);
+            return self.record(&path, is_checked);
         }
         let shown = || format!("{name} of version {}", release.version);
-        let text = fs::read_to_string(&path).with_context(shown)?;
-        self.check_includes(&Facts::parse(&text)?)
-            .with_context(shown)
+        let mut released = Facts::parse(&fs::read_to_string(&path).with_context(shown)?)?;
+        released.0.retain(|subject, _| is_checked(subject));
+        self.check_includes(&released).with_context(shown)
+    }
+
+    /// Writes these facts to a file. Its other subjects stay, unless they are replaced.
+    fn record(&self, path: &Path, is_replaced: impl Fn(&str) -> bool) -> Result<()> {
+        let mut recorded = Facts::default();
+        if path.exists() {
+            recorded = Facts::parse(&fs::read_to_string(path)?)?;
+        }
+        recorded.0.retain(|subject, _| !is_replaced(subject));
+        recorded.0.extend(self.0.clone());
+        let lines = recorded.0.iter().map(|(subject, facts)| {
+            let facts: Vec<_> = facts.iter().map(String::as_str).collect();
+            format!("{subject}\t{}\n", facts.join("\t"))
+        });
+        Ok(fs::write(path, lines.collect::<String>())?)
     }
 }

@@ -1,0 +1,17 @@
+//! What the tests of releases share with those of the Stripe worker in `tests/stripe/releases/`. It
+//! needs no program but `billingd` and `billingctl`.
+
+#![allow(dead_code, unused_macros, reason = "each package uses a part")]
+
+#[macro_use]
+pub mod rust_macros;
+
+pub mod commands;
+pub mod facts;
+pub mod features;
+pub mod help;
+pub mod leadership;
+pub mod node;
+pub mod openapi;
+pub mod printed;
+pub mod upgrade;

@@ -1,0 +1,8 @@
+//! The worker and the sandbox still have every released command and flag.
+
+use crate::shared::{facts::Part, help::check_flags};
+
+#[test]
+fn every_released_flag_of_the_worker_and_the_sandbox_is_still_there() -> anyhow::Result<()> {
+    check_flags(&["billing-worker", "billing-sandbox"], Part::Stripe)
+}

@@ -1,0 +1,9 @@
+//! What released versions of the Stripe worker wrote, and programs written for them, work with this
+//! version.
+
+#[macro_use]
+#[path = "../../releases/shared/mod.rs"]
+mod shared;
+
+mod flags;
+mod output;
