@@ -1,63 +1,14 @@
-//! The HTTP API still has every released route, parameter, status and field, and accepts every
-//! request that it accepted. `process/api/manual.rs` checks that the worker follows the same file.
+//! The node's HTTP routes still have every released parameter, status and field, and accept every
+//! request that they accepted.
 
-use anyhow::{Context, Result};
-use serde_json::{Value, json};
+use anyhow::Result;
 
-use crate::shared::{
-    features::{HTTP_API, HTTP_LEASES},
-    openapi::{breaking_changes, check_releases},
-};
+use crate::shared::{features::HTTP_LEASES, openapi::check_releases};
 
-const TODAY: &str = include_str!("../../docs/reference/openapi.json");
 const LEASES_TODAY: &str = include_str!("../../docs/reference/openapi-leases.json");
-
-#[test]
-fn the_http_api_of_every_release_is_still_there() -> Result<()> {
-    check_releases(HTTP_API, "openapi.json", TODAY)
-}
 
 #[test]
 fn the_lease_routes_of_every_release_are_still_there() -> Result<()> {
     check_releases(HTTP_LEASES, "openapi-leases.json", LEASES_TODAY)
 }
 
-#[test]
-#[ignore = "long"]
-fn only_additions_that_no_caller_notices_are_allowed() -> Result<()> {
-    let released: Value = serde_json::from_str(TODAY)?;
-    let events = "/paths/~1v1~1events/get";
-    let request = "/components/schemas/CreditRequest";
-    let response = "/components/schemas/Entry";
-    let text = json!({ "type": "string" });
-    let required = json!(["kind", "amount_minor", "currency", "id", "test", "note"]);
-    for (is_allowed, object, key, value) in [
-        (true, format!("{request}/properties"), "note", &text),
-        (true, format!("{response}/properties"), "note", &text),
-        (true, response.into(), "required", &required),
-        (false, request.into(), "required", &required),
-        (false, response.into(), "required", &json!(["id"])),
-        (false, format!("{response}/properties"), "test", &text),
-        (false, format!("{request}/properties"), "kind", &json!(null)),
-        (
-            false,
-            format!("{events}/parameters/0"),
-            "required",
-            &json!(true),
-        ),
-        (
-            false,
-            format!("{events}/parameters/0/schema"),
-            "maxLength",
-            &json!(9),
-        ),
-        (false, format!("{events}/responses"), "410", &json!(null)),
-        (false, "/paths".into(), "/v1/events", &json!({ "post": {} })),
-    ] {
-        let mut changed = released.clone();
-        changed.pointer_mut(&object).context("no such object")?[key] = value.clone();
-        let broken = breaking_changes(&released, &changed);
-        assert_eq!(broken.is_empty(), is_allowed, "{object} {key}: {broken:?}");
-    }
-    Ok(())
-}

@@ -11,7 +11,6 @@
 )]
 
 mod client;
-mod gate;
 mod own_payments;
 
 use crate::shared::rust_macros::{any, sendable};

@@ -5,5 +5,10 @@
 #[path = "../../releases/shared/mod.rs"]
 mod shared;
 
+mod dev;
 mod flags;
+mod instalments;
+mod openapi;
 mod output;
+mod rust_items;
+mod upgrade;
