@@ -1,5 +1,7 @@
 //! Debts that an application states and corrects, and money that comes before them.
 
+use billing_testkit::harness::steps::billingctl;
+
 use super::*;
 
 #[tokio::test]
@@ -12,7 +14,7 @@ async fn a_late_fee_corrects_the_debt_and_a_late_request_does_not_undo_it() -> R
     let waits = ["until the application asks for the charge"];
     let mut chosen = test.start_worker("one", &["charge-one", "--invoice", "inv-1"])?;
     chosen.expect_exit(1, &waits).await?;
-    common::billingctl(&test.cluster, "invoice explain inv-1", 0, &waits).await?;
+    billingctl(&test.cluster, "invoice explain inv-1", 0, &waits).await?;
     let declined = test.decline("inv-1", POOR).await?;
 
     let with_fee = async || test.charge("inv-1", json!({"amount_minor": 5400})).await;

@@ -1,5 +1,6 @@
 //! A card is declined, and the customer promises a transfer.
 
+use billing_testkit::harness::steps::billingctl;
 use jiff::{Timestamp, ToSpan, tz::TimeZone};
 
 use super::*;
@@ -26,7 +27,7 @@ async fn only_lifting_a_deferral_lets_a_new_card_pay() -> Result<()> {
     defer(&test, "inv-1", &day)
         .await?
         .is(200, json!({"deferral": {"until": day}}));
-    common::billingctl(&test.cluster, "invoice retry inv-1", 0, &[]).await?;
+    billingctl(&test.cluster, "invoice retry inv-1", 0, &[]).await?;
     test.charge("inv-1", json!({}))
         .await?
         .is(409, json!({"code": "invoice_not_due"}));
@@ -50,11 +51,11 @@ async fn a_payment_form_goes_on_and_the_answer_says_so() -> Result<()> {
     test.decline("inv-1", POOR).await?;
     let day = next_week();
     let line = format!("invoice defer inv-1 --until {day} --note promised");
-    common::billingctl(&test.cluster, &line, 0, &["the customer can still pay it"]).await?;
+    billingctl(&test.cluster, &line, 0, &["the customer can still pay it"]).await?;
     test.call("POST /v1/invoices/inv-1/pay-now")
         .await?
         .is(200, json!({}));
-    common::billingctl(&test.cluster, &line, 0, &["A payment is open already"]).await?;
+    billingctl(&test.cluster, &line, 0, &["A payment is open already"]).await?;
     defer(&test, "inv-1", &day).await?.is(202, json!({}));
     Ok(())
 }

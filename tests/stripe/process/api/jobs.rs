@@ -4,6 +4,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 
 use billing_client::v1::{self, PersonReason};
+use billing_testkit::harness::steps::billingctl;
 use billing_testkit::python_with;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -74,7 +75,7 @@ impl TestBed {
     }
 
     pub(super) async fn operate(&self, line: &str) -> Result<String> {
-        common::billingctl(&self.cluster, line, 0, &[]).await
+        billingctl(&self.cluster, line, 0, &[]).await
     }
 }
 

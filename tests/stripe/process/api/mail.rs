@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use billing_testkit::harness::steps::start_in;
+use billing_testkit::harness::steps::{back_up, restore, start_in};
+use billing_testkit::python_with;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -33,7 +34,7 @@ struct Mailer {
 impl Mailer {
     /// Gives the example its table of customers. `None`: the test is skipped.
     async fn start(folder: &Path, customers: &Value) -> Result<Option<Mailer>> {
-        let Some(python) = common::python_with("sqlite3") else {
+        let Some(python) = python_with("sqlite3") else {
             return Ok(None);
         };
         let fill = "import json, sqlite3, sys\n\
@@ -142,13 +143,13 @@ async fn the_example_sends_each_mail_once_through_failures_and_a_restore() -> Re
     assert_ne!(id(&mails[0])?, id(&mails[1])?);
     assert_mails(&mailer.run(&test, Server::Accepts).await?, &[]);
 
-    common::back_up(&test.cluster).await?;
+    back_up(&test.cluster).await?;
     test.credit("inv-2", "t-2", "transfer", 4000).await?;
     let mails = mailer.run(&test, Server::Accepts).await?;
     assert_mails(&mails, &["inv-2: It is paid."]);
     test.workers.clear();
     test.cluster.stop().await?;
-    let restored = common::restore(&test.cluster, "restored").await?;
+    let restored = restore(&test.cluster, "restored").await?;
     restored.client.allow_charges("test").await?;
     test.add_worker(&[]).await?;
     // The restored ledger marks inv-2 as paid for the first time, too.

@@ -3,6 +3,7 @@
 //! `reconcile --fix`.
 
 use billing_client::v1::{self, act_request::Action};
+use billing_testkit::harness::steps::billingctl;
 
 use super::*;
 use crate::money::webhooks::{SECRET, delivery, sign};
@@ -402,7 +403,7 @@ async fn the_failure_of_a_debit_that_was_resolved_as_charged_reopens_the_invoice
         let shop = Shop::start().await?;
         let debit = shop.pay("pm_usBankAccount_processing").await?;
         let resolve = format!("charge resolve {ID} --charged {debit} --evidence seen");
-        common::billingctl(&shop.test.cluster, &resolve, 0, &[]).await?;
+        billingctl(&shop.test.cluster, &resolve, 0, &[]).await?;
         shop.tell(by_webhook).await?;
         shop.expect("paid", json!({})).await?;
         shop.expect_findings("", &["inv-1 missing wait"])?;
@@ -596,7 +597,7 @@ async fn a_chargeback_is_a_movement_at_once_and_no_daily_difference() -> Result<
     let payment = shop.pay(CARD).await?;
     let cluster = &shop.test.cluster;
     let moved = async || {
-        let list = common::billingctl(
+        let list = billingctl(
             cluster,
             "invoice movements -o json --from 2020-01-01",
             0,
@@ -611,7 +612,7 @@ async fn a_chargeback_is_a_movement_at_once_and_no_daily_difference() -> Result<
     };
     shop.bank(&payment, "status=warning_needs_response").await?;
     shop.deliver().await?;
-    common::billingctl(
+    billingctl(
         cluster,
         "invoice explain inv-1",
         0,

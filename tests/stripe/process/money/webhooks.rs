@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use billing_client::AcquireOptions;
 use billing_client::v1::{GetInvoiceResponse, InvoiceStatus as Status};
 use billing_core::{AttemptOutcome, WallTime};
+use billing_testkit::harness::steps::billingctl;
 use billing_testkit::harness::{
     Cluster, Process, Provider, Signal, TIMEOUT, free_ports, invoice, run, wait_for, wait_until,
 };
@@ -464,7 +465,7 @@ async fn a_guests_second_payment_with_an_unknown_customer_number_is_a_question()
         "charge resolve {INVOICE} --charged {} --evidence asked",
         object_id(&event)
     );
-    common::billingctl(&test.cluster, &confirm, 0, &[]).await?;
+    billingctl(&test.cluster, &confirm, 0, &[]).await?;
     let read = test.cluster.client.get_balance(INVOICE, false).await?;
     assert_eq!(read.balance.context("no balance")?.to_refund_minor, 4_200);
     Ok(())
@@ -594,7 +595,7 @@ async fn an_event_pays_the_instalment_that_its_keys_name() -> Result<()> {
     let settings = bed.write("worker.toml", "invoice_metadata_keys = 'invoice_id,part'")?;
     let mut test = TestBed::with_worker(bed, &["--config", &settings])?;
     test.wait_for(Status::Paid).await?;
-    common::billingctl(&test.cluster, "cluster pause-charges --reason test", 0, &[]).await?;
+    billingctl(&test.cluster, "cluster pause-charges --reason test", 0, &[]).await?;
     let ids = ["a~1", "a~2", "a~3"];
     test.cluster
         .submit(ids.map(|id| invoice(id, "ana", 500)))

@@ -7,6 +7,7 @@ use billing_testkit::harness::steps::{back_up, billingctl, restore};
 
 use crate::shared::disaster::{destroy, next_token, start_cluster};
 
+const INVOICES: usize = 60;
 const WORKER_FLAGS: [&str; 3] = ["--session-ttl", "2s", "--until-empty"];
 
 #[tokio::test]

@@ -1,7 +1,6 @@
 //! The database is restored, read-only or migrated, or the ledger has a rehearsal. The customer
 //! still pays what is owed, once, and no unpaid row is called paid.
 
-use std::fs;
 use std::path::Path;
 use std::process::Command;
 

@@ -4,7 +4,6 @@
 use anyhow::Result;
 use billing_testkit::harness::scrape::{ask, get};
 use billing_testkit::harness::{Process, free_ports, invoice, invoices};
-use tokio::io::AsyncWriteExt;
 
 use crate::common::TestBed;
 use crate::shared::prometheus::{

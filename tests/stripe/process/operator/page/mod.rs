@@ -8,7 +8,7 @@ use billing_testkit::harness::invoice;
 
 use crate::common::TestBed;
 use crate::money::stated_totals::{add_row_paid_twice, read_row};
-use crate::shared::browser::has_browser;
+use crate::shared::browser::{has_browser, run_script};
 
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/process/operator/page");
 
