@@ -17,3 +17,4 @@ mod python;
 mod rust_items;
 mod table;
 mod typescript;
+mod upgrade;
