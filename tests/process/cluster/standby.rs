@@ -1,5 +1,5 @@
 //! A standby with real processes: the cluster does not wait for it, it catches up by itself, and a
-//! surviving node becomes the cluster with all that it has. `go_live/standby.rs` tests the
+//! surviving node becomes the cluster with all that it has. `first_start/standby.rs` tests the
 //! package's scripts.
 
 use std::fs;

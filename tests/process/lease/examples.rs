@@ -1,4 +1,4 @@
-//! Runs the Rust client's examples. `own_charge/` runs `charge_once`.
+//! Runs the Rust client's examples. `charge/own_charge/` runs `charge_once`.
 
 use std::process::Command;
 

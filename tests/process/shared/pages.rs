@@ -8,5 +8,5 @@ pub const LEASES: &str = include_str!("../../../docs/clients/leases.md");
 pub const DAILY_WORK: &str = include_str!("../../../docs/operate/daily-work.md");
 pub const PYTHON: &str = include_str!("../../../docs/reference/python.md");
 pub const GRPC: &str = include_str!("../../../docs/reference/grpc.md");
-/// `http_leases/examples.rs` runs its lease client for the shell.
+/// `lease/http_leases/examples.rs` runs its lease client for the shell.
 pub const HTTP_LEASES: &str = include_str!("../../../docs/reference/http-leases.md");

@@ -14,7 +14,7 @@ use billing_testkit::harness::{
 use crate::common::worker_command;
 
 /// Runs each story on SQLite and on PostgreSQL, the databases of version 1 files. The attributes of a
-/// story apply to SQLite, which is the only database of `make test`.
+/// story apply to SQLite, which is the only database of `make test-stripe`.
 macro_rules! on_both_databases {
     (@ $(#[$attribute:meta])* $story:ident: $($server:ident = $shop:expr),*) => {
         mod $story {
