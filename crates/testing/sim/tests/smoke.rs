@@ -101,13 +101,21 @@ fn a_refused_item_does_not_stop_its_batch() -> Result<()> {
     run("batches", &[1]).map(drop)
 }
 
+/// Three instances call `charge_once` under faults, and the provider's books judge.
 #[test]
+fn each_own_invoice_is_paid_once_or_listed() -> Result<()> {
+    run("own_charges_short", &by_size(vec![1], vec![1, 2, 3, 4])).map(drop)
+}
+
+#[test]
+#[ignore = "the Stripe worker's: make test-stripe"]
 fn a_story_of_the_fast_shop_is_paid() -> Result<()> {
     run("shop_stories", &[1]).map(drop)
 }
 
 /// In story 211 `due_minor` is too high while people are shown a question.
 #[test]
+#[ignore = "the Stripe worker's: make test-stripe"]
 fn a_sweep_prints_how_often_each_exemption_has_applied() -> Result<()> {
     let output = Command::new(env!("CARGO_BIN_EXE_billing-sim"))
         .args(["sweep", "--scenario", "shop_stories"])
@@ -157,6 +165,18 @@ fn every_kind_of_event_occurs_in_own_charges() -> Result<()> {
     // `.ci/run` sweeps these seeds.
     let runs = (1..=12).map(|seed| ("own_charges", seed));
     check_events(runs.collect(), "LateReport")
+}
+
+#[test]
+#[ignore = "takes minutes without the optimizer: make sim-events"]
+fn every_kind_of_event_occurs_in_the_variants_of_own_charges() -> Result<()> {
+    for (scenario, expected) in [
+        ("own_charges_changes", "MemberRemoved"),
+        ("own_charges_restores", "PaymentLost"),
+    ] {
+        check_events((1..=6).map(|seed| (scenario, seed)).collect(), expected)?;
+    }
+    Ok(())
 }
 
 /// Makes the runs in order, until every event that they count has occurred. `expected` is one of

@@ -102,7 +102,7 @@ const fn in_fast_shop(name: &'static str, run: fn(&mut World) -> Result<()>) -> 
     }
 }
 
-pub const ALL: [Scenario; 49] = [
+pub const ALL: [Scenario; 50] = [
     scenario!(swarm),
     scenario!(swarm_changes),
     scenario!(swarm_restores),
@@ -148,6 +148,11 @@ pub const ALL: [Scenario; 49] = [
     scenario!(waits, |_| callers(0)),
     scenario!(tunnel, |_| callers(0)),
     scenario!(own_charges),
+    Scenario {
+        name: "own_charges_short",
+        settings: own_charges::settings,
+        run: own_charges::run_short,
+    },
     Scenario {
         name: "own_charges_changes",
         settings: own_charges::changes::settings,

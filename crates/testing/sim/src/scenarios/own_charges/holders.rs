@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use billing_core::AuditEvent;
+use billing_core::{AuditEvent, SessionId};
+use turmoil::{Protocol, Segment};
 
 use crate::faults::Faults;
 use crate::replay::SeenRecord;
@@ -33,8 +34,8 @@ pub struct HolderFaults {
 enum Step {
     #[default]
     Pause,
-    /// Waits for a request of this holder.
-    Watch(String),
+    /// Waits for a keep-alive of this holder's session.
+    Watch(String, SessionId),
     /// This holder is stopped, and the reply is on its way.
     Reply(String),
 }
@@ -44,8 +45,8 @@ impl HolderFaults {
     pub fn advance(&mut self, world: &mut World, faults: &mut Faults) {
         let now = world.elapsed();
         let (step, lasts) = match &self.step {
-            Step::Watch(holder) if is_sending(world, holder) => {
-                faults.stop(world, holder, false, 300, 1_000);
+            Step::Watch(holder, session) if is_sending(world, holder, *session) => {
+                faults.stop(world, holder, false, 300, 700);
                 (Step::Reply(holder.clone()), REPLY_TAKES)
             }
             _ if now < self.until => return,
@@ -53,8 +54,8 @@ impl HolderFaults {
                 faults.cut_off_client(world, holder, CUT_OFF_FOR);
                 (Step::Pause, world.random.between_ms(2_000, 8_000))
             }
-            Step::Pause | Step::Watch(_) => match long_holder(world) {
-                Some(holder) => (Step::Watch(holder), WATCH_FOR),
+            Step::Pause | Step::Watch(..) => match long_holder(world) {
+                Some((holder, session)) => (Step::Watch(holder, session), WATCH_FOR),
                 None => (Step::Pause, CHOOSE_EVERY),
             },
         };
@@ -77,24 +78,35 @@ fn granted_to(seen: &SeenRecord) -> Option<&str> {
     }
 }
 
-/// The machine of a caller that has held its lease for [`HELD_MIN`].
-fn long_holder(world: &World) -> Option<String> {
+/// The machine and the session of a caller that has held its lease for [`HELD_MIN`].
+fn long_holder(world: &World) -> Option<(String, SessionId)> {
     world.records().iter().rev().find_map(|seen| {
         let holder = granted_to(seen)?;
         let lock = world
             .replay()
             .invoice(seen.record.invoice.as_ref()?.as_str())?;
-        let is_held = lock.lease.as_ref()?.token == seen.record.token.0;
-        (is_held && seen.at + HELD_MIN <= world.elapsed()).then(|| holder.to_owned())
+        let lease = lock.lease.as_ref()?;
+        let is_held = lease.token == seen.record.token.0;
+        (is_held && seen.at + HELD_MIN <= world.elapsed())
+            .then(|| (holder.to_owned(), lease.session))
     })
 }
 
-/// Whether a message of this machine is on its way.
-fn is_sending(world: &mut World, name: &str) -> bool {
+/// Whether a request of this machine that names the session is on its way.
+fn is_sending(world: &mut World, name: &str, session: SessionId) -> bool {
+    let id = session.as_bytes();
+    let names_session = |message: &Protocol| match message {
+        Protocol::Tcp(Segment::Data(_, bytes)) => bytes.windows(id.len()).any(|part| part == id),
+        _ => false,
+    };
     let network = world.network();
     let address = network.lookup(name);
     let mut is_sending = false;
-    network.links(|links| is_sending = links.flatten().any(|sent| sent.pair().0.ip() == address));
+    network.links(|links| {
+        is_sending = links
+            .flatten()
+            .any(|sent| sent.pair().0.ip() == address && names_session(sent.protocol()));
+    });
     is_sending
 }
 

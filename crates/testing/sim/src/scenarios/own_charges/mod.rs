@@ -81,6 +81,13 @@ pub fn run(world: &mut World) -> Result<()> {
     end(world, faulty, events::ALWAYS)
 }
 
+/// Runs the scenario with a few invoices, for a build without the optimizer.
+pub fn run_short(world: &mut World) -> Result<()> {
+    let mut faulty = begin(world)?;
+    faulty.run_between_ms(world, 4_000, 5_000)?;
+    end(world, faulty, events::ALWAYS)
+}
+
 /// Starts the application, its provider and its operator, and draws the faults.
 fn begin(world: &mut World) -> Result<FaultyPhase<Business>> {
     let company = Arc::new(Company::new(world));

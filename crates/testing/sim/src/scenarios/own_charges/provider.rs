@@ -33,6 +33,8 @@ pub struct Provider {
 struct State {
     /// Requests get lost, and payments of good customers fail or come back.
     has_faults: bool,
+    /// The debits of every second account keep running.
+    holds_debits: bool,
     accounts: BTreeMap<String, Account>,
 }
 
@@ -84,6 +86,7 @@ impl Provider {
             events,
             state: Mutex::new(State {
                 has_faults: true,
+                holds_debits: false,
                 accounts: BTreeMap::new(),
             }),
         }
@@ -91,6 +94,12 @@ impl Provider {
 
     pub fn end_faults(&self) {
         self.state.lock().has_faults = false;
+    }
+
+    /// While this is set, the debits of every second account keep running. A real debit takes days,
+    /// so it outlasts a restore.
+    pub fn hold_debits(&self, holds_debits: bool) {
+        self.state.lock().holds_debits = holds_debits;
     }
 
     pub fn open_account(&self, debt: &Debt) {
@@ -149,7 +158,8 @@ impl Provider {
         let now = self.record.now();
         let mut state = self.state.lock();
         let has_faults = state.has_faults;
-        for account in state.accounts.values_mut() {
+        let holds_debits = state.holds_debits;
+        for (position, account) in state.accounts.values_mut().enumerate() {
             let arrived: Vec<Arriving> = account
                 .arriving
                 .extract_if(.., |arriving| arriving.at <= now)
@@ -162,6 +172,13 @@ impl Provider {
                     // The instance may have given up, or died.
                     drop(respond.send(payment));
                 }
+            }
+            let mut payments = account.books.payments().iter();
+            if holds_debits
+                && position.is_multiple_of(2)
+                && payments.any(|payment| payment.status().is_running())
+            {
+                continue;
             }
             let due: Vec<Plan> = account
                 .plans

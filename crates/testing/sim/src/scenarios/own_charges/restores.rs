@@ -44,7 +44,8 @@ pub fn settings(random: &SeededRandom) -> WorldSettings {
 pub fn run(world: &mut World) -> Result<()> {
     let mut faulty = super::begin(world)?;
     let company = faulty.load.company.clone();
-    faulty.run_between_ms(world, 4_000, 12_000)?;
+    faulty.run_between_ms(world, 6_000, 14_000)?;
+    company.provider.hold_debits(true);
     let file = back_up(world, &mut faulty)?;
     let kept = backup_length(&file)?;
     world.note(format_args!("a backup holds {kept} records"));
@@ -82,7 +83,9 @@ pub fn run(world: &mut World) -> Result<()> {
     check_leases_waited(world, index, at)?;
 
     let calls_before = company.calls().len();
-    faulty.run_between_ms(world, 8_000, 15_000)?;
+    faulty.run_between_ms(world, 3_000, 6_000)?;
+    company.provider.hold_debits(false);
+    faulty.run_between_ms(world, 5_000, 9_000)?;
     for call in &company.calls()[calls_before..] {
         company
             .events
