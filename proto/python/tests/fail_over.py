@@ -1,7 +1,7 @@
 """usage: fail_over.py FILE
 
-Holds a lease while a second client waits for it. tests/process/lease/python.rs then fails the leader,
-which is the first endpoint, and creates FILE. The lease must last for another whole TTL.
+Holds a lease while a second client waits for it. tests/process/lease/python.rs then fails the
+leader, which is the first endpoint, and creates FILE. The lease must last for another whole TTL.
 """
 
 import sys

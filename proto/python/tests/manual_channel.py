@@ -1,7 +1,7 @@
 """usage: manual_channel.py FILE
 
-Takes a lease over the channel of the manual's page on gRPC. tests/process/lease/python.rs then cuts the
-first endpoint off from the other nodes, and creates FILE. Renewals must go on for a whole TTL.
+Takes a lease over the channel of the manual's page on gRPC. tests/process/lease/python.rs then cuts
+the first endpoint off from the other nodes, and creates FILE. Renewals must go on for a whole TTL.
 """
 
 import os

@@ -1,4 +1,7 @@
-"""The client against one real node. tests/process/lease/python.rs starts it, and sets the variables."""
+"""The client against one real node.
+
+tests/process/lease/python.rs starts it, and sets the variables.
+"""
 
 import math
 import os

@@ -1,8 +1,8 @@
 """usage: same_ledger.py LEDGER STAGING
 
 Charges at the ledger with the name LEDGER. STAGING is a node of another one. At each line "ready",
-tests/process/lease/python.rs replaces the nodes, and creates the file that the line names: first by a
-restore, and then by an empty cluster with the same ledger id.
+tests/process/lease/python.rs replaces the nodes, and creates the file that the line names: first by
+a restore, and then by an empty cluster with the same ledger id.
 """
 
 import sys

@@ -1,5 +1,5 @@
-"""Waits for a lease at a node that is down. tests/process/lease/python.rs then restores the cluster,
-which grants no lease at first.
+"""Waits for a lease at a node that is down. tests/process/lease/python.rs then restores the
+cluster, which grants no lease at first.
 """
 
 import math

@@ -1,4 +1,7 @@
-"""`billingd.testing`. tests/process/lease/python.rs names the node's program in BILLINGD_PROGRAM."""
+"""`billingd.testing`.
+
+tests/process/lease/python.rs names the node's program in BILLINGD_PROGRAM.
+"""
 
 import os
 import subprocess
