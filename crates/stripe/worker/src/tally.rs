@@ -3,6 +3,7 @@
 use std::fmt;
 
 use billing_gate::{ChargeOutcome, RefusalKind, refusal_kind};
+use billing_types::Rejection;
 use parking_lot::Mutex;
 
 use crate::account::AccountHealth;
@@ -85,6 +86,9 @@ impl Tally {
             | ChargeOutcome::ObjectCancelled { .. }
             | ChargeOutcome::InDoubt { .. } => &mut totals.in_doubt,
             ChargeOutcome::ChargedUnsettled { .. } => &mut totals.unsettled,
+            // A claimed invoice is not due if the ledger's wall clock has stepped back since, as
+            // under a new leader. A later claim returns it, so no operator is needed.
+            ChargeOutcome::Refused(Rejection::NotDue { .. }) => &mut totals.postponed,
             ChargeOutcome::Refused(_) => &mut totals.refused,
             ChargeOutcome::LeaseLost => &mut totals.lease_lost,
             ChargeOutcome::NotBegun(_) => &mut totals.not_begun,
@@ -137,7 +141,7 @@ impl fmt::Display for Totals {
 
 #[cfg(test)]
 mod tests {
-    use billing_types::{DeclineCode, InvoiceStatus, OutOfBounds};
+    use billing_types::{DeclineCode, InvoiceId, InvoiceStatus, OutOfBounds};
 
     use super::*;
 
@@ -152,6 +156,20 @@ mod tests {
             });
         }
         assert_eq!((tally.totals().declined, tally.totals().rejected), (1, 2));
+        Ok(())
+    }
+
+    /// A worker with any `refused` exits with 1.
+    #[test]
+    fn an_invoice_that_is_not_due_is_postponed_and_not_refused() -> Result<(), OutOfBounds> {
+        let tally = Tally::default();
+        tally.count(&ChargeOutcome::Refused(Rejection::NotDue {
+            invoice: InvoiceId::new("inv-7")?,
+            due_in_ms: 575,
+        }));
+        assert_eq!((tally.totals().postponed, tally.totals().refused), (1, 0));
+        tally.count(&ChargeOutcome::Refused(Rejection::ChargesNotAllowed));
+        assert_eq!((tally.totals().postponed, tally.totals().refused), (1, 1));
         Ok(())
     }
 }
