@@ -10,6 +10,7 @@ mod twice;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Instant;
 
 use anyhow::Context;
 use billing_core::AuditEvent;
@@ -192,9 +193,16 @@ fn run_seed(run: &Run) -> anyhow::Result<bool> {
         world.record.set_loud();
     }
     let recorder = run.log.as_ref().map(|path| (path, LogRecorder::start()));
+    let started = Instant::now();
     let ended = world
         .wait_until_bootstrapped()
         .and_then(|()| (scenario.run)(&mut world));
+    // Real clocks change only some runs. With this line, `twice` notices them under every seed.
+    world.note(format_args!(
+        "the system's clocks have run for {:?}, until {}",
+        started.elapsed(),
+        jiff::Timestamp::now()
+    ));
     if let Some(path) = &run.trace {
         std::fs::write(path, world.record.text())
             .with_context(|| format!("the trace cannot be written to {}", path.display()))?;

@@ -14,7 +14,6 @@ pub struct Twice {
     /// How many seeds.
     #[arg(long, default_value_t = 3)]
     seeds: u64,
-    /// By default a seed of own_charges whose traces differ if a real clock reaches the run.
     #[arg(long, default_value_t = 7)]
     first_seed: u64,
     /// Let the runs read the real clocks, to see that the comparison then fails.

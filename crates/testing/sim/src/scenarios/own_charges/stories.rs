@@ -116,9 +116,7 @@ pub fn run(world: &mut World) -> Result<()> {
     play_payment_stories(world)?;
     let side_by_side = [changes::STORIES, operator::STORIES, reports::STORIES];
     endings::play_all(world, side_by_side.into_iter().flatten())?;
-    for story in whole_ledger::STORIES {
-        endings::play_all(world, [story])?;
-    }
+    whole_ledger::play_each(world)?;
     world.wait_until_applied()?;
     world.check_final_state()
 }

@@ -46,6 +46,15 @@ pub fn play_all(
     world: &mut World,
     stories: impl IntoIterator<Item = &'static StoryWithEnding>,
 ) -> Result<()> {
+    play_all_while(world, stories, |_| Ok(()))
+}
+
+/// Like [`play_all`], and calls `meanwhile` once the stories are started.
+pub fn play_all_while(
+    world: &mut World,
+    stories: impl IntoIterator<Item = &'static StoryWithEnding>,
+    meanwhile: impl FnOnce(&mut World) -> Result<()>,
+) -> Result<()> {
     let mut jobs = Vec::new();
     for story in stories {
         let job = start(world, story.name, move |stage| {
@@ -56,6 +65,7 @@ pub fn play_all(
         })?;
         jobs.push((story.name, job));
     }
+    meanwhile(world)?;
     let mut wrong = Vec::new();
     for (name, job) in jobs {
         let (books, played) = world.done(name, job)?;

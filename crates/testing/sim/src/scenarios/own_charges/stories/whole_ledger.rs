@@ -1,5 +1,7 @@
 //! Stories that concern the whole ledger, so that no other story may run beside them.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use billing_client::v1::{ChargeReason, InvoiceStatus, PersonReason};
 use billing_client::{AcquireOptions, ChargeOutcome, SessionOptions};
@@ -8,18 +10,51 @@ use super::super::books::Status::{Pending, Succeeded};
 use super::super::setup::TTL;
 use super::super::stage::Fate::Answered;
 use super::super::stage::Stage;
-use super::endings::{StoryWithEnding, ending};
+use super::endings::{StoryWithEnding, ending, play_all, play_all_while};
+use crate::world::World;
 
-pub const STORIES: &[StoryWithEnding] = &[
+const STORIES: &[StoryWithEnding] = &[
     ending!(a_pause_stops_permissions_and_no_news, Paid, charged: 80),
     ending!(a_payment_id_is_compared_across_many_records, Paid, charged: 80),
 ];
+/// The clocks skip [`DAYS_MS`] during these.
+const ACROSS_DAYS: &[StoryWithEnding] =
+    &[ending!(an_overdue_debit_is_listed_and_still_blocks, Paid, charged: 80)];
 
+/// A pending payment is overdue three days after its expected end.
+const DAYS_MS: u64 = 4 * 24 * 3_600_000;
+/// The leader looks for new needs every five seconds.
+const NEEDS_CHECKS_MS: u64 = 12_000;
 /// The leader stores the progress of its comparison of payment ids after this many audit records.
 const RECORDS_PER_CHECK: usize = 8_192;
 const LEASES_PER_ROUND: usize = 256;
 /// Enough for several comparisons.
 const ID_CHECKS_MS: u64 = 2_500;
+
+/// Plays the stories one after the other.
+pub fn play_each(world: &mut World) -> Result<()> {
+    for story in STORIES {
+        play_all(world, [story])?;
+    }
+    play_all_while(world, ACROSS_DAYS, |world| {
+        world.run_for(Duration::from_secs(1))?;
+        world.skip(Duration::from_millis(DAYS_MS))
+    })
+}
+
+async fn an_overdue_debit_is_listed_and_still_blocks(stage: &Stage) -> Result<()> {
+    stage.ask(stage.bill(80), Answered(Pending)).await?;
+    stage.expect(InvoiceStatus::Waiting, None).await?;
+    stage.wait_ms(DAYS_MS).await;
+    stage.wait_ms(NEEDS_CHECKS_MS).await;
+    stage
+        .expect(InvoiceStatus::Waiting, Some(PersonReason::PendingPayment))
+        .await?;
+    stage
+        .is_stopped(stage.bill(80), ChargeReason::Pending)
+        .await?;
+    stage.announce(Succeeded).await
+}
 
 async fn a_pause_stops_permissions_and_no_news(stage: &Stage) -> Result<()> {
     let second = stage.for_another_invoice();
