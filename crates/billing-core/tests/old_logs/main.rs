@@ -11,4 +11,6 @@ mod audit_bound;
 mod conversion;
 mod logs;
 mod release_6;
+mod release_7;
 mod replica;
+mod replies;

@@ -1,55 +1,13 @@
-//! Replays the logs of release 6, which also have a digest of each reply. A node sends its replies
-//! to nodes of other releases, so their encoding must stay the same too.
+//! Replays the logs of release 6 to the same replies and state hashes.
 
 use std::collections::BTreeSet;
-use std::fmt::Debug;
 
 use billing_core::release::TOTALS;
-use billing_core::{Applied, Command, Rejection, Reply};
-use serde::{Deserialize, Serialize};
 
-use crate::logs::{Log, LogEntry, read_file};
+use crate::replies::{self, LEASE_CASES, assert_seen, cases};
 
-/// The first bytes of the hash of a reply.
-type ReplyDigest = [u8; 4];
-
-#[derive(Deserialize)]
-struct LogWithReplies {
-    log: Log,
-    /// For each entry: the digests of its commands' results, and then of its answers to waiting
-    /// requests.
-    replies: Vec<Vec<ReplyDigest>>,
-}
-
-/// What the logs must contain, in the words of [`cases`].
-const REQUIRED_CASES: &[&str] = &[
-    "OpenSession: Session",
-    "KeepAlive: Session",
-    "KeepAlive: SessionEnded",
-    "CloseSession: SessionClosed",
-    "AcquireLease Implicit: Leased",
-    "AcquireLease Implicit: HeldByOther",
-    "AcquireLease Implicit: Queued",
-    "AcquireLease Session: Leased",
-    "AcquireLease Session: HeldByOther",
-    "AcquireLease Session: Queued",
-    "waiter: Leased",
-    "waiter: HeldByOther",
-    "WithdrawWaiter: WaiterWithdrawn",
-    "RenewLease: Renewed",
-    "RenewLease: LeaseExpired",
-    "RenewLease: StaleToken",
-    "ReleaseLease: Released",
-    "AcquireLeases: Each",
-    "RenewLeases: Each",
-    "ReleaseLeases: Each",
-    "ClaimInvoices: Claimed",
-    "ClaimWork: Claimed",
-    "ClaimRows: Claimed",
-    "ForceRelease: ForceReleased",
-    "BeginCharge: Begun",
-    "BeginPayment: Begun",
-    "SettleCharge: Status",
+/// What the logs must contain about own charges, in the words of [`cases`].
+const OWN_CHARGE_CASES: &[&str] = &[
     "BeginOwnCharge New: Permitted",
     "BeginOwnCharge New: Paid",
     "BeginOwnCharge New: Held",
@@ -68,85 +26,15 @@ const REQUIRED_CASES: &[&str] = &[
     "FinishOwnCharge NotCharged: NotBefore",
 ];
 
-fn digest(reply: &impl Serialize) -> ReplyDigest {
-    let bytes = postcard::to_extend(reply, Vec::new()).expect("postcard encodes every reply");
-    let hash = blake3::hash(&bytes);
-    std::array::from_fn(|nth| hash.as_bytes()[nth])
-}
-
-fn reply_digests(applied: &Applied) -> Vec<ReplyDigest> {
-    let results = applied.results.iter().map(digest);
-    results.chain(applied.answers.iter().map(digest)).collect()
-}
-
-/// Returns the name of an enum's variant.
-fn variant(value: &impl Debug) -> String {
-    let text = format!("{value:?}");
-    text.chars()
-        .take_while(char::is_ascii_alphanumeric)
-        .collect()
-}
-
-fn command_kind(command: &Command) -> String {
-    match command {
-        Command::WithRecords(with) => command_kind(&with.command),
-        Command::AcquireLease(acquire) => format!("AcquireLease {}", variant(&acquire.requester)),
-        Command::BeginOwnCharge(begin) => format!("BeginOwnCharge {}", variant(&begin.lease)),
-        Command::FinishOwnCharge(finish) => format!("FinishOwnCharge {}", variant(&finish.outcome)),
-        other => variant(other),
-    }
-}
-
-fn result_kind(result: &Result<Reply, Rejection>) -> String {
-    match result {
-        Ok(Reply::OwnChargeState(state)) => variant(state),
-        Ok(reply) => variant(reply),
-        Err(rejection) => variant(rejection),
-    }
-}
-
-/// Names each command of the entry with its result, and each answer to a waiting request.
-fn cases(entry: &LogEntry, applied: &Applied) -> Vec<String> {
-    let mut cases = Vec::new();
-    for ((_, command), result) in entry.batch.iter().zip(&applied.results) {
-        cases.push(format!(
-            "{}: {}",
-            command_kind(command),
-            result_kind(result)
-        ));
-    }
-    for answer in &applied.answers {
-        cases.push(format!("waiter: {}", result_kind(&answer.result)));
-    }
-    cases
-}
-
 #[test]
 #[ignore = "needs xz"]
 fn every_lease_command_and_own_charge_replays_to_the_same_replies_and_state_hashes() {
     let mut entries = 0;
     let mut seen = BTreeSet::new();
-    for LogWithReplies { log, replies } in read_file::<Vec<_>>("logs_6.xz") {
-        let states = log.replay_with(|nth, applied| {
-            let entry = &log.entries[nth];
-            assert!(
-                reply_digests(&applied) == replies[nth],
-                "entry {nth} of {} gives other replies: {:#?}\n{:#?}\n{:#?}",
-                log.name,
-                entry.batch,
-                applied.results,
-                applied.answers
-            );
-            seen.extend(cases(entry, &applied));
-        });
-        let in_use = states.last().map(|last| last.ledger.release_in_use());
-        assert_eq!(in_use, Some(TOTALS), "{}", log.name);
-        entries += states.len();
+    for log in replies::read(TOTALS) {
+        entries += log.replay(TOTALS, |entry, applied| seen.extend(cases(entry, applied)));
     }
-    let missing: Vec<_> = REQUIRED_CASES
-        .iter()
-        .filter(|case| !seen.contains(**case))
-        .collect();
-    assert!(missing.is_empty(), "the logs lack {missing:?}: {seen:#?}");
+    assert_seen(&seen, LEASE_CASES);
+    assert_seen(&seen, OWN_CHARGE_CASES);
     assert_eq!(entries, 28_611);
 }
