@@ -140,9 +140,12 @@ async fn power_fails() -> Result<()> {
     }
     load.wait_for_grants(GRANTS).await?;
     cluster.wait_for_agreement().await?;
-    let checked = load.stop_and_check(&client).await?;
+    // Both loads stop at once, so that neither grows while the other is checked.
+    let (checked, paid) = tokio::try_join!(
+        load.stop_and_check(&client),
+        charges.stop_and_check(&client)
+    )?;
     println!("  {checked} acknowledged leases kept their tokens after {ROUNDS} power cuts");
-    let paid = charges.stop_and_check(&client).await?;
     println!("  {paid} own charges are paid, each once");
     cluster.stop().await
 }
