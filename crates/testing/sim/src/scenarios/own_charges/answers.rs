@@ -11,7 +11,7 @@ use billing_client::{Client, Failure, PaymentNews};
 
 use super::books::{Books, Payment};
 use super::company::{Company, Finding, Phase};
-use super::debt::{Answerer, Debt};
+use super::debt::{Answerer, Debt, FEE};
 use super::events::Event;
 use super::setup::failure;
 
@@ -191,6 +191,11 @@ impl Visit<'_> {
     ) -> Result<(), Failure> {
         let id = &self.debt.id;
         let paid = books.paid();
+        if let (Some(paid), Some(stated)) = (paid, &invoice.invoice)
+            && paid.request.amount == stated.amount_minor.cast_unsigned() + FEE
+        {
+            return self.add_fee(stated).await;
+        }
         let entries = &invoice.charge_references;
         // Of two entries for one payment, the one with the provider's id stays.
         let right = entries
@@ -212,6 +217,18 @@ impl Visit<'_> {
             }
             (None, _) => Ok(()),
         }
+    }
+
+    /// Corrects an invoice whose customer has paid a fee that a restore has lost.
+    async fn add_fee(&self, stated: &v1::Invoice) -> Result<(), Failure> {
+        let mut statement = v1::DebtStatement::default();
+        statement.invoice = Some(v1::Invoice {
+            amount_minor: stated.amount_minor + FEE.cast_signed(),
+            ..stated.clone()
+        });
+        statement.set_owner(v1::Owner::Operator);
+        statement.correct_attempted = true;
+        self.client.state_debt(statement).await
     }
 
     async fn resolve(&self, key: &str, word: Word) -> Result<(), Failure> {

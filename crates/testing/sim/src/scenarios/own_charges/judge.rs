@@ -293,8 +293,9 @@ pub fn read_verdicts(world: &mut World, ids: Vec<String>) -> Result<Vec<Verdict>
 }
 
 /// The property `ledger_matches_books`: an invoice that is not listed has exactly the money and the
-/// refunds of the books. A payment that counts has the recorded total less any credit note, and
-/// the ledger asks for no refund unless the invoice was cancelled.
+/// refunds of the books. A payment that counts has the recorded total less any credit note, or the
+/// total of a listed invoice's waiting version. The ledger asks for no refund unless the invoice
+/// was cancelled.
 pub fn check_books(books: &Books, verdict: &Verdict) -> Result<()> {
     let balance = &verdict.balance;
     let has_its_money = books.paid().is_some_and(|paid| {
@@ -320,11 +321,18 @@ pub fn check_books(books: &Books, verdict: &Verdict) -> Result<()> {
     let may_refund = verdict.is_listed && balance.owed_minor == 0;
     // A listing that invites a retry excuses no missing money. A pending payment forbids the retry.
     let own = verdict.collection.own_charge.as_ref();
+    // After a restore, a payment can be for a version that waits for an attempt of the backup.
+    let waiting = own.and_then(|own| own.next_debt.as_ref());
+    let listed_total = waiting
+        .filter(|_| verdict.is_listed)
+        .map(|next| next.total_minor);
     let invites_retry = verdict.invoice.status() == InvoiceStatus::Failed
         && own.is_none_or(|own| own.pending.is_empty());
     let is_asked = verdict.is_listed && !(invites_retry && books.paid().is_some());
     if (has_its_money || has_no_money || is_asked)
-        && live.all(|payment| Some(payment.request.amount.cast_signed()) == total)
+        && live.all(|payment| {
+            [total, listed_total].contains(&Some(payment.request.amount.cast_signed()))
+        })
         && (balance.to_refund_minor == 0 || may_refund)
     {
         return Ok(());
