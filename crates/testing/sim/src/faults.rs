@@ -179,6 +179,11 @@ impl Faults {
         })
     }
 
+    /// Ends the jumps of wall clocks.
+    pub fn correct_wall_clocks(&mut self, world: &mut World) -> Result<()> {
+        self.heal_where(world, |_, heal| matches!(heal, Heal::Wall(_)))
+    }
+
     /// Ends all faults, repairs and restarts every node that is down, and removes the stalls that
     /// no task has reached yet.
     pub fn heal_all(&mut self, world: &mut World) -> Result<()> {

@@ -1,5 +1,5 @@
-//! Tells a restored ledger what it has lost, by "Before you allow charges" in docs/operate/backup.md.
-//! Uses only the application's records and the provider's export.
+//! Tells a restored ledger what it has lost, by "Before you allow charges" in
+//! docs/operate/backup.md. Uses only the application's records and the provider's export.
 //!
 //! `billingctl` does not run in the simulation, so this file turns the export into news as
 //! `billingctl charge resolve --file` does.

@@ -1,6 +1,6 @@
 //! A fault for the holders of plain leases that random faults seldom produce: the holder reads a
-//! reply late, and then hears nothing more. It must stop using its lease before the next caller gets
-//! it, which the property `one_holder` checks.
+//! reply late, and then hears nothing more. It must stop using its lease before the next caller
+//! gets it, which the property `one_holder` checks.
 
 use std::time::Duration;
 

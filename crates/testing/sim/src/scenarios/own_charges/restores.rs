@@ -1,6 +1,7 @@
-//! The scenario `own_charges_restores`: a backup is taken during the faults of `own_charges`, charges
-//! continue, and then every disk is lost. The operator restores the backup, which lacks the newest
-//! invoices, payments and news, and follows docs/operate/backup.md. Then the faults continue.
+//! The scenario `own_charges_restores`: a backup is taken during the faults of `own_charges`,
+//! charges continue, and then every disk is lost. The operator restores the backup, which lacks the
+//! newest invoices, payments and news, and follows docs/operate/backup.md. Then the faults
+//! continue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +65,11 @@ pub fn run(world: &mut World) -> Result<()> {
     if has_all_records {
         judge::check_function_calls(world, &company)?;
     }
+    // The manual says to check the clock, because a node refuses a backup from its future.
+    faulty.faults.correct_wall_clocks(world)?;
     restore(world, &file, kept, 0)?;
+    // The last node checks its clock in its first step, before the next fault.
+    world.step()?;
     faulty.run_between_ms(world, 1_000, 6_000)?;
     super::heal(world, &mut faulty.faults)?;
     let (index, at) = wait_until_restored(world, greatest)?;
