@@ -82,6 +82,11 @@ pub struct Invoice {
     struck: Vec<String>,
     /// The payment of each lost dispute, by the dispute's id.
     disputed: BTreeMap<String, String>,
+    /// When a bank has last taken money back.
+    disputed_at: Option<ClusterTime>,
+    /// The attempts whose payment a bank has returned. Their outcome is known, so a holder's late
+    /// "unknown" does not open them again.
+    returned: Vec<IdempotencyKey>,
     /// When an operator has last undone or corrected something.
     mended_at: Option<ClusterTime>,
     /// When an undo or a correction has reopened the invoice. An operator's retry or requeue clears
@@ -218,6 +223,10 @@ impl Replay {
         }
         let own = record.key.is_some()
             && record.key.as_ref() == invoice.attempt.as_ref().map(|attempt| &attempt.key);
+        let is_returned = record
+            .key
+            .as_ref()
+            .is_some_and(|key| invoice.returned.contains(key));
         match &record.what {
             AuditEvent::Acquired { session, .. } => {
                 self.token_last = self.token_last.max(record.token.0);
@@ -277,6 +286,9 @@ impl Replay {
                     .charges
                     .extract_if(.., |charge| charge == reference.as_str());
                 invoice.struck.extend(gone);
+                if invoice.disputed_at == Some(record.at) {
+                    invoice.returned.extend(record.key.clone());
+                }
                 invoice
                     .object
                     .take_if(|object| object.as_str() == reference.as_str());
@@ -287,6 +299,7 @@ impl Replay {
                 ..
             } => {
                 invoice.disputed.insert(id.to_string(), payment.to_string());
+                invoice.disputed_at = Some(record.at);
             }
             AuditEvent::DisputeWon { id } => invoice.count_again(id.as_str()),
             // The records that follow say which payment has gone, and give the new status.
@@ -308,7 +321,7 @@ impl Replay {
             AuditEvent::Unknown { .. } if !own && record.token == FencingToken::NONE => {
                 invoice.attempt = take_named(&mut invoice.ended, record);
             }
-            AuditEvent::Unknown { .. } if !own => {
+            AuditEvent::Unknown { .. } if !own && !is_returned => {
                 let named = take_named(&mut invoice.ended, record);
                 invoice.contradicted.extend(named);
             }

@@ -197,6 +197,41 @@ fn a_decline_without_evidence_is_reported() {
     check_report(property, &with_object, &begun().then(2, 5, object()));
 }
 
+/// A holder's late "unknown" contradicts an operator who has struck its payment, but not a bank
+/// that has returned it.
+#[test]
+fn a_failure_while_a_struck_payment_is_contradicted_is_reported() {
+    let payment = Reference::new("pay_1").expect("a reference");
+    let charged = || {
+        let reference = payment.clone();
+        Log::held(5)
+            .then(1, 5, AuditEvent::Begun)
+            .then(2, 0, AuditEvent::Charged { reference })
+    };
+    let dispute = AuditEvent::EntryRecorded {
+        id: Reference::new("return_1").expect("a reference"),
+        kind: billing_core::EntryKind::Dispute {
+            payment: payment.clone(),
+        },
+        amount: 100,
+        currency: None,
+    };
+    let struck_and_failed = |log: Log| {
+        let struck = AuditEvent::PaymentStruck {
+            reference: payment.clone(),
+            evidence: billing_core::Evidence::new("the books").expect("evidence"),
+        };
+        log.then(3, 0, struck)
+            .then(4, 5, AuditEvent::Unknown { detail: None })
+            .then(5, 0, AuditEvent::Failed)
+    };
+    check_report(
+        doubt_needs_evidence::DoubtNeedsEvidence::default,
+        &struck_and_failed(charged().then(3, 0, dispute)),
+        &struck_and_failed(charged()),
+    );
+}
+
 #[test]
 fn a_look_up_under_an_early_lease_is_reported() {
     let property = doubt_needs_evidence::DoubtNeedsEvidence::default;
