@@ -16,7 +16,7 @@ pub struct Formats {
 }
 
 /// Release 1 first. Lower format numbers were never released. The formats and rules of releases
-/// 1 to 6 are frozen: a change needs a new entry.
+/// 1 to 7 are frozen: a change needs a new entry.
 const RELEASES: &[Formats] = &[
     // 1: version 0.1.
     Formats {
@@ -53,6 +53,11 @@ const RELEASES: &[Formats] = &[
         log_entry: 10,
         ledger: 11,
     },
+    // 8: version 0.8. A payment without an id may be one whose news has a reference only in part.
+    Formats {
+        log_entry: 11,
+        ledger: 12,
+    },
 ];
 
 /// The first release in which an invoice has a balance.
@@ -78,6 +83,10 @@ pub const PAYMENT_LINES: u32 = 7;
 
 /// The first release whose nodes write the index of their archive in sorted runs.
 pub const SORTED_RUNS: u32 = 7;
+
+/// The first release in which a payment without an id may be one whose news has a reference only
+/// in part.
+pub const UNNAMED_PAYMENTS: u32 = 8;
 
 /// The newest release that this program understands.
 pub const RELEASE: u32 = RELEASES.len() as u32;

@@ -36,6 +36,7 @@ const LIVES_WITH_DATES: &[&[&str]] = &[
 #[derive(Debug, PartialEq)]
 struct End {
     balance: String,
+    to_refund: u64,
     needs_person: bool,
     /// Whether Begin permits a charge, at the latest after a retry.
     can_be_charged: bool,
@@ -51,6 +52,7 @@ fn play(lines: &[&str]) -> End {
     }
     play.ask(2 * DAY_MS, "leader tick");
     let balance = play.balance("inv");
+    let to_refund = play.view("inv").expect("the invoice").balance.to_refund;
     let case = play.case("inv");
     let needs_person = !["finished", "running", "awaits its application"].contains(&&*case);
     play.ask(2 * DAY_MS, "op retries inv");
@@ -58,6 +60,7 @@ fn play(lines: &[&str]) -> End {
     let answer = play.ask(2 * DAY_MS, &format!("ben asks inv of 80 charging {due}"));
     End {
         balance,
+        to_refund,
         needs_person,
         can_be_charged: answer.starts_with("L."),
     }
@@ -112,6 +115,47 @@ fn news_without_dates_gives_the_same_result_or_a_question() {
     for life in LIVES {
         check_life(life, false, "ref 1");
         check_life(life, false, "");
+    }
+}
+
+/// Plays each order of this news and of a holder's report without the payment's id. Bit `n` of
+/// `referenced` says whether line `n` has the attempt's reference.
+fn check_unnamed_life(life: &[&str], referenced: u32) {
+    let mut news = Vec::new();
+    for (second, status) in life.iter().enumerate() {
+        let has_reference = referenced & (1 << second) != 0;
+        let reference = if has_reference { "ref 1" } else { "" };
+        news.push(format!(
+            "web tells inv P1 {status} {reference} dated {second}s"
+        ));
+    }
+    let mut lines = vec!["ana finishes inv/1 charged id P1 token 1"];
+    lines.extend(news.iter().map(String::as_str));
+    let true_end = play(&lines);
+    lines[0] = "ana finishes inv/1 charged token 1";
+    each_order(&mut lines, 0, &mut |order| {
+        let end = play(order);
+        let is_right = end == true_end || end.needs_person;
+        let is_safe = end.to_refund == 0 && (true_end.can_be_charged || !end.can_be_charged);
+        assert!(is_right && is_safe, "{order:#?}: {end:?}, not {true_end:?}");
+    });
+}
+
+/// A payment that counts a second time would hide its return, or ask for a refund.
+#[test]
+fn a_report_without_an_id_gives_the_same_result_or_a_question() {
+    let lives: [&[&str]; 5] = [
+        &["pending", "succeeded"],
+        &["pending", "succeeded", "succeeded"],
+        &["pending", "succeeded", "returned R1 of 80"],
+        &["pending", "succeeded", "returned R1 of 30"],
+        &["pending", "succeeded", "refunded F1 of 30"],
+    ];
+    let without_pending = lives.map(|life| &life[1..]);
+    for life in lives.into_iter().chain(without_pending) {
+        for referenced in 0..1 << life.len() {
+            check_unnamed_life(life, referenced);
+        }
     }
 }
 

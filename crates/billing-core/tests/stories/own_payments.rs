@@ -622,6 +622,35 @@ fn a_report_without_an_id_may_repeat_news_without_a_reference() {
 }
 
 #[test]
+fn a_report_without_an_id_may_repeat_a_payment_whose_return_has_a_reference() {
+    // Stored logs of release 7 must replay as they did.
+    for (release, expected) in [(7, "paid by L.1.inv"), (8, "needs a person: REVIEW")] {
+        let mut play = Play::new(Config::default(), release, true);
+        play.bootstrap();
+        play.ask(0, "ana asks inv of 80");
+        play.ask(1_000, "web tells inv P1 succeeded");
+        play.ask(2_000, "web tells inv P1 returned R1 of 80 ref 1");
+        let answer = play.ask(3_000, "ana finishes inv/1 charged token 1");
+        assert_eq!(answer, expected);
+    }
+}
+
+/// After a restore, only the provider's export shows such a debit.
+#[test]
+fn a_pending_payment_without_an_attempt_becomes_overdue() {
+    let mut play = Play::new(Config::default(), 7, true);
+    play.bootstrap();
+    play.ask(0, "ana asks inv of 80");
+    play.ask(0, "ana finishes inv/1 unsent token 1");
+    play.ask(0, "web tells inv P1 pending");
+    let day_ms = 86_400_000;
+    play.ask(20 * day_ms, "web tells inv P1 pending");
+    assert_eq!(play.case("inv"), "running");
+    play.ask(21 * day_ms, "leader tick");
+    assert_eq!(play.case("inv"), "pending_payment");
+}
+
+#[test]
 fn not_charged_for_a_paid_attempt_is_a_question() {
     check(
         "

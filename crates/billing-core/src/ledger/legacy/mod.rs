@@ -20,7 +20,7 @@ mod requests;
 use super::Ledger;
 use crate::command::Command;
 use crate::rejection::Rejection;
-use crate::release::{BALANCES, DEBTS, JOURNAL, OWN_PAYMENTS, TOTALS};
+use crate::release::{BALANCES, DEBTS, JOURNAL, OWN_PAYMENTS, TOTALS, UNNAMED_PAYMENTS};
 use crate::reply::Reply;
 
 /// A feature that a later release has added to a shared rule. [`Ledger::has`] says whether it is
@@ -70,6 +70,8 @@ pub(super) enum Addition {
     SlipDates,
     /// Recording a payment also stores the owner of an invoice that an earlier release has created.
     StoredOwners,
+    /// A payment without an id may be one that only some of the news has tied to its attempt.
+    UnnamedPayments,
 }
 
 impl Ledger {
@@ -121,6 +123,7 @@ impl Ledger {
             Addition::ChangedDebtsWait | Addition::DeferredQuestions => OWN_PAYMENTS,
             Addition::LateReturns | Addition::OwnPayments => OWN_PAYMENTS,
             Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
+            Addition::UnnamedPayments => UNNAMED_PAYMENTS,
         };
         self.release >= since
     }

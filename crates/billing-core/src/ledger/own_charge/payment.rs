@@ -75,7 +75,8 @@ impl Ledger {
         let may_repeat_news = self.has(Addition::OwnPayments)
             && payment.id.is_none()
             && invoice.payment_of_attempt(number).is_none()
-            && invoice.has_unclaimed_payment();
+            && (invoice.has_unclaimed_payment()
+                || (self.has(Addition::UnnamedPayments) && invoice.has_lost_payment_of(number)));
         self.record_doubted_money_in(invoice, self.posting(&record), Some(keyed), doubt)?;
         let contradicted = match before {
             None => {
@@ -183,6 +184,15 @@ impl Invoice {
             entry.kind == EntryKind::Payment
                 && self.attempt_of(self.provider_id_of(&entry.id)).is_none()
         })
+    }
+
+    /// Whether news has named this attempt for a payment that has lost its money. For example, a
+    /// success comes without a reference, and its return with one. The attempt then stays open, and
+    /// its holder's late report without an id may mean that payment.
+    fn has_lost_payment_of(&self, number: AttemptNumber) -> bool {
+        self.tracked_payments()
+            .iter()
+            .any(|payment| payment.attempt == Some(number) && self.loss_of(&payment.id).is_some())
     }
 
     /// Returns the provider's id of a payment of attempt `number`. A report without one means the
