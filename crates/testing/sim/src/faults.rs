@@ -236,11 +236,13 @@ impl Faults {
             _ => world.random.pick(&running),
         };
         let workers: Vec<String> = world.workers.keys().map(|&n| worker_name(n)).collect();
+        // An instance is listed twice, so that it meets more faults than a holder of plain leases.
+        let instances = self.instances.iter().chain(&self.instances).cloned();
         let callers: Vec<String> = world
             .callers
             .values()
             .map(|caller| caller.machine.name.clone())
-            .chain(self.instances.iter().cloned())
+            .chain(instances)
             .collect();
         let clients: Vec<String> = workers.iter().chain(&callers).cloned().collect();
         let everybody: Vec<String> = world.machines().keys().cloned().collect();

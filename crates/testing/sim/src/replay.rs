@@ -286,7 +286,8 @@ impl Replay {
                     .charges
                     .extract_if(.., |charge| charge == reference.as_str());
                 invoice.struck.extend(gone);
-                if invoice.disputed_at == Some(record.at) {
+                let is_disputed = invoice.disputed.values().any(|id| id == reference.as_str());
+                if is_disputed && invoice.disputed_at == Some(record.at) {
                     invoice.returned.extend(record.key.clone());
                 }
                 invoice

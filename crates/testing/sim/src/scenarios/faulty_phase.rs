@@ -28,25 +28,26 @@ pub struct FaultyPhase<L> {
 }
 
 impl<L: Load> FaultyPhase<L> {
-    /// Draws the kinds of faults that are not `left_out`, each with a chance of one half. One run
-    /// in eight also lets clocks exceed the declared drift. Such a run checks the sandbox for a
-    /// second charge only if it has single-use objects.
+    /// Draws the kinds of faults that are not `left_out`, each with a chance of one half. Of the
+    /// runs in which clocks drift, one in eight lets them exceed the declared drift. Such a run
+    /// checks the sandbox for a second charge only if it has single-use objects.
     pub fn with_load(
         world: &mut World,
         load: L,
         faults: Faults,
         left_out: &[Kind],
     ) -> Result<Self> {
-        if world.random.below(8) == 0 {
-            world.guarantees.clocks_keep_drift = false;
-            world.guarantees.one_charge = world.settings.provider == Provider::Objects;
-        }
+        let may_exceed_drift = world.random.below(8) == 0;
         // The operator's machine accepts tasks from its first step on.
         world.run_for(Duration::from_millis(5))?;
         let kinds: Vec<Kind> = Kind::ALL
             .into_iter()
             .filter(|kind| !left_out.contains(kind) && world.random.below(2) == 0)
             .collect();
+        if may_exceed_drift && kinds.contains(&Kind::Drift) {
+            world.guarantees.clocks_keep_drift = false;
+            world.guarantees.one_charge = world.settings.provider == Provider::Objects;
+        }
         world.note(format_args!(
             "faults of this seed: {kinds:?}, clocks keep drift: {}",
             world.guarantees.clocks_keep_drift

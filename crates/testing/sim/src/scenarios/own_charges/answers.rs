@@ -192,6 +192,7 @@ impl Visit<'_> {
         let id = &self.debt.id;
         let paid = books.paid();
         if let (Some(paid), Some(stated)) = (paid, &invoice.invoice)
+            && self.company.is_restored()
             && paid.request.amount == stated.amount_minor.cast_unsigned() + FEE
         {
             return self.add_fee(stated).await;

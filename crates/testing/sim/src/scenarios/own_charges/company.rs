@@ -67,6 +67,7 @@ struct State {
     phase: Phase,
     /// For a restore, the instances are stopped, and no person answers questions.
     is_stopped: bool,
+    is_restored: bool,
     debts: Vec<Debt>,
     calls: Vec<FunctionCall>,
     /// With the name of the instance.
@@ -90,6 +91,7 @@ impl Company {
             state: Mutex::new(State {
                 phase: Phase::Faults,
                 is_stopped: false,
+                is_restored: false,
                 debts: Vec::new(),
                 calls: Vec::new(),
                 mishaps: Vec::new(),
@@ -178,6 +180,20 @@ impl Company {
     pub fn note_fee_waived(&self, debt: &Debt) {
         let mut state = self.state.lock();
         state.waived_at.insert(debt.id.clone(), self.record.now());
+    }
+
+    /// Whether the company has given a credit note for the invoice's fee.
+    pub fn is_fee_waived(&self, debt: &Debt) -> bool {
+        self.state.lock().waived_at.contains_key(&debt.id)
+    }
+
+    /// Notes that the ledger has been restored from a backup.
+    pub fn note_restored(&self) {
+        self.state.lock().is_restored = true;
+    }
+
+    pub fn is_restored(&self) -> bool {
+        self.state.lock().is_restored
     }
 
     /// What version 2 of the invoice asks for at this time.

@@ -11,7 +11,7 @@ use billing_core::AuditEvent;
 use super::answers::{is_of, list, names};
 use super::books::{Books, Status};
 use super::company::{Company, FunctionCall};
-use super::debt::{Change, Debt};
+use super::debt::{Change, Debt, FEE};
 use super::events::Event;
 use super::setup::{SEND_WINDOW, Search};
 use crate::properties::broken;
@@ -101,7 +101,7 @@ pub fn check_paid_or_listed(world: &mut World, company: &Company) -> Result<()> 
     };
     for (debt, verdict) in wait_for_all(world, company, "paid_or_listed", unmet)? {
         let books = company.provider.books(&debt);
-        check_books(&books, &verdict)?;
+        check_books(&books, &verdict, History::of(company, &debt))?;
         check_change_is_told(company, &debt, &books, &verdict)?;
         if verdict.invoice.status() == InvoiceStatus::Review {
             company.count(Event::ListedAfterFaults, &debt);
@@ -232,7 +232,8 @@ pub fn check_list_finished(world: &mut World, company: &Company) -> Result<()> {
         (!has_ended).then_some(PROPERTY)
     };
     for (debt, verdict) in wait_for_all(world, company, PROPERTY, unmet)? {
-        check_books(&company.provider.books(&debt), &verdict)?;
+        let books = company.provider.books(&debt);
+        check_books(&books, &verdict, History::of(company, &debt))?;
     }
     check_function_calls(world, company)
 }
@@ -292,11 +293,29 @@ pub fn read_verdicts(world: &mut World, ids: Vec<String>) -> Result<Vec<Verdict>
     Ok(verdicts)
 }
 
+/// What the company knows about an invoice, beside the provider's books.
+#[derive(Clone, Copy, Default)]
+pub struct History {
+    /// The sum of the company's credit notes.
+    credited_minor: i64,
+    is_restored: bool,
+}
+
+impl History {
+    fn of(company: &Company, debt: &Debt) -> History {
+        let credited = if company.is_fee_waived(debt) { FEE } else { 0 };
+        History {
+            credited_minor: credited.cast_signed(),
+            is_restored: company.is_restored(),
+        }
+    }
+}
+
 /// The property `ledger_matches_books`: an invoice that is not listed has exactly the money and the
-/// refunds of the books. A payment that counts has the recorded total less any credit note, or the
-/// total of a listed invoice's waiting version. The ledger asks for no refund unless the invoice
-/// was cancelled.
-pub fn check_books(books: &Books, verdict: &Verdict) -> Result<()> {
+/// refunds of the books. A payment that counts has the recorded total less the company's credit
+/// notes. After a restore, it may instead have the total of a listed invoice's waiting version. The
+/// ledger asks for no refund unless the invoice was cancelled.
+pub fn check_books(books: &Books, verdict: &Verdict, history: History) -> Result<()> {
     let balance = &verdict.balance;
     let has_its_money = books.paid().is_some_and(|paid| {
         let refunded = match paid.status() {
@@ -311,7 +330,7 @@ pub fn check_books(books: &Books, verdict: &Verdict) -> Result<()> {
             && balance.refunded_minor == refunded.cast_signed()
     });
     let total = verdict.invoice.invoice.as_ref();
-    let total = total.map(|stated| stated.amount_minor - balance.credited_minor);
+    let total = total.map(|stated| stated.amount_minor - history.credited_minor);
     let mut live = books
         .payments()
         .iter()
@@ -324,7 +343,7 @@ pub fn check_books(books: &Books, verdict: &Verdict) -> Result<()> {
     // After a restore, a payment can be for a version that waits for an attempt of the backup.
     let waiting = own.and_then(|own| own.next_debt.as_ref());
     let listed_total = waiting
-        .filter(|_| verdict.is_listed)
+        .filter(|_| history.is_restored && verdict.is_listed)
         .map(|next| next.total_minor);
     let invites_retry = verdict.invoice.status() == InvoiceStatus::Failed
         && own.is_none_or(|own| own.pending.is_empty());
@@ -351,14 +370,14 @@ pub fn check_function_calls(world: &World, company: &Company) -> Result<()> {
     let mut used = BTreeSet::new();
     let forgotten = world.record.forgotten();
     for call in company.calls() {
-        if forgotten.heard_at(call.entered_at) {
+        let is_first = used.insert(call.token);
+        if is_first && forgotten.heard_at(call.entered_at) {
             continue;
         }
         let permission =
             permissions(world, &call.invoice).find(|seen| seen.record.token.0 == call.token);
         // Clocks may drift by 1 % each.
         let until = permission.map(|seen| seen.at + SEND_WINDOW.mul_f64(1.02));
-        let is_first = used.insert(call.token);
         let is_late = |until| world.guarantees.clocks_keep_drift && call.entered_at > until;
         if !is_first || until.is_none_or(is_late) {
             let what = format!(

@@ -68,6 +68,7 @@ pub fn run(world: &mut World) -> Result<()> {
     // The manual says to check the clock, because a node refuses a backup from its future.
     faulty.faults.correct_wall_clocks(world)?;
     restore(world, &file, kept, 0)?;
+    company.note_restored();
     // The last node checks its clock in its first step, before the next fault.
     world.step()?;
     faulty.run_between_ms(world, 1_000, 6_000)?;

@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 
 use super::books::Books;
 use super::books::Status::{Failed, Pending, Returned, Succeeded};
-use super::judge::{check_books, read_verdicts};
+use super::judge::{History, check_books, read_verdicts};
 use super::setup::{
     CURRENCY, CUSTOMER, Fallible, IN_FLIGHT_MIN, SEND_WINDOW, Search, Setup, dated_news_of, news_of,
 };
@@ -155,7 +155,7 @@ fn play_payment_stories(world: &mut World) -> Result<()> {
     for ((story, (books, played)), verdict) in STORIES.iter().zip(ends).zip(verdicts) {
         let wrong = |what| broken("story_holds", Some(story.name), what);
         played.map_err(|error| wrong(format!("{error:#}")))?;
-        check_books(&books, &verdict)?;
+        check_books(&books, &verdict, History::default())?;
         let needs_person = matches!(story.ends, InvoiceStatus::Review | InvoiceStatus::Failed);
         if verdict.invoice.status() != story.ends || verdict.is_listed != needs_person {
             return Err(wrong(format!("it must end {:?}: {verdict:?}", story.ends)));

@@ -67,7 +67,8 @@ async fn retry(stage: &Stage) -> Result<()> {
     Ok(())
 }
 
-/// The transfer of 30 was a mistake. The application gives those 30 up, and keeps the payment of 50.
+/// The transfer of 30 was a mistake. The application gives those 30 up, and keeps the payment of
+/// 50.
 async fn a_late_return_is_listed_until_it_is_given_up(stage: &Stage) -> Result<()> {
     stage.decline(stage.bill(80)).await?;
     type_transfer(stage, 30).await?;
