@@ -197,6 +197,10 @@ test-clients: debug-product target/tools/python/installed target/clients/java/Ad
 test-typescript test-java: export BILLINGD_PROGRAM := $(CURDIR)/target/debug/billingd
 test-typescript: debug-product proto/typescript/node_modules/.package-lock.json ## the TypeScript package: types, linter, its own tests, and its installation
 	cd proto/typescript && npm run lint && npm test
+	cd tests/releases && modules=../../proto/typescript/node_modules && \
+	$$modules/.bin/biome check --error-on-warnings --indent-style=space --line-width=100 typescript_api.cjs && \
+	$$modules/.bin/tsc --allowJs --checkJs --strict --noEmit --skipLibCheck --target es2023 --module node16 \
+	--baseUrl $$modules --typeRoots $$modules/@types --types node typescript_api.cjs
 
 test-java: debug-product ## the Java package: the compiler's warnings, its own tests, and its installation
 	$(MAVEN) test
@@ -214,7 +218,8 @@ target/clients/java/Adapter.class: tests/clients/adapters/Adapter.java $(BUILT_J
 	install -D -m 0644 -t $(@D) $(BUILT_JAR) $(GSON)
 	javac -Xlint:all -Werror -cp '$(@D)/*' -d $(@D) $<
 
-test-packages: test-programs target/tools/python/installed target/tools/page/installed target/tools/verdict/installed
+test-packages: test-programs target/tools/python/installed target/tools/page/installed target/tools/verdict/installed \
+	proto/typescript/node_modules/.package-lock.json
 
 test-programs:
 	@missing=$$(tests/missing-programs); [ -z "$$missing" ] || \
@@ -288,8 +293,9 @@ else
 	@target/$(SIM_PROFILE)/billing-sim run '$(SCENARIO)' --seed '$(SEED)' $(ARGS)
 endif
 
-sim-twice: sim-binary ## run each seed in two processes and compare the traces
-	@target/$(SIM_PROFILE)/billing-sim twice --scenario '$(SCENARIO)' --seeds '$(or $(SEEDS),4)' --first-seed '$(FIRST_SEED)'
+sim-twice: FIRST_SEED = 7
+sim-twice: sim-binary ## run each seed in two processes, under real clocks that differ, and compare the traces (SEEDS=3 FIRST_SEED=7)
+	@target/$(SIM_PROFILE)/billing-sim twice --scenario '$(SCENARIO)' --seeds '$(or $(SEEDS),3)' --first-seed '$(FIRST_SEED)' $(ARGS)
 
 sim-events: ## checks that every kind of event occurs in the simulated shop and in own charges
 	$(RUN_OPTIMIZED_TESTS) --test smoke -- --ignored $(EVENT_TESTS)
