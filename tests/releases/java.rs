@@ -51,6 +51,7 @@ fn compile(client: &Path, programs: &[PathBuf], flags: &[&str]) -> Result<TempDi
     javac
         .args(JVM_FLAGS.map(|flag| format!("-J{flag}")))
         .args(flags)
+        .args(["--release", "17"])
         .args(["-encoding", "UTF-8", "--class-path", GSON, "-d"])
         .arg(classes.path())
         .args(sources(&client.join("src/main/java"))?)

@@ -119,7 +119,11 @@ function printClass(symbol, declaration) {
   for (const clause of declaration.heritageClauses ?? []) print(name, textOf(clause));
   const constructors = declaration.members.filter(ts.isConstructorDeclaration);
   if (constructors.length === 0) print(name, "inherits its constructor");
-  for (const signature of constructors) printSignature(`new ${name}`, signature);
+  for (const signature of constructors) {
+    const flags = ts.getCombinedModifierFlags(signature);
+    if (flags & ts.ModifierFlags.NonPublicAccessibilityModifier) continue;
+    printSignature(`new ${name}`, signature);
+  }
   printMembers(name, checker.getDeclaredTypeOfSymbol(symbol));
   printMembers(`static ${name}`, checker.getTypeOfSymbol(symbol));
 }
