@@ -294,7 +294,7 @@ async fn wall_clock_steps_back_after_a_claim() -> Result<()> {
     let mut test = TestBed::start(WrongClocks::WallOnly, ["+0"; NODES]).await?;
     // The second invoice is claimed while the first charge waits, for longer than a clock needs to
     // change.
-    let provider = Provider::start(test.folder.path(), &["--confirm-delay-ms", "4000"]).await?;
+    let provider = Provider::start(test.folder.path(), &["--confirm-delay-ms", "10000"]).await?;
     test.cluster.submit(invoices(2)).await?;
     let mut worker = provider.worker("worker", &test.cluster.endpoints(), &FLAGS)?;
     wait_until("both invoices are claimed", TIMEOUT, async || {
