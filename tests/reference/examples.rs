@@ -127,4 +127,3 @@ fn simple_commands(line: &str) -> Vec<Vec<String>> {
     }
     commands
 }
-

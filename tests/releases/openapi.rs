@@ -11,4 +11,3 @@ const LEASES_TODAY: &str = include_str!("../../docs/reference/openapi-leases.jso
 fn the_lease_routes_of_every_release_are_still_there() -> Result<()> {
     check_releases(HTTP_LEASES, "openapi-leases.json", LEASES_TODAY)
 }
-

@@ -122,7 +122,7 @@ fn a_bundle_keeps_its_files_and_settings() -> Result<()> {
     since(HTTP_API).try_for_each(|release| facts.check(release, "bundle.txt"))
 }
 
-/// `process/metrics/prometheus.rs` checks that the page lists exactly the metrics that exist. A
+/// `process/shared/prometheus.rs` checks that the page lists exactly the metrics that exist. A
 /// single scrape would lack the metrics that appear only with TLS, webhooks or a paused provider.
 #[test]
 fn every_released_metric_keeps_its_name_and_labels() -> Result<()> {

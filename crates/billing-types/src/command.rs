@@ -612,7 +612,7 @@ impl SettleCharge {
     }
 }
 
-/// The outcome of a charge attempt. docs/internals/ledger.md says what each one proves.
+/// The outcome of a charge attempt. docs/stripe/internals/ledger.md says what each one proves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AttemptOutcome {
     /// The customer was charged.

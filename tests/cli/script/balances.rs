@@ -1,4 +1,5 @@
-//! The answers about balances. `process/entries.rs` tests what the real ledger does with an entry.
+//! The answers about balances. `process/operator/entries.rs` tests what the real ledger does with
+//! an entry.
 
 use billing_proto::v1::{EntryKind, InvoiceStatus};
 

@@ -1,5 +1,6 @@
-//! The answers about invoices that need a person, for each owner of a debt. `process/needs.rs`
-//! tests which reasons the real ledger gives.
+//! The answers about invoices that need a person, for each owner of a debt.
+//! `process/charge/own_needs.rs` and `stripe/process/operator/needs.rs` test which reasons the real
+//! ledger gives.
 
 use billing_proto::v1::{CollectionCase, InvoiceStatus, Owner, PersonReason, UnpaidCause};
 

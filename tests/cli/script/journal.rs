@@ -1,5 +1,5 @@
 //! The answers about journals that are hard to get from a real node: after an upgrade, and for a
-//! caller with the role `gate`. `process/undo.rs` tests what the real ledger does.
+//! caller with the role `gate`. `process/operator/undo.rs` tests what the real ledger does.
 
 use billing_proto::v1::{InvoiceStatus, act_request::Action, preview_change_request::Change};
 

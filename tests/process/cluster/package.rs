@@ -32,7 +32,3 @@ async fn a_bootstrapping_node_is_ready_without_a_quorum_and_a_new_node_when_it_h
     ensure!(log.contains("this node has a vote"), "{log}");
     third.stop().await
 }
-
-
-
-

@@ -38,4 +38,3 @@ async fn an_http_port_with_tls_is_named_as_such() -> Result<()> {
     expect_http_port(folder.path(), &address)?;
     node.kill()
 }
-

@@ -71,4 +71,3 @@ pub fn host_at_time_of(backup: &Path) -> Result<NodeHost> {
         "FAKETIME_DONT_FAKE_MONOTONIC=1".to_owned(),
     ]))
 }
-

@@ -91,4 +91,3 @@ pub fn check_releases(first: u32, name: &str, today: &str) -> Result<()> {
     }
     Ok(())
 }
-

@@ -108,4 +108,3 @@ pub fn pause_own_charges(list: &Path, prefix: &str) -> Result<()> {
     }
     Ok(fs::write(list, paused)?)
 }
-

@@ -1,4 +1,5 @@
-//! Stories: at least one for each rule of docs/internals/ledger.md and for each refusal.
+//! Stories: at least one for each rule of docs/internals/ledger.md and
+//! docs/stripe/internals/ledger.md, and for each refusal.
 
 #![allow(
     clippy::disallowed_macros,

@@ -86,8 +86,8 @@ impl Tally {
             | ChargeOutcome::ObjectCancelled { .. }
             | ChargeOutcome::InDoubt { .. } => &mut totals.in_doubt,
             ChargeOutcome::ChargedUnsettled { .. } => &mut totals.unsettled,
-            // A claimed invoice is not due if the ledger's wall clock has stepped back since, as
-            // under a new leader. A later claim returns it, so no operator is needed.
+            // A claimed invoice may have to wait after all, for example because a new leader's wall
+            // clock is behind. A later claim returns it, so no operator is needed.
             ChargeOutcome::Refused(Rejection::NotDue { .. }) => &mut totals.postponed,
             ChargeOutcome::Refused(_) => &mut totals.refused,
             ChargeOutcome::LeaseLost => &mut totals.lease_lost,

@@ -183,4 +183,3 @@ fn other_format(start: &[u8]) -> Option<&'static str> {
         _ => return None,
     })
 }
-

@@ -2,7 +2,8 @@
 //! rules.
 //!
 //! An *order* is what the ledger stores of an invoice's charge requests: the provider account, the
-//! payment method and its declines. It is not an order in a shop. See docs/stripe/internals/orders.md.
+//! payment method and its declines. It is not an order in a shop. See
+//! docs/stripe/internals/orders.md.
 //!
 //! - `requests.rs` decides when a request gets an attempt.
 //! - `declines.rs` has the retry schedule.

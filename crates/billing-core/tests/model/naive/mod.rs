@@ -1,6 +1,7 @@
-//! The rules of docs/internals/ledger.md written a second time, as simply as possible: ordered
-//! maps, linear scans, one function per command. Shares no code with the ledger. It has
-//! the lease and attempt rules of every release, and of the money rules what attempts depend on.
+//! The rules of docs/internals/ledger.md and docs/stripe/internals/ledger.md written a second time,
+//! as simply as possible: ordered maps, linear scans, one function per command. Shares no code with
+//! the ledger. It has the lease and attempt rules of every release, and of the money rules what
+//! attempts depend on.
 //!
 //! The ledger may choose the reason for a refusal if several are true, and the order in which
 //! invoices get their next holder if they become free at the same time. The model accepts any

@@ -1,5 +1,6 @@
 //! Reads an invoice's lost disputes again before a charge, and asks a person about one whose
-//! figures do not show a plain loss. See docs/stripe/internals/providers.md#a-lost-dispute-in-question.
+//! figures do not show a plain loss. See
+//! docs/stripe/internals/providers.md#a-lost-dispute-in-question.
 
 use billing_proto::{convert, v1};
 use billing_types::{AuditEvent, AuditRecord, Money, Reference, WallTime};

@@ -1,6 +1,6 @@
 //! The interface that each payment provider implements: it builds requests and interprets
-//! responses. It sends nothing, reads no clock and knows no lease. docs/stripe/internals/providers.md says
-//! how to add a provider.
+//! responses. It sends nothing, reads no clock and knows no lease. See
+//! docs/stripe/internals/providers.md.
 //!
 //! A *bill* is an invoice with the amount that is due. A *payer* is a customer's id at the
 //! provider, with a payment method. The *profile* is the TOML table with the provider's guarantees

@@ -1,5 +1,5 @@
-//! The target for cargo-fuzz: calls the decoder that `FUZZ_DECODER` names. `cargo test fuzz` calls
-//! the same functions, but without coverage guidance.
+//! The target for cargo-fuzz: calls the decoder that `FUZZ_DECODER` names. `cargo test --workspace
+//! fuzz` calls the same functions, but without coverage guidance.
 #![no_main]
 
 use std::sync::OnceLock;

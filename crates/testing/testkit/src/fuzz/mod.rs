@@ -1,8 +1,8 @@
 //! Tries a decoder with bad input: random bytes and damaged copies of real encodings, the same ones
 //! at every run. A test fails when the decoder panics or holds more memory than its bound.
 //!
-//! - `FUZZ_CASES=100000 cargo test fuzz` tries more inputs than [`CASES`]; `FUZZ_SEED=7` tries
-//!   other ones.
+//! - `FUZZ_CASES=100000 cargo test --workspace fuzz` tries more inputs than [`CASES`];
+//!   `FUZZ_SEED=7` tries other ones.
 //! - A failure prints the input in hex. Put it on a line of `corpus/<name>`, and every later run
 //!   tries it first.
 //! - `FUZZ_TRACE=1` prints each input before it is tried, for an input that ends the process.

@@ -82,7 +82,8 @@ impl Application {
     }
 
     /// Offers the amount due of every invoice to `charge_once`, whatever its status, so that only
-    /// the ledger prevents a wrong charge. `declines` has the provider's answers for some customers.
+    /// the ledger prevents a wrong charge. `declines` has the provider's answers for some
+    /// customers.
     pub async fn charge_all(
         &self,
         client: &Client,

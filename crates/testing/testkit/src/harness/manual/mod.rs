@@ -1,4 +1,5 @@
-//! Runs the examples of a page of the manual against `billingctl dev`, as a reader would in a clone.
+//! Runs the examples of a page of the manual against `billingctl dev`, as a reader would in a
+//! clone.
 //!
 //! An example must print the output that the page shows, and exit with 0, or with 1 if the page
 //! shows `refused:`. Free ports take the place of the default ones in commands and output.

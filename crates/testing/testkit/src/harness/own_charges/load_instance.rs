@@ -217,7 +217,8 @@ impl Shop {
     }
 }
 
-/// Whether the cluster has rejected a call that no fault makes invalid. A stall may outlast a lease.
+/// Whether the cluster has rejected a call that no fault makes invalid. A stall may outlast a
+/// lease.
 fn is_unexpected(error: &ChargeError) -> bool {
     match error {
         ChargeError::NotBegun(Failure::Rejected(rejection))

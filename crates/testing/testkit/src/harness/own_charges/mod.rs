@@ -19,7 +19,8 @@
 //! - `GET /returns` answers with the list `returns`. Each has its `id` and `kind`, and the
 //!   `payment_id`, `invoice_id`, `amount_minor` and `reference` of its payment.
 //!
-//! A test that breaks the cluster by itself takes [`OwnChargeLoad`] instead, which needs no program.
+//! A test that breaks the cluster by itself takes [`OwnChargeLoad`] instead, which needs no
+//! program.
 
 mod books;
 mod load;
