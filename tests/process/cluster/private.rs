@@ -48,7 +48,7 @@ async fn other_users_cannot_read_data_folders_or_backups() -> Result<()> {
     /// The folders for data, log, blobs and snapshots; the files identity, lock, high and journal;
     /// two files of sled.
     const ENTRIES_MIN: usize = 10;
-    const NAME: &str = "private::other_users_cannot_read_data_folders_or_backups";
+    const NAME: &str = "cluster::private::other_users_cannot_read_data_folders_or_backups";
     // A umask belongs to the process, so this test runs again in a process of its own.
     if std::env::var_os(ALONE).is_none() {
         let mut again = Command::new(std::env::current_exe()?);
