@@ -239,11 +239,11 @@ impl Ledger {
         Ok(())
     }
 
-    /// Whether readers see no sum to refund, because an own payment may count twice.
+    /// Whether readers see no sum to refund, because an own payment may count twice or too high.
     pub(crate) fn hides_own_excess(&self, invoice: &Invoice) -> bool {
         self.has(Addition::OwnPayments)
             && invoice.has_own_charges()
-            && invoice.may_count_payment_twice()
+            && invoice.is_own_excess_unsure()
             && rule!(NoRefundOfPaymentInQuestion)
     }
 

@@ -5,6 +5,7 @@ use billing_leases::{Attempt, Proof};
 
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, Reference, WallTime};
+use crate::ledger::money::account::Question;
 use crate::ledger::record::state::Invoice;
 use crate::limits::TRACKED_PAYMENTS_MAX;
 use crate::own_payment::{Pending, TrackedPayment};
@@ -190,9 +191,26 @@ impl Invoice {
         repeated.map_or(entry, |payment| &payment.id)
     }
 
+    /// Whether an excess of own payments may not exist, so that nobody should refund it yet.
+    pub(crate) fn is_own_excess_unsure(&self) -> bool {
+        self.may_count_payment_twice() || self.may_have_guessed_amount()
+    }
+
+    /// Whether an operator must still confirm the amount of a payment that belongs to no attempt.
+    /// For example, attempts have asked for 49 and then for 54, and a return of 49 without a
+    /// reference is the first news of its payment. The ledger guesses that the payment was 54.
+    fn may_have_guessed_amount(&self) -> bool {
+        let account = self.account();
+        self.has_own_charges()
+            && account
+                .asked(Question::OtherSum)
+                .filter_map(|entry| account.book.line(entry))
+                .any(|line| line.is_from_outside())
+    }
+
     /// Whether two entries may be one own payment, and no operator has answered yet. For example, a
     /// holder reports a payment without its id, and a webhook names the id without the reference.
-    pub(crate) fn may_count_payment_twice(&self) -> bool {
+    fn may_count_payment_twice(&self) -> bool {
         let has_unnamed = self.slot.attempts().iter().any(|attempt| {
             attempt.own().is_some() && self.unnamed_payment_of(Some(attempt.number)).is_some()
         });

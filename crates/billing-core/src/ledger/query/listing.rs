@@ -401,7 +401,7 @@ fn is_refund_unsure(invoice: &Invoice) -> bool {
     let account = invoice.account();
     invoice.guesses_excess(&account)
         || account.is_cancelled_debt_paid()
-        || invoice.may_count_payment_twice()
+        || invoice.is_own_excess_unsure()
 }
 
 fn awaiting(invoice: &Invoice) -> Option<(Currency, [u64; Group::ALL.len()])> {

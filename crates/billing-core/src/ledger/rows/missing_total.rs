@@ -172,8 +172,8 @@ impl Ledger {
             && self
                 .next_step(invoice, account)
                 .is_some_and(|step| step.kind == NextStepKind::SplitPayment);
-        let may_count_twice = self.hides_own_excess(invoice);
-        if self.hides_excess(invoice, account) || may_be_owed || awaits_split || may_count_twice {
+        let is_own_unsure = self.hides_own_excess(invoice);
+        if self.hides_excess(invoice, account) || may_be_owed || awaits_split || is_own_unsure {
             balance.to_refund = 0;
         }
         balance
