@@ -92,6 +92,21 @@ pub fn names(entry: &str, payment: &Payment) -> bool {
     entry.split('#').next() == Some(&payment.id) || entry == payment.request.key
 }
 
+/// Whether the ledger has this attempt's payment already, as that of another attempt.
+fn is_paid_under_other_key(
+    attempt: &v1::ChargeAttempt,
+    own: &v1::OwnCharge,
+    books: &Books,
+) -> bool {
+    let key = &attempt.idempotency_key;
+    let Some(paid) = books.paid().filter(|paid| paid.request.key == *key) else {
+        return false;
+    };
+    own.attempts
+        .iter()
+        .any(|other| other.key != *key && other.payment_ids.contains(&paid.id))
+}
+
 /// The operator's look at one listed invoice.
 struct Visit<'a> {
     client: &'a Client,
@@ -106,15 +121,20 @@ impl Visit<'_> {
     async fn answer(&self, known: &v1::InvoiceBalance) -> Result<(), Failure> {
         let invoice = known.invoice.clone().unwrap_or_default();
         let collection = known.collection.clone().unwrap_or_default();
-        let pending = collection.own_charge.unwrap_or_default().pending;
+        let own = collection.own_charge.unwrap_or_default();
         let is_settled = self.company.phase() == Phase::Answers && self.company.is_quiet(self.debt);
         let books = self.company.provider.books(self.debt);
         let is_payment_missed = books.paid().is_some() && invoice.charge_references.is_empty();
         let presents_again = self.company.phase() == Phase::Faults
             && invoice.status() == InvoiceStatus::Failed
             && self.debt.may_be_presented_again();
-        match (pending.first(), &invoice.open_attempt) {
+        match (own.pending.first(), &invoice.open_attempt) {
             (Some(pending), _) if is_settled => self.check(&books, &pending.payment_id).await,
+            // docs/reference/rare-cases.md has this answer.
+            (_, Some(attempt)) if is_settled && is_paid_under_other_key(attempt, &own, &books) => {
+                let key = &attempt.idempotency_key;
+                self.resolve(key, Word::NotCharged(NotCharged {})).await
+            }
             (_, Some(attempt)) => self.resolve_attempt(attempt).await,
             (None, None) if is_settled => match &known.next_step {
                 Some(step) if step.kind() == NextStepKind::ExplainRefund => {
