@@ -473,6 +473,10 @@ impl World {
                 let what = format!("node {id} ended without a reason that it was given: {why}");
                 return Err(broken("no_end_without_reason", None, what));
             }
+            // It has noticed the fault only after the repair, so no later repair starts it.
+            if !self.may_end.contains(&id) {
+                self.restart(id);
+            }
         }
         // A node that ended before it ran has no tasks to drop.
         let failed = self.hosts.iter().find_map(|(id, host)| {
