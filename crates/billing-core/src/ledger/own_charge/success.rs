@@ -57,9 +57,7 @@ impl Ledger {
             || (has_failed && !is_resubmitted);
         let doubt = is_doubted.then_some(Doubt::AttemptNotOpen);
         // A payment that was pending after the end of its attempt contradicts nothing.
-        let has_outlived = is_pending
-            && !invoice.is_unresolved(report.attempt)
-            && !self.names_unnamed_payment(invoice, report);
+        let has_outlived = is_pending && !invoice.is_unresolved(report.attempt);
         if let Some(number) = report.attempt.filter(|_| !has_outlived) {
             let payment = OwnPayment {
                 id: Some(id.clone()),
@@ -76,16 +74,16 @@ impl Ledger {
             record.at = report.at;
             let doubt = doubt.or((amount.is_none() && is_guess).then_some(Doubt::OtherSum));
             self.record_doubted_money_in(invoice, self.posting(&record), None, doubt)?;
+            // It may be the attempt's payment that no report has named. For example, the holder
+            // reports 80 without an id, and "pending" comes without a reference.
+            if self.has(Addition::UnnamedPayments)
+                && let Some(unnamed) = invoice.unnamed_payment_of(report.attempt)
+            {
+                self.question_payment(invoice, unnamed);
+            }
         }
         invoice.change().end_pending(id, report.at);
         Ok(())
-    }
-
-    /// Whether the report names the payment that its attempt has recorded without an id. For
-    /// example, the holder reports 80 without an id, "pending" comes without a reference, and the
-    /// success with one. The customer has paid 80, and not 160.
-    fn names_unnamed_payment(&self, invoice: &Invoice, report: Report<'_>) -> bool {
-        self.has(Addition::UnnamedPayments) && invoice.unnamed_payment_of(report.attempt).is_some()
     }
 
     /// Takes the success of a payment that counts already. It can bring the payment's attempt, or
