@@ -29,7 +29,7 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
         Action::StrikeOnOther { invoice, .. } => format!("first void it on invoice {invoice}"),
         Action::CorrectEntry { .. } => "correct the entry to the amount that came".to_owned(),
         Action::ReplaceEntry { entry, .. } => format!(
-            "void {}, and record what was really paid as a transfer with a new reference",
+            "void {}, and record what was really paid and not returned as a transfer with a new reference",
             name(entry)
         ),
         Action::RecordTransfers { .. } => "record each missing payment as a transfer".to_owned(),

@@ -95,7 +95,7 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             quoted(entry)
         ),
         Action::ReplaceEntry { invoice, entry } => format!(
-            "{}; then record what was really paid, if anything, under a new reference: {}",
+            "{}; then record what was really paid and not returned, if anything, under a new reference: {}",
             strike(invoice, entry, true),
             record_transfer(invoice)
         ),

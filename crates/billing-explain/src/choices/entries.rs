@@ -33,6 +33,21 @@ pub(super) fn unexpected(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> 
             correct,
         ));
     }
+    // News without an amount or a reference leaves the ledger only a guess at the amount.
+    let may_be_guessed = |entry: &&EntryFacts| {
+        state.has_own_charges() && entry.kind == EntryKind::Payment && !entry.own
+    };
+    if let Some(payment) = entry.filter(may_be_guessed) {
+        let replace = Action::ReplaceEntry {
+            invoice: id(state),
+            entry: entry_id.to_owned(),
+        };
+        let entry = receipt(state, payment);
+        choices.push(Choice::new(
+            Condition::EntryAmountDiffers { entry },
+            replace,
+        ));
+    }
     if open > 0 && state.open_minor() != state.amount_minor() {
         choices.push(record_if_missing(state, Some(open)));
     }

@@ -142,6 +142,7 @@ const TABLE: &[(NextStepKind, &str, &str, &[&str])] = {
         (ConfirmOrStrike, "p1#2 80", "own charges, ours p2 80, outside p1#2 80, repeats p1", &[
             "NotCollectedAgain: Strike p1#2, AdviceBeforeRetry",
             "EntryNotForInvoice: Strike p1#2 without a command, RecordElsewhere",
+            "EntryAmountDiffers: ReplaceEntry",
             "PaidTooMuch: Refund up to 80 of p1#2 ByHand",
             "Always: Confirm Belongs",
         ]),
