@@ -1,4 +1,4 @@
-//! Runs commands on a release's ledger and files, and turns what they print into facts.
+//! Runs commands on a release's ledger and files, and turns their output into facts.
 
 use std::{fs, path::PathBuf};
 
@@ -87,7 +87,7 @@ impl ReleasedLedger {
         })
     }
 
-    /// Runs the commands, and returns their exit codes and what they print.
+    /// Runs the commands, and returns the exit code and the output of each command.
     pub fn run(&self, groups: &[Commands]) -> Result<Facts> {
         let mut facts = Facts::default();
         for (compare, formats, lines) in groups {

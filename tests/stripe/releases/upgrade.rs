@@ -294,7 +294,7 @@ impl Upgrade {
     }
 
     /// Node 3 is old and has no balances, and node `id` leads. No call for balances may change an
-    /// invoice, and those that read give what the released calls give.
+    /// invoice, and a call that reads balances must answer as the released calls do.
     async fn check_balances_wait(&self, id: usize) -> Result<()> {
         let record = async |client: &Client| client.record_entry(part_payment()).await;
         self.check_refused(id, "upgrade", record).await?;

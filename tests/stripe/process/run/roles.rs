@@ -1,4 +1,4 @@
-//! The roles that a worker needs, and those that state the total of a row.
+//! The roles that a worker needs, and the roles with which a caller may state the total of a row.
 
 use anyhow::Result;
 use billing_testkit::harness::steps::{billingctl, code_block};

@@ -191,7 +191,7 @@ impl Invoice {
         repeated.map_or(entry, |payment| &payment.id)
     }
 
-    /// Whether an excess of own payments may not exist, so that nobody should refund it yet.
+    /// Whether an excess of own payments may not exist, so an operator must not refund it yet.
     pub(crate) fn is_own_excess_unsure(&self) -> bool {
         self.may_count_payment_twice() || self.may_have_guessed_amount()
     }

@@ -81,8 +81,8 @@ impl Application {
         .await
     }
 
-    /// Offers the amount due of every invoice to `charge_once`, whatever its status, so that only
-    /// the ledger prevents a wrong charge. `declines` has the provider's answers for some
+    /// The application calls `charge_once` for the amount due of every invoice, in any status, so
+    /// that only the ledger prevents a wrong charge. `declines` has the provider's answers for some
     /// customers.
     pub async fn charge_all(
         &self,

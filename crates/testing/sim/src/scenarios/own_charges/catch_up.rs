@@ -18,8 +18,8 @@ use super::setup::{CURRENCY, dated_news_of, failure, news_of, not_sent};
 use crate::scenarios::steps::insist;
 use crate::world::World;
 
-/// Step 2: states these invoices with their versions and cancellations. Returns those that the
-/// ledger has refused.
+/// Step 2: the application states these invoices with their versions and cancellations. Returns the
+/// invoices that the ledger has refused.
 pub fn state_invoices(
     world: &mut World,
     company: &Arc<Company>,

@@ -227,7 +227,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Acts as an operator, who confirms whatever the ledger asks.
+    /// Sends the action as an operator, with the operator's confirmation already set.
     pub async fn act(&self, action: Action) -> Result<()> {
         let mut request = v1::ActRequest::new(action);
         request.confirmed = true;
