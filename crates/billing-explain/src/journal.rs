@@ -111,6 +111,21 @@ impl InvoiceFacts {
         entry.is_some_and(|entry| entry.is_typed && entry.kind == EntryKind::Transfer)
     }
 
+    /// Whether a person may give the entry another amount or date: one that a person has typed, or
+    /// an application's payment that is in question.
+    pub fn is_correctable(&self, entry: &EntryFacts) -> bool {
+        let is_open_to_change = match entry.kind {
+            EntryKind::Payment => {
+                self.has_own_charges()
+                    && entry.doubtful
+                    && entry.split_from.is_none()
+                    && entry.currency == self.currency
+            }
+            _ => entry.is_typed,
+        };
+        is_open_to_change && !entry.struck
+    }
+
     /// Whether a person has marked the invoice as paid by this entry, and the ledger could not work
     /// out its amount. For example, a card payment had paid all 80 when the debt was stated.
     pub fn lacks_amount(&self, entry_id: &str) -> bool {

@@ -356,7 +356,10 @@ impl Action {
                     && (state.uncovered_minor() > 0 || state.awaits_debt() || may_lower_paid)
             }
             Action::Refund | Action::Strike => has_choice,
-            Action::Correct => state.standing_entries().any(is_correctable),
+            Action::Correct => state
+                .entries
+                .iter()
+                .any(|entry| state.is_correctable(entry)),
             Action::Undo => !state.undoable().is_empty(),
             Action::ForceRelease => state.is_leased,
             Action::Cancel if status == Review && asks_about_debt => is_open && attempt.is_none(),
@@ -366,11 +369,6 @@ impl Action {
             }
         }
     }
-}
-
-/// Whether an operator may give this entry another amount or date.
-pub fn is_correctable(entry: &EntryFacts) -> bool {
-    entry.is_typed && !entry.struck && entry.kind != EntryKind::Payment
 }
 
 /// Returns the payments of this invoice that can be split, the oldest first. Our own payments are

@@ -23,7 +23,7 @@ use billing_proto::v1::{self, EntryKind, InvoiceStatus};
 use billing_types::{Evidence, Reference};
 use jiff::ZonedDateTime;
 
-use crate::actions::{Action, is_correctable, recording_of};
+use crate::actions::{Action, recording_of};
 use crate::error::ActionError;
 use crate::form::{Form, GIFT, OVERPAYMENT};
 use crate::split::Split;
@@ -372,7 +372,7 @@ impl Request<'_> {
         let Request { form, state, .. } = *self;
         let entry = form
             .picked_entry(state)
-            .filter(|entry| is_correctable(entry));
+            .filter(|entry| self.state.is_correctable(entry));
         let entry = entry.ok_or(ActionError::Stale)?;
         let mut correct = correction(state, &form.entry, Some(&form.amount), None, self.now)?;
         correct.reason = reason;

@@ -33,21 +33,19 @@ pub(super) fn unexpected(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> 
             correct,
         ));
     }
-    // News without an amount or a reference leaves the ledger only a guess at the amount.
+    // News without an amount or a reference leaves the ledger only a guess at the amount. An entry
+    // such as `pay_7#2` is for what was collected again, which the provider does not show.
     let may_be_guessed = |entry: &&EntryFacts| {
-        state.has_own_charges() && entry.kind == EntryKind::Payment && !entry.own
+        let mut doubted = state.doubted_payments();
+        let is_repeat =
+            doubted.any(|known| known.entry_id == entry_id && known.payment_id != entry_id);
+        state.has_own_charges() && entry.kind == EntryKind::Payment && !entry.own && !is_repeat
     };
-    if let Some(payment) = entry.filter(may_be_guessed) {
-        let replace = Action::ReplaceEntry {
-            invoice: id(state),
-            entry: entry_id.to_owned(),
-        };
-        let entry = receipt(state, payment);
-        choices.push(Choice::new(
-            Condition::EntryAmountDiffers { entry },
-            replace,
-        ));
-    }
+    choices.extend(
+        entry
+            .filter(may_be_guessed)
+            .map(|payment| check_amount(state, payment)),
+    );
     if open > 0 && state.open_minor() != state.amount_minor() {
         choices.push(record_if_missing(state, Some(open)));
     }
@@ -58,6 +56,20 @@ pub(super) fn unexpected(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> 
     let warning = loss_of_rest(state, entry);
     choices.push(Choice::otherwise(confirm(state, entry_id, Confirmation::Belongs)).warn(warning));
     choices
+}
+
+/// Gives an application's payment the provider's amount. A correction keeps the provider's id, by
+/// which a later return finds the payment.
+fn check_amount(state: &InvoiceFacts, payment: &EntryFacts) -> Choice {
+    let invoice = id(state);
+    let entry = payment.id.to_string();
+    let action = if state.is_correctable(payment) {
+        Action::CorrectEntry { invoice, entry }
+    } else {
+        Action::ReplaceEntry { invoice, entry }
+    };
+    let entry = receipt(state, payment);
+    Choice::new(Condition::EntryAmountDiffers { entry }, action)
 }
 
 /// Warns that the confirmation of a payment closes the invoice although a rest is open.
@@ -83,22 +95,16 @@ fn loss_of_rest(state: &InvoiceFacts, entry: Option<&EntryFacts>) -> Option<Warn
 /// another amount, no payment, or two.
 pub(super) fn unexpected_report(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     let entry_id = step.entry_id();
-    let replace = || Action::ReplaceEntry {
-        invoice: id(state),
-        entry: entry_id.to_owned(),
-    };
     let further = Condition::PaymentUnrecorded {
         recorded: known_payments(state),
     };
     let record = Action::RecordTransfers { invoice: id(state) };
     let mut choices = vec![Choice::new(further, record)];
-    if let Some(entry) = state.entry(entry_id) {
-        let entry = receipt(state, entry);
-        choices.push(Choice::new(
-            Condition::EntryAmountDiffers { entry },
-            replace(),
-        ));
-    }
+    choices.extend(
+        state
+            .entry(entry_id)
+            .map(|entry| check_amount(state, entry)),
+    );
     // The ledger shows no sum to refund while an own payment may count twice.
     let sums = state.sums();
     if sums.to_refund > 0 || (state.has_own_charges() && sums.paid > sums.refunded + sums.owed) {
@@ -106,7 +112,11 @@ pub(super) fn unexpected_report(state: &InvoiceFacts, step: &StepFacts) -> Vec<C
     }
     let amount = state.open_minor().unsigned_abs();
     if amount > 0 {
-        choices.push(Choice::new(Condition::StillOwed { amount }, replace()));
+        let replace = Action::ReplaceEntry {
+            invoice: id(state),
+            entry: entry_id.to_owned(),
+        };
+        choices.push(Choice::new(Condition::StillOwed { amount }, replace));
     }
     let warning = (amount > 0).then_some(Warning::GivesUpRest { amount });
     choices.push(Choice::otherwise(confirm(state, entry_id, Confirmation::Belongs)).warn(warning));

@@ -1,5 +1,5 @@
 //! Decides the answers to an invoice's question. Pure, and without words. `billingctl`, the web UI
-//! and the simulated operator all follow [`choices`], and decide nothing about a question themselves.
+//! and the simulated shop's operator all follow [`choices`], and decide nothing themselves.
 //!
 //! A person takes the first choice whose condition is true, and then reads the invoice again. So a
 //! check that prevents a loss comes before the answer that it guards. For example, "the entry is

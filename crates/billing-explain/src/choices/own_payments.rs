@@ -2,7 +2,7 @@
 
 use billing_proto::v1::EntryKind;
 
-use super::common::{id, receipt};
+use super::common::{id, known_payments, receipt};
 use super::vocabulary::{Action, Choice, Condition, Event, Warning};
 use crate::cause::Cause;
 use crate::facts::{InvoiceFacts, StepFacts};
@@ -113,10 +113,11 @@ pub(super) fn strike_unpaid(state: &InvoiceFacts, cause: Cause, step: &StepFacts
         && let Some(entry) = state.entry(step.entry_id())
         && entry.kind == EntryKind::Payment
     {
-        let when = Condition::NoSeparateMoney {
-            entry: receipt(state, entry),
-            others: Vec::new(),
-        };
+        // A report without an id may repeat another payment, even one that a bank has returned.
+        let mut others = known_payments(state);
+        others.retain(|other| other.id != step.entry_id());
+        let entry = receipt(state, entry);
+        let when = Condition::NoSeparateMoney { entry, others };
         choices.push(strike(when, step.entry_id()));
     }
     choices

@@ -135,15 +135,21 @@ const TABLE: &[(NextStepKind, &str, &str, &[&str])] = {
         (ConfirmOrStrike, "p1 70", "own charges, ours p1 70", &[
             "NoSeparateMoney: Strike p1, AdviceBeforeRetry",
             "PaymentUnrecorded: RecordTransfers",
-            "EntryAmountDiffers: ReplaceEntry",
+            "EntryAmountDiffers: CorrectEntry",
             "StillOwed: ReplaceEntry",
             "Always: Confirm Belongs, GivesUpRest",
         ]),
         (ConfirmOrStrike, "p1#2 80", "own charges, ours p2 80, outside p1#2 80, repeats p1", &[
             "NotCollectedAgain: Strike p1#2, AdviceBeforeRetry",
             "EntryNotForInvoice: Strike p1#2 without a command, RecordElsewhere",
-            "EntryAmountDiffers: ReplaceEntry",
             "PaidTooMuch: Refund up to 80 of p1#2 ByHand",
+            "Always: Confirm Belongs",
+        ]),
+        (ConfirmOrStrike, "p1 80", "own charges, outside p1 80", &[
+            "NoSeparateMoney: Strike p1, AdviceBeforeRetry",
+            "EntryNotForInvoice: Strike p1 without a command, RecordElsewhere",
+            "EntryAmountDiffers: CorrectEntry",
+            "PaidTooMuch: Refund up to 80 of p1 ByHand",
             "Always: Confirm Belongs",
         ]),
         (ConfirmOrStrike, "p1 80", "own charges, ours p1 80, shared", &[
@@ -151,7 +157,7 @@ const TABLE: &[(NextStepKind, &str, &str, &[&str])] = {
             "OtherCountsWrongly: StrikeOnOther",
             "NoSeparateMoney: Strike p1, AdviceBeforeRetry",
             "PaymentUnrecorded: RecordTransfers",
-            "EntryAmountDiffers: ReplaceEntry",
+            "EntryAmountDiffers: CorrectEntry",
             "Always: Confirm Belongs",
         ]),
         (ConfirmOrStrike, "p2 30", "own charges, ours p1 80, ours p2 30", &[
@@ -661,4 +667,15 @@ fn a_reference_stays_text_in_a_sentence_and_in_a_command() {
         advice.contains("reboot") && !unquoted.contains("reboot"),
         "{advice}"
     );
+}
+
+#[test]
+fn a_payment_in_question_may_repeat_one_that_a_bank_has_returned() {
+    let facts = "own charges, outside p1 80, lost 80, ours p2 80";
+    let state = given(NextStepKind::ConfirmOrStrike, "p2 80", facts);
+    let Condition::NoSeparateMoney { entry, others } = &choices(&state)[0].when else {
+        panic!("the first check is another one");
+    };
+    let others: Vec<&str> = others.iter().map(|other| other.id.as_str()).collect();
+    assert_eq!((entry.id.as_str(), others), ("p2", vec!["p1"]));
 }

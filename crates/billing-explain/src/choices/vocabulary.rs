@@ -227,7 +227,7 @@ pub enum Action {
         invoice: String,
         payment: String,
     },
-    /// Gives a typed entry the amount that the bank shows.
+    /// Gives the entry the amount that the bank or the provider shows.
     CorrectEntry {
         invoice: String,
         entry: String,

@@ -8,7 +8,6 @@ use billing_proto::v1::ActionKind;
 use maud::{Markup, html};
 
 use super::buttons::{correct_url, split_url, undo_url};
-use crate::actions::is_correctable;
 use crate::visit::Visit;
 use crate::words::capitalized;
 
@@ -69,6 +68,8 @@ fn correction_url(state: &InvoiceFacts, action: &ActionFacts) -> Option<String> 
         _ if entry.struck => None,
         ActionKind::Split => Some(split_url(id, entry.id.as_str(), action.other_invoice_id())),
         ActionKind::Keep | ActionKind::Answer => None,
-        _ => is_correctable(entry).then(|| correct_url(id, entry.id.as_str())),
+        _ => state
+            .is_correctable(entry)
+            .then(|| correct_url(id, entry.id.as_str())),
     }
 }

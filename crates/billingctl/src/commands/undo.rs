@@ -87,7 +87,8 @@ pub async fn correct(mut context: Context<'_, '_>, correct: Correct) -> Result<E
     proposal.run(&mut context, &correct.preview).await
 }
 
-/// Returns the entry with this reference. Refuses one that no person has typed.
+/// Returns the entry with this reference. Refuses one that no person has typed, unless it is an
+/// application's payment in question.
 fn typed_entry<'a>(state: &'a InvoiceFacts, reference: &str) -> Result<&'a EntryFacts, Problem> {
     let invoice_id = state.invoice_id();
     let Some(entry) = state.entry(reference) else {
@@ -110,7 +111,7 @@ fn typed_entry<'a>(state: &'a InvoiceFacts, reference: &str) -> Result<&'a Entry
             ),
         ));
     }
-    if !entry.is_typed {
+    if !entry.is_typed && !state.is_correctable(entry) {
         return Err(Problem::refused(
             format!("the provider has reported {reference}, so it cannot be corrected"),
             "if it does not belong to this invoice, read billingctl charge strike --help",
