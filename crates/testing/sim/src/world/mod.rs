@@ -455,8 +455,8 @@ impl World {
         self.may_end.contains(&id) || excused.is_some_and(|&until| self.sim.elapsed() < until)
     }
 
-    /// Drops the remaining tasks of nodes that ended themselves. Fails when a node had no reason to
-    /// end.
+    /// Drops the remaining tasks of nodes that ended themselves, and restarts those whose fault is
+    /// over. Fails when a node had no reason to end.
     fn crash_ended_nodes(&mut self) -> Result<()> {
         let dead: Vec<u64> = self
             .hosts
@@ -473,7 +473,7 @@ impl World {
                 let what = format!("node {id} ended without a reason that it was given: {why}");
                 return Err(broken("no_end_without_reason", None, what));
             }
-            // It has noticed the fault only after the repair, so no later repair starts it.
+            // The node has noticed the fault only after the repair, so no later repair starts it.
             if !self.may_end.contains(&id) {
                 self.restart(id);
             }

@@ -92,21 +92,6 @@ pub fn names(entry: &str, payment: &Payment) -> bool {
     entry.split('#').next() == Some(&payment.id) || entry == payment.request.key
 }
 
-/// Whether the ledger has this attempt's payment already, as that of another attempt.
-fn is_paid_under_other_key(
-    attempt: &v1::ChargeAttempt,
-    own: &v1::OwnCharge,
-    books: &Books,
-) -> bool {
-    let key = &attempt.idempotency_key;
-    let Some(paid) = books.paid().filter(|paid| paid.request.key == *key) else {
-        return false;
-    };
-    own.attempts
-        .iter()
-        .any(|other| other.key != *key && other.payment_ids.contains(&paid.id))
-}
-
 /// The operator's look at one listed invoice.
 struct Visit<'a> {
     client: &'a Client,
@@ -130,11 +115,6 @@ impl Visit<'_> {
             && self.debt.may_be_presented_again();
         match (own.pending.first(), &invoice.open_attempt) {
             (Some(pending), _) if is_settled => self.check(&books, &pending.payment_id).await,
-            // docs/reference/rare-cases.md has this answer.
-            (_, Some(attempt)) if is_settled && is_paid_under_other_key(attempt, &own, &books) => {
-                let key = &attempt.idempotency_key;
-                self.resolve(key, Word::NotCharged(NotCharged {})).await
-            }
             (_, Some(attempt)) => self.resolve_attempt(attempt).await,
             (None, None) if is_settled => match &known.next_step {
                 Some(step) if step.kind() == NextStepKind::ExplainRefund => {
