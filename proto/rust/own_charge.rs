@@ -181,9 +181,14 @@ fn decline(declined: &Declined) -> Result<OwnOutcome, OutOfBounds> {
         0 => OwnRetry::BackOff,
         ms => OwnRetry::After(RetryInMs::nearest(ms)),
     };
-    Ok(OwnOutcome::Declined {
-        code: decline_code(&declined.code)?,
-        retry,
+    let code = decline_code(&declined.code)?;
+    Ok(match Reference::new(declined.payment_id.trim()) {
+        Ok(payment) => OwnOutcome::Failed {
+            payment,
+            code,
+            retry,
+        },
+        Err(_) => OwnOutcome::Declined { code, retry },
     })
 }
 
@@ -283,6 +288,15 @@ impl From<OwnChargeState> for v1::ChargeState {
                 ..Self::from(*state)
             },
             OwnChargeState::OtherDebt { state, .. } => Self::from(*state),
+            OwnChargeState::WithNextCall {
+                state,
+                call_again_in_ms,
+                needs_person,
+            } => Self {
+                call_again_in_ms: call_again_in_ms.unwrap_or(0),
+                needs_person,
+                ..Self::from(*state)
+            },
         }
     }
 }

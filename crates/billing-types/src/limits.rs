@@ -62,6 +62,8 @@ pub const OWN_SEND_WINDOW_MS: u64 = 60_000;
 pub const OWN_IN_FLIGHT_MS: u64 = 300_000;
 /// The wait after an attempt that was not sent.
 pub const OWN_NOT_SENT_WAIT_MS: u64 = 10_000;
+/// The longest wait until an application's next call that the ledger advises.
+pub const CALL_AGAIN_MS_MAX: u64 = 3_600_000;
 /// The holders of one attempt whose provider honours keys. After that many, it needs a person.
 pub const OWN_HOLDERS_MAX: usize = 7;
 /// The wait after a pending payment has failed. Some providers present it again within a day.

@@ -148,6 +148,14 @@ pub enum OwnChargeState {
         why: Rejection,
         state: Box<OwnChargeState>,
     },
+    /// A state with what its application is to do next.
+    WithNextCall {
+        state: Box<OwnChargeState>,
+        /// None: the invoice is paid or cancelled.
+        call_again_in_ms: Option<u64>,
+        /// The invoice is listed for a person.
+        needs_person: bool,
+    },
 }
 
 /// Ties the answer of a look-up to the state in which the ledger has asked for it.
@@ -212,7 +220,9 @@ impl fmt::Display for OwnChargeState {
                 key.iter()
                     .try_for_each(|key| write!(f, " under the key {key}"))
             }
-            Self::LookUp { state, .. } | Self::WithTotal { state, .. } => state.fmt(f),
+            Self::LookUp { state, .. }
+            | Self::WithTotal { state, .. }
+            | Self::WithNextCall { state, .. } => state.fmt(f),
             Self::Outdated { version } => write!(
                 f,
                 "the invoice has changed to version {version}: read it again, and then repeat"

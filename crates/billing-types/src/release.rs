@@ -53,7 +53,7 @@ const RELEASES: &[Formats] = &[
         log_entry: 10,
         ledger: 11,
     },
-    // 8: version 0.8. A payment without an id may be one whose news has a reference only in part.
+    // 8: version 0.8. A decline can name its payment, and each state says when to call again.
     Formats {
         log_entry: 11,
         ledger: 12,
@@ -84,9 +84,12 @@ pub const PAYMENT_LINES: u32 = 7;
 /// The first release whose nodes write the index of their archive in sorted runs.
 pub const SORTED_RUNS: u32 = 7;
 
-/// The first release in which a payment without an id may be one whose news has a reference only
-/// in part.
+/// The first release in which the ledger asks whether a payment without an id is one that it knows
+/// by its id.
 pub const UNNAMED_PAYMENTS: u32 = 8;
+
+/// The first release in which a decline can name its payment, and a state says when to call again.
+pub const NEXT_CALLS: u32 = 8;
 
 /// The newest release that this program understands.
 pub const RELEASE: u32 = RELEASES.len() as u32;

@@ -374,7 +374,7 @@ impl Ledger {
         self.context.evidence = None;
         self.follow_versions();
         self.follow_shared_payments();
-        result
+        result.map(|reply| self.add_next_call(command, reply))
     }
 
     /// Passes a command to today's rule for it.

@@ -76,6 +76,9 @@ fn required_reports() -> Vec<String> {
     for finish in ["FinishOwnCharge", "EndOwnFunction"] {
         required.extend(required!(finish, OwnOutcome {
             Charged Declined NotSent Unknown NotCharged Pending
+        } exempt {
+            // Release 8 has added it.
+            Failed
         }));
     }
     required.extend(required!("Declined", OwnRetry { BackOff After Never }));
@@ -99,6 +102,9 @@ fn required_refusals() -> Vec<String> {
     let refusals = required!("Begin is stopped by", OwnChargeState {
         Paid Held NotBefore OutcomeUnknown NeedsPerson Cancelled Paused OtherAmount Pending LookUp
         Outdated WithTotal OtherDebt
+    } exempt {
+        // Release 8 has added it.
+        WithNextCall
     });
     refusals.to_vec()
 }

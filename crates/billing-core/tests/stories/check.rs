@@ -175,6 +175,9 @@ impl Play {
             }
             [_, "starts", ..] => self.start(command),
             ["case", "of", id, ..] => assert_eq!(self.case(id), split(command).1, "{command}"),
+            ["next", "call", "of", id, ..] => {
+                assert_eq!(self.next_call(id), split(command).1, "{command}");
+            }
             ["needs", "of", id, ..] => assert_eq!(self.needs(id), split(command).1, "{command}"),
             [
                 "look" | "time" | "ticks" | "events" | "balance" | "entries" | "objects" | "mode"

@@ -469,3 +469,51 @@ fn a_payment_that_was_recorded_as_a_transfer_settles_its_attempt_when_it_is_reso
     ",
     );
 }
+
+/// A look-up by the invoice's id can answer late, and name the next attempt's payment.
+const PAYMENT_AT_EARLIER_ATTEMPT: &str = "from release 8
+    0s   ana asks inv of 80                       => L.1.inv of 80 within 60000 ms, token 1
+    0s   ana finishes inv/1 unsent token 1        => not before 10000 ms
+    60s  ben asks inv of 80                       => L.2.inv of 80 within 60000 ms, token 2
+    61s  cyd finishes inv/1 charged id P1         => unknown: L.2.inv of ben, look up in 359000 ms
+         alarm: inv P1: charged under an attempt that was not open
+";
+
+#[test]
+fn an_attempt_whose_payment_an_earlier_one_has_ends_without_a_charge() {
+    check(&format!(
+        "{PAYMENT_AT_EARLIER_ATTEMPT}
+        3d  clerk resolves inv/2 not charged confirmed => REVIEW
+        3d  op resolves inv/1 charged P1            => PAID
+        3d  balance of inv                          => PAID, owed 80, paid 80
+    "
+    ));
+}
+
+#[test]
+fn a_holder_or_a_person_claims_the_payment_that_an_earlier_attempt_has() {
+    for claim in [
+        "62s  ben finishes inv/2 charged id P1 ended token 2 => needs a person: REVIEW",
+        "2d   op resolves inv/2 charged P1                   => REVIEW",
+    ] {
+        check(&format!(
+            "{PAYMENT_AT_EARLIER_ATTEMPT}
+            {claim}
+            3d  op resolves inv/2 charged P1       => PAID
+            3d  balance of inv                     => PAID, owed 80, paid 80
+            4d  web tells inv P1 returned R1 of 80 => needs a person: FAILED
+            4d  case of inv                        => money_returned
+        "
+        ));
+    }
+}
+
+/// Attempt 2's own request may still make a second payment.
+#[test]
+fn a_report_without_a_permission_claims_no_payment_of_an_earlier_attempt() {
+    check(&format!(
+        "{PAYMENT_AT_EARLIER_ATTEMPT}
+        100s  cyd finishes inv/2 charged id P1 => unknown: L.2.inv of ben, look up in 320000 ms
+    "
+    ));
+}

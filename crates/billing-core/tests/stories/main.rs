@@ -26,6 +26,7 @@ mod leases;
 mod look_ups;
 mod lost_changes;
 mod months;
+mod next_calls;
 mod objects;
 mod operators;
 mod order_of_facts;

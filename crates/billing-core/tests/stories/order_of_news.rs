@@ -177,3 +177,32 @@ fn no_order_of_a_healthy_or_failed_debits_dated_news_needs_a_person() {
         });
     }
 }
+
+/// Attempts have asked for 49 and 54, and no news says which of them has made P1.
+#[test]
+fn no_refund_is_asked_while_the_amount_of_a_returned_payment_is_a_guess() {
+    let mut lines = [
+        "web tells inv P1 failed dated 1s",
+        "web tells inv P1 returned R1 of 49 dated 2s",
+        "web tells inv P2 succeeded dated 3s",
+    ];
+    each_order(&mut lines, 0, &mut |order| {
+        let mut play = Play::new(Config::default(), RELEASE, true);
+        play.bootstrap();
+        play.ask(0, "ana asks inv of 49 version 1");
+        play.ask(0, "ana finishes inv/1 declined token 1");
+        play.ask(60_000, "ben asks inv of 54 version 2");
+        play.ask(60_000, "ben finishes inv/2 pending id P2 token 2");
+        for line in order {
+            play.ask(61_000, line);
+        }
+        let guessed = "REVIEW, owed 54, paid 59, disputed 49";
+        assert_eq!(play.balance("inv"), guessed, "{order:#?}");
+        play.ask(62_000, "clerk amends P1 on inv to 49");
+        let corrected = play.balance("inv");
+        assert!(
+            corrected.ends_with("owed 54, paid 54, disputed 49"),
+            "{corrected} after {order:#?}"
+        );
+    });
+}

@@ -636,49 +636,6 @@ fn a_report_without_an_id_may_repeat_a_payment_whose_return_has_a_reference() {
     }
 }
 
-#[test]
-fn no_refund_is_asked_while_the_amount_of_a_returned_payment_is_a_guess() {
-    let mut play = Play::new(Config::default(), RELEASE, true);
-    play.bootstrap();
-    play.ask(0, "ana asks inv of 49 version 1");
-    play.ask(0, "ana finishes inv/1 declined token 1");
-    play.ask(60_000, "ben asks inv of 54 version 2");
-    play.ask(60_000, "ben finishes inv/2 pending id P2 token 2");
-    play.ask(61_000, "web tells inv P1 returned R1 of 49");
-    let answer = play.ask(62_000, "web tells inv P2 succeeded");
-    assert_eq!(answer, "needs a person: REVIEW; total 54");
-    assert_eq!(play.balance("inv"), "REVIEW, owed 54, paid 59, disputed 49");
-}
-
-#[test]
-fn a_debit_that_a_person_resolves_beside_a_payment_without_an_id_is_a_question() {
-    let mut play = Play::new(Config::default(), RELEASE, true);
-    play.bootstrap();
-    play.ask(0, "ana asks inv of 80");
-    play.ask(0, "ana finishes inv/1 charged token 1");
-    play.ask(1_000, "web tells inv P2 pending");
-    play.ask(2_000, "op resolves inv/1 charged P2");
-    assert_eq!(play.balance("inv"), "REVIEW, owed 80, paid 160");
-}
-
-/// A look-up by the invoice's id can answer late, and name the next attempt's payment.
-#[test]
-fn an_attempt_whose_payment_an_earlier_one_has_ends_without_a_charge() {
-    let mut play = Play::new(Config::default(), RELEASE, true);
-    play.bootstrap();
-    play.ask(0, "ana asks inv of 80");
-    play.ask(0, "ana finishes inv/1 unsent token 1");
-    play.ask(60_000, "ben asks inv of 80");
-    play.ask(61_000, "cyd finishes inv/1 charged id P1");
-    play.ask(62_000, "ben finishes inv/2 charged id P1 ended token 2");
-    assert_eq!(play.case("inv"), "question");
-    let day_ms = 86_400_000;
-    play.ask(3 * day_ms, "op resolves inv/2 not charged confirmed");
-    let answer = play.ask(3 * day_ms, "op resolves inv/1 charged P1");
-    assert_eq!(answer, "PAID");
-    assert_eq!(play.balance("inv"), "PAID, owed 80, paid 80");
-}
-
 /// After a restore, only the provider's export shows such a debit.
 #[test]
 fn a_pending_payment_without_an_attempt_becomes_overdue() {

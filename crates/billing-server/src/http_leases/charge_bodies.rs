@@ -115,8 +115,8 @@ pub struct FinishRequest {
     /// The code that has got the permission has ended, and no thread or process of it can still
     /// send. Without it, only a person can end an unknown attempt that has no payment.
     function_ended: Option<bool>,
-    /// With `charged` and `pending`: the provider's id of the payment. Without it, `charged` gets
-    /// one derived from the key, and `pending` counts as `unknown`.
+    /// With `charged`, `pending` and `declined`: the provider's id of the payment. Without it,
+    /// `charged` gets one derived from the key, and `pending` counts as `unknown`.
     #[schema(value_type = Option<String>)]
     payment_id: Option<Value>,
     /// With `charged`: the amount that the provider took. Default: the amount of the permission.
@@ -297,6 +297,7 @@ impl TryFrom<FinishRequest> for v1::FinishRequest {
             }
             Outcome::Declined => {
                 let mut declined = Declined::default();
+                declined.payment_id = text(request.payment_id);
                 declined.code = text(request.code);
                 declined.retry_in_ms = retry_in_ms;
                 declined.never = request.never.unwrap_or(false);

@@ -49,6 +49,15 @@ pub struct ChargeState {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     total_minor: Option<i64>,
+    /// When to call `begin` again: at most an hour, and less than the remaining life of an honoured
+    /// key. It is missing with `paid` and `cancelled`, and while the cluster runs version 0.7.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    call_again_in_ms: Option<u64>,
+    /// billingd lists the invoice for a person. That can be so with any reason. Version 0.7 does
+    /// not send it.
+    #[schema(required = false)]
+    needs_person: bool,
 }
 
 impl From<v1::ChargeState> for ChargeState {
@@ -71,6 +80,8 @@ impl From<v1::ChargeState> for ChargeState {
             reference: if_set(state.reference),
             look_up_ticket: if_set(state.look_up_ticket),
             total_minor: (state.total_minor > 0).then_some(state.total_minor),
+            call_again_in_ms: (state.call_again_in_ms > 0).then_some(state.call_again_in_ms),
+            needs_person: state.needs_person || reason == ChargeReason::NeedsPerson,
         }
     }
 }

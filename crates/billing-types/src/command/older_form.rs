@@ -7,6 +7,7 @@ use super::{
 };
 use crate::entry::EntryKind;
 use crate::ids::{Detail, TtlMs};
+use crate::release::OWN_PAYMENTS;
 
 impl Command {
     /// Returns this command if `release` can read it, or else its nearest older form. Returns None
@@ -61,12 +62,12 @@ impl Command {
             {
                 Self::BeginOwnCharge(Box::new(own.begin))
             }
+            Self::EndOwnFunction(mut finish) if release >= OWN_PAYMENTS => {
+                finish.outcome = finish.outcome.in_release(release);
+                Self::EndOwnFunction(finish)
+            }
             Self::FinishOwnCharge(mut finish) | Self::EndOwnFunction(mut finish) => {
-                if let OwnOutcome::Pending(pending) = &finish.outcome {
-                    let detail =
-                        Detail::new(&format!("the payment {} is pending", pending.id)).ok();
-                    finish.outcome = OwnOutcome::Unknown { detail };
-                }
+                finish.outcome = finish.outcome.in_release(release);
                 Self::FinishOwnCharge(finish)
             }
             Self::BootstrapNamed(named) if named.within.ttl_max == TtlMs::MAX => {
@@ -81,6 +82,20 @@ impl Command {
             _ => return None,
         };
         (older.min_release() <= release).then_some(older)
+    }
+}
+
+impl OwnOutcome {
+    /// Returns this outcome if `release` can read it, or else the nearest one of release 6.
+    fn in_release(self, release: u32) -> OwnOutcome {
+        match self {
+            known if known.min_release() <= release => known,
+            Self::Pending(pending) => Self::Unknown {
+                detail: Detail::new(&format!("the payment {} is pending", pending.id)).ok(),
+            },
+            Self::Failed { code, retry, .. } => Self::Declined { code, retry },
+            first => first,
+        }
     }
 }
 

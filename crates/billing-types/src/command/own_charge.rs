@@ -8,7 +8,7 @@ use crate::ids::{
     AmountMinor, CustomerId, DeclineCode, Detail, Evidence, FencingToken, HolderId, IdempotencyKey,
     InFlightMs, InvoiceId, Reference, RequestId, RetryInMs, TtlMs, ValidForMs,
 };
-use crate::release::OWN_PAYMENTS;
+use crate::release::{NEXT_CALLS, OWN_PAYMENTS};
 
 /// States an invoice if it is new, takes or checks its lease, and permits one request to the
 /// provider.
@@ -100,6 +100,12 @@ pub enum OwnOutcome {
         evidence: Evidence,
     },
     Pending(OwnPending),
+    /// A decline that names its payment.
+    Failed {
+        payment: Reference,
+        code: DeclineCode,
+        retry: OwnRetry,
+    },
 }
 
 /// A payment that the provider has accepted, and not decided yet.
@@ -152,6 +158,7 @@ impl OwnOutcome {
             | Self::Unknown { .. }
             | Self::NotCharged { .. } => 6,
             Self::Pending(_) => OWN_PAYMENTS,
+            Self::Failed { .. } => NEXT_CALLS,
         }
     }
 }

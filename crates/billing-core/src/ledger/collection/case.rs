@@ -56,6 +56,12 @@ impl Ledger {
         }
     }
 
+    /// Whether the invoice is listed for a person now.
+    pub(crate) fn needs_person(&self, invoice: &Invoice) -> bool {
+        let case = self.collection(invoice, &self.workers(), self.wall_earliest());
+        self.has(Addition::Collection) && case.and_then(Collection::reason).is_some()
+    }
+
     /// Returns the case of an open invoice that its application charges itself.
     fn own_case(&self, invoice: &Invoice, wall: WallTime) -> Collection {
         let looked_up = invoice

@@ -145,7 +145,7 @@ impl Ledger {
     fn note_own_outcome(&mut self, finish: &FinishOwnCharge) {
         let id = &finish.key.invoice;
         match finish.outcome {
-            OwnOutcome::Declined { .. } => {
+            OwnOutcome::Declined { .. } | OwnOutcome::Failed { .. } => {
                 self.note_cause(id, UnpaidCause::Declined, None);
                 self.note_attempt(&finish.key, Some(UnpaidCause::Declined));
             }

@@ -20,7 +20,9 @@ mod requests;
 use super::Ledger;
 use crate::command::Command;
 use crate::rejection::Rejection;
-use crate::release::{BALANCES, DEBTS, JOURNAL, OWN_PAYMENTS, TOTALS, UNNAMED_PAYMENTS};
+use crate::release::{
+    BALANCES, DEBTS, JOURNAL, NEXT_CALLS, OWN_PAYMENTS, TOTALS, UNNAMED_PAYMENTS,
+};
 use crate::reply::Reply;
 
 /// A feature that a later release has added to a shared rule. [`Ledger::has`] says whether it is
@@ -51,6 +53,8 @@ pub(super) enum Addition {
     FailedRefunds,
     /// After an upgrade has lowered their bound, audit records leave the memory a few at a time.
     GradualAuditArchiving,
+    /// Each guess at an own payment's amount is a question, and a person can correct it.
+    GuessedAmounts,
     /// A cancellation stores which payments the merchant keeps.
     KeptPayments,
     /// The decline of a withdrawn or pending attempt sets the retry schedule.
@@ -61,6 +65,8 @@ pub(super) enum Addition {
     LowerRequests,
     /// An application's invoice that lacks a payment method needs a person before its first attempt.
     MissingMethods,
+    /// The state of an own invoice says when to call again, and whether a person is needed.
+    NextCalls,
     /// An operator can keep each late payment of a cancelled invoice, up to its total.
     OwedAfterCancellation,
     /// An own attempt follows its holders and keeps its key after "not sent", a refused Begin uses
@@ -70,7 +76,8 @@ pub(super) enum Addition {
     SlipDates,
     /// Recording a payment also stores the owner of an invoice that an earlier release has created.
     StoredOwners,
-    /// A payment without an id may be one that only some of the news has tied to its attempt.
+    /// The ledger asks whether a payment without an id is one that it knows by its id, and an
+    /// attempt can claim the payment that a look-up has given to an earlier one.
     UnnamedPayments,
 }
 
@@ -123,7 +130,8 @@ impl Ledger {
             Addition::ChangedDebtsWait | Addition::DeferredQuestions => OWN_PAYMENTS,
             Addition::LateReturns | Addition::OwnPayments => OWN_PAYMENTS,
             Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
-            Addition::UnnamedPayments => UNNAMED_PAYMENTS,
+            Addition::NextCalls => NEXT_CALLS,
+            Addition::GuessedAmounts | Addition::UnnamedPayments => UNNAMED_PAYMENTS,
         };
         self.release >= since
     }

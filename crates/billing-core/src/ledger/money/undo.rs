@@ -13,6 +13,7 @@ use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference};
 use crate::journal::{EntryDate, Fact, FactKind, Origin};
 use crate::journal_view::{ActionKind, UndoWarning, UndoableAction};
+use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::ledger::rows::void_rows::splits_of_answer;
@@ -220,9 +221,9 @@ impl Ledger {
         invoice.status_reply()
     }
 
-    /// Gives a typed entry another amount or date. A repeat changes nothing. To bring back an entry
-    /// that was struck or undone, or an earlier amount, the act must be confirmed: it may be a late
-    /// copy of an earlier request.
+    /// Gives a typed entry, or an own invoice's payment in question, another amount or date. A
+    /// repeat changes nothing. To bring back an entry that was struck or undone, or an earlier
+    /// amount, the act must be confirmed: it may be a late copy of an earlier request.
     fn correct(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -230,10 +231,16 @@ impl Ledger {
     ) -> Result<Reply, Rejection> {
         let account = invoice.account();
         let id = &correct.entry;
+        let is_guess = self.has(Addition::GuessedAmounts)
+            && invoice.has_own_charges()
+            && account.question_about(id).is_some();
         let line = account
             .book
             .line(id)
-            .filter(|line| line.is_typed(&account) && *line.kind() != EntryKind::Payment)
+            .filter(|line| match line.kind() {
+                EntryKind::Payment => is_guess && line.posting.share_of.is_none(),
+                _ => line.is_typed(&account),
+            })
             .ok_or_else(|| invalid("entry_id", "that of an entry which a person has typed"))?;
         let amount = correct.amount.or(line.posting.amount);
         let amount =

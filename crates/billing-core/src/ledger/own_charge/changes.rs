@@ -3,7 +3,6 @@
 
 use std::borrow::Cow;
 
-use crate::collection::Collection;
 use crate::command::{
     CancelDebt, CancelInvoice, ChangeOwnInvoice, OwnChange, OwnEntry, RecordEntry, RetryInvoice,
 };
@@ -155,8 +154,8 @@ impl Ledger {
 
     fn own_invoice_of(&self, invoice: &Invoice) -> OwnInvoiceView {
         let balance = invoice.balance();
-        let case = self.collection_view(invoice).and_then(|view| view.case);
-        let mut view = OwnInvoiceView::new(invoice.id.clone(), self.own_state(invoice, true));
+        let state = self.with_next_call(invoice, self.own_state(invoice, true));
+        let mut view = OwnInvoiceView::new(invoice.id.clone(), state);
         view.debt = invoice.debt();
         view.version = invoice.extension.version.as_ref().map(|known| known.number);
         view.credited = balance.credited;
@@ -164,7 +163,7 @@ impl Ledger {
         view.refunded = balance.refunded;
         view.returned = balance.disputed;
         view.due = balance.due;
-        view.needs_person = case.and_then(Collection::reason).is_some();
+        view.needs_person = self.needs_person(invoice);
         view
     }
 }

@@ -90,11 +90,23 @@ impl Ledger {
         match &finish.outcome {
             OwnOutcome::Charged(payment) => self.record_own_payment(invoice, finish, payment),
             OwnOutcome::Declined { code, retry } => {
-                let next = NextAttempt {
-                    retry_in: self.wait_after_own_decline(invoice, *retry),
-                    counted: true,
-                };
+                let next = self.next_after_decline(invoice, *retry);
                 self.record_no_charge(invoice, finish, code, None, next)
+            }
+            OwnOutcome::Failed {
+                payment,
+                code,
+                retry,
+            } => {
+                let next = self.next_after_decline(invoice, *retry);
+                let reason = Detail::new(&format!("the payment {payment} has failed")).ok();
+                self.record_no_charge(invoice, finish, code, reason, next)?;
+                // News without a reference has said that this payment has succeeded.
+                let entry = invoice.entry_of(payment);
+                if invoice.holds(&entry) {
+                    self.question_payment(invoice, entry);
+                }
+                Ok(())
             }
             OwnOutcome::NotSent { detail, retry_in } => {
                 let next = NextAttempt {
@@ -116,15 +128,11 @@ impl Ledger {
         }
     }
 
-    /// Returns the wait after a decline, or None if no attempt follows. The ledger's limit on
-    /// retries also holds for a caller that names its waits, so that a person is told in the end.
-    pub(super) fn wait_after_own_decline(
-        &self,
-        invoice: &Invoice,
-        retry: OwnRetry,
-    ) -> Option<RetryInMs> {
+    /// Returns when an attempt may follow a decline, if at all. The ledger's limit on retries also
+    /// holds for a caller that names its waits, so that a person is told in the end.
+    pub(super) fn next_after_decline(&self, invoice: &Invoice, retry: OwnRetry) -> NextAttempt {
         let config = &self.config;
-        match retry {
+        let retry_in = match retry {
             _ if invoice.retries + 1 >= config.retries_max => None,
             OwnRetry::Never => None,
             OwnRetry::After(wait) => Some(wait),
@@ -133,6 +141,10 @@ impl Ledger {
                 config.retry_backoff_ms_max,
                 invoice.retries,
             ))),
+        };
+        NextAttempt {
+            retry_in,
+            counted: true,
         }
     }
 

@@ -6,6 +6,7 @@
 //!
 //! - `begin.rs` gives permissions.
 //! - `state.rs` says why a caller gets none.
+//! - `next_call.rs` says when the caller is to ask again.
 //! - `finish.rs` records outcomes, and ends attempts that have not charged.
 //! - `payment.rs` makes one payment of all reports that an attempt has charged.
 //! - `reopen.rs` asks again where a holder's late report contradicts a person.
@@ -32,6 +33,7 @@ mod finish;
 mod holders;
 mod look_up;
 mod news;
+mod next_call;
 mod payment;
 mod pending;
 mod reopen;

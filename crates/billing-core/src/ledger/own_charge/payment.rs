@@ -34,6 +34,12 @@ impl Ledger {
         if self.is_from_lost_log(invoice, finish) {
             return self.record_lost_payment(invoice, finish, payment);
         }
+        let is_holder = |attempt: &Attempt| attempt.was_permitted_to(finish.token);
+        if let Some(id) = &payment.id
+            && invoice.attempt(number).is_some_and(is_holder)
+        {
+            self.claim_doubted_payment(invoice, number, id);
+        }
         if self.has(Addition::OwnPayments)
             && let Some(id) = invoice.id_of(number, payment)
             && let Ok(report) = invoice.report_of(finish, &id)
@@ -47,6 +53,28 @@ impl Ledger {
             as_outcome: true,
         };
         self.record_attempts_payment(invoice, keyed, payment, None, None)
+    }
+
+    /// Ends the unresolved attempt `number` with a payment that is in question as that of another
+    /// attempt, and returns whether it has done so. The question stays.
+    ///
+    /// For example, a look-up of attempt 1 searches by the invoice's id, answers late, and names
+    /// the payment of attempt 2. Only attempt 2's holder or a person can put that right. Another
+    /// such look-up might find attempt 1's payment while attempt 2 makes a second one.
+    pub(super) fn claim_doubted_payment(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        number: AttemptNumber,
+        id: &Reference,
+    ) -> bool {
+        let is_claimed = self.has(Addition::UnnamedPayments)
+            && invoice.is_unresolved(Some(number))
+            && invoice.attempt_of(id).is_some_and(|other| other != number)
+            && invoice.account().question_about(id).is_some();
+        if is_claimed {
+            self.settle_by_entry(invoice, number, id);
+        }
+        is_claimed
     }
 
     /// Records a payment as the outcome of this attempt, with the provider's date `at`.

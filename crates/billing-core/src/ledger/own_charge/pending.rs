@@ -188,10 +188,7 @@ impl Ledger {
         payment: &Reference,
         failure: &PaymentFailure,
     ) {
-        let next = NextAttempt {
-            retry_in: self.wait_after_own_decline(invoice, failure.retry),
-            counted: true,
-        };
+        let next = self.next_after_decline(invoice, failure.retry);
         let decline = Decline {
             code: failure.code.clone(),
             retryable: next.retry_in.is_some(),
@@ -228,10 +225,7 @@ impl Ledger {
         payment: &Reference,
         failure: &PaymentFailure,
     ) {
-        let next = NextAttempt {
-            retry_in: self.wait_after_own_decline(invoice, failure.retry),
-            counted: true,
-        };
+        let next = self.next_after_decline(invoice, failure.retry);
         self.note_failure(invoice, payment, failure, next, true);
         invoice.change().count_failure(true);
         match next.retry_in {

@@ -72,10 +72,17 @@ impl Ledger {
             record.amount = amount.or(implied);
             record.currency = currency;
             record.at = report.at;
-            let doubt = doubt.or((amount.is_none() && is_guess).then_some(Doubt::OtherSum));
+            let guess = (amount.is_none() && is_guess).then_some(Doubt::OtherSum);
+            let doubt = if self.has(Addition::GuessedAmounts) {
+                guess.or(doubt)
+            } else {
+                // Release 7 relied on the question about the overpayment.
+                let is_overpaid = implied.is_some() && invoice.balance().due == 0;
+                doubt.or(guess.filter(|_| !is_overpaid))
+            };
             self.record_doubted_money_in(invoice, self.posting(&record), None, doubt)?;
-            // It may be the attempt's payment that no report has named. For example, the holder
-            // reports 80 without an id, and "pending" comes without a reference.
+            // This payment may be the one that the attempt's holder has reported without an id, so
+            // that 80 would count as 160.
             if self.has(Addition::UnnamedPayments)
                 && let Some(unnamed) = invoice.unnamed_payment_of(report.attempt)
             {
@@ -101,7 +108,7 @@ impl Ledger {
             if is_first_entry {
                 self.record_outcome(invoice, ReportedAttempt::resolved(number), charged)?;
             } else {
-                self.settle_by_repeated_entry(invoice, number, &charged.reference);
+                self.settle_by_entry(invoice, number, &charged.reference);
             }
         }
         if is_first_entry && invoice.has_other_sum(&charged.reference, charged) {
@@ -110,9 +117,9 @@ impl Ledger {
         Ok(())
     }
 
-    /// Ends the unresolved attempt with an entry such as `pay_7#2`, which was recorded before that
-    /// attempt was open again or had named the payment. A question about the entry stays.
-    fn settle_by_repeated_entry(
+    /// Ends the unresolved attempt with an entry that was recorded without it, such as `pay_7#2`.
+    /// A question about the entry stays.
+    pub(super) fn settle_by_entry(
         &mut self,
         invoice: &mut InvoiceHandle,
         number: AttemptNumber,
@@ -270,6 +277,9 @@ impl Ledger {
         }
         let id = invoice.provider_id_of(entry).clone();
         let is_own = invoice.attempt(number).and_then(Attempt::own).is_some();
+        if is_own && self.claim_doubted_payment(invoice, number, entry) {
+            return Ok(true);
+        }
         let is_open = is_own && invoice.is_unresolved(Some(number));
         let is_recorded_again = is_open && id == *entry && invoice.holds(&invoice.entry_of(&id));
         let is_news = if invoice.holds(entry) || is_recorded_again {
@@ -318,9 +328,9 @@ impl Invoice {
         let is_lowered = total.is_some_and(|total| total != due);
         let has_versions = self.extension.version.is_some();
         let is_guess = match newest {
-            // A person is asked about the overpayment anyway.
-            Some(_) if due == 0 => false,
-            Some(newest) if has_versions && attempt.is_none() && newest.get() != due => true,
+            Some(newest) if has_versions && attempt.is_none() && due > 0 && newest.get() != due => {
+                true
+            }
             Some(newest) => amounts.any(|amount| amount != newest),
             None => is_lowered || has_versions,
         };

@@ -48,26 +48,49 @@ impl Play {
             Command::BeginOwnAttempt(Box::new(BeginOwnAttempt { begin, caller }))
         }
     }
+
+    /// Returns the advice for the application: `in 5000 ms` or `never`, and `, needs a person`.
+    pub(super) fn next_call(&self, id: &str) -> String {
+        let id = invoice(id);
+        let number = self.ledger.archived_number(&id);
+        let record = number.map(|number| self.archive[&number].as_slice());
+        let view = self.ledger.own_invoice(&id, record).unwrap();
+        let OwnChargeState::WithNextCall {
+            call_again_in_ms,
+            needs_person,
+            ..
+        } = view.state
+        else {
+            return "not said".into();
+        };
+        let when = call_again_in_ms.map_or("never".into(), |ms| format!("in {ms} ms"));
+        let person = if needs_person { ", needs a person" } else { "" };
+        format!("{when}{person}")
+    }
 }
 
 /// Reads `finishes inv-7/1` with `charged id pay_1 of 80`, `declined wait 1h`, `declined never`,
-/// `unsent`, `unknown`, `none stopped ana`, or `pending id pay_1 expected 3d`. `ended` says that
-/// the holder's function has ended.
+/// `failed id pay_1`, `unsent`, `unknown`, `none stopped ana`, or `pending id pay_1 expected 3d`.
+/// `ended` says that the holder's function has ended.
 pub(super) fn finish(words: &[&str], token: FencingToken) -> Command {
     let wait = after(words, "wait").map(|time| RetryInMs::new(ms(time)).unwrap());
+    let code = DeclineCode::new("no_funds").unwrap();
+    let retry = match wait {
+        _ if words.contains(&"never") => OwnRetry::Never,
+        Some(wait) => OwnRetry::After(wait),
+        None => OwnRetry::BackOff,
+    };
     let outcome = match words[2] {
         "charged" => OwnOutcome::Charged(OwnPayment {
             id: after(words, "id").map(|id| Reference::new(id).unwrap()),
             amount: after(words, "of").map(amount),
             currency: after(words, "in").map(|code| Currency::new(code).unwrap()),
         }),
-        "declined" => OwnOutcome::Declined {
-            code: DeclineCode::new("no_funds").unwrap(),
-            retry: match wait {
-                _ if words.contains(&"never") => OwnRetry::Never,
-                Some(wait) => OwnRetry::After(wait),
-                None => OwnRetry::BackOff,
-            },
+        "declined" => OwnOutcome::Declined { code, retry },
+        "failed" => OwnOutcome::Failed {
+            payment: Reference::new(after(words, "id").unwrap()).unwrap(),
+            code,
+            retry,
         },
         "unsent" => OwnOutcome::NotSent {
             detail: None,
@@ -133,6 +156,8 @@ pub(super) fn state_in_words(state: &OwnChargeState) -> String {
         OwnChargeState::WithTotal { state, total } => {
             format!("{}; total {total}", state_in_words(state))
         }
+        // `next call of` shows the advice.
+        OwnChargeState::WithNextCall { state, .. } => state_in_words(state),
         OwnChargeState::OtherDebt { why, state } => {
             let Rejection::InvalidArgument { field, .. } = why else {
                 panic!("another refusal: {why}");

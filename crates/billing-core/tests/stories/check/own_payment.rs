@@ -59,7 +59,9 @@ impl Play {
 fn ticket_of(state: &OwnChargeState) -> Option<LookUpTicket> {
     match state {
         OwnChargeState::LookUp { ticket, .. } => Some(*ticket),
-        OwnChargeState::WithTotal { state, .. } => ticket_of(state),
+        OwnChargeState::WithTotal { state, .. } | OwnChargeState::WithNextCall { state, .. } => {
+            ticket_of(state)
+        }
         _ => None,
     }
 }
