@@ -8,7 +8,7 @@ use jiff::tz::TimeZone;
 use crate::balance::kind_name;
 use crate::books::origin;
 use crate::cause::Cause;
-use crate::facts::{ActionFacts, DisputeFacts, InvoiceFacts, RuleChangeFacts};
+use crate::facts::{ActionFacts, DisputeFacts, EntryFacts, InvoiceFacts, RuleChangeFacts};
 use crate::text::{local, money, span};
 
 /// Names an action as the object of "undo", such as `the transfer "t1" of 40.00 EUR`. A reference
