@@ -4,21 +4,43 @@ use billing_testkit::harness::own_charges::PaymentStatus;
 
 use crate::proxy::{Loss, Method};
 
-/// A story about one invoice and two instances of an application.
+/// A story about one invoice and two instances of an application, or about a burst of invoices.
 pub struct Case {
     pub name: &'static str,
     pub times: Times,
     pub steps: &'static [Step],
-    /// The payments that the provider must have kept at the end, in cents.
+    /// The payments that the provider must have kept at the end, in cents. In a burst: of each
+    /// invoice.
     pub kept: &'static [i64],
 }
 
 impl Case {
-    /// Whether the case breaks a node, so that no other case may run beside it.
-    pub fn breaks_leader(&self) -> bool {
-        self.steps
-            .iter()
-            .any(|step| matches!(step, Step::KillLeader | Step::FreezeLeader))
+    /// Whether the case breaks or loads the nodes, so that no other case may run beside it.
+    pub fn runs_alone(&self) -> bool {
+        self.is_burst() || self.has(|step| matches!(step, Step::KillLeader | Step::FreezeLeader))
+    }
+
+    /// Whether the clients take turns, because each of them alone keeps the machine busy.
+    pub fn runs_in_turns(&self) -> bool {
+        self.is_burst() && !self.has(|step| matches!(step, Step::SlowDisks))
+    }
+
+    pub fn is_burst(&self) -> bool {
+        self.has(|step| matches!(step, Step::Burst(_)))
+    }
+
+    /// Whether an adapter that was written for release 0.7 may be unable to pass it.
+    pub fn is_optional(&self) -> bool {
+        self.is_burst() || self.has(|step| matches!(step, Step::KeepConnections))
+    }
+
+    /// Whether it runs only with `--long`.
+    pub fn is_long(&self) -> bool {
+        self.is_burst() && self.has(|step| matches!(step, Step::SlowDisks | Step::FreezeLeader))
+    }
+
+    fn has(&self, is_wanted: impl Fn(&Step) -> bool) -> bool {
+        self.steps.iter().any(is_wanted)
     }
 }
 
@@ -55,6 +77,7 @@ pub enum Who {
 pub enum Reply {
     /// Names the payment of [`Step::Book`].
     Payment,
+    /// Also names that payment, if there is one.
     Decline,
     ServerError,
     HangUp,
@@ -100,12 +123,25 @@ pub enum Step {
     Sigterm(Who),
     Exits(Who),
     Kill(Who),
+    /// The instance calls `charge_once` for many invoices at once, and the case goes on meanwhile.
+    Burst(Who),
+    /// All calls of that burst must return `paid`.
+    BurstIsPaid(Who),
 
     /// The provider makes a payment for the held request, or changes that payment's status.
     Book(PaymentStatus),
     Respond(Reply),
     /// The case fails if a faulty search gets no look-up.
     SetSearch(Search),
+    /// The provider keeps its connections alive. Otherwise it closes each after one response.
+    KeepConnections,
+    /// The provider must have got this many requests to charge.
+    ProviderRequests(usize),
+    /// The provider charges each request, but keeps its response until [`Step::SendResponses`].
+    DelayResponses,
+    /// Waits until the provider keeps a response.
+    ResponseIsDelayed,
+    SendResponses,
 
     /// Disturbs the instance's calls of this method at all nodes. The case fails if none is hit.
     Disturb(Who, Method, Loss),
@@ -115,8 +151,14 @@ pub enum Step {
     Mend(Who),
     /// The instance's first address will be a node of another ledger. Otherwise it is the leader.
     ForeignNodeFirst(Who),
+    /// Counts the instance's Begins and reports at all nodes.
+    CountRequests(Who),
+    /// That count must be within the budget of copies.
+    FewRequests(Who),
     KillLeader,
     FreezeLeader,
+    /// Each sync of a node's disk takes 500 ms.
+    SlowDisks,
 
     /// Waits until the invoice has this state.
     Ledger(&'static str),

@@ -22,6 +22,11 @@ const SHORT_FLIGHT: Times = Times {
     in_flight_ms: 2_000,
     ..LONG
 };
+/// On slow disks a burst outlasts this send window, so the wait for a turn must not use it up.
+const BURST: Times = Times {
+    send_window_ms: 30_000,
+    ..LONG
+};
 
 pub const CASES: &[Case] = &[
     Case {
@@ -56,6 +61,21 @@ pub const CASES: &[Case] = &[
             Calls(Ana, "paid"),
         ],
         kept: &[5_400],
+    },
+    Case {
+        name: "decline_names_its_payment",
+        times: LONG,
+        steps: &[
+            Sends(Ana),
+            Book(Failed),
+            Respond(Decline),
+            Answers(Ana, "not_before"),
+            WaitIsOver,
+            Calls(Ana, "paid"),
+            Reports(Ana),
+            Calls(Ana, "paid"),
+        ],
+        kept: ONCE,
     },
     // The network between the client and the nodes.
     Case {
@@ -337,6 +357,25 @@ pub const CASES: &[Case] = &[
         ],
         kept: ONCE,
     },
+    // Some HTTP libraries send a request again if a connection breaks that they have used before.
+    Case {
+        name: "lost_response_on_a_reused_connection",
+        times: LONG,
+        steps: &[
+            KeepConnections,
+            Sends(Ana),
+            Respond(Decline),
+            Answers(Ana, "not_before"),
+            WaitIsOver,
+            Sends(Ana),
+            Book(Succeeded),
+            Respond(HangUp),
+            GivesUp(Ana),
+            ProviderRequests(2),
+            Calls(Ana, "paid"),
+        ],
+        kept: ONCE,
+    },
     Case {
         name: "time_out_before_a_late_charge",
         times: Times {
@@ -562,6 +601,43 @@ pub const CASES: &[Case] = &[
             Book(Succeeded),
             Respond(Payment),
             Answers(Ben, "paid"),
+        ],
+        kept: ONCE,
+    },
+    // Bursts.
+    Case {
+        name: "burst",
+        times: BURST,
+        steps: &[
+            CountRequests(Ana),
+            Burst(Ana),
+            BurstIsPaid(Ana),
+            FewRequests(Ana),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "burst_on_slow_disks",
+        times: BURST,
+        steps: &[
+            SlowDisks,
+            CountRequests(Ana),
+            Burst(Ana),
+            BurstIsPaid(Ana),
+            FewRequests(Ana),
+        ],
+        kept: ONCE,
+    },
+    Case {
+        name: "burst_at_a_frozen_leader",
+        times: BURST,
+        steps: &[
+            DelayResponses,
+            Burst(Ana),
+            ResponseIsDelayed,
+            FreezeLeader,
+            SendResponses,
+            BurstIsPaid(Ana),
         ],
         kept: ONCE,
     },

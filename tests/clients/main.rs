@@ -2,6 +2,7 @@
 //! provider's books. Its manual is docs/reference/client-suite.md.
 
 mod adapters;
+mod burst;
 mod case;
 mod cases;
 mod instance;
@@ -37,6 +38,12 @@ struct Args {
     /// Only the adapter that this shell command starts
     #[arg(long, conflicts_with = "client")]
     program: Option<String>,
+    /// Also run the optional cases for that adapter, which must have the command `burst`
+    #[arg(long, requires = "program")]
+    optional: bool,
+    /// Also run the bursts on slow disks and at a frozen leader, which take minutes
+    #[arg(long)]
+    long: bool,
     /// How many cases run at once. Most of their time is waiting
     #[arg(long, default_value = "6")]
     jobs: NonZeroUsize,
@@ -48,6 +55,17 @@ struct Args {
 }
 
 impl Args {
+    /// Returns the flag without which the case does not run, if that flag is missing.
+    fn missing_flag(&self, case: &Case) -> Option<&'static str> {
+        if case.is_optional() && self.program.is_some() && !self.optional {
+            Some("--optional")
+        } else if case.is_long() && !self.long {
+            Some("--long")
+        } else {
+            None
+        }
+    }
+
     fn adapters_for(&self, case: &Case) -> Vec<Adapter<'_>> {
         if let Some(program) = &self.program {
             return vec![Adapter::Program(program)];
@@ -116,9 +134,19 @@ fn choose_cases(words: &[String]) -> Result<Vec<&'static Case>> {
 
 async fn run_all(args: &Args, cases: &[&Case], folder: &Path) -> Result<()> {
     let started = Instant::now();
-    let nodes = Nodes::start(folder).await?;
-    let (alone, together): (Vec<&Case>, Vec<&Case>) =
-        cases.iter().partition(|case| case.breaks_leader());
+    let nodes = Nodes::start(folder, args.long).await?;
+    let (mut alone, mut together) = (Vec::new(), Vec::new());
+    let mut not_run = 0;
+    for &case in cases {
+        if let Some(flag) = args.missing_flag(case) {
+            println!("{}: not run without {flag}", case.name);
+            not_run += args.adapters_for(case).len();
+        } else if case.runs_alone() {
+            alone.push(case);
+        } else {
+            together.push(case);
+        }
+    }
     let runs_of = |case| {
         let fault = LeaderFault::new();
         args.adapters_for(case)
@@ -131,8 +159,15 @@ async fn run_all(args: &Args, cases: &[&Case], folder: &Path) -> Result<()> {
         .collect()
         .await;
     for case in alone {
-        results.extend(join_all(runs_of(case)).await);
-        nodes.repair().await?;
+        if case.runs_in_turns() {
+            for adapter in args.adapters_for(case) {
+                results.push(passes(case, adapter, &nodes, LeaderFault::new(), folder).await);
+                nodes.repair().await?;
+            }
+        } else {
+            results.extend(join_all(runs_of(case)).await);
+            nodes.repair().await?;
+        }
     }
     let passed = results.iter().filter(|has_passed| **has_passed).count();
     let failed = results.len() - passed;
@@ -140,6 +175,9 @@ async fn run_all(args: &Args, cases: &[&Case], folder: &Path) -> Result<()> {
         "passed {passed}, failed {failed}, in {} s",
         started.elapsed().as_secs()
     );
+    if not_run > 0 {
+        println!("not run: {not_run}");
+    }
     ensure!(failed == 0, "the suite has failed");
     Ok(())
 }

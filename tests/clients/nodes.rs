@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use billing_client::Client;
-use billing_testkit::harness::{Cluster, ClusterOptions, Signal};
+use billing_testkit::harness::{Cluster, ClusterOptions, FaultyDisks, Signal};
 use tokio::sync::{Mutex, OnceCell, watch};
 
 /// The two ports of a node, each as `host:port`.
@@ -21,22 +21,30 @@ pub struct Nodes {
     pub ledger_name: String,
     cluster: Mutex<Cluster>,
     foreign: Cluster,
+    disks: Option<FaultyDisks>,
 }
 
 impl Nodes {
-    pub async fn start(folder: &Path) -> Result<Nodes> {
-        let start = |name, nodes| {
+    /// Only with `may_slow_disks` do the nodes preload the library for [`Nodes::slow_disks`].
+    pub async fn start(folder: &Path, may_slow_disks: bool) -> Result<Nodes> {
+        let options_of = |name, nodes| {
             let mut options = ClusterOptions::new(folder.join(name));
             options.nodes = nodes;
             options.http = true;
-            Cluster::start(options)
+            options
         };
-        let (cluster, foreign) = tokio::try_join!(start("nodes", 3), start("foreign", 1))?;
+        let mut options = options_of("nodes", 3);
+        let disks = may_slow_disks
+            .then(|| FaultyDisks::install(&mut options))
+            .transpose()?;
+        let foreign = Cluster::start(options_of("foreign", 1));
+        let (cluster, foreign) = tokio::try_join!(Cluster::start(options), foreign)?;
         Ok(Nodes {
             client: cluster.client.clone(),
             ledger_name: cluster.client.ledger(false).await?.ledger_name,
             cluster: Mutex::new(cluster),
             foreign,
+            disks,
         })
     }
 
@@ -65,10 +73,18 @@ impl Nodes {
         cluster.node(leader)?.signal(Signal::STOP)
     }
 
-    /// Brings a killed or frozen node back.
+    pub async fn slow_disks(&self) -> Result<()> {
+        let disks = self.disks.as_ref().context("the disks cannot be slow")?;
+        (1..=3).try_for_each(|id| disks.set(id, "slow 500"))
+    }
+
+    /// Brings a killed or frozen node back, and makes the disks fast.
     pub async fn repair(&self) -> Result<()> {
         let mut cluster = self.cluster.lock().await;
         for id in 1..=3 {
+            if let Some(disks) = &self.disks {
+                disks.set(id, "ok")?;
+            }
             match cluster.node(id) {
                 Ok(node) => node.signal(Signal::CONT)?,
                 Err(_) => cluster.start_node(id)?,

@@ -12,6 +12,7 @@ use futures::future::select_all;
 use tokio::time::{sleep, timeout};
 
 use crate::adapters::{Adapter, rust::reason_word};
+use crate::burst::Burst;
 use crate::case::{Case, LONG, Step, Who};
 use crate::instance::Instance;
 use crate::nodes::{Address, LeaderFault, Nodes};
@@ -19,6 +20,8 @@ use crate::provider::Provider;
 use crate::proxy::{Protocol, Proxy};
 
 const STEP_TIME_MAX: Duration = Duration::from_secs(90);
+/// On slow disks, each round of 32 Begins takes a second or two.
+const BURST_TIME_MAX: Duration = Duration::from_secs(280);
 /// Each read of the ledger costs all three nodes CPU time.
 const POLL_EVERY: Duration = Duration::from_millis(200);
 const CALL_AGAIN_AFTER: Duration = Duration::from_secs(1);
@@ -35,6 +38,7 @@ pub async fn play(
     folder: &Path,
 ) -> Result<()> {
     let invoice_id = format!("{}-{}", adapter.name(), case.name);
+    let provider = Provider::start(case.times.keys_honoured_ms > 0).await?;
     let mut run = CaseRun {
         case,
         adapter,
@@ -42,6 +46,7 @@ pub async fn play(
         leader_fault,
         addresses: nodes.addresses().await?,
         folder: folder.join(&invoice_id),
+        burst: Burst::new(adapter, &invoice_id),
         invoice_id,
         total_minor: TOTAL_MINOR,
         version: 1,
@@ -49,7 +54,9 @@ pub async fn play(
         proxies: BTreeMap::new(),
         with_foreign_node: None,
         winner: None,
-        provider: Provider::start(case.times.keys_honoured_ms > 0).await?,
+        provider_address: provider.address.clone(),
+        provider_proxy: Proxy::default(),
+        provider,
     };
     fs::create_dir(&run.folder)?;
     let result = run
@@ -57,7 +64,7 @@ pub async fn play(
         .await
         .map_err(|error| anyhow!("{error:#}{}", run.end_of_log()));
     let kept = run.kept();
-    if kept.len() > 1 {
+    if kept.len() > 1 && !case.is_burst() {
         let error = result
             .err()
             .unwrap_or_else(|| anyhow!("after the last step"));
@@ -73,6 +80,7 @@ struct CaseRun<'a> {
     leader_fault: LeaderFault,
     addresses: Vec<Address>,
     folder: PathBuf,
+    burst: Burst,
     invoice_id: String,
     total_minor: i64,
     version: u64,
@@ -83,22 +91,42 @@ struct CaseRun<'a> {
     /// The instance that has got the permission in [`Step::Race`].
     winner: Option<Who>,
     provider: Provider,
+    /// Where instances reach the provider: at its own port, or at `provider_proxy`.
+    provider_address: String,
+    provider_proxy: Proxy,
 }
 
 impl CaseRun<'_> {
     async fn all_steps(&mut self) -> Result<()> {
         for (number, step) in (1..).zip(self.case.steps) {
-            let result = match timeout(STEP_TIME_MAX, self.step(*step)).await {
+            let time_max = match step {
+                Step::BurstIsPaid(_) => BURST_TIME_MAX,
+                _ => STEP_TIME_MAX,
+            };
+            let result = match timeout(time_max, self.step(*step)).await {
                 Ok(result) => result,
+                Err(_) if self.case.is_burst() => {
+                    let requests = self.provider.state().requests;
+                    Err(anyhow!(
+                        "not done after {time_max:?}; the provider has got {requests} requests"
+                    ))
+                }
                 Err(_) => {
                     let state = self.state().await;
                     let shown = state.map_or_else(|error| error.to_string(), |state| state.message);
                     Err(anyhow!(
-                        "not done after {STEP_TIME_MAX:?}; the ledger says: {shown}"
+                        "not done after {time_max:?}; the ledger says: {shown}"
                     ))
                 }
             };
             result.with_context(|| format!("step {number}, {step:?}"))?;
+        }
+        if self.case.is_burst() {
+            let ledger = &self.nodes.client;
+            return self
+                .burst
+                .judge(self.case.kept, &self.provider, ledger)
+                .await;
         }
         self.judge().await
     }
@@ -163,10 +191,29 @@ impl CaseRun<'_> {
             Step::Sigterm(who) => self.running(who)?.terminate()?,
             Step::Exits(who) => self.running(who)?.wait_for_exit().await?,
             Step::Kill(who) => drop(self.instances.remove(&who)),
+            Step::Burst(who) => self.tell(who, &self.burst.command()).await?,
+            Step::BurstIsPaid(who) => {
+                let all = format!("paid {}", self.burst.charges);
+                self.expect_answer(who, &all).await?;
+            }
 
             Step::Book(status) => self.provider.state().book(status)?,
             Step::Respond(reply) => self.provider.state().respond(reply)?,
             Step::SetSearch(search) => self.provider.state().set_search(search)?,
+            Step::KeepConnections => {
+                let provider = &self.provider.address;
+                self.provider_address =
+                    self.provider_proxy.listen(provider, Protocol::Http).await?;
+            }
+            Step::ProviderRequests(expected) => {
+                let requests = self.provider.state().requests;
+                ensure!(requests == expected, "{requests} requests have come");
+            }
+            Step::DelayResponses => self.provider.state().delay_responses(),
+            Step::ResponseIsDelayed => {
+                until(async || Ok(self.provider.state().has_delayed_response())).await?
+            }
+            Step::SendResponses => self.provider.state().send_responses(),
 
             Step::Disturb(who, method, loss) => {
                 self.proxies.entry(who).or_default().disturb(method, loss)
@@ -174,6 +221,9 @@ impl CaseRun<'_> {
             Step::Hit(who) => until(async || Ok(self.proxies[&who].has_hit())).await?,
             Step::Mend(who) => self.proxies[&who].mend(),
             Step::ForeignNodeFirst(who) => self.with_foreign_node = Some(who),
+            Step::CountRequests(who) => drop(self.proxies.insert(who, Proxy::default())),
+            Step::FewRequests(who) => self.burst.check_requests(self.proxies[&who].requests())?,
+            Step::SlowDisks => self.leader_fault.inject(self.nodes.slow_disks()).await?,
             Step::KillLeader => self.leader_fault.inject(self.nodes.kill_leader()).await?,
             Step::FreezeLeader => self.leader_fault.inject(self.nodes.freeze_leader()).await?,
 
@@ -300,7 +350,7 @@ impl CaseRun<'_> {
             .env("BILLINGD_ENDPOINTS", endpoints.join(","))
             .env("BILLINGD_URLS", urls.join(","))
             .env("BILLINGD_LEDGER", &self.nodes.ledger_name)
-            .env("PROVIDER_URL", &self.provider.url)
+            .env("PROVIDER_URL", format!("http://{}", self.provider_address))
             .env("PROVIDER_TIMEOUT_MS", own.provider_timeout_ms.to_string())
             .env("TTL_MS", own.ttl_ms.to_string())
             .env("SEND_WINDOW_MS", own.send_window_ms.to_string())

@@ -13,9 +13,13 @@ use tokio::task::JoinSet;
 
 use crate::case::{Reply, Search};
 
+/// Takes the status and the body of a response.
+type Responder = oneshot::Sender<(u16, Value)>;
+
 /// The provider's server, which ends when it is dropped.
 pub struct Provider {
-    pub url: String,
+    /// `host:port`.
+    pub address: String,
     state: Arc<Mutex<ProviderState>>,
     _tasks: JoinSet<()>,
 }
@@ -25,6 +29,10 @@ pub struct ProviderState {
     pub books: ProviderBooks,
     /// The next request is held, and clears this.
     pub holds_next: bool,
+    /// The requests to charge that have come.
+    pub requests: usize,
+    /// None: the provider responds at once. At most one for each charge of a burst.
+    delayed: Option<Vec<(Responder, (u16, Value))>>,
     search: Search,
     is_search_hit: bool,
     has_keys: bool,
@@ -33,7 +41,7 @@ pub struct ProviderState {
 
 struct HeldRequest {
     charge: Charge,
-    answer: Option<oneshot::Sender<(u16, Value)>>,
+    answer: Option<Responder>,
     payment: Option<Payment>,
 }
 
@@ -46,7 +54,7 @@ struct Payment {
 impl Provider {
     pub async fn start(has_keys: bool) -> Result<Provider> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let url = format!("http://{}", listener.local_addr()?);
+        let address = listener.local_addr()?.to_string();
         let state = Arc::new(Mutex::new(ProviderState {
             has_keys,
             ..ProviderState::default()
@@ -61,7 +69,7 @@ impl Provider {
             }
         });
         Ok(Provider {
-            url,
+            address,
             state,
             _tasks: tasks,
         })
@@ -74,6 +82,9 @@ impl Provider {
 
 impl ProviderState {
     fn serve(&mut self, call: Call) {
+        if matches!(call.action, Action::Charge(_)) {
+            self.requests += 1;
+        }
         let response = match call.action {
             Action::Charge(charge) if self.holds_next => {
                 self.holds_next = false;
@@ -98,8 +109,26 @@ impl ProviderState {
             }
             Action::ListReturns => (404, json!({})),
         };
-        // Here and below, the caller may have given up.
-        let _ = call.answer.send(response);
+        match &mut self.delayed {
+            Some(delayed) => delayed.push((call.answer, response)),
+            // Here and below, the caller may have given up.
+            None => drop(call.answer.send(response)),
+        }
+    }
+
+    pub fn delay_responses(&mut self) {
+        self.delayed = Some(Vec::new());
+    }
+
+    pub fn has_delayed_response(&self) -> bool {
+        self.delayed.as_ref().is_some_and(|all| !all.is_empty())
+    }
+
+    /// Sends the delayed responses, and delays no further one.
+    pub fn send_responses(&mut self) {
+        for (responder, response) in self.delayed.take().unwrap_or_default() {
+            let _ = responder.send(response);
+        }
     }
 
     /// Changes the search, after [`Self::check_search_was_hit`].
@@ -147,7 +176,10 @@ impl ProviderState {
                     json!({"id": payment.id, "status": payment.status.as_str()}),
                 )
             }
-            Reply::Decline => (402, json!({"code": "no_funds"})),
+            Reply::Decline => match &held.payment {
+                Some(payment) => (402, json!({"code": "no_funds", "payment_id": payment.id})),
+                None => (402, json!({"code": "no_funds"})),
+            },
             Reply::ServerError => (500, json!({})),
             Reply::HangUp => return Ok(()),
         };

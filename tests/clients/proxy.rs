@@ -1,6 +1,7 @@
-//! Stands between one instance and the nodes, and loses or delays its gRPC and HTTP calls.
+//! Stands between one instance and the nodes, and counts, loses or delays its gRPC and HTTP calls.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Result, ensure};
 use billing_proto::status::LEADER_ADDRESS;
@@ -11,6 +12,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::client::conn as client;
+use hyper::header::CONNECTION;
 use hyper::server::conn as server;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
@@ -91,6 +93,7 @@ impl Fault {
 #[derive(Default)]
 pub struct Proxy {
     fault: watch::Sender<Fault>,
+    requests: Arc<AtomicUsize>,
     listeners: JoinSet<()>,
 }
 
@@ -103,6 +106,7 @@ impl Proxy {
             node: node.to_owned(),
             protocol,
             fault: self.fault.clone(),
+            requests: self.requests.clone(),
             failed: Arc::default(),
         };
         self.listeners.spawn(async move {
@@ -126,6 +130,11 @@ impl Proxy {
         self.fault.send_modify(|fault| fault.active = None);
     }
 
+    /// Returns how many Begins and reports have come.
+    pub fn requests(&self) -> usize {
+        self.requests.load(Ordering::Relaxed)
+    }
+
     pub fn has_hit(&self) -> bool {
         self.fault.borrow().has_hit
     }
@@ -136,6 +145,7 @@ struct Route {
     node: String,
     protocol: Protocol,
     fault: watch::Sender<Fault>,
+    requests: Arc<AtomicUsize>,
     /// Closes the connection.
     failed: Arc<Notify>,
 }
@@ -190,11 +200,16 @@ impl Route {
         };
         // With this address, a client would go around the proxy.
         response.headers_mut().remove(LEADER_ADDRESS);
+        // The proxy keeps the client's connection alive, whatever happens to its own.
+        response.headers_mut().remove(CONNECTION);
         Ok(response)
     }
 
     /// Fails if this request or reply is lost, and waits while it is delayed.
     async fn disturb(&self, method: Option<Method>, is_request: bool) -> Result<()> {
+        if is_request && matches!(method, Some(Method::Begin | Method::Finish)) {
+            self.requests.fetch_add(1, Ordering::Relaxed);
+        }
         let mut loss = None;
         self.fault
             .send_modify(|fault| loss = fault.hit(method, is_request));

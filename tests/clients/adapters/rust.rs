@@ -11,6 +11,7 @@ use billing_client::{
     Permission, v1,
 };
 use billing_testkit::http::{Request, Response};
+use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::unix::pipe;
@@ -36,8 +37,8 @@ pub async fn serve() -> Result<()> {
         };
         let Some(line) = line else { break };
         tokio::select! {
-            state = run(&client, &line) => match state {
-                Ok(state) => println!("{}", reason_word(state.reason())),
+            answer = run(&client, &line) => match answer {
+                Ok(answer) => println!("{answer}"),
                 Err(error) => println!("error {:?}", error.to_string()),
             },
             Ok(Some(_cancel)) = lines.next_line() => println!("error cancelled"),
@@ -55,22 +56,16 @@ pub fn reason_word(reason: v1::ChargeReason) -> String {
         .to_lowercase()
 }
 
-async fn run(client: &Client, line: &str) -> Result<v1::ChargeState> {
+/// Runs one command, and returns its answer.
+async fn run(client: &Client, line: &str) -> Result<String> {
     match line.split(' ').collect::<Vec<_>>()[..] {
         ["charge", id, total, version] => {
-            let mut charge = OwnCharge::new(id, total.parse()?, "EUR", "cus_42")
-                .version(version.parse()?)
-                .sends_reference()
-                .ttl(time("TTL_MS")?)
-                .send_window(time("SEND_WINDOW_MS")?)
-                .in_flight(time("IN_FLIGHT_MS")?);
-            if !time("KEYS_HONOURED_MS")?.is_zero() {
-                charge = charge.keys_honoured(time("KEYS_HONOURED_MS")?);
-            }
-            let holder = format!("rust-{}", std::process::id());
-            let send = |permission| send(id, permission);
-            let result = client.charge_once_with_look_up(&charge, &holder, send, look_up);
-            Ok(result.await?.state)
+            let reason = charge(client, id, total.parse()?, version.parse()?).await?;
+            Ok(reason_word(reason))
+        }
+        ["burst", prefix, count, total] => {
+            let paid = burst(client, prefix, count.parse()?, total.parse()?).await;
+            Ok(format!("paid {paid}"))
         }
         ["news", id, status, payment, reference, amount, at_ms] => {
             let amount = amount.parse()?;
@@ -83,12 +78,44 @@ async fn run(client: &Client, line: &str) -> Result<v1::ChargeState> {
                 _ => bail!("an unknown status: {status}"),
             };
             let at = UNIX_EPOCH + Duration::from_millis(at_ms.parse()?);
-            Ok(client
-                .report_payment(news.reference(reference).at(at))
-                .await?)
+            let news = news.reference(reference).at(at);
+            Ok(reason_word(client.report_payment(news).await?.reason()))
         }
         _ => bail!("an unknown command: {line}"),
     }
+}
+
+async fn charge(client: &Client, id: &str, total: i64, version: u64) -> Result<v1::ChargeReason> {
+    let mut charge = OwnCharge::new(id, total, "EUR", "cus_42")
+        .version(version)
+        .sends_reference()
+        .ttl(time("TTL_MS")?)
+        .send_window(time("SEND_WINDOW_MS")?)
+        .in_flight(time("IN_FLIGHT_MS")?);
+    if !time("KEYS_HONOURED_MS")?.is_zero() {
+        charge = charge.keys_honoured(time("KEYS_HONOURED_MS")?);
+    }
+    let holder = format!("rust-{}", std::process::id());
+    let send = |permission| send(id, permission);
+    let result = client.charge_once_with_look_up(&charge, &holder, send, look_up);
+    Ok(result.await?.state.reason())
+}
+
+/// Charges `count` invoices at once, and returns how many are paid.
+async fn burst(client: &Client, prefix: &str, count: usize, total: i64) -> usize {
+    let ids: Vec<_> = (0..count)
+        .map(|number| format!("{prefix}-{number}"))
+        .collect();
+    let results = join_all(ids.iter().map(|id| charge(client, id, total, 1))).await;
+    let mut paid = 0;
+    for (id, result) in ids.iter().zip(results) {
+        match result {
+            Ok(v1::ChargeReason::Paid) => paid += 1,
+            Ok(reason) => eprintln!("{id}: {}", reason_word(reason)),
+            Err(error) => eprintln!("{id}: {error}"),
+        }
+    }
+    paid
 }
 
 async fn send(invoice_id: &str, permission: Permission) -> Result<ChargeOutcome, AnyError> {

@@ -31,6 +31,15 @@ charge() {
 
 print_reason() { if [[ $(cat) =~ \"reason\":\ ?\"([^\"]*) ]]; then echo "${BASH_REMATCH[1],,}"; else echo error; fi; }
 
+burst() {
+  local number reasons
+  reasons=$(for ((number = 0; number < $2; number++)); do
+    charge "$1-$number" "$3" 1 | print_reason &
+  done)
+  grep -vx paid <<<"$reasons" >&2
+  echo "paid $(grep -cx paid <<<"$reasons")"
+}
+
 news() {
   local back=
   [[ $2 != returned && $2 != refunded ]] || back=back_$3
@@ -56,6 +65,7 @@ case ${1-} in
           print_reason <"result-$$" &
           charge "${words[@]:1}" >"result-$$" &
           ;;
+        burst) burst "${words[@]:1}" ;;
         cancel) kill -HUP %charge ;;
         news) news "${words[@]:1}" ;;
       esac
