@@ -5,7 +5,13 @@
 //! fails or is refused does not change that, so the call then ends with [`Failure::Unknown`],
 //! unless its request gets the same response each time.
 
-use std::{borrow::Borrow, collections::BTreeMap, future::Future, sync::Arc, time::Duration};
+use std::{
+    borrow::Borrow,
+    collections::BTreeMap,
+    future::{Future, pending},
+    sync::Arc,
+    time::Duration,
+};
 
 use billing_env::{BootTime, BoxFuture, Clock, MonoTime, within};
 use billing_proto::status::NO_MAJORITY;
@@ -19,8 +25,9 @@ use bytes::Bytes;
 use tonic::{Code, Response, Status};
 
 use crate::{
-    access::Channel,
+    access::{Channel, denies},
     client::Client,
+    find_ledger::Votes,
     nodes::Node,
     pipe::PipeResult,
     pipelined::Pipelined,
@@ -60,6 +67,9 @@ pub(crate) struct TimeLimits {
     /// Pauses between attempts shrink as the deadline nears. For keep-alives, whose deadline is
     /// the end of their session.
     pub hurries: bool,
+    /// The call is for an own charge, and has a place in its lane. An attempt stays open after
+    /// `attempt`, and the next one is a copy: see `copies.rs`.
+    pub is_own_charge: bool,
 }
 
 impl TimeLimits {
@@ -81,18 +91,19 @@ impl TimeLimits {
         }
     }
 
+    /// The time in which a healthy cluster answers an attempt.
+    pub fn reserve(self) -> Duration {
+        RESERVE_MAX.min(self.call / RESERVES_PER_CALL)
+    }
+
     /// The time that must be left for another attempt. If the deadline cut that attempt short, a
     /// certain refusal would become an unknown outcome. A node with a full disk or a full queue
     /// probably refuses again, so less is lost by ending early. `is_promising`: the next attempt
     /// goes to a new leader, or the call has only met nodes that are down.
     fn reserve_after(self, failure: &Failure, is_promising: bool) -> Duration {
         match failure {
-            Failure::NotApplied(status) if status.code() == Code::ResourceExhausted => {
-                self.attempt.min(self.call / 2)
-            }
-            Failure::NotApplied(_) if !self.hurries && !is_promising => {
-                RESERVE_MAX.min(self.call / RESERVES_PER_CALL)
-            }
+            Failure::NotApplied(_) if is_full(failure) => self.attempt.min(self.call / 2),
+            Failure::NotApplied(_) if !self.hurries && !is_promising => self.reserve(),
             Failure::NotApplied(_) | Failure::Rejected(_) | Failure::Unknown(_) => Duration::ZERO,
         }
     }
@@ -161,6 +172,7 @@ impl Client {
             call: self.inner.deadline,
             attempt: self.inner.attempt,
             hurries: false,
+            is_own_charge: false,
         }
     }
 
@@ -389,32 +401,45 @@ impl Client {
         let mut was_refused = false;
         let mut failed_handshakes = BTreeMap::new();
         let mut no_majority = None;
+        let mut votes = Votes::default();
+        // The oldest attempt that a copy has followed. In a slow cluster it is answered first.
+        let mut copied = None;
         loop {
+            if nodes.ledger.covers(limits.is_own_charge) && !nodes.ledger.is_settled() {
+                // In a box: only the first calls of a client get here.
+                let search = Box::pin(self.wait_for_ledger(&mut votes, limits, begun_at));
+                if let Err(status) = search.await {
+                    return Err(give_up(Failure::NotApplied(status), doubt, no_majority));
+                }
+            }
             let left = time_left(clock, begun_at, limits.call);
-            let timeout = match repeat {
-                Repeat::Freely | Repeat::DoubtingRefusals => left.min(limits.attempt),
-                Repeat::Never => left,
+            let timeout = if repeat == Repeat::Never || limits.is_own_charge {
+                left
+            } else {
+                left.min(limits.attempt)
             };
             let node = nodes.next();
             let sent_at = clock.boottime();
             let first_sent_at = *first_sent_at.get_or_insert(sent_at);
+            let sent = attempt(node.clone(), timeout);
+            let times = (sent_at, first_sent_at);
+            // In a box, so that it can outlive this pass of the loop.
+            let mut sent = Box::pin(self.reply_of(node.address.clone(), limits, times, sent));
             let Attempt {
                 result,
                 found_leader,
-            } = attempt(node.clone(), timeout).await;
-            let failure = match result {
-                Ok(value) => {
-                    let (sent_at, first_sent_at) = if rule!(TtlCountedFromRequest) {
-                        (sent_at, first_sent_at)
-                    } else {
-                        (clock.boottime(), clock.boottime())
-                    };
-                    return Ok(Reply {
-                        value,
-                        sent_at,
-                        first_sent_at,
-                    });
+            } = tokio::select! {
+                biased;
+                ended = &mut sent => ended,
+                reply = late_reply(&mut copied) => return Ok(reply),
+                () = self.copy_is_due(&node.address, limits.attempt), if limits.is_own_charge => {
+                    copied.get_or_insert(sent);
+                    let late = no_response(method, &node, limits.attempt);
+                    Attempt::failed(Failure::Unknown(Status::deadline_exceeded(late)))
                 }
+            };
+            let failure = match result {
+                Ok(reply) => return Ok(reply),
                 Err(failure) => failure,
             };
             // Only a node's own errors have details.
@@ -475,8 +500,9 @@ impl Client {
                 Duration::ZERO
             } else {
                 let left = time_left(clock, begun_at, limits.call);
+                let is_full = is_full(&last_failure) && !limits.hurries;
                 back_off
-                    .next(&*self.inner.env.random)
+                    .next(&*self.inner.env.random, is_full)
                     .min(limits.pause_max(left))
             };
             // An attempt without enough time for a response would only replace a known reason by a
@@ -489,12 +515,92 @@ impl Client {
             if !has_time(pause + reserve.max(ATTEMPT_MIN)) {
                 return Err(give_up(last_failure, doubt, no_majority));
             }
-            clock.sleep(pause).await;
+            if let Some(reply) = within(clock, pause, late_reply(&mut copied)).await {
+                return Ok(reply);
+            }
             if !has_time(reserve) {
                 return Err(give_up(last_failure, doubt, no_majority));
             }
         }
     }
+
+    /// Repeats [`Client::find_ledger`] until it succeeds or is denied, or the call's time is over.
+    async fn wait_for_ledger(
+        &self,
+        votes: &mut Votes,
+        limits: TimeLimits,
+        begun_at: MonoTime,
+    ) -> Result<(), Status> {
+        let env = &self.inner.env;
+        let left = || time_left(&*env.clock, begun_at, limits.call);
+        let mut back_off = BackOff::default();
+        while let Err(status) = self.find_ledger(votes, limits.call, left()).await {
+            let pause = back_off.next(&*env.random, false);
+            if denies(status.code()) || left() <= pause + limits.reserve() {
+                return Err(status);
+            }
+            env.clock.sleep(pause).await;
+        }
+        Ok(())
+    }
+
+    /// Runs an attempt at the node with this address, and records the cluster's answer. The times
+    /// are those of [`Reply`].
+    async fn reply_of<Resp>(
+        &self,
+        address: Arc<str>,
+        limits: TimeLimits,
+        (sent_at, first_sent_at): (BootTime, BootTime),
+        attempt: impl Future<Output = Attempt<Resp>>,
+    ) -> Attempt<Reply<Resp>> {
+        let clock = &*self.inner.env.clock;
+        let begun_at = clock.monotonic();
+        let Attempt {
+            result,
+            found_leader,
+        } = attempt.await;
+        if matches!(result, Ok(_) | Err(Failure::Rejected(_))) {
+            let ledger = &self.inner.nodes.ledger;
+            if ledger.covers(limits.is_own_charge) {
+                ledger.end_search();
+            }
+            if limits.is_own_charge {
+                let now = clock.monotonic();
+                self.inner.copies.answered(&address, begun_at, now);
+            }
+        }
+        let (sent_at, first_sent_at) = if rule!(TtlCountedFromRequest) {
+            (sent_at, first_sent_at)
+        } else {
+            (clock.boottime(), clock.boottime())
+        };
+        Attempt {
+            result: result.map(|value| Reply {
+                value,
+                sent_at,
+                first_sent_at,
+            }),
+            found_leader,
+        }
+    }
+}
+
+/// Returns the response to an attempt that a copy has followed. Never completes if there is no such
+/// attempt, or if it fails.
+async fn late_reply<T>(copied: &mut Option<impl Future<Output = Attempt<T>> + Unpin>) -> T {
+    if let Some(attempt) = copied {
+        let ended = attempt.await;
+        *copied = None;
+        if let Ok(reply) = ended.result {
+            return reply;
+        }
+    }
+    pending().await
+}
+
+/// Whether the node has refused the request because a queue, its memory or its disk is full.
+fn is_full(failure: &Failure) -> bool {
+    matches!(failure, Failure::NotApplied(status) if status.code() == Code::ResourceExhausted)
 }
 
 /// Returns the failure of a call whose time is over. `doubt`: why an attempt may have been applied.

@@ -9,7 +9,9 @@ use tonic::Status;
 
 use crate::{
     background::Background,
+    copies::Copies,
     deadline::SafetyMargin,
+    lanes::Lanes,
     nodes::{ConnectionOptions, Nodes},
     same_ledger::LedgerName,
 };
@@ -49,6 +51,10 @@ pub(crate) struct Inner {
     pub background: Background,
     /// Lets only one call at a time ask the other nodes who leads: see `overdue.rs`.
     pub asking_who_leads: tokio::sync::Mutex<()>,
+    /// Lets only one call at a time ask the endpoints for their ledger: see `find_ledger.rs`.
+    pub finding_ledger: tokio::sync::Mutex<()>,
+    pub lanes: Lanes,
+    pub copies: Copies,
 }
 
 impl Client {
@@ -89,6 +95,7 @@ impl Client {
 pub struct ClientBuilder {
     endpoints: Vec<String>,
     ledger: LedgerName,
+    one_ledger: bool,
     credentials: Credentials,
     env: Env,
     drift: f64,
@@ -104,6 +111,7 @@ impl Default for ClientBuilder {
         ClientBuilder {
             endpoints: Vec::new(),
             ledger: LedgerName::default(),
+            one_ledger: false,
             credentials: Credentials::default(),
             env: Env::real(),
             drift: DRIFT_DEFAULT,
@@ -133,10 +141,20 @@ impl ClientBuilder {
     /// in production: another ledger, such as that of a test system or of a cluster that was made
     /// anew, would permit each charge again. All nodes must run version 0.7 or later.
     ///
-    /// Default: own charges stay with the ledger that answers first, and with its restores.
+    /// Default: the first call for an own charge asks all endpoints. Own charges then stay with the
+    /// ledger that most of them have, or to which none objects, and with its restores.
     #[must_use]
     pub fn ledger(mut self, name: &str) -> Self {
         self.ledger = LedgerName::of_setting(name);
+        self
+    }
+
+    /// Without [`Self::ledger`], keeps all calls with the ledger of most endpoints, and not only
+    /// those for own charges; default: false. Such a client does not follow to a cluster that was
+    /// made anew.
+    #[must_use]
+    pub fn one_ledger(mut self, one_ledger: bool) -> Self {
+        self.one_ledger = one_ledger;
         self
     }
 
@@ -189,6 +207,9 @@ impl ClientBuilder {
     /// How long a call may take, repeats included; default 10 s. The time in a lease's queue is
     /// added. After a node's refusal the call may end earlier, because an attempt that the deadline
     /// cuts short has an unknown outcome.
+    ///
+    /// A call for an own charge may first wait for its turn. It fails unsent only if no node has
+    /// answered such a call of this client for so long.
     #[must_use]
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
@@ -196,7 +217,8 @@ impl ClientBuilder {
     }
 
     /// How long one attempt of a call waits for a response before another node is tried; default 3
-    /// s.
+    /// s. Calls for own charges wait longer if many are silent, so that they do not multiply the
+    /// work of a slow cluster.
     #[must_use]
     pub fn attempt(mut self, attempt: Duration) -> Self {
         self.attempt = attempt;
@@ -252,6 +274,9 @@ impl ClientBuilder {
         if !(1..=CONNECTIONS_MAX).contains(&connections) {
             return Err(BuildError::Connections { connections });
         }
+        if endpoints.len() == 1 {
+            self.ledger.end_search();
+        }
         let nodes = Nodes::new(
             &self.env,
             self.credentials,
@@ -259,7 +284,7 @@ impl ClientBuilder {
             self.connect_timeout,
             self.connections,
         )
-        .with_ledger(self.ledger);
+        .with_ledger(self.ledger.covering_all_calls(self.one_ledger));
         let margin = SafetyMargin {
             drift: self.drift,
             fixed: self.margin,
@@ -272,6 +297,9 @@ impl ClientBuilder {
             attempt: self.attempt,
             background: Background::default(),
             asking_who_leads: tokio::sync::Mutex::default(),
+            finding_ledger: tokio::sync::Mutex::default(),
+            lanes: Lanes::default(),
+            copies: Copies::default(),
         };
         Ok(Client {
             inner: Arc::new(inner),

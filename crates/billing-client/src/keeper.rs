@@ -123,6 +123,7 @@ async fn keep_alive(state: Arc<SessionState>, opened_at: BootTime) {
             call: state.deadline.remaining(),
             attempt: state.ttl / ATTEMPTS_PER_TTL,
             hurries: true,
+            is_own_charge: false,
         };
         let renewed = tokio::select! {
             biased;

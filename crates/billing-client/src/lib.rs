@@ -14,7 +14,9 @@
 //!         Ok(ChargeOutcome::charged(&payment_id))
 //!     })
 //!     .await?;
-//! println!("{}", result.state.message);
+//! if let Some(wait) = result.call_again_in() {
+//!     println!("call again in {wait:?}: {}", result.state.message);
+//! }
 //! # Ok(())
 //! # }
 //! ```
@@ -73,14 +75,17 @@ mod charges;
 mod client;
 mod cluster;
 mod collection;
+mod copies;
 mod deadline;
 mod debts;
 mod ending;
+mod find_ledger;
 mod guard;
 mod holders;
 mod invoices;
 mod journal;
 mod keeper;
+mod lanes;
 mod lease_check;
 mod leases;
 mod node_state;
@@ -117,7 +122,7 @@ pub use guard::{AcquireOptions, LeaseGuard};
 pub use invoices::Submitted;
 pub use own_charge::{
     ChargeError, ChargeOutcome, ChargeResult, LookUp, LookUpOutcome, OwnCharge, OwnEntry,
-    PaymentFailure, PaymentNews, Permission,
+    PaymentFailure, PaymentNews, PaymentStatus, Permission,
 };
 pub use session::{Claimed, ClaimedInvoice, Session, SessionOptions, WorkerSession};
 pub use watch::{WatchOptions, Watched};

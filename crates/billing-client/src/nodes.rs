@@ -25,7 +25,7 @@ use crate::{
 
 /// Nodes whose connections are kept. Beyond that, addresses learned from responses are forgotten;
 /// configured endpoints never are.
-const ADDRESSES_MAX: usize = 64;
+pub(crate) const ADDRESSES_MAX: usize = 64;
 /// A node that failed is avoided for this long while other nodes are left, and the client ignores
 /// responses that name it as the leader. The time doubles when the node fails again soon. A client
 /// that cannot reach the leader loses little: the other nodes forward its calls.
@@ -46,7 +46,7 @@ pub(crate) struct Nodes {
     connect_timeout: Duration,
     options: ConnectionOptions,
     pub folder: ClusterFolder,
-    ledger: LedgerName,
+    pub ledger: LedgerName,
     state: Mutex<RoutingState>,
 }
 
@@ -219,7 +219,18 @@ impl Nodes {
         if channel.target == Target::Leader {
             channel.target = Target::Member;
         }
+        channel.ledger = self.ledger.for_one_node();
         channel
+    }
+
+    /// While no leader is known, sends the next attempt to an endpoint for which `is_good` holds.
+    pub fn prefer(&self, is_good: impl Fn(&str) -> bool) {
+        let mut state = self.state.lock();
+        let count = state.configured.len();
+        let mut indexes = (0..count).map(|skip| (state.endpoint_index + skip) % count);
+        if let Some(index) = indexes.find(|&index| is_good(&state.configured[index])) {
+            state.endpoint_index = index;
+        }
     }
 
     fn connection(&self, state: &mut RoutingState, address: Arc<str>) -> Arc<Node> {

@@ -2,8 +2,9 @@
 //! invoices are paid, and permit each charge again.
 //!
 //! With a setting, every call names the ledger, and every answer must. Without one, the calls for
-//! own charges name the ledger that has answered the first of them.
+//! own charges name the ledger that `find_ledger.rs` has found.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use billing_proto::status::{LEDGER, NAMED, other_ledger};
@@ -18,6 +19,10 @@ const OWN_SERVICES: &str = "/billing.v1.Own";
 pub(crate) struct LedgerName {
     name: Arc<OnceLock<HeaderValue>>,
     is_setting: bool,
+    /// A name that the client has found holds for all calls, and not only for own charges.
+    covers_all_calls: bool,
+    /// No search is needed, with or without a name.
+    is_search_over: Arc<AtomicBool>,
 }
 
 /// What the answer to one call must show.
@@ -30,17 +35,52 @@ pub(crate) struct Expected {
 impl LedgerName {
     /// Takes the name of a setting. One that fits no header matches no ledger.
     pub fn of_setting(name: &str) -> LedgerName {
-        let name = HeaderValue::try_from(name).unwrap_or(HeaderValue::from_static("(invalid)"));
         LedgerName {
-            name: Arc::new(name.into()),
+            name: Arc::new(header(name).into()),
             is_setting: true,
+            ..LedgerName::default()
         }
+    }
+
+    /// See [`crate::ClientBuilder::one_ledger`].
+    pub fn covering_all_calls(self, covers_all_calls: bool) -> LedgerName {
+        LedgerName {
+            covers_all_calls,
+            ..self
+        }
+    }
+
+    /// Returns the name for a question to one node, which may have no ledger yet or another one.
+    /// Only a setting holds for it.
+    pub fn for_one_node(&self) -> LedgerName {
+        self.clone().covering_all_calls(false)
+    }
+
+    /// Whether the client searches for its ledger before such a call, until it is settled.
+    pub fn covers(&self, is_own_charge: bool) -> bool {
+        is_own_charge || self.covers_all_calls
+    }
+
+    /// Whether the client has its ledger, or needs no search for it.
+    pub fn is_settled(&self) -> bool {
+        self.name.get().is_some() || self.is_search_over.load(Ordering::Relaxed)
+    }
+
+    /// Keeps this name, unless the client has one.
+    pub fn choose(&self, name: &str) {
+        self.name.get_or_init(|| header(name));
+    }
+
+    /// Ends the search: the client has only one endpoint, or its cluster has answered a call. A
+    /// cluster before 0.7 never names a ledger.
+    pub fn end_search(&self) {
+        self.is_search_over.store(true, Ordering::Relaxed);
     }
 
     /// Names the ledger in a call. Returns None if any ledger may answer it.
     pub fn address_call(&self, request: &mut Request<Body>) -> Option<Expected> {
         let path = request.uri().path();
-        if !self.is_setting && !path.contains(OWN_SERVICES) {
+        if !self.is_setting && !self.covers(path.contains(OWN_SERVICES)) {
             return None;
         }
         if self.is_setting
@@ -91,6 +131,10 @@ impl Expected {
             _ => Ok(()),
         }
     }
+}
+
+fn header(name: &str) -> HeaderValue {
+    HeaderValue::try_from(name).unwrap_or(HeaderValue::from_static("(invalid)"))
 }
 
 /// Nothing was applied, and the client goes on with another endpoint.

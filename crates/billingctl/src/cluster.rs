@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, future::ready, time::Duration};
 
-use billing_client::{BuildError, Client, CredentialsError, is_denied};
+use billing_client::{BuildError, Client, ClientBuilder, CredentialsError, is_denied};
 use billing_env::{Env, within};
 use billing_explain::facts::InvoiceFacts;
 use billing_proto::{Failure, v1};
@@ -50,8 +50,19 @@ pub struct Cluster {
 impl Cluster {
     /// Builds the client from the global flags, without connecting. With `unary_only` each request
     /// is a call of its own, which suits commands that make one or two. Otherwise all requests
-    /// share a stream.
+    /// share a stream. Without `--ledger`, calls go to the ledger that most endpoints have.
     pub fn new(global: &Global, env: Env, unary_only: bool) -> Result<Cluster, Problem> {
+        let builder = Client::builder().unary_only(unary_only).one_ledger(true);
+        Cluster::with(builder, global, env)
+    }
+
+    /// As [`Cluster::new`], for the commands that find out what is wrong. They must also work if the
+    /// endpoints belong to different clusters.
+    pub fn for_diagnosis(global: &Global, env: Env) -> Result<Cluster, Problem> {
+        Cluster::with(Client::builder().unary_only(true), global, env)
+    }
+
+    fn with(builder: ClientBuilder, global: &Global, env: Env) -> Result<Cluster, Problem> {
         let endpoints = global.endpoints.clone();
         if endpoints.len() > ENDPOINTS_MAX {
             return Err(Problem::failed(
@@ -59,10 +70,9 @@ impl Cluster {
                 "three to seven are a cluster",
             ));
         }
-        let builder = Client::builder()
+        let builder = builder
             .endpoints(endpoints.iter().cloned())
             .env(env.clone())
-            .unary_only(unary_only)
             .deadline(global.timeout)
             // A node that hangs must leave time to ask another one.
             .attempt(global.timeout / 3);

@@ -13,8 +13,9 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
 use super::types::{ChargeError, ChargeOutcome, ChargeResult, OwnCharge, Permission, Usage};
-use crate::calls::{Repeat, TimeLimits};
+use crate::calls::Repeat;
 use crate::client::Client;
+use crate::lanes::Lane;
 use crate::unary::missing;
 
 const RENEWALS_PER_TTL: u32 = 3;
@@ -82,6 +83,7 @@ impl OwnAttempt {
             .finish_own_charge(request, self.report_for)
             .await;
         self.unreported = None;
+        let outcome = outcome.shown();
         match reported {
             Ok(state) => Ok(ChargeResult {
                 outcome: Some(outcome),
@@ -135,12 +137,9 @@ impl Client {
         request: v1::FinishRequest,
         limit: Duration,
     ) -> Result<v1::ChargeState, Failure> {
-        let limits = TimeLimits {
-            call: limit,
-            ..self.time_limits()
-        };
-        let reply = self.call_pipelined(Repeat::Freely, limits, request).await?;
-        reply.value.state.ok_or_else(|| missing("state"))
+        let open = self.open_call(Lane::Reports, limit).await?;
+        let reply = self.call_pipelined(Repeat::Freely, open.limits, request);
+        reply.await?.value.state.ok_or_else(|| missing("state"))
     }
 
     /// Renews the lease with the TTL that it has, until the cluster refuses. `left` is its time
@@ -149,7 +148,12 @@ impl Client {
         loop {
             let pause = (left / RENEWALS_PER_TTL).max(RENEWAL_PAUSE_MIN);
             self.inner.env.clock.sleep(pause).await;
-            left = match self.renew(&invoice_id, token, Duration::ZERO).await {
+            // A renewal is urgent, so it keeps the plain limits and needs no budget of copies.
+            let renewing = async {
+                let _open = self.open_call(Lane::Renewals, self.inner.deadline).await?;
+                self.renew(&invoice_id, token, Duration::ZERO).await
+            };
+            left = match renewing.await {
                 Ok(renewed) => Duration::from_millis(renewed.value.expires_in_ms),
                 Err(Failure::Rejected(_)) => return,
                 Err(Failure::NotApplied(_) | Failure::Unknown(_)) => Duration::ZERO,

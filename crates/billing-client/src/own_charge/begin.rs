@@ -12,9 +12,10 @@ use tokio::runtime::Handle;
 use super::attempt::last_report;
 use super::types::{ChargeOutcome, OwnCharge, Permission};
 use crate::balances::{if_known, needs_upgrade};
-use crate::calls::{Repeat, Reply, TimeLimits};
+use crate::calls::{Repeat, Reply};
 use crate::client::Client;
 use crate::guard::REISSUES_MAX;
+use crate::lanes::{Lane, OpenCall};
 use crate::unary::{Unary, missing};
 
 /// The cluster's answer to a Begin.
@@ -45,6 +46,7 @@ impl Client {
     }
 
     async fn begin_once(&self, charge: &OwnCharge, holder: &str) -> Result<Answer, Failure> {
+        let open = self.open_call(Lane::Begins, self.inner.deadline).await?;
         let mut request = charge.request.clone();
         request.holder = holder.to_owned();
         request.request_id = self.inner.env.random.id().to_vec();
@@ -52,11 +54,10 @@ impl Client {
             client: self.clone(),
             runtime: Handle::current(),
             request: Some(request.clone()),
+            copies: AtomicU32::new(0),
         };
-        let copies = AtomicU32::new(0);
-        let reply = self
-            .send_begin(request.clone(), &copies, self.inner.deadline)
-            .await;
+        let copies = &unanswered.copies;
+        let reply = self.send_begin(request.clone(), copies, open).await;
         if copies.load(Ordering::Relaxed) > 1 && may_hide_permission(&reply) {
             match self.give_back(&request, self.inner.deadline).await {
                 Ok(Some(state)) => {
@@ -87,24 +88,20 @@ impl Client {
         }
     }
 
-    /// Sends the request until it is answered or `limit` is over. Every copy after the first is
+    /// Sends the request until it is answered or its time is over. Every copy after the first is
     /// marked as a repeat. `copies` counts them.
     async fn send_begin(
         &self,
         request: v1::BeginRequest,
         copies: &AtomicU32,
-        limit: Duration,
+        open: OpenCall<'_>,
     ) -> Result<Reply<v1::BeginResponse>, Failure> {
         let next_copy = || {
             let mut copy = request.clone();
             copy.repeat = copies.fetch_add(1, Ordering::Relaxed) > 0;
             copy
         };
-        let limits = TimeLimits {
-            call: limit,
-            ..self.time_limits()
-        };
-        let reply = self.call_copies::<v1::BeginRequest, _>(Repeat::Freely, limits, next_copy);
+        let reply = self.call_copies::<v1::BeginRequest, _>(Repeat::Freely, open.limits, next_copy);
         if_known(reply.await)?.ok_or_else(|| needs_upgrade(v1::BeginRequest::METHOD))
     }
 
@@ -118,11 +115,8 @@ impl Client {
         let mut request = v1::GiveBackRequest::default();
         request.invoice_id = begin.invoice_id.clone();
         request.request_id = begin.request_id.clone();
-        let limits = TimeLimits {
-            call: limit,
-            ..self.time_limits()
-        };
-        let reply = if_known(self.call(Repeat::Freely, limits, request).await)?;
+        let open = self.open_call(Lane::Reports, limit).await?;
+        let reply = if_known(self.call(Repeat::Freely, open.limits, request).await)?;
         Ok(reply.and_then(|reply| reply.value.state))
     }
 
@@ -136,7 +130,10 @@ impl Client {
             Err(failure) => return matches!(failure, Failure::Rejected(_)),
         }
         // An older cluster takes back only a permission that a repeat gets.
-        let answer = match self.send_begin(request, &AtomicU32::new(1), limit).await {
+        let Ok(open) = self.open_call(Lane::Reports, limit).await else {
+            return false;
+        };
+        let answer = match self.send_begin(request, &AtomicU32::new(1), open).await {
             Ok(reply) => reply.value.answer,
             Err(failure) => return matches!(failure, Failure::Rejected(_)),
         };
@@ -165,16 +162,20 @@ fn may_hide_permission(reply: &Result<Reply<v1::BeginResponse>, Failure>) -> boo
     }
 }
 
-/// When dropped with its request, takes that Begin back in the background.
+/// When dropped with its request, takes that Begin back in the background if it was sent.
 struct UnansweredBegin {
     client: Client,
     runtime: Handle,
     request: Option<v1::BeginRequest>,
+    /// How often the request was sent.
+    copies: AtomicU32,
 }
 
 impl Drop for UnansweredBegin {
     fn drop(&mut self) {
-        if let Some(request) = self.request.take() {
+        if let Some(request) = self.request.take()
+            && *self.copies.get_mut() > 0
+        {
             let taking_back = self.client.clone().take_begin_back(request);
             let background = &self.client.inner.background;
             background.spawn(&self.runtime, taking_back);

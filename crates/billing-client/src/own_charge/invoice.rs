@@ -8,6 +8,7 @@ use super::news::unix_ms;
 use crate::balances::{if_known, needs_upgrade};
 use crate::calls::Repeat;
 use crate::client::Client;
+use crate::lanes::Lane;
 use crate::unary::Unary;
 
 crate::unary::unary! {
@@ -123,7 +124,8 @@ impl Client {
     where
         R: Unary<Response = v1::OwnInvoice>,
     {
-        let reply = self.call(Repeat::Freely, self.time_limits(), request).await;
+        let open = self.open_call(Lane::Reports, self.inner.deadline).await?;
+        let reply = self.call(Repeat::Freely, open.limits, request).await;
         let reply = if_known(reply)?.ok_or_else(|| needs_upgrade(R::METHOD))?;
         Ok(reply.value)
     }

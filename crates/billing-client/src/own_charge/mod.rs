@@ -1,6 +1,7 @@
 //! Runs the application's own call to a payment provider so that an invoice is charged once.
 //!
 //! - `types.rs` has what the caller passes and gets.
+//! - `status.rs` has the one form of a payment for `send`, the look-up and news.
 //! - `begin.rs` gets the permission.
 //! - `attempt.rs` keeps its lease, and reports its outcome.
 //! - `look_up.rs` asks the caller what the provider shows of an earlier attempt.
@@ -12,6 +13,7 @@ mod begin;
 mod invoice;
 mod look_up;
 mod news;
+mod status;
 mod types;
 
 use std::error::Error;
@@ -31,6 +33,7 @@ use begin::Answer;
 pub use invoice::OwnEntry;
 pub use look_up::{LookUp, LookUpOutcome};
 pub use news::{PaymentFailure, PaymentNews};
+pub use status::PaymentStatus;
 pub use types::{ChargeError, ChargeOutcome, ChargeResult, OwnCharge, Permission};
 
 crate::unary::unary! {
@@ -50,6 +53,9 @@ impl Client {
     /// [`Client::charge_once_with_look_up`]. When `send` returns, no task or thread that it has
     /// started may still send, unless it has called [`Permission::note_still_running`] or returns
     /// the error of `tokio::time::timeout`.
+    ///
+    /// Any number of tasks may call this at once. Beyond 256 open requests for a permission, they
+    /// wait their turn, which uses up no send window.
     ///
     /// The client renews the lease while `send` runs, and repeats its report until a node takes it.
     /// After a panic or a cancellation it reports in the background: await [`Client::given_back`]

@@ -5,10 +5,12 @@ use std::time::{Duration, SystemTime};
 use billing_proto::v1::report_payment_request::{Failed, MoneyBack, Pending, Status, Succeeded};
 use billing_proto::{Failure, v1};
 
+use super::status::PaymentStatus;
 use super::types::wait_ms;
 use crate::balances::{if_known, needs_upgrade};
 use crate::calls::Repeat;
 use crate::client::Client;
+use crate::lanes::Lane;
 use crate::unary::{Unary, missing};
 
 crate::unary::unary! {
@@ -31,7 +33,7 @@ pub struct PaymentFailure {
 
 impl PaymentFailure {
     /// `code` is the provider's, such as `insufficient_funds`. The next attempt may follow after a
-    /// day.
+    /// day. If `send` returns the failure, it has the shorter wait of a decline.
     pub fn new(code: &str) -> Self {
         Self {
             code: code.to_owned(),
@@ -65,6 +67,24 @@ impl PaymentNews {
         request.payment_id = payment_id.to_owned();
         request.status = Some(status);
         Self(request)
+    }
+
+    /// The payment has this status now.
+    pub fn of(invoice_id: &str, status: PaymentStatus) -> Self {
+        match status {
+            PaymentStatus::Charged {
+                payment_id,
+                amount_minor,
+            } => Self::succeeded(invoice_id, &payment_id, amount_minor),
+            PaymentStatus::Pending {
+                payment_id,
+                expected_in,
+            } => Self::pending(invoice_id, &payment_id, expected_in),
+            PaymentStatus::Failed {
+                payment_id,
+                failure,
+            } => Self::failed(invoice_id, &payment_id, failure),
+        }
     }
 
     /// The provider has the money. Without `amount_minor`, it is the amount of the permission.
@@ -182,7 +202,8 @@ impl Client {
     where
         R: Unary<Response = v1::ChargeStateResponse> + Clone,
     {
-        let reply = self.call(Repeat::Freely, self.time_limits(), request).await;
+        let open = self.open_call(Lane::Reports, self.inner.deadline).await?;
+        let reply = self.call(Repeat::Freely, open.limits, request).await;
         let reply = if_known(reply)?.ok_or_else(|| needs_upgrade(R::METHOD))?;
         reply.value.state.ok_or_else(|| missing("state"))
     }

@@ -5,17 +5,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use billing_env::{BootTime, Clock};
+use billing_proto::v1::ChargeReason;
 use billing_proto::v1::finish_request::{Charged, Declined, NotSent, Outcome, Pending, Unknown};
 use billing_proto::{Failure, v1};
 use billing_types::FencingToken;
 use billing_types::limits::RETRY_IN_MS_MIN;
 
+use super::news::PaymentFailure;
 #[cfg(doc)]
 use crate::Client;
 use crate::leases::millis;
 
 /// How long a report is repeated by default. It covers the restart of a whole cluster.
 const REPORT_FOR: Duration = Duration::from_secs(300);
+/// When to call again, if the cluster is too old to say.
+const CALL_AGAIN_IN: Duration = Duration::from_secs(10);
 
 /// An invoice that the application charges with its own call to the provider.
 #[derive(Clone, Debug)]
@@ -251,6 +255,14 @@ pub enum ChargeOutcome {
         /// days at the latest.
         expected_in: Option<Duration>,
     },
+    /// A decline that names its payment: what [`PaymentStatus::Failed`](crate::PaymentStatus)
+    /// becomes. A result or an error shows it as `Declined` or `DeclinedForGood`.
+    PaymentFailed {
+        /// The provider's id of the payment.
+        payment_id: String,
+        /// Why, and when the next attempt may follow.
+        failure: PaymentFailure,
+    },
 }
 
 impl ChargeOutcome {
@@ -298,6 +310,20 @@ impl ChargeOutcome {
         }
     }
 
+    /// Returns the outcome as a result shows it.
+    pub(super) fn shown(self) -> Self {
+        match self {
+            Self::PaymentFailed { failure, .. } if failure.never => {
+                Self::DeclinedForGood { code: failure.code }
+            }
+            Self::PaymentFailed { failure, .. } => Self::Declined {
+                code: failure.code,
+                retry_in: failure.retry_in,
+            },
+            outcome => outcome,
+        }
+    }
+
     pub(super) fn to_wire(&self) -> Outcome {
         let unknown = |detail: &str| {
             let mut unknown = Unknown::default();
@@ -330,6 +356,19 @@ impl ChargeOutcome {
                 let mut declined = Declined::default();
                 declined.code = code.clone();
                 declined.never = true;
+                Outcome::Declined(declined)
+            }
+            Self::PaymentFailed {
+                payment_id,
+                failure,
+            } => {
+                let mut declined = Declined::default();
+                declined.payment_id = payment_id.clone();
+                declined.code = failure.code.clone();
+                declined.never = failure.never;
+                if !failure.never {
+                    declined.retry_in_ms = wait_ms(failure.retry_in);
+                }
                 Outcome::Declined(declined)
             }
             Self::NotSent { detail, retry_in } => {
@@ -369,11 +408,34 @@ pub(super) fn pending_to_wire(payment_id: &str, expected_in: Option<Duration>) -
 pub struct ChargeResult {
     /// The recorded outcome of this call's attempt. None: the call has got no permission.
     pub outcome: Option<ChargeOutcome>,
-    /// Why the invoice may not be charged now: it is paid, held, needs a person, and so on.
+    /// Why the invoice may not be charged now. Its reason and its message are for logs.
     pub state: v1::ChargeState,
 }
 
 impl ChargeResult {
+    /// Whether the invoice is paid, by this call or earlier.
+    #[must_use]
+    pub fn is_paid(&self) -> bool {
+        self.state.reason() == ChargeReason::Paid
+    }
+
+    /// When to read your invoice and call again, at most in an hour. None: the invoice is paid or
+    /// cancelled.
+    #[must_use]
+    pub fn call_again_in(&self) -> Option<Duration> {
+        match (self.state.reason(), self.state.call_again_in_ms) {
+            (ChargeReason::Paid | ChargeReason::Cancelled, _) => None,
+            (_, 0) => Some(CALL_AGAIN_IN),
+            (_, ms) => Some(Duration::from_millis(ms)),
+        }
+    }
+
+    /// Whether the invoice is listed for a person. A paid one can be too.
+    #[must_use]
+    pub fn needs_person(&self) -> bool {
+        self.state.needs_person || self.state.reason() == ChargeReason::NeedsPerson
+    }
+
     /// The result of a call that has got no permission.
     pub(super) fn refused(state: v1::ChargeState) -> Self {
         Self {

@@ -197,7 +197,8 @@ pub struct PausedClock {
 }
 
 impl PausedClock {
-    fn start() -> Arc<PausedClock> {
+    /// Pauses tokio's time.
+    pub fn start() -> Arc<PausedClock> {
         tokio::time::pause();
         PausedClock::new()
     }

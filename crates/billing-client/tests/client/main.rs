@@ -7,6 +7,7 @@ mod calls;
 mod fake;
 mod journal;
 mod leases;
+mod own_charges;
 mod pipeline;
 mod released_api;
 mod sessions;

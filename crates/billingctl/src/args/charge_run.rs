@@ -11,13 +11,13 @@ const EXAMPLES: &str = "\
 Outcomes of the script:
   charged [PAYMENT_ID] [amount_minor=N]     N: what was taken, if it differs
   pending PAYMENT_ID [expected_in=SPAN]     the provider decides later
-  declined [CODE] [retry=SPAN|retry=never]  the provider has answered no
+  failed PAYMENT_ID [CODE] [retry=WAIT]     the payment has failed for good
+  declined [CODE] [retry=WAIT]              a refusal without a payment
   not_sent                                  no request has left the script
   unknown                                   a time-out, or any other error
+WAIT is a SPAN, or never.
 
-Answers of the look-up, besides charged and pending:
-  failed PAYMENT_ID [CODE] [retry=SPAN|retry=never]
-  no_payment
+Answers of the look-up: charged, pending, failed, or no_payment.
 
 Example:
   billingctl charge run inv-8 --total 49.00 --currency EUR \\
@@ -42,7 +42,8 @@ Example:
 /// Exits with 0 only if the invoice is paid, now or earlier. 1: declined, or no permission.
 /// 2: nothing was sent. 3: the outcome is unknown or not recorded, or the payment needs a
 /// person. 4: a payment is pending. With another --output than table, the script's stdout goes to
-/// stderr.
+/// stderr. In JSON, state.call_again_in_ms says when to run this again, and state.needs_person
+/// whether the invoice is listed for a person.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct Run {

@@ -161,7 +161,8 @@ pub struct Global {
     )]
     pub endpoints: Vec<String>,
 
-    /// Use only nodes of the ledger with this name, which `cluster status` shows.
+    /// Use only nodes of the ledger with this name, which `cluster status` shows. Default: the
+    /// ledger that most endpoints have.
     #[arg(
         long,
         global = true,

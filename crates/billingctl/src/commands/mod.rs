@@ -48,7 +48,7 @@ use billing_env::Env;
 
 use crate::{
     Streams,
-    args::{Cli, Noun},
+    args::{self, Cli, Noun},
     cluster::Cluster,
     failure::{Exit, Problem},
 };
@@ -65,7 +65,12 @@ pub async fn run(cli: Cli, env: Env, streams: &mut Streams<'_>) -> Result<Exit, 
     if let Noun::Token(verb) = noun {
         return token::run(verb, global.output, &env, streams);
     }
-    let cluster = Cluster::new(&global, env.clone(), true)?;
+    let cluster = match noun {
+        Noun::Doctor(_) | Noun::Whoami | Noun::Cluster(args::Cluster::Status) => {
+            Cluster::for_diagnosis(&global, env.clone())?
+        }
+        _ => Cluster::new(&global, env.clone(), true)?,
+    };
     let context = context::Context {
         cluster: &cluster,
         env,

@@ -7,6 +7,7 @@ use super::{
     Card,
     json::{enum_name, object},
 };
+use crate::text::span;
 
 /// The outcome of this run's attempt, if it has made one, and the state of the invoice.
 pub fn card(invoice_id: &str, result: &ChargeResult) -> Card {
@@ -38,9 +39,29 @@ pub fn card(invoice_id: &str, result: &ChargeResult) -> Card {
                 due_minor: state.due_minor,
                 reference: state.reference.as_str(),
                 total_minor: state.total_minor,
-            },
+                needs_person: result.needs_person(),
+            }
+            .and("call_again_in_ms", call_again_in_ms(result)),
         },
     }
+}
+
+/// What the caller does next, such as `; run this again in 5s`. Empty if nothing is left to do.
+pub fn next_step(result: &ChargeResult) -> String {
+    let mut text = String::new();
+    // With that reason, the state's message says so.
+    if result.needs_person() && result.state.reason() != v1::ChargeReason::NeedsPerson {
+        text.push_str("; the invoice is listed for a person");
+    }
+    if let Some(ms) = call_again_in_ms(result) {
+        text.push_str(&format!("; run this again in {}", span(ms)));
+    }
+    text
+}
+
+fn call_again_in_ms(result: &ChargeResult) -> Option<u64> {
+    let wait = result.call_again_in()?;
+    Some(u64::try_from(wait.as_millis()).unwrap_or(u64::MAX))
 }
 
 /// The outcome with its details, such as `declined (stolen_card)`.
@@ -54,6 +75,9 @@ pub fn outcome_text(outcome: &ChargeOutcome) -> String {
             payment_id: text, ..
         }
         | ChargeOutcome::Pending {
+            payment_id: text, ..
+        }
+        | ChargeOutcome::PaymentFailed {
             payment_id: text, ..
         }
         | ChargeOutcome::Declined { code: text, .. }
@@ -74,6 +98,7 @@ fn outcome_word(outcome: &ChargeOutcome) -> &'static str {
     match outcome {
         ChargeOutcome::Charged { .. } => "charged",
         ChargeOutcome::Declined { .. } | ChargeOutcome::DeclinedForGood { .. } => "declined",
+        ChargeOutcome::PaymentFailed { .. } => "failed",
         ChargeOutcome::NotSent { .. } => "not_sent",
         ChargeOutcome::Pending { .. } => "pending",
         _ => "unknown",

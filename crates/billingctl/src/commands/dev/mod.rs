@@ -123,7 +123,9 @@ impl Stack {
             let sample = Sample::new(&client);
             summary = Some(self.processes.during(sample.summary()).await??);
         }
-        self.announce(context, summary)?;
+        let ledger = probes::ledger_name(&client, &self.folder.setup.ports);
+        let ledger = self.processes.during(ledger).await?;
+        self.announce(context, ledger, summary)?;
         let outcome = rehearsal.is_some().then(|| rehearsal::outcome(&client));
         let mut outcome = pin!(OptionFuture::from(outcome).fuse());
         if let Some(rehearsal) = rehearsal {
@@ -219,10 +221,12 @@ impl Stack {
         self.processes.start(role, command)
     }
 
-    /// Prints the addresses, the summary of the sample, and for people a first command.
+    /// Prints the addresses and the summary of the sample. Adds a first command for people, and the
+    /// ledger's name for programs.
     fn announce(
         &self,
         context: &mut Context<'_, '_>,
+        ledger: Option<String>,
         sample: Option<String>,
     ) -> Result<(), Problem> {
         let ports = &self.folder.setup.ports;
@@ -240,7 +244,7 @@ impl Stack {
                 ("sample", sample.clone().unwrap_or_default()),
             ],
             name: api.clone().unwrap_or_else(|| endpoints.join(",")),
-            json: object! { api: api.clone(), web_ui, sandbox, endpoints: endpoints.clone(), data, sample },
+            json: object! { api: api.clone(), web_ui, sandbox, endpoints: endpoints.clone(), data, sample, ledger },
         })?;
         if context.options.output == Format::Table {
             let endpoints = endpoints.join(",");

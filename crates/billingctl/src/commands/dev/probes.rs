@@ -44,6 +44,18 @@ pub async fn nodes_serve(env: &Env, ports: &Ports) {
     }
 }
 
+/// Returns the name of the ledger of nodes that are ready. None: the user's settings demand a
+/// certificate or a token, which `billingctl dev` lacks.
+pub async fn ledger_name(client: &Client, ports: &Ports) -> Option<String> {
+    // The client would retry a node with TLS until its deadline.
+    let port = ports.nodes.first()?.web_ui;
+    let status = http::status(client.env(), port, "GET", "/readyz", "").await;
+    if status.is_ok_and(|status| status == BAD_REQUEST) {
+        return None;
+    }
+    Some(client.ledger(true).await.ok()?.ledger_name)
+}
+
 /// Waits until a GET of `path` returns 200.
 pub async fn answers(env: &Env, port: Port, path: &str) {
     answers_with(env, port, path, &[OK]).await;

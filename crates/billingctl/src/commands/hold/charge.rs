@@ -18,7 +18,7 @@ use crate::{
     args::{Format, Run},
     commands::context::Context,
     failure::{Exit, Problem, one_line},
-    output::own_charge::{answer_word, card, outcome_text},
+    output::own_charge::{answer_word, card, next_step, outcome_text},
     text::{decimal, quoted},
 };
 
@@ -254,6 +254,7 @@ fn conclude(
         // `?` would turn a closed stdout into exit code 0, which means paid.
         let _ = context.print(card(&run.invoice_id, &result));
     }
+    let next_step = next_step(&result);
     let ChargeResult { outcome, state, .. } = result;
     let attempt = outcome
         .as_ref()
@@ -262,7 +263,7 @@ fn conclude(
         format!("the look-up has answered {}; ", answer_word(found))
     });
     let what = format!(
-        "{}: {looked_up}{attempt}; {}",
+        "{}: {looked_up}{attempt}; {}{next_step}",
         run.invoice_id, state.message
     );
     match (state.reason(), outcome) {

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use billing_client::{ChargeOutcome, LookUpOutcome, PaymentFailure};
+use billing_client::{ChargeOutcome, LookUpOutcome, PaymentFailure, PaymentStatus};
 
 /// A longer file states no outcome.
 const FILE_BYTES_MAX: u64 = 4_096;
@@ -70,30 +70,49 @@ fn only_line(text: &str) -> Result<&str, &'static str> {
     Ok(first)
 }
 
-fn parse_outcome(line: &str) -> Option<ChargeOutcome> {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    let (kind, rest) = words.split_first()?;
-    match *kind {
-        "charged" => {
+/// Reads the lines that the script and the look-up have in common.
+fn parse_payment(words: &[&str]) -> Option<PaymentStatus> {
+    match words {
+        ["charged", rest @ ..] => {
             let (payment_id, amount) = name_and_option(rest, "amount_minor=")?;
             let amount_minor = match amount {
                 Some(text) => Some(text.parse::<i64>().ok().filter(|minor| *minor > 0)?),
                 None => None,
             };
-            Some(ChargeOutcome::Charged {
+            Some(PaymentStatus::Charged {
                 payment_id: payment_id.to_owned(),
                 amount_minor,
             })
         }
-        "pending" => {
+        ["pending", rest @ ..] => {
             let (payment_id, span) = name_and_option(rest, "expected_in=")?;
             let expected_in = span.map(humantime::parse_duration).transpose().ok()?;
-            (!payment_id.is_empty()).then(|| ChargeOutcome::Pending {
+            (!payment_id.is_empty()).then(|| PaymentStatus::Pending {
                 payment_id: payment_id.to_owned(),
                 expected_in,
             })
         }
-        "declined" => {
+        // Without an id, the author may mean that the command itself has failed.
+        ["failed", payment_id, rest @ ..] if is_name(payment_id) => {
+            let (code, retry) = name_and_option(rest, "retry=")?;
+            let failure = PaymentFailure::new(code);
+            Some(PaymentStatus::Failed {
+                payment_id: (*payment_id).to_owned(),
+                failure: match retry {
+                    Some("never") => failure.never(),
+                    Some(span) => failure.retry_in(humantime::parse_duration(span).ok()?),
+                    None => failure,
+                },
+            })
+        }
+        _ => None,
+    }
+}
+
+fn parse_outcome(line: &str) -> Option<ChargeOutcome> {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    match words.as_slice() {
+        ["declined", rest @ ..] => {
             let (code, retry) = name_and_option(rest, "retry=")?;
             let code = code.to_owned();
             let retry_in: Option<Duration> = match retry {
@@ -103,13 +122,11 @@ fn parse_outcome(line: &str) -> Option<ChargeOutcome> {
             };
             Some(ChargeOutcome::Declined { code, retry_in })
         }
-        "not_sent" if rest.is_empty() => {
-            Some(ChargeOutcome::not_sent("the script has sent no request"))
-        }
-        "unknown" if rest.is_empty() => Some(ChargeOutcome::Unknown(
+        ["not_sent"] => Some(ChargeOutcome::not_sent("the script has sent no request")),
+        ["unknown"] => Some(ChargeOutcome::Unknown(
             "the script does not know the outcome".to_owned(),
         )),
-        _ => None,
+        words => parse_payment(words).map(Into::into),
     }
 }
 
@@ -117,36 +134,7 @@ fn parse_answer(line: &str) -> Option<LookUpOutcome> {
     let words: Vec<&str> = line.split_whitespace().collect();
     match words.as_slice() {
         ["no_payment"] => Some(LookUpOutcome::NoPayment),
-        // Without an id, the author may mean that the look-up itself has failed.
-        ["failed", payment_id, rest @ ..] if is_name(payment_id) => {
-            let (code, retry) = name_and_option(rest, "retry=")?;
-            let failure = PaymentFailure::new(code);
-            Some(LookUpOutcome::Failed {
-                payment_id: (*payment_id).to_owned(),
-                failure: match retry {
-                    Some("never") => failure.never(),
-                    Some(span) => failure.retry_in(humantime::parse_duration(span).ok()?),
-                    None => failure,
-                },
-            })
-        }
-        _ => match parse_outcome(line)? {
-            ChargeOutcome::Charged {
-                payment_id,
-                amount_minor,
-            } => Some(LookUpOutcome::Charged {
-                payment_id,
-                amount_minor,
-            }),
-            ChargeOutcome::Pending {
-                payment_id,
-                expected_in,
-            } => Some(LookUpOutcome::Pending {
-                payment_id,
-                expected_in,
-            }),
-            _ => None,
-        },
+        words => parse_payment(words).map(Into::into),
     }
 }
 

@@ -1,0 +1,132 @@
+//! Decides when a call for an own charge sends a *copy*: its request goes to a further node because
+//! the first one is silent. Every node forwards to the same leader, so copies only add work to a
+//! cluster that is slow. They therefore have a budget, like gRPC's retry throttling.
+//!
+//! A retry after a failure is no copy. Pings and `overdue.rs` find a frozen node without the budget.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use billing_env::MonoTime;
+use parking_lot::Mutex;
+
+use crate::{client::Client, nodes::ADDRESSES_MAX};
+
+/// The budget is kept as time, because it grows with time. It gains one copy in this long.
+const COPY_COSTS: Duration = Duration::from_millis(500);
+const BUDGET_MAX: Duration = COPY_COSTS.saturating_mul(10);
+/// Ten answered calls pay for one copy.
+const ANSWER_EARNS: Duration = Duration::from_millis(50);
+/// A silent node is overtaken when another one answers a request that was sent this much later.
+const OVERTAKEN_BY: Duration = Duration::from_millis(200);
+/// How often a call whose copy was refused asks again. The lanes bound the number of such calls.
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(50);
+
+/// The budget of copies, and what each node has answered last.
+#[derive(Debug, Default)]
+pub(crate) struct Copies(Mutex<CopiesState>);
+
+#[derive(Debug, Default)]
+struct CopiesState {
+    /// When the budget is full again, if no further call is answered.
+    full_at: MonoTime,
+    last_answer_at: MonoTime,
+    /// By the node's address.
+    answers: BTreeMap<Arc<str>, Answered>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Answered {
+    at: MonoTime,
+    /// When the newest of the answered requests was sent.
+    sent_at: MonoTime,
+}
+
+impl Copies {
+    /// Records a response or a refusal of the cluster, to a request that left at `sent_at`.
+    pub fn answered(&self, address: &Arc<str>, sent_at: MonoTime, now: MonoTime) {
+        let mut state = self.0.lock();
+        state.full_at = now + state.full_at.since(now).saturating_sub(ANSWER_EARNS);
+        state.last_answer_at = state.last_answer_at.max(now);
+        if state.answers.len() > ADDRESSES_MAX {
+            state.answers.clear();
+        }
+        let answered = state.answers.entry(address.clone()).or_default();
+        answered.at = now;
+        answered.sent_at = answered.sent_at.max(sent_at);
+    }
+
+    /// When the cluster has last answered a call for an own charge.
+    pub fn last_answer_at(&self) -> MonoTime {
+        self.0.lock().last_answer_at
+    }
+
+    /// Whether a copy may follow the request that went to `address` at `sent_at`. The copy is free
+    /// if that node has answered nothing since, and is overtaken. Otherwise the budget pays for it.
+    fn permit(&self, address: &str, sent_at: MonoTime, now: MonoTime) -> bool {
+        let mut state = self.0.lock();
+        let last = state.answers.get(address);
+        let is_silent = last.is_none_or(|answered| answered.at <= sent_at);
+        let is_later = |answered: &Answered| answered.sent_at >= sent_at + OVERTAKEN_BY;
+        if is_silent && state.answers.values().any(is_later) {
+            return true;
+        }
+        let spent = state.full_at.since(now) + COPY_COSTS;
+        if spent > BUDGET_MAX {
+            return false;
+        }
+        state.full_at = now + spent;
+        true
+    }
+}
+
+impl Client {
+    /// Completes when the request that goes to `address` now has waited for `patience`, and a copy
+    /// may follow it.
+    pub(crate) async fn copy_is_due(&self, address: &str, patience: Duration) {
+        let clock = &*self.inner.env.clock;
+        let sent_at = clock.monotonic();
+        clock.sleep(patience).await;
+        let copies = &self.inner.copies;
+        while !copies.permit(address, sent_at, clock.monotonic()) {
+            clock.sleep(ASK_AGAIN_AFTER).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(ms: u64) -> MonoTime {
+        MonoTime::default() + Duration::from_millis(ms)
+    }
+
+    /// Of 100 requests that went to node `a` at 1 s, how many may be copied at `now_ms`.
+    fn permitted(copies: &Copies, now_ms: u64) -> usize {
+        let is_permitted = |_: &u32| copies.permit("a", at(1_000), at(now_ms));
+        (0..100).filter(is_permitted).count()
+    }
+
+    #[test]
+    fn the_budget_holds_ten_and_grows_with_time_and_answers() {
+        let copies = Copies::default();
+        assert_eq!(permitted(&copies, 4_000), 10);
+        assert_eq!(permitted(&copies, 5_000), 2);
+        for _ in 0..30 {
+            copies.answered(&Arc::from("a"), at(2_000), at(5_000));
+        }
+        assert_eq!(permitted(&copies, 5_000), 3);
+        assert_eq!(permitted(&copies, 60_000), 10);
+    }
+
+    #[test]
+    fn copies_are_free_only_while_their_node_is_overtaken_and_silent() {
+        let copies = Copies::default();
+        copies.answered(&Arc::from("b"), at(1_199), at(4_000));
+        assert_eq!(permitted(&copies, 4_000), 10, "both nodes are slow");
+        copies.answered(&Arc::from("b"), at(1_200), at(4_000));
+        assert_eq!(permitted(&copies, 4_000), 100);
+        copies.answered(&Arc::from("a"), at(900), at(4_000));
+        assert_eq!(permitted(&copies, 4_000), 0);
+    }
+}

@@ -1,0 +1,154 @@
+//! Finds the ledger of a client that has not named one. A stray endpoint of another cluster must not
+//! win by answering first, because its ledger would permit every charge again.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use billing_env::within;
+use billing_proto::status::{LEDGER, never_connected, not_applied};
+use billing_proto::v1;
+use futures::{StreamExt, stream::FuturesUnordered};
+use tonic::Status;
+
+use crate::{access::denies, client::Client, same_cluster::Target, unary};
+
+/// How long a silent endpoint has to say that it is of another ledger. A short call waits for half
+/// of its time.
+const OBJECT_WITHIN_MAX: Duration = Duration::from_secs(5);
+
+/// The ledger that each endpoint has named during one call. An endpoint that has objected still
+/// counts after it has gone down.
+#[derive(Default)]
+pub(crate) struct Votes(BTreeMap<String, String>);
+
+impl Votes {
+    /// Returns the ledger that more than half of this many endpoints have.
+    fn majority(&self, endpoints: usize) -> Option<&String> {
+        let count = |name: &String| self.0.values().filter(|other| *other == name).count();
+        self.0.values().find(|name| count(name) > endpoints / 2)
+    }
+
+    /// Returns the ledger to which no endpoint has objected.
+    fn unopposed(&self) -> Option<&String> {
+        let mut names = self.0.values();
+        let first = names.next()?;
+        names.all(|name| name == first).then_some(first)
+    }
+
+    fn disagreement(&self) -> Status {
+        let votes: Vec<String> = self
+            .0
+            .iter()
+            .map(|(endpoint, name)| format!("{endpoint} has the ledger {name}"))
+            .collect();
+        not_applied(format!(
+            "the endpoints belong to different clusters, and none has a majority: {}; correct the \
+             endpoints, or name your ledger",
+            votes.join(", ")
+        ))
+    }
+}
+
+/// What one endpoint says about its ledger.
+enum Vote {
+    Named(String),
+    /// The node is down, older than 0.7, or not bootstrapped.
+    Unnamed,
+    /// The node has refused our credentials. It objects, because its cluster may be the right one.
+    Denied(Status),
+    /// The connection has ended without an answer.
+    Lost,
+}
+
+impl Client {
+    /// Asks all endpoints, and keeps the ledger that most of them have, or to which none objects.
+    /// Also succeeds if no endpoint can name a ledger: the call's own attempt then finds out why.
+    /// `call` is the whole time of the call, of which `left` remains.
+    pub(crate) async fn find_ledger(
+        &self,
+        votes: &mut Votes,
+        call: Duration,
+        left: Duration,
+    ) -> Result<(), Status> {
+        let search = async {
+            // One call asks for all others.
+            let _asking = self.inner.finding_ledger.lock().await;
+            if self.inner.nodes.ledger.is_settled() {
+                return Ok(());
+            }
+            let patience = OBJECT_WITHIN_MAX.min(call / 2);
+            self.ask_endpoints(votes, patience).await
+        };
+        let found = within(&*self.inner.env.clock, left, search).await;
+        found.unwrap_or_else(|| Err(self.no_ledger(votes)))
+    }
+
+    async fn ask_endpoints(&self, votes: &mut Votes, patience: Duration) -> Result<(), Status> {
+        let endpoints: BTreeSet<String> = self.endpoints().into_iter().collect();
+        let mut asked: FuturesUnordered<_> = endpoints
+            .iter()
+            .map(|endpoint| async move { (endpoint, self.vote_of(endpoint).await) })
+            .collect();
+        let mut unnamed = 0;
+        let mut denial = None;
+        let count_votes = async {
+            while let Some((endpoint, vote)) = asked.next().await {
+                match vote {
+                    Vote::Named(name) => drop(votes.0.insert(endpoint.clone(), name)),
+                    Vote::Unnamed => unnamed += 1,
+                    Vote::Denied(status) => denial = Some(status),
+                    Vote::Lost => {}
+                }
+                if votes.majority(endpoints.len()).is_some() {
+                    break;
+                }
+            }
+        };
+        within(&*self.inner.env.clock, patience, count_votes).await;
+        let majority = votes.majority(endpoints.len());
+        if let (None, Some(denial)) = (majority, denial) {
+            return Err(denial);
+        }
+        if let Some(name) = majority.or(votes.unopposed()) {
+            let nodes = &self.inner.nodes;
+            nodes.ledger.choose(name);
+            nodes.prefer(|endpoint| votes.0.get(endpoint) == Some(name));
+            Ok(())
+        } else if votes.0.is_empty() && unnamed >= endpoints.len().div_ceil(2) {
+            Ok(())
+        } else {
+            Err(self.no_ledger(votes))
+        }
+    }
+
+    /// Each response names the ledger. GetIdentity needs no role and no leader, and an overloaded
+    /// node serves it.
+    async fn vote_of(&self, endpoint: &str) -> Vote {
+        let mut channel = self.inner.nodes.at(endpoint);
+        // The client must not take a stray node's folder for that of its cluster.
+        channel.target = Target::UncheckedMember;
+        let response = unary::call(channel, &v1::GetIdentityRequest {}).await;
+        let metadata = match &response {
+            Ok(response) => response.metadata(),
+            Err(status) if never_connected(status) => return Vote::Unnamed,
+            Err(status) if denies(status.code()) => return Vote::Denied(status.clone()),
+            Err(status) if std::error::Error::source(status).is_some() => return Vote::Lost,
+            Err(status) => status.metadata(),
+        };
+        match metadata.get(LEDGER).map(|name| name.to_str()) {
+            Some(Ok(name)) => Vote::Named(name.to_owned()),
+            Some(Err(_)) | None => Vote::Unnamed,
+        }
+    }
+
+    fn no_ledger(&self, votes: &Votes) -> Status {
+        if votes.0.is_empty() || votes.unopposed().is_some() {
+            let endpoints = self.endpoints().join(", ");
+            not_applied(format!("too few of {endpoints} have answered"))
+        } else {
+            votes.disagreement()
+        }
+    }
+}
