@@ -20,7 +20,7 @@
     <!-- A fixed date makes the jar reproducible. -->
     <project.build.outputTimestamp>2020-01-01T00:00:00Z</project.build.outputTimestamp>
     <surefire.version>2.22.2</surefire.version>
-    <excludedGroups>debian</excludedGroups>
+    <excludedGroups>debian,kotlin</excludedGroups>
   </properties>
 
   <dependencies>
@@ -106,7 +106,7 @@
       </activation>
       <properties>
         <surefire.version>2.22.3</surefire.version>
-        <excludedGroups/>
+        <excludedGroups>kotlin</excludedGroups>
       </properties>
     </profile>
   </profiles>

@@ -82,7 +82,7 @@ final class JavaApi {
                     .map(part -> part.getGenericType().getTypeName() + " " + part.getName());
             print(type, "components " + listed(components));
         } else if (type.isSealed()) {
-            print(type, "permits " + listed(names(type.getPermittedSubclasses()).sorted()));
+            print(type, "permits " + listed(cases(type).distinct().sorted()));
         } else if (!Modifier.isFinal(modifiers)) {
             Stream<String> required = methods(type)
                     .filter(method -> Modifier.isAbstract(method.getModifiers()))
@@ -92,6 +92,14 @@ final class JavaApi {
         if (!Modifier.isAbstract(modifiers)) {
             print(type, "not abstract");
         }
+    }
+
+    /** The types that an exhaustive switch needs. A sealed interface among them adds no case. */
+    private static Stream<String> cases(Class<?> type) {
+        return Arrays.stream(type.getPermittedSubclasses())
+                .flatMap(subtype -> subtype.isInterface() && subtype.isSealed()
+                        ? cases(subtype)
+                        : Stream.of(subtype.getTypeName()));
     }
 
     private static void printSupertypes(Class<?> type, Class<?> ancestor) {

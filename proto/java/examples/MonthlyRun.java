@@ -1,8 +1,9 @@
 import billingd.ChargeRequest;
+import billingd.ChargeResponse;
 import billingd.Charged;
 import billingd.Client;
 import billingd.Declined;
-import billingd.Outcome;
+import billingd.SendOutcome;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
 import java.io.IOException;
@@ -15,32 +16,38 @@ import java.net.http.HttpResponse.BodyHandlers;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
-import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Executors;
+import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 
 /**
- * A monthly run over pending invoices. Any number of instances may run it at the same time. Repeat
- * it daily, because billingd starts no retry by itself.
+ * A monthly run that goes on until each invoice is paid or cancelled. Any number of instances may
+ * run it at the same time.
  *
  * <p>Set BILLINGD_URLS, BILLINGD_LEDGER and PROVIDER_URL, put the jars of billingd and Gson on the
- * CLASSPATH, and run {@code java MonthlyRun.java pending.csv}. That file stands for your database,
- * and has lines such as {@code inv-7,cus_42,4900,EUR,1}.
+ * CLASSPATH, and run {@code java MonthlyRun.java invoices/*}. These files stand for your database.
+ * Each has an invoice's id as its name, and a line such as {@code cus_42,4900,EUR,1}.
  *
  * <p>This provider has no search, so billingd asks a person after each network error. If yours has
  * one, send the permission's reference, and add a look-up as the README does.
  */
 public final class MonthlyRun {
+    private static final int THREADS = 16;
+    private static final Duration WAIT_AFTER_ERROR = Duration.ofSeconds(5);
+
     /** The version rises with each change, such as a late fee or a corrected customer. */
     record Invoice(String id, String customerId, long totalMinor, String currency, long version) {
-        static Invoice parse(String line) {
-            String[] row = line.split(",", -1);
-            if (row.length != 5) {
-                throw new IllegalArgumentException("a line must have five fields: " + line);
+        static Invoice read(Path file) throws IOException {
+            String[] row = Files.readString(file).strip().split(",", -1);
+            if (row.length != 4) {
+                throw new IOException(file + " must have four fields");
             }
-            long totalMinor = Long.parseLong(row[2]);
-            return new Invoice(row[0], row[1], totalMinor, row[3], Long.parseLong(row[4]));
+            String id = file.getFileName().toString();
+            return new Invoice(id, row[0], Long.parseLong(row[1]), row[2], Long.parseLong(row[3]));
         }
     }
 
@@ -50,59 +57,79 @@ public final class MonthlyRun {
                 throws NetworkException, CustomerNotFoundException, CurrencyMismatchException;
     }
 
-    private MonthlyRun() {}
+    private final ScheduledExecutorService timer = Executors.newScheduledThreadPool(THREADS);
+    private final Client client;
+    private final PaymentProvider provider;
 
-    public static void main(String[] arguments) throws IOException {
+    private MonthlyRun(Client client, PaymentProvider provider) {
+        this.client = client;
+        this.provider = provider;
+    }
+
+    public static void main(String[] files) throws InterruptedException {
         String providerUrl = System.getenv("PROVIDER_URL");
-        if (arguments.length != 1 || providerUrl == null) {
-            System.err.println("usage: PROVIDER_URL=... java MonthlyRun.java pending.csv");
+        if (providerUrl == null) {
+            System.err.println("usage: PROVIDER_URL=... java MonthlyRun.java invoices/*");
             System.exit(2);
         }
-        List<Invoice> pending =
-                Files.readAllLines(Path.of(arguments[0])).stream().map(Invoice::parse).toList();
         PaymentProvider provider = new HttpProvider(URI.create(providerUrl + "/charges"));
         try (Client client = Client.builder(System.getenv("BILLINGD_URLS"))
                 .ledger(System.getenv("BILLINGD_LEDGER"))
                 .build()) {
-            // On SIGTERM, the running charge ends and is reported, and no other starts.
+            // On SIGTERM, the running charges end and are reported, and no other starts.
             Runtime.getRuntime().addShutdownHook(new Thread(client::drain));
-            if (!chargeAll(client, provider, pending)) {
-                System.exit(1);
-            }
+            new MonthlyRun(client, provider).collectAll(files);
         }
     }
 
-    /** Returns false after an error or a stop, because billingd may not know those invoices. */
-    static boolean chargeAll(Client client, PaymentProvider provider, List<Invoice> pending) {
-        boolean isComplete = true;
-        for (Invoice invoice : pending) {
-            if (client.isStopped() || Thread.currentThread().isInterrupted()) {
-                return false;
-            }
-            try {
-                ChargeRequest request = ChargeRequest.builder(invoice.id())
-                        .totalMinor(invoice.totalMinor())
-                        .currency(invoice.currency())
-                        .customerId(invoice.customerId())
-                        .version(invoice.version())
-                        .build();
-                // billingd permits this only while the whole total is due.
-                var result = client.chargeOnce(request, permission -> send(provider, invoice));
-                // If result.isPaid(), mark the invoice as paid in your database here.
-                System.out.println(invoice.id() + " " + result.state().reason());
-            } catch (Exception error) {
-                System.err.println(invoice.id() + " " + error);
-                isComplete = false;
-            }
+    private void collectAll(String[] files) throws InterruptedException {
+        var open = new CountDownLatch(files.length);
+        for (String file : files) {
+            timer.execute(() -> collect(Path.of(file), open));
         }
-        return isComplete;
+        open.await();
+        timer.shutdown();
+    }
+
+    private void collect(Path file, CountDownLatch open) {
+        Optional<Duration> wait;
+        try {
+            // The invoice may have changed since the last call.
+            wait = charge(Invoice.read(file)).callAgainIn();
+        } catch (Exception error) {
+            System.err.println(file.getFileName() + " " + error);
+            wait = Optional.of(WAIT_AFTER_ERROR);
+        }
+        if (wait.isPresent()) {
+            timer.schedule(() -> collect(file, open), wait.get().toMillis(), TimeUnit.MILLISECONDS);
+        } else {
+            open.countDown();
+        }
+    }
+
+    private ChargeResponse charge(Invoice invoice) throws Exception {
+        ChargeRequest request = ChargeRequest.builder(invoice.id())
+                .totalMinor(invoice.totalMinor())
+                .currency(invoice.currency())
+                .customerId(invoice.customerId())
+                .version(invoice.version())
+                .build();
+        // billingd permits this only while the whole total is due.
+        ChargeResponse response = client.charge(request, permission -> send(invoice));
+        if (response.isPaid()) {
+            System.out.println(invoice.id() + " is paid"); // Mark it so in your database.
+        }
+        if (response.needsPerson()) {
+            System.out.println(invoice.id() + " needs a person"); // Tell somebody.
+        }
+        return response;
     }
 
     /**
      * A network error passes, because the customer may have been charged. After a final decline,
      * correct the invoice, raise its version, and call {@code retryOwnInvoice}.
      */
-    static Outcome send(PaymentProvider provider, Invoice invoice) throws NetworkException {
+    private SendOutcome send(Invoice invoice) throws NetworkException {
         try {
             if (provider.charge(invoice)) {
                 return new Charged();

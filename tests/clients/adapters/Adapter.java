@@ -1,3 +1,4 @@
+import billingd.ChargeReason;
 import billingd.ChargeRequest;
 import billingd.ChargeState;
 import billingd.Charged;
@@ -7,12 +8,13 @@ import billingd.Failed;
 import billingd.LookUp;
 import billingd.LookUpOutcome;
 import billingd.NoPayment;
-import billingd.Outcome;
 import billingd.PaymentNews;
+import billingd.PaymentStatus;
 import billingd.Pending;
 import billingd.Permission;
 import billingd.Refunded;
 import billingd.Returned;
+import billingd.SendOutcome;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
 import java.io.BufferedReader;
@@ -26,8 +28,12 @@ import java.net.http.HttpResponse.BodyHandlers;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Locale;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.atomic.AtomicInteger;
 
 /** The suite's application for the Java client. It has no retries and no rules of its own. */
 final class Adapter {
@@ -38,7 +44,7 @@ final class Adapter {
             .ledger(System.getenv("BILLINGD_LEDGER"))
             .build();
 
-    public static void main(String[] arguments) throws IOException {
+    public static void main(String[] arguments) throws IOException, InterruptedException {
         Runtime.getRuntime().addShutdownHook(new Thread(CLIENT::drain));
         var commands = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         Thread charging = null;
@@ -46,9 +52,10 @@ final class Adapter {
             String[] words = line.split(" ");
             switch (words[0]) {
                 case "charge" -> {
-                    charging = new Thread(() -> answer(() -> charge(words)));
+                    charging = new Thread(() -> answer(() -> charge(words[1], words[2], words[3])));
                     charging.start();
                 }
+                case "burst" -> burst(words[1], Integer.parseInt(words[2]), words[3]);
                 case "cancel" -> charging.interrupt();
                 case "news" -> answer(() -> news(words));
                 default -> throw new IllegalArgumentException(line);
@@ -65,10 +72,40 @@ final class Adapter {
         }
     }
 
-    private static ChargeState charge(String[] words) throws Exception {
-        var request = ChargeRequest.builder(words[1])
-                .totalMinor(Long.parseLong(words[2]))
-                .version(Long.parseLong(words[3]))
+    private static void burst(String prefix, int count, String totalMinor)
+            throws InterruptedException {
+        var started = new CountDownLatch(count);
+        var paid = new AtomicInteger();
+        List<Thread> threads = new ArrayList<>();
+        for (int number = 0; number < count; number++) {
+            String invoiceId = prefix + "-" + number;
+            threads.add(new Thread(() -> {
+                try {
+                    started.countDown();
+                    started.await();
+                    ChargeState state = charge(invoiceId, totalMinor, "1");
+                    if (state.reason() == ChargeReason.PAID) {
+                        paid.incrementAndGet();
+                    } else {
+                        System.err.println(invoiceId + " " + state.reason());
+                    }
+                } catch (Exception error) {
+                    System.err.println(invoiceId + " " + error);
+                }
+            }));
+        }
+        threads.forEach(Thread::start);
+        for (Thread thread : threads) {
+            thread.join();
+        }
+        System.out.println("paid " + paid);
+    }
+
+    private static ChargeState charge(String invoiceId, String totalMinor, String version)
+            throws Exception {
+        var request = ChargeRequest.builder(invoiceId)
+                .totalMinor(Long.parseLong(totalMinor))
+                .version(Long.parseLong(version))
                 .currency("EUR")
                 .customerId("cus_42")
                 .ttl(setting("TTL_MS"))
@@ -79,28 +116,40 @@ final class Adapter {
         if (!setting("KEYS_HONOURED_MS").isZero()) {
             request.keysHonoured(setting("KEYS_HONOURED_MS"));
         }
-        return CLIENT.chargeOnce(request.build(), permission -> send(words[1], permission)).state();
+        return CLIENT.charge(request.build(), permission -> send(invoiceId, permission)).state();
     }
 
-    private static Outcome send(String invoiceId, Permission permission) throws Exception {
+    private static SendOutcome send(String invoiceId, Permission permission) throws Exception {
         var charge = new JsonObject();
         charge.addProperty("invoice_id", invoiceId);
         charge.addProperty("amount_minor", permission.amountMinor());
         charge.addProperty("reference", permission.reference());
         JsonObject reply = call(to("/charges").POST(BodyPublishers.ofString(charge.toString())));
         if (reply.has("code")) {
-            return new Declined(reply.get("code").getAsString(), RETRY_IN);
+            String code = reply.get("code").getAsString();
+            return reply.has("payment_id")
+                    ? new Failed(reply.get("payment_id").getAsString(), code, RETRY_IN)
+                    : new Declined(code, RETRY_IN);
         }
-        return (Outcome) statusOf(reply);
+        return statusOf(reply);
     }
 
     private static LookUpOutcome lookUp(LookUp attempt) throws Exception {
         JsonObject reply = call(to("/payments?reference=" + attempt.reference()));
-        var found = reply.getAsJsonArray("payments");
-        return found.isEmpty() ? new NoPayment() : statusOf(found.get(0).getAsJsonObject());
+        LookUpOutcome found = new NoPayment();
+        for (var payment : reply.getAsJsonArray("payments")) {
+            PaymentStatus status = statusOf(payment.getAsJsonObject());
+            if (status instanceof Charged) {
+                return status;
+            }
+            if (!(found instanceof Pending)) {
+                found = status;
+            }
+        }
+        return found;
     }
 
-    private static LookUpOutcome statusOf(JsonObject payment) throws IOException {
+    private static PaymentStatus statusOf(JsonObject payment) throws IOException {
         String id = payment.get("id").getAsString();
         return switch (payment.get("status").getAsString()) {
             case "succeeded" -> new Charged(id);

@@ -1,24 +1,22 @@
 package billingd;
 
 import java.time.Duration;
-import java.util.concurrent.Future;
 
 /**
  * Runs the application's function under a permission, and reports its outcome. A lost lease does
  * not stop the function, because its request may be on its way. No interrupt stops the report.
  */
 final class Attempt {
-    private static final int RENEWALS_PER_TTL = 3;
-    private static final long RENEWAL_PAUSE_MS_MIN = 100;
-
     private final Nodes nodes;
     private final RunningCharges running;
     private final ChargeRequest request;
     private final Permission permission;
     private final String key;
     private final String token;
-    private volatile Deadline leaseUntil;
+    private final Renewals renewals;
     private Outcome outcome = notStarted("the function has not started");
+    /** The payment of a {@link Failed} that is reported as a decline, or null. */
+    private String failedPaymentId;
     /** Whether the function, or work that it has started, may still send. */
     private boolean mayGoOn;
 
@@ -29,17 +27,17 @@ final class Attempt {
         this.permission = new Permission(granted.body(), granted.sentAt());
         this.key = granted.body().text("key");
         this.token = granted.body().text("token");
-        this.leaseUntil = Lease.deadlineOf(granted);
+        this.renewals = new Renewals(nodes, request.invoiceId(), granted);
     }
 
-    ChargeResult run(SendFunction send) throws Exception {
+    ChargeResponse run(ChargeFunction send) throws Exception {
         try {
-            Future<?> renewals = Threads.POOL.submit(this::renewUntilCancelled);
+            renewals.scheduleNext();
             try {
                 sendIfAllowed(send);
             } finally {
                 permission.end();
-                renewals.cancel(true);
+                renewals.stop();
             }
         } catch (Throwable failure) {
             try {
@@ -49,17 +47,17 @@ final class Attempt {
             }
             throw failure;
         }
-        return new ChargeResult(outcome, report());
+        return new ChargeResponse(outcome, report());
     }
 
-    private void sendIfAllowed(SendFunction send) throws Exception {
+    private void sendIfAllowed(ChargeFunction send) throws Exception {
         Threads.refuseIfInterrupted();
         if (running.isStopped()) {
             outcome = notStarted("the client was stopped");
             return;
         }
         boolean hasLostLease = request.lease() != null && request.lease().lost();
-        if (hasLostLease || leaseUntil.hasPassed() || !permission.maySend()) {
+        if (hasLostLease || renewals.hasLeaseEnded() || !permission.maySend()) {
             outcome = notStarted("the permission came too late");
             return;
         }
@@ -76,7 +74,7 @@ final class Attempt {
         }
     }
 
-    private void noteReturned(Outcome returned) {
+    private void noteReturned(SendOutcome returned) {
         if (returned == null) {
             return;
         }
@@ -92,7 +90,12 @@ final class Attempt {
         }
         // A catch block that returns Unknown hides an interrupt or a future's time-out from us.
         mayGoOn = returned instanceof Unknown;
-        outcome = returned;
+        if (returned instanceof Failed failed) {
+            outcome = new Declined(failed.code(), failed.retryIn(), failed.never());
+            failedPaymentId = Wire.idOrNull(failed.paymentId());
+            return;
+        }
+        outcome = (Outcome) returned;
         if (returned instanceof Charged charged
                 && charged.amountMinor() != null
                 && charged.amountMinor() <= 0) {
@@ -101,18 +104,7 @@ final class Attempt {
         }
     }
 
-    /** Ends with an exception when it is cancelled, or when the cluster refuses a renewal. */
-    private void renewUntilCancelled() {
-        Json lease = new Json().put("id", request.invoiceId()).put("token", token);
-        while (true) {
-            long pauseMs = leaseUntil.remaining().toMillis() / RENEWALS_PER_TTL;
-            Threads.sleep(Duration.ofMillis(Math.max(pauseMs, RENEWAL_PAUSE_MS_MIN)));
-            Deadline never = Deadline.after(Deadline.FOREVER);
-            leaseUntil = Lease.deadlineOf(nodes.callDespiteDenials("leases/renew", lease, never));
-        }
-    }
-
-    private ChargeState report() {
+    private Json report() {
         RunningCharges.Work work = running.addReport();
         try {
             request.endLease();
@@ -120,6 +112,9 @@ final class Attempt {
                     .put("key", key)
                     .put("token", token)
                     .put("function_ended", mayLookUpEndAttempt());
+            if (failedPaymentId != null) {
+                report.put("payment_id", failedPaymentId);
+            }
             Duration first = Deadline.min(nodes.timeout(), request.reportFor());
             try {
                 return finish(report, first);
@@ -140,10 +135,10 @@ final class Attempt {
         }
     }
 
-    private ChargeState finish(Json report, Duration limit) {
-        Deadline until = Deadline.after(limit);
+    private Json finish(Json report, Duration limit) {
+        Timeout timeout = Timeout.of(limit);
         return Threads.despiteInterrupts(
-                () -> Wire.state(nodes.callDespiteDenials("charges/finish", report, until).body()));
+                () -> nodes.callDespiteDenials("charges/finish", report, timeout).body());
     }
 
     /**
@@ -161,7 +156,7 @@ final class Attempt {
         return !mayGoOn && (isPayment(outcome) || !permission.isInUse());
     }
 
-    private static boolean isPayment(Outcome outcome) {
+    private static boolean isPayment(SendOutcome outcome) {
         return outcome instanceof Charged || outcome instanceof Pending;
     }
 

@@ -8,11 +8,18 @@ import java.util.UUID;
  * the caller, because its invoice would otherwise need a person.
  */
 final class Begin implements Nodes.Request {
+    static final String ROUTE = "charges/begin";
+
     /** For how long the client tries to give a permission back: the default TTL. */
     private static final Duration GIVE_BACK_FOR = Duration.ofSeconds(30);
 
-    /** Has either the reply with a permission, or a refusal with a ticket that may be empty. */
-    record Answer(Reply granted, ChargeState refusal, String lookUpTicket) {}
+    /** Has either the reply with a permission, or the body with the state that refuses one. */
+    record Answer(Reply granted, Json refusal) {
+        /** Empty unless the cluster asks for a look-up. */
+        String lookUpTicket() {
+            return refusal == null ? "" : refusal.object("state").text("look_up_ticket");
+        }
+    }
 
     private final Nodes nodes;
     private final RunningCharges running;
@@ -47,9 +54,10 @@ final class Begin implements Nodes.Request {
 
     Answer ask() {
         try {
-            Reply granted = askPastOwnLease();
+            Timeout limit = Timeout.of(nodes.timeout());
+            Reply granted = nodes.lane(ROUTE).run(limit, () -> askPastOwnLease(limit));
             copiesInDoubt = 0;
-            return new Answer(granted, null, "");
+            return new Answer(granted, null);
         } catch (Refused refused) {
             return afterRefusal(refused);
         } finally {
@@ -60,21 +68,20 @@ final class Begin implements Nodes.Request {
     }
 
     /** A repeat may overtake the first copy, which then finds this request's own lease. */
-    private Reply askPastOwnLease() {
-        Deadline until = Deadline.after(nodes.timeout());
+    private Reply askPastOwnLease(Timeout limit) {
         try {
-            return call(until);
+            return call(limit);
         } catch (Refused refused) {
             if (reasonOf(refused) != ChargeReason.HELD || !mayHidePermission()) {
                 throw refused;
             }
         }
-        return call(until);
+        return call(limit);
     }
 
-    private Reply call(Deadline until) {
+    private Reply call(Timeout limit) {
         try {
-            return nodes.call("charges/begin", this, until, Duration.ZERO);
+            return nodes.callNow(ROUTE, this, limit, Duration.ZERO);
         } catch (Refused refused) {
             if (!refused.isDenial()) {
                 copiesInDoubt--;
@@ -93,14 +100,13 @@ final class Begin implements Nodes.Request {
             Json given = giveBack(nodes.timeout());
             copiesInDoubt = 0;
             if (given.has("state")) {
-                return new Answer(null, Wire.state(given), "");
+                return new Answer(null, given);
             }
         }
         if (reason == null) {
             throw refused;
         }
-        String ticket = refused.problem().object("state").text("look_up_ticket");
-        return new Answer(null, refused.state(), ticket);
+        return new Answer(null, refused.problem());
     }
 
     /** Returns null if the cluster has refused the request itself, and not a permission. */
@@ -114,8 +120,8 @@ final class Begin implements Nodes.Request {
                 .put("invoice_id", request.invoiceId())
                 .put("request_id", fields.text("request_id"));
         try {
-            Deadline until = Deadline.after(limit);
-            Json given = nodes.callDespiteDenials("charges/give-back", back, until).body();
+            Timeout timeout = Timeout.of(limit);
+            Json given = nodes.callDespiteDenials("charges/give-back", back, timeout).body();
             if (given.has("state")) {
                 request.endLease();
             }

@@ -1,24 +1,24 @@
 package billingd;
 
 /**
- * One call of {@code chargeOnce}: a look-up if the cluster asks for it, and at most one attempt.
+ * One call of {@code charge}: a look-up if the cluster asks for it, and at most one attempt.
  * The cluster decides what an answer proves: see docs/internals/own-payments.md.
  */
 record Charge(Nodes nodes, RunningCharges running, ChargeRequest request, String holder) {
     /** How often Begin gets a new request id because another copy has used the last one up. */
     private static final int REISSUES_MAX = 3;
 
-    ChargeResult run(SendFunction send) throws Exception {
+    ChargeResponse run(ChargeFunction send) throws Exception {
         Begin.Answer answer = begin();
         if (request.lookUp() != null && !answer.lookUpTicket().isEmpty()) {
-            ChargeState state = lookUp(answer.refusal(), answer.lookUpTicket());
-            if (!mayBeFree(state)) {
-                return new ChargeResult(null, state);
+            Json after = lookUp(answer.refusal(), answer.lookUpTicket());
+            if (!mayBeFree(Wire.state(after))) {
+                return new ChargeResponse(null, after);
             }
             answer = begin();
         }
         if (answer.granted() == null) {
-            return new ChargeResult(null, answer.refusal());
+            return new ChargeResponse(null, answer.refusal());
         }
         return new Attempt(nodes, running, request, answer.granted()).run(send);
     }
@@ -43,7 +43,9 @@ record Charge(Nodes nodes, RunningCharges running, ChargeRequest request, String
         }
     }
 
-    private ChargeState lookUp(ChargeState asked, String ticket) throws Exception {
+    /** Returns the body with the invoice's state after the look-up. */
+    private Json lookUp(Json refusal, String ticket) throws Exception {
+        ChargeState asked = Wire.state(refusal);
         LookUpOutcome found;
         try {
             found = request.lookUp().lookUp(new LookUp(asked, request.sendsReference()));
@@ -53,11 +55,11 @@ record Charge(Nodes nodes, RunningCharges running, ChargeRequest request, String
         }
         if (found == null) {
             Log.warn("the look-up of attempt %s has returned null, not an answer", asked.key());
-            return asked;
+            return refusal;
         }
         // After an interrupt this sends nothing, so a search that was cut short does not count.
         Json answer = Wire.answer(found).put("key", asked.key()).put("ticket", ticket);
-        return Wire.state(nodes.call("charges/answer-look-up", answer));
+        return nodes.call("charges/answer-look-up", answer);
     }
 
     /** Under the caller's own lease, the state is HELD, and only Begin can say more. */

@@ -12,8 +12,6 @@ import java.util.Objects;
  * clears its thread's interrupt flag.
  */
 public final class Client implements AutoCloseable {
-    private static final String RETRY_PROPERTY = "jdk.httpclient.enableAllMethodRetry";
-
     private final Nodes nodes;
     private final String holder;
     private final RunningCharges running = new RunningCharges();
@@ -45,26 +43,36 @@ public final class Client implements AutoCloseable {
      * Any number of processes may call this for the same invoice, also after any exception.
      *
      * <p>An interrupt before {@code send} leaves the invoice free. One during it means an unknown
-     * outcome, unless it returns a payment. One after it does not stop the report.
+     * outcome, unless it returns {@link Charged} or {@link Pending}. One after it does not stop the
+     * report.
+     *
+     * <p>Any number of threads may call this at once. They wait their turn while the cluster
+     * answers the others.
      *
      * @throws NotReported if no node has confirmed the outcome
      * @throws Exception whatever {@code send} or the look-up has thrown, unchanged. For {@code
      *     send}, the client has reported an unknown outcome
      */
-    public ChargeResult chargeOnce(ChargeRequest request, SendFunction send) throws Exception {
+    public ChargeResponse charge(ChargeRequest request, ChargeFunction send) throws Exception {
         Objects.requireNonNull(request, "request");
         Objects.requireNonNull(send, "send");
-        String retries = System.getProperty(RETRY_PROPERTY, "false");
-        if (retries.isEmpty() || Boolean.parseBoolean(retries)) {
-            throw new IllegalStateException(
-                    "remove " + RETRY_PROPERTY + ": Java would repeat an unanswered charge");
-        }
+        PostRetries.refuseIfEnabled();
         RunningCharges.Work call = running.addCall();
         try {
             return new Charge(nodes, running, request, holder).run(send);
         } finally {
             call.end();
         }
+    }
+
+    /**
+     * The older form of {@link #charge}. Its function cannot return {@link Failed}, and its result
+     * does not say when to call again.
+     */
+    public ChargeResult chargeOnce(ChargeRequest request, SendFunction send) throws Exception {
+        Objects.requireNonNull(send, "send");
+        ChargeResponse response = charge(request, send::send);
+        return new ChargeResult(response.outcome(), response.state());
     }
 
     /**
@@ -169,7 +177,7 @@ public final class Client implements AutoCloseable {
 
     /**
      * Prepares a lease on any id, as in {@code try (var lease = client.lease(id).acquire())}. A
-     * lease alone does not keep a customer from paying twice: use {@link #chargeOnce} for that.
+     * lease alone does not keep a customer from paying twice: use {@link #charge} for that.
      */
     public LeaseRequest lease(String id) {
         return new LeaseRequest(nodes, Arguments.text("id", id), holder, this::refuseIfClosed);
@@ -187,11 +195,12 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Lets no further charge start: {@link #chargeOnce} throws {@link ClientStopped} from now on.
-     * Running charges, news and leases go on. Returns at once.
+     * Returns at once, and lets no further charge start: {@link #charge} throws {@link
+     * ClientStopped}, also in threads that wait their turn. Running charges, news and leases go on.
      */
     public void stop() {
         running.stop();
+        nodes.lane(Begin.ROUTE).stop();
     }
 
     /** Whether the client was stopped, drained or closed. */
@@ -206,7 +215,9 @@ public final class Client implements AutoCloseable {
      * @return false if some still run after the time-out, or if one runs in this very thread
      */
     public boolean drain(Duration timeout) {
-        return running.drain(Deadline.after(timeout));
+        Deadline until = Deadline.after(timeout);
+        stop();
+        return running.drain(until);
     }
 
     /** Drains the client without a time limit. */

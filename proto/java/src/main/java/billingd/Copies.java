@@ -1,44 +1,75 @@
 package billingd;
 
+import billingd.CopyBudget.OpenRequest;
 import java.net.URI;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionService;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorCompletionService;
 import java.util.concurrent.Future;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.function.Function;
 
 /**
  * Sends copies of one request to the nodes in turn, with at most one open at each. A slow node is
- * not given up: the next node gets a copy too. Closing cancels the open copies.
+ * not given up: the next node gets a copy too, if the budget allows it. Closing cancels the open
+ * copies.
  */
 final class Copies implements AutoCloseable {
-    private static final Duration NEXT_NODE_AFTER_SILENCE = Duration.ofMillis(200);
     private static final Duration NEXT_NODE_AFTER_FAILURE = Duration.ofMillis(50);
     private static final Duration SAME_NODE_AFTER_FAILURE = Duration.ofMillis(250);
-
-    private record Copy(URI node, Deadline sentAt) {}
+    private static final long BACK_OFF_MS_MIN = 400;
+    private static final long BACK_OFF_MS_MAX = 2_000;
+    /** Stands in the queue of replies when the budget wakes this call. */
+    private static final Future<Reply> WAKE_UP = CompletableFuture.completedFuture(null);
 
     private final List<URI> turns;
+    private final CopyBudget budget;
     private final Duration silenceMax;
+    private final boolean waitsForLease;
     private final Function<URI, Callable<Reply>> nextCopy;
-    private final CompletionService<Reply> finished = new ExecutorCompletionService<>(Threads.POOL);
-    private final Map<Future<Reply>, Copy> open = new HashMap<>();
-    private final Map<URI, Deadline> pausedUntil = new HashMap<>();
-    private Deadline sendAt = Deadline.now();
+    /** Has at most one reply and one wake-up for each node. */
+    private final BlockingQueue<Future<Reply>> finished = new LinkedBlockingQueue<>();
 
-    /** After {@code silenceMax}, a copy's connection counts as dead, and its node gets another. */
-    Copies(List<URI> nodes, Duration silenceMax, Function<URI, Callable<Reply>> nextCopy) {
+    private final CompletionService<Reply> requests =
+            new ExecutorCompletionService<>(Threads.POOL, finished);
+    private final Runnable waker = () -> finished.add(WAKE_UP);
+    private final Map<Future<Reply>, OpenRequest> open = new HashMap<>();
+    private final Map<URI, Deadline> pausedUntil = new HashMap<>();
+    private final Map<URI, Long> backOffMs = new HashMap<>();
+    private Deadline sendAt = Deadline.now();
+    /** Whether the next request replaces a failed one, so that it costs nothing. */
+    private boolean isRetry;
+    /** Whether the budget has refused the last copy. */
+    private boolean isHeldBack;
+
+    /**
+     * @param silence after this time and the wait, a copy's connection counts as dead, and its node
+     *     gets another
+     * @param wait for how long the request asks a node to delay its answer
+     */
+    Copies(
+            List<URI> nodes,
+            CopyBudget budget,
+            Duration silence,
+            Duration wait,
+            Function<URI, Callable<Reply>> nextCopy) {
         this.turns = new ArrayList<>(nodes);
-        this.silenceMax = silenceMax;
+        this.budget = budget;
+        this.silenceMax = silence.plus(wait);
+        this.waitsForLease = !wait.isZero();
         this.nextCopy = nextCopy;
     }
 
@@ -46,16 +77,18 @@ final class Copies implements AutoCloseable {
     Reply next(Deadline until) {
         while (!until.hasPassed()) {
             Threads.refuseIfInterrupted();
-            Reply reply = receive(Deadline.min(sendAt.remaining(), until.remaining()));
-            if (reply != null) {
-                pausedUntil.put(reply.node(), Deadline.after(SAME_NODE_AFTER_FAILURE));
+            Future<Reply> event = poll(Deadline.min(sendAt.remaining(), until.remaining()));
+            if (event != null && event != WAKE_UP) {
+                Reply reply = resultOf(event, open.remove(event));
+                pausedUntil.put(reply.node(), Deadline.after(pauseAfter(reply)));
                 sendAt = Deadline.after(Deadline.min(sendAt.remaining(), NEXT_NODE_AFTER_FAILURE));
+                isRetry = true;
                 return reply;
             }
-            if (sendAt.hasPassed()) {
+            if (sendAt.hasPassed() || (event == WAKE_UP && isHeldBack)) {
                 cancelSilentCopies();
-                turns.stream().filter(this::isIdle).findFirst().ifPresent(this::send);
-                sendAt = Deadline.after(NEXT_NODE_AFTER_SILENCE);
+                sendIfAllowed();
+                sendAt = Deadline.after(CopyBudget.SILENCE);
             }
         }
         return null;
@@ -63,7 +96,30 @@ final class Copies implements AutoCloseable {
 
     @Override
     public void close() {
+        budget.forget(waker);
         open.keySet().forEach(reply -> reply.cancel(true));
+    }
+
+    /** Only a full node's pause grows, because a long one would slow a fail-over down. */
+    private Duration pauseAfter(Reply reply) {
+        if (reply.kind() != Reply.Kind.FULL) {
+            return SAME_NODE_AFTER_FAILURE;
+        }
+        long limitMs = backOffMs.getOrDefault(reply.node(), BACK_OFF_MS_MIN);
+        backOffMs.put(reply.node(), Math.min(2 * limitMs, BACK_OFF_MS_MAX));
+        return Duration.ofMillis(ThreadLocalRandom.current().nextLong(limitMs / 2, limitMs));
+    }
+
+    private void sendIfAllowed() {
+        Optional<URI> idle = turns.stream().filter(this::isIdle).findFirst();
+        if (idle.isEmpty()) {
+            return;
+        }
+        isHeldBack = !isRetry && !budget.tryCopy(open.values(), waitsForLease, waker);
+        if (!isHeldBack) {
+            isRetry = false;
+            send(idle.get());
+        }
     }
 
     private boolean isIdle(URI node) {
@@ -75,7 +131,7 @@ final class Copies implements AutoCloseable {
     private void send(URI node) {
         turns.remove(node);
         turns.add(node);
-        open.put(finished.submit(nextCopy.apply(node)), new Copy(node, Deadline.now()));
+        open.put(requests.submit(nextCopy.apply(node)), new OpenRequest(node, Deadline.now()));
     }
 
     private void cancelSilentCopies() {
@@ -86,22 +142,23 @@ final class Copies implements AutoCloseable {
         });
     }
 
-    private Reply receive(Duration wait) {
+    private Future<Reply> poll(Duration wait) {
         try {
-            Future<Reply> reply = finished.poll(wait.toNanos(), TimeUnit.NANOSECONDS);
-            return reply == null ? null : resultOf(reply, open.remove(reply));
+            return finished.poll(wait.toNanos(), TimeUnit.NANOSECONDS);
         } catch (InterruptedException interrupt) {
             throw Threads.keepInterrupt();
         }
     }
 
-    private static Reply resultOf(Future<Reply> reply, Copy copy) throws InterruptedException {
+    private static Reply resultOf(Future<Reply> reply, OpenRequest copy) {
         try {
             return reply.get();
         } catch (ExecutionException failure) {
             return Reply.failed(copy.node(), failure.getCause(), copy.sentAt());
         } catch (CancellationException silent) {
             return Reply.failed(copy.node(), new TimeoutException("no answer"), copy.sentAt());
+        } catch (InterruptedException interrupt) {
+            throw Threads.keepInterrupt();
         }
     }
 }

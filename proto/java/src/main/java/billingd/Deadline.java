@@ -42,6 +42,10 @@ record Deadline(long nanos, long wallMs) {
         return capped(min(Duration.ofNanos(nanos - now.nanos), byWallClock));
     }
 
+    boolean isBefore(Deadline other) {
+        return nanos - other.nanos < 0;
+    }
+
     boolean hasPassed() {
         return remaining().isZero();
     }

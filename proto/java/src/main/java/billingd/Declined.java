@@ -3,7 +3,7 @@ package billingd;
 import java.time.Duration;
 
 /**
- * The provider has answered that it has not charged the customer.
+ * The provider has refused the charge without making a payment. Otherwise see {@link Failed}.
  *
  * @param code the provider's code, such as {@code insufficient_funds}
  * @param retryIn the wait, of at most 31 days. Null: a minute, doubled with each decline

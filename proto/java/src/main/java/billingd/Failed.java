@@ -7,11 +7,12 @@ import java.time.Duration;
  *
  * @param paymentId the provider's id of the payment
  * @param code the provider's code, such as {@code insufficient_funds}
- * @param retryIn the wait, of at most 31 days. Null: a day
+ * @param retryIn the wait, of at most 31 days. Null: a day, or the wait of {@link Declined} if a
+ *     {@link ChargeFunction} returns this
  * @param never no further attempt follows, and the invoice needs a person
  */
 public record Failed(String paymentId, String code, Duration retryIn, boolean never)
-        implements LookUpOutcome, PaymentNews {
+        implements PaymentStatus {
     /** A failure with the default wait. */
     public Failed(String paymentId, String code) {
         this(paymentId, code, null, false);

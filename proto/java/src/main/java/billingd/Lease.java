@@ -125,7 +125,8 @@ public final class Lease implements AutoCloseable {
         try {
             while (!waitLost(remaining().dividedBy(RENEWALS_PER_TTL))) {
                 refuseIfClosed.run();
-                Reply reply = nodes.callDespiteDenials("leases/renew", proof(granted), validUntil);
+                Timeout limit = Timeout.fixed(validUntil);
+                Reply reply = nodes.callDespiteDenials("leases/renew", proof(granted), limit);
                 synchronized (lock) {
                     if (!lost()) {
                         validUntil = deadlineOf(reply);

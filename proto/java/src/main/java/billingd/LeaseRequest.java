@@ -12,6 +12,25 @@ public final class LeaseRequest {
     private static final Duration PAUSE = Duration.ofMillis(500);
     private static final Duration RECOVER_GRANT_FOR = Duration.ofSeconds(2);
 
+    /** Notes when its first copy leaves, because any copy may be the one that gets the lease. */
+    private static final class Acquire implements Nodes.Request {
+        private final Json fields;
+        /** Null while the request waits its turn. */
+        private Deadline firstSentAt;
+
+        Acquire(Json fields) {
+            this.fields = fields;
+        }
+
+        @Override
+        public Json nextCopy() {
+            if (firstSentAt == null) {
+                firstSentAt = Deadline.now();
+            }
+            return fields;
+        }
+    }
+
     private final Nodes nodes;
     private final String id;
     private final String holder;
@@ -84,22 +103,24 @@ public final class LeaseRequest {
                 .put("ttl_ms", ttl.toMillis())
                 .put("wait_ms", wait.toMillis())
                 .put("request_id", UUID.randomUUID().toString());
-        Deadline sentAt = Deadline.now();
-        Deadline until = sentAt.plus(wait).plus(nodes.timeout());
+        Acquire acquire = new Acquire(request);
+        Timeout limit = Timeout.of(wait.plus(nodes.timeout()));
         try {
-            Json granted = nodes.call("leases/acquire", () -> request, until, wait).body();
-            Deadline validUntil = sentAt.plusUsable(ttl);
+            Json granted = nodes.call("leases/acquire", acquire, limit, wait).body();
+            Deadline validUntil = acquire.firstSentAt.plusUsable(ttl);
             // The instant of the grant is unknown, so after a wait only a renewal gives a deadline.
             while (validUntil.remaining().compareTo(ttl.dividedBy(2)) < 0) {
                 Json proof = Lease.proof(granted);
-                Reply renewed = nodes.callDespiteDenials("leases/renew", proof, until);
+                Reply renewed = nodes.callDespiteDenials("leases/renew", proof, limit);
                 validUntil = Lease.deadlineOf(renewed);
             }
             Lease lease = new Lease(nodes, granted, validUntil, onLost);
             Threads.POOL.execute(() -> lease.renewUntilEnded(refuseIfClosed));
             return lease;
         } catch (Interrupted interrupted) {
-            releaseUnseenGrant(request);
+            if (acquire.firstSentAt != null) {
+                releaseUnseenGrant(request);
+            }
             throw interrupted;
         }
     }
@@ -107,10 +128,10 @@ public final class LeaseRequest {
     /** A release needs the token, which only a repeat of the request can bring. */
     private void releaseUnseenGrant(Json request) {
         boolean mayQueue = request.number("wait_ms") > 0;
-        Deadline until = Deadline.after(mayQueue ? RECOVER_GRANT_FOR : nodes.timeout());
+        Timeout limit = Timeout.of(mayQueue ? RECOVER_GRANT_FOR : nodes.timeout());
         try {
             Threads.despiteInterrupts(() -> {
-                Reply granted = nodes.call("leases/acquire", () -> request, until, Duration.ZERO);
+                Reply granted = nodes.call("leases/acquire", () -> request, limit, Duration.ZERO);
                 return nodes.call("leases/release", Lease.proof(granted.body()));
             });
         } catch (Refused | Unavailable notGranted) {

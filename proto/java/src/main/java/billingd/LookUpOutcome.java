@@ -1,4 +1,4 @@
 package billingd;
 
 /** What the provider's search shows for an earlier attempt. */
-public sealed interface LookUpOutcome permits Charged, Pending, Failed, NoPayment {}
+public sealed interface LookUpOutcome permits PaymentStatus, NoPayment {}

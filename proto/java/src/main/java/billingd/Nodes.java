@@ -11,6 +11,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.atomic.AtomicReference;
 
 /**
@@ -35,38 +37,65 @@ final class Nodes {
     /** Null until the name is known. It never changes afterwards. */
     private final AtomicReference<String> ledger;
 
+    private final CopyBudget budget;
+    /** Each route has its own, so that no report or renewal waits behind a Begin. */
+    private final Map<String, Lane> lanes = new ConcurrentHashMap<>();
+
+    private final ScheduledExecutorService renewalTimer = Threads.timer(Lane.OPEN_CALLS_MAX);
     private volatile int answeredLast;
+    private volatile Deadline answeredAt = Deadline.now();
 
     Nodes(List<URI> endpoints, Transport transport, Duration timeout, String ledger) {
         this.endpoints = endpoints;
         this.transport = transport;
         this.timeout = timeout;
         this.ledger = new AtomicReference<>(ledger);
+        this.budget = new CopyBudget(endpoints);
     }
 
     Duration timeout() {
         return timeout;
     }
 
+    /** Renews the leases of all running charges, with a thread for each open renewal. */
+    ScheduledExecutorService renewalTimer() {
+        return renewalTimer;
+    }
+
+    Lane lane(String route) {
+        return lanes.computeIfAbsent(route, unused -> new Lane(() -> answeredAt));
+    }
+
     Json call(String route, Json body) {
-        return call(route, () -> body, Deadline.after(timeout), Duration.ZERO).body();
+        return call(route, () -> body, Timeout.of(timeout), Duration.ZERO).body();
     }
 
     /** Repeats a denied call too, because new credentials may arrive in time. */
-    Reply callDespiteDenials(String route, Json body, Deadline until) {
+    Reply callDespiteDenials(String route, Json body, Timeout limit) {
         while (true) {
             try {
-                return call(route, () -> body, until, Duration.ZERO);
+                return call(route, () -> body, limit, Duration.ZERO);
             } catch (Refused refused) {
                 if (!refused.isDenial()) {
                     throw refused;
                 }
-                Threads.sleep(Deadline.min(PAUSE_AFTER_DENIAL, until.remaining()));
-                if (until.hasPassed()) {
+                Threads.sleep(Deadline.min(PAUSE_AFTER_DENIAL, limit.deadline().remaining()));
+                if (limit.deadline().hasPassed()) {
                     throw new Unavailable(refused.getMessage());
                 }
             }
         }
+    }
+
+    /**
+     * Waits its turn in the route's lane, and then calls {@link #callNow}. A request that waits for
+     * a lease takes no place there, because it could keep that place for minutes.
+     */
+    Reply call(String route, Request request, Timeout limit, Duration wait) {
+        if (!wait.isZero()) {
+            return callNow(route, request, limit, wait);
+        }
+        return lane(route).run(limit, () -> callNow(route, request, limit, wait));
     }
 
     /**
@@ -75,28 +104,46 @@ final class Nodes {
      *
      * @param wait for how long the request asks a node to delay its answer
      */
-    Reply call(String route, Request request, Deadline until, Duration wait) {
+    Reply callNow(String route, Request request, Timeout limit, Duration wait) {
         if (ledger.get() == null && endpoints.size() > 1) {
-            ledger.compareAndSet(null, chooseLedger(until));
+            ledger.compareAndSet(null, chooseLedger(limit.deadline()));
         }
         Map<URI, Reply> replies = new HashMap<>();
-        try (Copies copies = copies(route, request, wait)) {
-            for (Reply reply = copies.next(until); reply != null; reply = copies.next(until)) {
-                if (reply.kind() == Reply.Kind.ANSWERED || reply.kind() == Reply.Kind.REFUSED) {
-                    answeredLast = endpoints.indexOf(reply.node());
-                    if (reply.kind() == Reply.Kind.REFUSED) {
+        try (Copies copies = copies(route, request, budget, wait)) {
+            while (true) {
+                Reply reply = copies.next(limit.deadline());
+                if (reply == null) {
+                    throw unavailable(replies);
+                }
+                switch (reply.kind()) {
+                    case ANSWERED -> {
+                        noteAnswer(route, reply);
+                        return reply;
+                    }
+                    case REFUSED -> {
+                        noteAnswer(route, reply);
                         throw Refused.of(reply.body());
                     }
-                    return reply;
-                }
-                if (reply.isTurnedAway()) {
-                    request.noteTurnedAway();
+                    case FULL -> {
+                        request.noteTurnedAway();
+                        // While the cluster serves other calls of this route, this one only waits
+                        // its turn.
+                        limit.restartAt(lane(route).answeredAt());
+                    }
+                    case DENIED, UNREACHABLE -> request.noteTurnedAway();
+                    case UNKNOWN -> {}
                 }
                 replies.put(reply.node(), reply);
                 refuseIfDenied(replies.values());
             }
         }
-        throw unavailable(replies);
+    }
+
+    private void noteAnswer(String route, Reply answer) {
+        answeredLast = endpoints.indexOf(answer.node());
+        answeredAt = Deadline.now();
+        lane(route).noteAnswer();
+        budget.noteAnswer(answer);
     }
 
     /**
@@ -108,7 +155,9 @@ final class Nodes {
         Map<URI, Reply> replies = new HashMap<>();
         Map<URI, String> names = new HashMap<>();
         Json anyRead = new Json().put("id", "ledger");
-        try (Copies copies = copies("leases/get", () -> anyRead, Duration.ZERO)) {
+        // This read needs several nodes anyway, so it spends none of the client's tokens.
+        CopyBudget ownBudget = new CopyBudget(endpoints);
+        try (Copies copies = copies("leases/get", () -> anyRead, ownBudget, Duration.ZERO)) {
             while (!until.hasPassed()) {
                 boolean isUnanimous = Set.copyOf(names.values()).size() == 1;
                 if (isUnanimous && (replies.size() == endpoints.size() || patience.hasPassed())) {
@@ -134,10 +183,10 @@ final class Nodes {
         throw new Unavailable(why);
     }
 
-    private Copies copies(String route, Request request, Duration wait) {
+    private Copies copies(String route, Request request, CopyBudget paidFrom, Duration wait) {
         List<URI> turns = new ArrayList<>(endpoints);
         Collections.rotate(turns, -answeredLast);
-        return new Copies(turns, timeout.dividedBy(2).plus(wait), node -> {
+        return new Copies(turns, paidFrom, timeout.dividedBy(2), wait, node -> {
             Json body = request.nextCopy();
             return () -> send(node, route, body);
         });

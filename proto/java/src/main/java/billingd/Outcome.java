@@ -5,4 +5,5 @@ package billingd;
  * because an exception there would lose a payment. The audit log keeps the texts, so put no secrets
  * in them.
  */
-public sealed interface Outcome permits Charged, Pending, Declined, NotSent, Unknown {}
+public sealed interface Outcome extends SendOutcome
+        permits Charged, Pending, Declined, NotSent, Unknown {}

@@ -21,6 +21,8 @@ record Reply(URI node, Kind kind, String ledger, Json body, String why, Deadline
         DENIED,
         /** The copy has not reached the ledger: the node is down, or has another ledger. */
         UNREACHABLE,
+        /** The node has no room for the copy, and has changed nothing. */
+        FULL,
         /** The copy may have been applied. */
         UNKNOWN
     }
@@ -34,9 +36,14 @@ record Reply(URI node, Kind kind, String ledger, Json body, String why, Deadline
         boolean isProblem = body.has("code");
         boolean isRefusal = isProblem && List.of(400, 409, 410, 413).contains(status);
         boolean isAnswer = status == 200 && !body.isEmpty();
+        boolean isFull = status == 503
+                && body.text("code").equals("unavailable")
+                && response.headers().firstValue("Retry-After").isPresent();
         Kind kind;
         if (status == 421) {
             kind = Kind.UNREACHABLE;
+        } else if (isFull) {
+            kind = Kind.FULL;
         } else if (isProblem && (status == 401 || status == 403)) {
             kind = Kind.DENIED;
         } else if (!isAnswer && !isRefusal) {

@@ -1,12 +1,14 @@
 package billingd;
 
+import java.util.Collections;
+import java.util.HashSet;
 import java.util.List;
-import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.Set;
 import java.util.concurrent.CountDownLatch;
 
 /** Stops a client's charges for a deployment, and waits for those that run. */
 final class RunningCharges {
-    /** A call of {@code chargeOnce}, or a report to the cluster. */
+    /** A call of {@code charge}, or a report to the cluster. */
     final class Work {
         /** Null for a report. */
         private final Thread caller;
@@ -27,10 +29,10 @@ final class RunningCharges {
         }
     }
 
-    private final List<Work> running = new CopyOnWriteArrayList<>();
+    private final Set<Work> running = Collections.synchronizedSet(new HashSet<>());
     private volatile boolean isStopped;
 
-    /** Check {@link #isStopped} afterwards. {@link #drain} stops first, so one sees the other. */
+    /** Check {@link #isStopped} afterwards. A drain stops first, so one sees the other. */
     Work addCall() {
         return add(Thread.currentThread());
     }
@@ -47,26 +49,30 @@ final class RunningCharges {
         return isStopped;
     }
 
+    /** Call {@link #stop} first. */
     boolean drain(Deadline until) {
-        stop();
-        if (running.stream().anyMatch(work -> work.caller == Thread.currentThread())) {
+        if (snapshot().stream().anyMatch(work -> work.caller == Thread.currentThread())) {
             Log.warn("drain would block a charge in the same thread, so it does not wait");
             return false;
         }
         // A call can add a report just before it ends.
         while (!running.isEmpty() && !until.hasPassed()) {
-            running.forEach(work -> work.await(until));
+            snapshot().forEach(work -> work.await(until));
         }
         return running.isEmpty();
     }
 
     /** Waits for the reports that have begun. Each has a time limit of its own. */
     void finishReports() {
-        for (Work work : running) {
+        for (Work work : snapshot()) {
             if (work.caller == null) {
                 work.await(Deadline.after(Deadline.FOREVER));
             }
         }
+    }
+
+    private List<Work> snapshot() {
+        return List.copyOf(running);
     }
 
     private Work add(Thread caller) {

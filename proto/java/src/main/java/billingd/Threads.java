@@ -4,19 +4,34 @@ import java.time.Duration;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import java.util.concurrent.ScheduledExecutorService;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Supplier;
 
 /** The client's threads, and waits that keep the caller's interrupt flag. */
 final class Threads {
-    /** Has a thread for each open request, charge and lease. None keeps the JVM alive. */
-    static final ExecutorService POOL = Executors.newCachedThreadPool(work -> {
+    /** Has a thread for each open request and plain lease. None keeps the JVM alive. */
+    static final ExecutorService POOL = Executors.newCachedThreadPool(Threads::daemon);
+
+    private static final long IDLE_THREAD_LIFE_S = 60;
+
+    private Threads() {}
+
+    /** A timer whose idle threads end, so that it needs no shutdown. */
+    static ScheduledExecutorService timer(int threadsMax) {
+        var timer = new ScheduledThreadPoolExecutor(threadsMax, Threads::daemon);
+        timer.setRemoveOnCancelPolicy(true);
+        timer.setKeepAliveTime(IDLE_THREAD_LIFE_S, TimeUnit.SECONDS);
+        timer.allowCoreThreadTimeOut(true);
+        return timer;
+    }
+
+    private static Thread daemon(Runnable work) {
         Thread thread = new Thread(work, "billingd");
         thread.setDaemon(true);
         return thread;
-    });
-
-    private Threads() {}
+    }
 
     static void refuseIfInterrupted() {
         if (Thread.currentThread().isInterrupted()) {

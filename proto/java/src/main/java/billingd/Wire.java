@@ -113,6 +113,11 @@ final class Wire {
         return shortened.replaceAll("\\p{Cs}", "\uFFFD");
     }
 
+    /** Returns null for an id that is missing, or that would not arrive unchanged. */
+    static String idOrNull(String id) {
+        return id != null && !id.isEmpty() && id.equals(text(id)) ? id : null;
+    }
+
     static Long unixMs(Instant at) {
         if (at == null) {
             return null;

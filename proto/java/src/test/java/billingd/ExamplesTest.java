@@ -3,85 +3,114 @@ package billingd;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import com.sun.net.httpserver.HttpExchange;
-import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
-import java.net.InetSocketAddress;
-import java.nio.charset.StandardCharsets;
 import java.nio.file.FileSystems;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
-import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.Set;
+import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
-/** Runs the monthly run, and the examples of the README and the reference. */
+/** Runs the monthly runs, and the examples of the README and the reference. */
 class ExamplesTest extends WithNode {
-    private final List<String> requests = new CopyOnWriteArrayList<>();
+    private final Provider provider = new Provider();
 
     @TempDir Path folder;
 
-    private static ProcessBuilder application(String classPath, String... arguments)
-            throws Exception {
+    ExamplesTest() throws IOException {}
+
+    @AfterEach
+    void stopProvider() {
+        provider.close();
+    }
+
+    private ProcessBuilder application(String classPath, String... arguments) {
         ProcessBuilder java = Programs.java(classPath, arguments);
         java.environment().put("BILLINGD_URLS", node.endpoint());
-        java.environment().put("BILLINGD_LEDGER", Relay.ledgerOf(node));
+        java.environment().put("BILLINGD_LEDGER", node.ledger());
+        java.environment().put("PROVIDER_URL", provider.url());
         return java;
     }
 
-    /** A provider whose answer depends on the customer's id. */
-    private void provide(HttpExchange exchange) throws IOException {
-        try (exchange) {
-            byte[] body = exchange.getRequestBody().readAllBytes();
-            Json charge = Json.parse(new String(body, StandardCharsets.UTF_8));
-            requests.add(charge.text("invoice_id") + " " + charge.number("amount_minor"));
-            String[] answer = charge.text("customer_id").split(":");
-            if (!answer[0].equals("lost")) {
-                exchange.sendResponseHeaders(Integer.parseInt(answer[0]), 0);
-                String reply = new Json().put("status", answer[1]).toString();
-                exchange.getResponseBody().write(reply.getBytes(StandardCharsets.UTF_8));
-            }
+    private String writeInvoice(String id, String line) throws IOException {
+        return Files.writeString(folder.resolve(id), line).toString();
+    }
+
+    private void awaitOutput(String... lines) throws Exception {
+        Path out = folder.resolve("out");
+        Programs.waitUntil(() -> Files.readAllLines(out).containsAll(Set.of(lines)));
+    }
+
+    private Process startRun(String classPath, String mainClass, String... files) throws Exception {
+        ProcessBuilder run = application(classPath, mainClass);
+        run.command().addAll(List.of(files));
+        return run.redirectErrorStream(true).redirectOutput(folder.resolve("out").toFile()).start();
+    }
+
+    /** The second invoice has no valid file until the first has left an idle connection. */
+    private void loseSecondReply(String classPath, String mainClass, String lastLine)
+            throws Exception {
+        String first = writeInvoice(id, "cus_1,100,EUR,1");
+        Process run = startRun(classPath, mainClass, first, writeInvoice("lost-" + id, ""));
+        try {
+            awaitOutput(id + " is paid");
+            writeInvoice("lost-" + id, "cus_2,200,EUR,1");
+            awaitOutput("lost-" + id + lastLine);
+        } finally {
+            run.destroyForcibly().waitFor();
         }
+        assertTrue(provider.hasLostOnReusedConnection);
+        assertEquals(List.of(id + " 100", "lost-" + id + " 200"), provider.charges);
+    }
+
+    @Test
+    void theMonthlyRunDoesNotResendOnAReusedConnection() throws Exception {
+        loseSecondReply(CLASS_PATH, "MonthlyRun", " needs a person");
+    }
+
+    /** `make test-kotlin` compiles the example, and runs this test. */
+    @Test
+    @Tag("kotlin")
+    void theKotlinRunDoesNotResendOnAReusedConnectionAndFindsThePayment() throws Exception {
+        loseSecondReply(System.getenv("KOTLIN_CLASS_PATH"), "shop.MonthlyRunKt", " is paid");
     }
 
     @Test
     void theMonthlyRunSendsEachInvoiceOnceAndACorrectedOneAgain() throws Exception {
-        String rows = """
-                a,200:succeeded,100,EUR,1
-                b,lost,200,EUR,1
-                c,402:insufficient_funds,300,EUR,1
-                d,404:customer_not_found,400,EUR,1
-                e,422:currency_mismatch,500,EUR,1
-                f,404:from_a_proxy,600,EUR,1
-                """;
-        Path pending = Files.writeString(folder.resolve("pending.csv"), rows);
-        HttpServer provider = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
-        provider.createContext("/charges", this::provide);
-        provider.start();
+        Process run = startRun(
+                CLASS_PATH,
+                "MonthlyRun",
+                writeInvoice("a", "200:succeeded,100,EUR,1"),
+                writeInvoice("b", "402:insufficient_funds,200,EUR,1"),
+                writeInvoice("c", "404:customer_not_found,300,EUR,1"),
+                writeInvoice("d", "422:currency_mismatch,400,EUR,1"),
+                writeInvoice("e", "404:from_a_proxy,500,EUR,1"));
         try {
-            var run = application(CLASS_PATH, "examples/MonthlyRun.java", pending.toString());
-            int port = provider.getAddress().getPort();
-            run.environment().put("PROVIDER_URL", "http://127.0.0.1:" + port);
-            assertEquals(
-                    "a PAID\nc NOT_BEFORE\nd NEEDS_PERSON\ne NEEDS_PERSON\n", Programs.run(run, 1));
-
-            Files.writeString(pending, rows
-                    .replace("404:customer_not_found,400,EUR,1", "200:succeeded,400,EUR,2")
-                    .replace("422:currency_mismatch,500,EUR,1", "200:succeeded,3700,DKK,2"));
-            client.retryOwnInvoice("d", "version-2");
-            client.retryOwnInvoice("e", "version-2");
-            assertEquals(
-                    "a PAID\nb OUTCOME_UNKNOWN\nc NOT_BEFORE\nd PAID\ne PAID\nf OUTCOME_UNKNOWN\n",
-                    Programs.run(run, 0));
+            awaitOutput("a is paid", "c needs a person", "d needs a person");
+            Programs.waitUntil(() -> provider.charges.size() == 5);
         } finally {
-            provider.stop(0);
+            run.destroy();
+            Programs.exitCode(run);
         }
+        assertEquals(ChargeReason.NOT_BEFORE, client.getOwnInvoice("b").state().reason());
+        assertEquals(ChargeReason.OUTCOME_UNKNOWN, client.getOwnInvoice("e").state().reason());
+
+        client.retryOwnInvoice("c", "version-2");
+        client.retryOwnInvoice("d", "version-2");
+        Process corrected = startRun(
+                CLASS_PATH,
+                "MonthlyRun",
+                folder.resolve("a").toString(),
+                writeInvoice("c", "200:succeeded,300,EUR,2"),
+                writeInvoice("d", "200:succeeded,3700,DKK,2"));
+        assertEquals(0, Programs.exitCode(corrected));
+        awaitOutput("a is paid", "c is paid", "d is paid");
         assertEquals(
-                List.of("a 100", "b 200", "c 300", "d 400", "e 500", "f 600", "d 400", "e 3700"),
-                requests);
-        assertTrue(client.getOwnInvoice("b").needsPerson());
+                List.of("a 100", "b 200", "c 300", "c 300", "d 3700", "d 400", "e 500"),
+                provider.charges.stream().sorted().toList());
     }
 
     @Test
@@ -121,11 +150,12 @@ class ExamplesTest extends WithNode {
         maven(shop, "org.apache.maven.plugins:maven-compiler-plugin:3.10.1:compile");
 
         String classPath = "target/classes:../target/*:/usr/share/java/gson.jar";
-        ProcessBuilder readme = application(classPath, "Shop").directory(shop.toFile());
-        String printed = Programs.run(readme, 0);
-        assertTrue(printed.matches("charging 4900 as \\w{20}\nPAID\n"), printed);
-        assertEquals("PAID\n", Programs.run(readme, 0));
-        printed = Programs.run(application(classPath, "Report").directory(shop.toFile()), 0);
+        var readme = application(classPath, "Shop", "inv-1", "lost-2").directory(shop.toFile());
+        assertEquals("inv-1 is paid\nlost-2 is paid\n", Programs.run(readme, 0));
+        assertTrue(provider.hasLostOnReusedConnection);
+        assertEquals(List.of("inv-1 4900", "lost-2 4900"), provider.charges);
+        var report = application(classPath, "Report").directory(shop.toFile());
+        String printed = Programs.run(report, 0);
         assertTrue(printed.matches("working under token \\d+\n"), printed);
     }
 

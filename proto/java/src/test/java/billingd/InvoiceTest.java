@@ -1,14 +1,18 @@
 package billingd;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
 import java.util.Map;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.api.function.Executable;
 
 /** The application changes its invoice, and resolves an unknown outcome. */
@@ -100,5 +104,13 @@ class InvoiceTest extends WithNode {
         }
         assertFails(Refused.class, "NOT_FOUND", () -> client.getOwnInvoice(id));
         assertFails(Refused.class, "TOO_LARGE", () -> client.getOwnInvoice("x".repeat(5000)));
+    }
+
+    @Test
+    void theJdksOwnFileCanTurnRetriesOnToo(@TempDir Path folder) throws Exception {
+        Path file = folder.resolve("net.properties");
+        assertFalse(PostRetries.areEnabled(PostRetries.read(file)));
+        Files.writeString(file, "jdk.httpclient.enableAllMethodRetry=true");
+        assertTrue(PostRetries.areEnabled(PostRetries.read(file)));
     }
 }

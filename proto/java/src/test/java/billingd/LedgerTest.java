@@ -75,7 +75,7 @@ class LedgerTest extends WithNode {
     void anAnswerWithoutTheNameDoesNotCount() throws Exception {
         relay.node = staging;
         relay.dropsLedgerHeader = true;
-        String ledger = Relay.ledgerOf(node);
+        String ledger = node.ledger();
         try (Client named = patient(relay.url(), node.endpoint()).ledger(ledger).build()) {
             assertTrue(chargeWith(named).isPaid());
         }

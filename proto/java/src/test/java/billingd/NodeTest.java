@@ -18,7 +18,7 @@ class NodeTest {
         try (node) {
             ChargeRequest request = WithNode.invoice("inv-1").build();
             assertTrue(node.client().chargeOnce(request, permission -> new Charged()).isPaid());
-            assertTrue(Relay.ledgerOf(node).startsWith("shop."));
+            assertTrue(node.ledger().startsWith("shop."));
         }
         assertFalse(Files.exists(node.log().getParent()));
         assertEquals(children, ProcessHandle.current().children().count());

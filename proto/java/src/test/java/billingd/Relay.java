@@ -38,11 +38,6 @@ final class Relay implements AutoCloseable {
         server.start();
     }
 
-    static String ledgerOf(Node node) throws Exception {
-        var request = HttpRequest.newBuilder(URI.create(node.endpoint() + "/v1/leases")).build();
-        return Reply.ledgerOf(HTTP.send(request, BodyHandlers.ofString()));
-    }
-
     String url() {
         return "http://127.0.0.1:" + server.getAddress().getPort();
     }

@@ -6,6 +6,10 @@ import com.google.gson.JsonParseException;
 import com.google.gson.JsonParser;
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.net.URI;
+import java.net.http.HttpClient;
+import java.net.http.HttpRequest;
+import java.net.http.HttpResponse.BodyHandlers;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -77,6 +81,25 @@ public final class Node implements AutoCloseable {
     /** The node's host and port for {@code billingctl --endpoints}. */
     public String grpcEndpoint() {
         return grpcEndpoint;
+    }
+
+    /**
+     * Asks the node for its ledger's name, for your application's own client. Like {@link #client},
+     * this does not work for a node that you have started with TLS.
+     */
+    public String ledger() {
+        HttpRequest anyRead = HttpRequest.newBuilder(URI.create(endpoint + "/v1/leases/get"))
+                .timeout(START_MAX)
+                .build();
+        return HttpClient.newBuilder()
+                .version(HttpClient.Version.HTTP_1_1)
+                .proxy(HttpClient.Builder.NO_PROXY)
+                .build()
+                .sendAsync(anyRead, BodyHandlers.discarding())
+                .join()
+                .headers()
+                .firstValue("Billing-Ledger")
+                .orElseThrow(() -> new IllegalStateException("the node names no ledger"));
     }
 
     /** A client of this node, which is closed with it. */

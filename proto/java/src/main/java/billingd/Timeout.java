@@ -1,0 +1,36 @@
+package billingd;
+
+import java.time.Duration;
+
+/** The time limit of one call. Only the caller's thread uses it. */
+final class Timeout {
+    /** Null: the deadline never moves. */
+    private final Duration length;
+
+    private Deadline deadline;
+
+    private Timeout(Duration length, Deadline deadline) {
+        this.length = length;
+        this.deadline = deadline;
+    }
+
+    /** A limit that restarts with each answer to another call, while this call waits its turn. */
+    static Timeout of(Duration length) {
+        return new Timeout(length, Deadline.after(length));
+    }
+
+    static Timeout fixed(Deadline deadline) {
+        return new Timeout(null, deadline);
+    }
+
+    Deadline deadline() {
+        return deadline;
+    }
+
+    /** Counts the time from {@code answeredAt}, unless that shortens it. */
+    void restartAt(Deadline answeredAt) {
+        if (length != null && deadline.isBefore(answeredAt.plus(length))) {
+            deadline = answeredAt.plus(length);
+        }
+    }
+}

@@ -1,0 +1,75 @@
+package billingd;
+
+import com.sun.net.httpserver.HttpExchange;
+import com.sun.net.httpserver.HttpServer;
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.Semaphore;
+
+/** A node whose timing a test controls. It refuses each Begin because the invoice is paid. */
+final class MockNode implements AutoCloseable {
+    static final String LEDGER = "mock";
+
+    private static final String PAID = """
+            {"code": "no_permission", "state": {"reason": "paid"}}""";
+
+    record Request(String route, Deadline arrivedAt) {}
+
+    /** Each request of {@link #heldRoute} takes one permit before its response. */
+    final Semaphore permits = new Semaphore(0);
+
+    volatile String heldRoute = "";
+    volatile boolean isFull;
+
+    private final List<Request> requests = new CopyOnWriteArrayList<>();
+    private final HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 500);
+
+    MockNode() throws IOException {
+        server.createContext("/", this::serve);
+        server.setExecutor(Threads.POOL);
+        server.start();
+    }
+
+    String url() {
+        return "http://127.0.0.1:" + server.getAddress().getPort();
+    }
+
+    List<Request> requests(String route) {
+        return requests.stream().filter(request -> request.route().equals(route)).toList();
+    }
+
+    /** Answers the held requests, and holds no more. */
+    void thaw() {
+        heldRoute = "";
+        permits.release(1_000_000);
+    }
+
+    @Override
+    public void close() {
+        thaw();
+        server.stop(0);
+    }
+
+    private void serve(HttpExchange exchange) throws IOException {
+        try (exchange) {
+            String path = exchange.getRequestURI().getPath();
+            String route = path.substring(path.lastIndexOf('/') + 1);
+            exchange.getRequestBody().readAllBytes();
+            requests.add(new Request(route, Deadline.now()));
+            if (route.equals(heldRoute)) {
+                permits.acquireUninterruptibly();
+            }
+            exchange.getResponseHeaders().add(Transport.LEDGER_HEADER, LEDGER);
+            if (isFull) {
+                exchange.getResponseHeaders().add("Retry-After", "1");
+                Provider.respond(exchange, 503, "{\"code\": \"unavailable\", \"detail\": \"full\"}");
+            } else if (route.equals("begin")) {
+                Provider.respond(exchange, 409, PAID);
+            } else {
+                Provider.respond(exchange, 200, "{\"lease\": null}");
+            }
+        }
+    }
+}
