@@ -56,6 +56,14 @@ check_version = [ '$(2)' = '$(VERSION)' ] || { echo '$(1) has the version $(2), 
 MAVEN := proto/java/mvn-offline --quiet --file proto/java
 GSON := /usr/share/java/gson.jar
 BUILT_JAR := proto/java/target/billingd-$(JAR_VERSION).jar
+# The Kotlin compiler, ktlint and a JDK 21, from `.ci/install --all`.
+KOTLIN := $(CURDIR)/target/tools/kotlin
+KOTLIN_LIB := $(KOTLIN)/libexec/kotlin/lib
+WITH_KOTLIN := JAVA_HOME='$(KOTLIN)/lib/jvm' PATH="$(KOTLIN)/bin:$$PATH"
+KOTLIN_FILES := proto/java/examples/MonthlyRun.kt tests/clients/adapters/Adapter.kt tests/releases/examples/Whens.kt
+KOTLIN_JARS := $(CURDIR)/$(BUILT_JAR):$(GSON):$(KOTLIN_LIB)/kotlin-stdlib.jar:$(KOTLIN_LIB)/kotlinx-coroutines-core-jvm.jar
+# The client suite's cases that need no debit, webhook or cancellation.
+KOTLIN_CASES := kill sigterm exception_ time_out look_up_lags look_up_raises late_fee two_instances reused_connection burst
 # An image's tag cannot contain the + of a local version.
 IMAGE = billingd:$(subst +,-,$(VERSION))
 # The files of a release, by the target that builds each.
@@ -82,7 +90,7 @@ RUN_OPTIMIZED_TESTS = $(CARGO) $(TEST_RUNNER) --locked --no-fail-fast $(if $(NEX
 	test-programs test-stalls test-journal test-switches test-release test-stripe-types test-upgrade test-faults \
 	test-install sim-one sim-twice sim-events sim-canary sim-binary model bench bench-cost bench-pace bench-peers bench-crowd \
 	bench-failover bench-join bench-python bench-binary peers profiled deb dist wheel npm jar client-versions image image-files release-check \
-	checksums test-clients test-typescript test-java
+	checksums test-clients test-typescript test-java test-java-21 test-kotlin
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
@@ -194,7 +202,7 @@ test-money: test-packages debug ## the part of test-rest that CI always runs: re
 test-clients: debug-product target/tools/python/installed target/clients/java/Adapter.class ## one table of cases for all five clients, on three nodes (ARGS='--client java kill' chooses)
 	$(CARGO) test --locked --workspace --test clients -- $(ARGS)
 
-test-typescript test-java: export BILLINGD_PROGRAM := $(CURDIR)/target/debug/billingd
+test-typescript test-java test-java-21 test-kotlin: export BILLINGD_PROGRAM := $(CURDIR)/target/debug/billingd
 test-typescript: debug-product proto/typescript/node_modules/.package-lock.json ## the TypeScript package: types, linter, its own tests, and its installation
 	cd proto/typescript && npm run lint && npm test
 	cd tests/releases && modules=../../proto/typescript/node_modules && \
@@ -204,6 +212,22 @@ test-typescript: debug-product proto/typescript/node_modules/.package-lock.json 
 
 test-java: debug-product ## the Java package: the compiler's warnings, its own tests, and its installation
 	$(MAVEN) test
+
+test-java-21: debug-product $(BUILT_JAR) $(KOTLIN) ## programs for the released Java client, with switches and record patterns, compile and link
+	$(WITH_KOTLIN) tests/releases/java-21 $(BUILT_JAR) $(GSON)
+
+test-kotlin: export KOTLIN_CLASS_PATH := $(CURDIR)/target/clients/kotlin.jar:$(KOTLIN_JARS)
+test-kotlin: debug-product target/clients/kotlin.jar ## the Kotlin example: its linter, a lost reply, and the client suite's kills
+	$(WITH_KOTLIN) ktlint $(KOTLIN_FILES)
+	$(MAVEN) test -Dgroups=kotlin -DexcludedGroups=
+	$(CARGO) test --locked --workspace --test clients -- --optional \
+	--program "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp '$$KOTLIN_CLASS_PATH' shop.Adapter" $(KOTLIN_CASES)
+
+target/clients/kotlin.jar: $(KOTLIN_FILES) $(BUILT_JAR) | $(KOTLIN)
+	$(WITH_KOTLIN) kotlinc -Werror -jvm-target 17 -cp '$(KOTLIN_JARS)' -d $@ $(KOTLIN_FILES)
+
+$(KOTLIN):
+	@echo 'Kotlin and the JDK 21 are missing: run `.ci/install --all`' >&2; exit 1
 
 proto/typescript/node_modules/.package-lock.json: proto/typescript/package-lock.json
 	cd proto/typescript && npm ci --no-audit --no-fund
