@@ -59,7 +59,7 @@ BUILT_JAR := proto/java/target/billingd-$(JAR_VERSION).jar
 # The Kotlin compiler, ktlint and a JDK 21, from `.ci/install --all`.
 KOTLIN := $(CURDIR)/target/tools/kotlin
 KOTLIN_LIB := $(KOTLIN)/libexec/kotlin/lib
-WITH_KOTLIN := JAVA_HOME='$(KOTLIN)/lib/jvm' PATH="$(KOTLIN)/bin:$$PATH"
+WITH_KOTLIN := CONDA_PREFIX='$(KOTLIN)' JAVA_HOME='$(KOTLIN)/lib/jvm' PATH="$(KOTLIN)/bin:$$PATH"
 KOTLIN_FILES := proto/java/examples/MonthlyRun.kt tests/clients/adapters/Adapter.kt tests/releases/examples/Whens.kt
 KOTLIN_JARS := $(CURDIR)/$(BUILT_JAR):$(GSON):$(KOTLIN_LIB)/kotlin-stdlib.jar:$(KOTLIN_LIB)/kotlinx-coroutines-core-jvm.jar
 # The client suite's cases that need no debit, webhook or cancellation.
