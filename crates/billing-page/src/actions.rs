@@ -5,7 +5,7 @@ use billing_explain::cause::Cause;
 use billing_explain::choices::{self, Confirmation, RefundRoute, Statement, choices};
 use billing_explain::decline::{self, Remedy};
 use billing_explain::facts::{ActionFacts, EntryFacts, InvoiceFacts};
-use billing_proto::v1::{ActionKind, EntryKind, InvoiceStatus, PersonReason};
+use billing_proto::v1::{ActionKind, InvoiceStatus, PersonReason};
 
 use crate::visit::{Visit, version_of};
 
