@@ -15,7 +15,10 @@ export interface ClientOptions {
   ledger?: string | undefined;
   /** The name that operators see. Give each process its own. Default: process id and host. */
   holder?: Id | undefined;
-  /** How long a call tries to reach a node. Default: 10,000. */
+  /**
+   * How long a call tries to reach a node. A call that waits for its turn fails only once no node
+   * has answered this client for so long. Default: 10,000.
+   */
   timeoutMs?: number | undefined;
   /** The path of the CA's PEM file, which switches TLS on. */
   cacert?: string | undefined;
@@ -85,6 +88,15 @@ export interface ChargeOptions {
   signal?: AbortSignal | undefined;
 }
 
+/** The options of `chargeOnce`, with a `send` that may also return `Failed`. */
+export interface ChargeRequest extends Omit<ChargeOptions, "send"> {
+  /**
+   * Sends one request to the provider, with retries and redirects off. An error or any other value
+   * than these means unknown. When it ends, no work that it has started may still send.
+   */
+  send: (permission: Permission) => Outcome | Failed | PromiseLike<Outcome | Failed>;
+}
+
 export interface NewsOptions extends CallOptions {
   /** The reference or key that the provider shows. With it, news settles an unknown outcome. */
   reference?: string | undefined;
@@ -115,6 +127,7 @@ export interface LeaseOptions {
 export class Client {
   /**
    * Connects at the first call, and only to `endpoints`. Reloads credentials whose files change.
+   * Throws on Deno and Bun, where a charge is not safe.
    *
    * @param endpoints The URL or `host:port` of each node's HTTP port, in a list or with commas.
    */
@@ -126,6 +139,8 @@ export class Client {
    * Rejects with `Refused`, `Unavailable` or `LeaseLost` instead of calling `send`, with
    * `NotReported` after it, and with any error of `send` or `lookUp`.
    */
+  chargeOnce(invoiceId: Id, options: ChargeRequest): Promise<ChargeResult>;
+  /** The same call, for subclasses and mocks that expect no `Failed` from `send`. */
   chargeOnce(invoiceId: Id, options: ChargeOptions): Promise<ChargeResult>;
   /**
    * Records what a webhook says. Any process may send it, twice, late and in any order. After an
@@ -220,7 +235,9 @@ export interface LookUp {
   readonly paymentId: string | undefined;
 }
 
-/** What `send` returns. The audit log keeps codes and details, so put no secrets in them. */
+/** A provider's payment. `send`, `lookUp` and `reportPayment` all take it. */
+export type PaymentStatus = Charged | Pending | Failed;
+/** How an attempt has ended. The audit log keeps codes and details, so put no secrets in them. */
 export type Outcome = Charged | Pending | Declined | NotSent | Unknown;
 /** What `lookUp` returns. */
 export type LookUpOutcome = Charged | Pending | Failed | NoPayment;
@@ -253,7 +270,7 @@ export interface RetryOptions {
   readonly never?: boolean | undefined;
 }
 
-/** The provider has answered that it has not charged. Default wait: a minute, which doubles. */
+/** The provider has refused, and has made no payment. Default wait: a minute, which doubles. */
 export function Declined(code: Id, options?: RetryOptions): Declined;
 export interface Declined extends RetryOptions {
   readonly kind: "declined";
@@ -276,7 +293,10 @@ export interface Unknown {
   readonly detail?: string | undefined;
 }
 
-/** A payment has failed for good. If the provider may retry it, use `Pending`. Wait: a day. */
+/**
+ * A payment has failed for good. If the provider may retry it, use `Pending`. From `send`, it is a
+ * `Declined` that names its payment, and has that wait. Otherwise the default wait is a day.
+ */
 export function Failed(paymentId: Id, code: Id, options?: RetryOptions): Failed;
 export interface Failed extends RetryOptions {
   readonly kind: "failed";
@@ -313,7 +333,17 @@ export interface Refunded {
 export interface ChargeResult {
   /** Whether the invoice is paid, by this call or earlier. */
   readonly isPaid: boolean;
-  /** The reported outcome. `undefined`: this call has got no permission. */
+  /**
+   * When to call again: in more than zero milliseconds, and in at most an hour. `undefined`: the
+   * invoice is paid or cancelled.
+   */
+  readonly callAgainInMs?: number | undefined;
+  /**
+   * billingd lists the invoice for a person, which can also happen to a paid one. `chargeOnce`
+   * always sets this. It is optional only for results that your own tests build.
+   */
+  readonly needsPerson?: boolean;
+  /** The reported outcome, with `Declined` for `Failed`. `undefined`: there was no permission. */
   readonly outcome: Outcome | undefined;
   readonly state: ChargeState;
 }

@@ -15,13 +15,19 @@ export interface TestNode {
   close(): Promise<void>;
 }
 
+/** What `startNode` returns. */
+export interface NamedTestNode extends TestNode {
+  /** The name of its ledger, for the option `ledger` of your application's own `Client`. */
+  readonly ledger: string;
+}
+
 /**
  * Starts a node in a temporary folder, on free loopback ports. The program is the one that the
  * variable `BILLINGD_PROGRAM` names, or `billingd` on the PATH.
  *
  * @param flags Further flags of the program, such as `--ledger-id=shop`.
  */
-export function startNode(...flags: string[]): Promise<TestNode>;
+export function startNode(...flags: string[]): Promise<NamedTestNode>;
 
 /** The program is missing, has exited, or has not begun to serve. */
 export class NodeNotStarted extends BillingdError {}

@@ -4,6 +4,9 @@
 // A new export, a new member of a class, and a new optional field or parameter only add facts. Any
 // other change removes one. That includes a new case of a union, which breaks an exhaustive
 // `switch`, and a new required member of an interface, which breaks its implementations.
+//
+// A function may promise an interface that extends the released one. A method may not, because that
+// breaks subclasses and mocks.
 "use strict";
 
 const { join } = require("node:path");
@@ -74,6 +77,20 @@ function printSignature(subject, signature) {
 }
 
 /**
+ * Prints the interfaces that the promised result of a function extends.
+ * @param {string} subject
+ * @param {ts.FunctionDeclaration} declaration
+ */
+function printPromisedBases(subject, { type }) {
+  if (!type || !ts.isTypeReferenceNode(type) || textOf(type.typeName) !== "Promise") return;
+  for (const promised of type.typeArguments ?? []) {
+    for (const base of checker.getTypeFromTypeNode(promised).getBaseTypes() ?? []) {
+      print(subject, `returns Promise<${checker.typeToString(base)}>`);
+    }
+  }
+}
+
+/**
  * Prints the members of a type, with those that it inherits.
  * @param {string} subject
  * @param {ts.Type} type
@@ -134,6 +151,7 @@ function printExport(symbol) {
   for (const declaration of symbol.declarations ?? []) {
     if (ts.isFunctionDeclaration(declaration)) {
       printSignature(`${name}()`, declaration);
+      printPromisedBases(`${name}()`, declaration);
     } else if (ts.isInterfaceDeclaration(declaration)) {
       printInterface(name, checker.getDeclaredTypeOfSymbol(symbol));
     } else if (ts.isClassDeclaration(declaration)) {

@@ -31,7 +31,7 @@ class Attempt {
   #namesRead = new Set();
   /**
    * This and `#mayGoOn` are right at each point at which an error can be thrown.
-   * @type {api.Outcome}
+   * @type {api.Outcome | api.Failed}
    */
   #outcome = NotSent("the call was aborted", SOON);
   /** Whether work that `send` has started may still send. */

@@ -2,7 +2,7 @@
 // an invoice that the provider has never seen would need a person.
 "use strict";
 
-const { randomUUID } = require("node:crypto");
+const { randomUUID } = require("./builtins.js").crypto;
 const { Refused, isRefusal } = require("./errors.js");
 const { Lease } = require("./lease.js");
 const { waitFor } = require("./time.js");
@@ -34,7 +34,8 @@ async function begin(charge) {
 /** @param {Charge} charge */
 async function beginOnce(charge) {
   const { nodes, signal } = charge;
-  charge.running.refuseIfStopped();
+  const stop = charge.running.stopSignal;
+  stop.throwIfAborted();
   const fields = {
     invoice_id: charge.invoiceId,
     total_minor: charge.totalMinor,
@@ -54,12 +55,13 @@ async function beginOnce(charge) {
   };
   const copies = { sent: 0, notApplied: 0 };
   const mayBeApplied = () => copies.sent - copies.notApplied;
-  const ask = () => nodes.call("charges/begin", fields, { copies, signal });
   try {
-    let { body, sentAt } = await ask();
+    let { body, sentAt } = await nodes.call("charges/begin", fields, { copies, signal, stop });
     if ("code" in body && body.state.reason === "held" && mayBeApplied() > 1) {
       // A repeat may have overtaken the first copy, which then found this request's own lease.
-      ({ body, sentAt } = await ask());
+      // That lease is running, so this call must not wait behind new charges.
+      const options = { copies, signal, lane: "repeated Begins" };
+      ({ body, sentAt } = await nodes.call("charges/begin", fields, options));
     }
     if (!("code" in body)) return { granted: body, sentAt };
     // Another copy may have got a permission whose lease or send window has ended since.

@@ -6,7 +6,7 @@ const { Attempt } = require("./attempt.js");
 const { begin } = require("./begin.js");
 const { typeName } = require("./check.js");
 const { answerFields } = require("./reports.js");
-const { stateOf } = require("./responses.js");
+const { resultOf } = require("./responses.js");
 
 /** @import * as api from "../index.js" */
 /** @import { Charge } from "./client.js" */
@@ -27,7 +27,7 @@ async function chargeOnce(charge) {
       ({ outcome, state } = await attempt(charge));
     }
   }
-  return { isPaid: state.reason === "paid", outcome, state: stateOf(state) };
+  return resultOf(outcome, state);
 }
 
 /**

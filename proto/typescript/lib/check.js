@@ -2,7 +2,7 @@
 // the type of a value, because a provider's response that is passed by mistake can hold a secret.
 "use strict";
 
-const { isDate, isGeneratorFunction } = require("node:util/types");
+const { isDate, isGeneratorFunction } = require("./builtins.js").types;
 
 /**
  * @template T

@@ -1,11 +1,11 @@
 // The client's methods, which index.d.ts documents. Each checks its arguments before it sends.
 "use strict";
 
-const { hostname } = require("node:os");
-const { isGeneratorObject } = require("node:util/types");
+const { hostname } = require("./builtins.js").os;
+const { isGeneratorObject } = require("./builtins.js").types;
 const { chargeOnce } = require("./charge.js");
 const check = require("./check.js");
-const { ClientStopped } = require("./errors.js");
+const { BillingdError, ClientStopped } = require("./errors.js");
 const { Lease, acquire } = require("./lease.js");
 const { Nodes } = require("./nodes.js");
 const { newsFields } = require("./reports.js");
@@ -79,6 +79,14 @@ function checkLogger(name, value) {
   };
 }
 
+/** Deno's `fetch` repeats a POST whose reused connection breaks, which charges a customer twice. */
+function refuseOtherRuntimes() {
+  const runtime = ["Deno", "Bun"].find((name) => name.toLowerCase() in process.versions);
+  if (runtime === undefined) return;
+  const why = "it cannot tell whether send has ended, and fetch may send a charge twice";
+  throw new BillingdError(`this client needs Node: on the runtime ${runtime}, ${why}`);
+}
+
 /** @implements {api.Client} */
 class Client {
   #nodes;
@@ -91,6 +99,7 @@ class Client {
    * @param {api.ClientOptions} [options]
    */
   constructor(endpoints, options) {
+    refuseOtherRuntimes();
     const given = check.options(options, {
       ledger: optional(check.headerValue),
       holder: optional(check.id),
@@ -108,7 +117,10 @@ class Client {
     this.#nodes = new Nodes(transport, given.ledger, given.timeoutMs ?? TIMEOUT_MS_DEFAULT);
   }
 
-  /** @type {api.Client["chargeOnce"]} */
+  /**
+   * @param {api.Id} invoiceId
+   * @param {api.ChargeRequest} options
+   */
   async chargeOnce(invoiceId, options) {
     const given = checkCharge(check.id("invoiceId", invoiceId), options, this.#holder);
     const charge = { ...given, nodes: this.#nodes, running: this.#running, warn: this.#warn };
@@ -231,7 +243,7 @@ class Client {
   }
 
   stop() {
-    this.#running.isStopped = true;
+    this.#running.stop();
   }
 
   get isStopped() {

@@ -1,9 +1,9 @@
 // A lease from its request to its release, and until when this process may rely on it.
 "use strict";
 
-const { randomUUID } = require("node:crypto");
+const { randomUUID } = require("./builtins.js").crypto;
 const { HeldByOther, LeaseLost, Unavailable, isRefusal } = require("./errors.js");
-const { Deadline, now, pause } = require("./time.js");
+const { Deadline, pause } = require("./time.js");
 
 /** @import * as api from "../index.js" */
 /** @import { Nodes } from "./nodes.js" */
@@ -52,9 +52,8 @@ async function acquire(request) {
 async function ask(request, waitMs) {
   const { nodes, id, holder, ttlMs, signal } = request;
   const fields = { id, holder, ttl_ms: ttlMs, wait_ms: waitMs, request_id: randomUUID() };
-  const askedAt = now();
-  const { body: granted } = await nodes.call("leases/acquire", fields, { waitMs, signal });
-  let deadline = new Deadline(askedAt, granted.expires_in_ms);
+  const { body: granted, turnAt } = await nodes.call("leases/acquire", fields, { waitMs, signal });
+  let deadline = new Deadline(turnAt, granted.expires_in_ms);
   // The instant of the grant is unknown, so after a wait only a renewal gives a useful deadline.
   if (deadline.remainingMs < ttlMs - ttlMs / RENEWALS_PER_TTL) {
     const { body, sentAt } = await nodes.call("leases/renew", { id, token: granted.token });
@@ -154,8 +153,12 @@ class Lease {
         await pause(Math.min(ttlMs / RENEWALS_PER_TTL, this.remainingMs / 2), signal);
         this.check();
         if (nodes.isClosed) throw new Unavailable("the client is closed");
-        const options = { timeoutMs: this.remainingMs, signal, outlastsDenial: true };
-        const { body, sentAt } = await nodes.call("leases/renew", fields, options);
+        const { body, sentAt } = await nodes.call("leases/renew", fields, {
+          timeoutMs: this.remainingMs,
+          hasFixedDeadline: true,
+          signal,
+          outlastsDenial: true,
+        });
         this.check();
         this.#deadline = new Deadline(sentAt, body.expires_in_ms);
       }

@@ -5,10 +5,10 @@
 // still wait in a queue. So the client must not report the end while code of `send` can still run.
 "use strict";
 
-const { AsyncLocalStorage, createHook } = require("node:async_hooks");
-const { channel } = require("node:diagnostics_channel");
-const timers = require("node:timers/promises");
-const { promiseHooks } = require("node:v8");
+const { AsyncLocalStorage, createHook } = require("./builtins.js").asyncHooks;
+const { channel } = require("./builtins.js").diagnostics;
+const { timers } = require("./builtins.js");
+const { promiseHooks } = require("./builtins.js").v8;
 
 /**
  * A promise, a timer or a child process, with the stack of the code that has made it.

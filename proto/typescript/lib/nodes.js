@@ -1,22 +1,28 @@
 // Sends a request to the nodes until one of the client's ledger answers.
 //
 // Every node forwards to the leader, and every request is safe to repeat. So a slow node is not
-// given up: the next node gets a copy, and the first answer counts.
+// given up: the next node may get a copy, and the first answer counts.
 "use strict";
 
+const { CopyBudget } = require("./copies.js");
 const { Unavailable } = require("./errors.js");
 const { findLedger } = require("./ledger.js");
 const { refusalOf } = require("./responses.js");
+const { Rotation } = require("./rotation.js");
 const { Semaphore } = require("./semaphore.js");
 const { now, waitFor } = require("./time.js");
 
+/** @import { Request } from "./copies.js" */
 /** @import { Instant } from "./time.js" */
 /** @import { Reply, Transport } from "./transport.js" */
 /** @import { Responses } from "./wire.js" */
 /**
  * @typedef {object} CallOptions
  * @property {number} [timeoutMs] Default: the client's.
+ * @property {boolean} [hasFixedDeadline] The time-out counts from the start, whatever happens.
  * @property {AbortSignal} [signal]
+ * @property {AbortSignal} [stop] Ends the call only while it has sent nothing.
+ * @property {string} [lane] The calls with which this one waits for its turn. Default: its route.
  * @property {number} [waitMs] How long the request asks a node to wait before it answers.
  * @property {boolean} [outlastsDenial] Go on after 401 and 403, since new credentials may arrive.
  * @property {Copies} [copies] Counts the copies of a Begin, and marks all but the first as repeats.
@@ -28,13 +34,12 @@ const { now, waitFor } = require("./time.js");
  */
 /** @typedef {Reply & { kind: Kind, sentAt: Instant }} SortedReply */
 
-const NEXT_NODE_AFTER_SILENCE_MS = 200;
-const NEXT_NODE_AFTER_FAILURE_MS = 50;
-const SAME_NODE_AFTER_FAILURE_MS = 200;
 const SAME_NODE_AFTER_SILENCE_MS_MIN = 5000;
-// Each call needs a connection of its own. With a limit for each route, a burst of new charges
+// With less time left, a call sends nothing, because its request would be applied unseen.
+const TIME_LEFT_MS_MIN = 200;
+// Each call needs a connection of its own. With a lane for each route, a burst of new charges
 // neither uses up the nodes' connections, nor makes renewals and reports wait behind it.
-const CALLS_PER_ROUTE_MAX = 32;
+const CALLS_PER_LANE_MAX = 32;
 
 /**
  * @param {Reply} reply
@@ -64,7 +69,8 @@ class Nodes {
   /** The endpoints, beginning with the one that has answered last. */
   #order;
   /** @type {Map<string, Semaphore>} */
-  #limits = new Map();
+  #lanes = new Map();
+  #budget = new CopyBudget();
   /** After `close`, calls still work, so that no report is lost. */
   isClosed = false;
 
@@ -86,67 +92,78 @@ class Nodes {
   }
 
   /**
-   * Returns the response, and when the answered copy left. Rejects with `Refused`, `Unavailable` or
-   * the signal's reason.
+   * Returns the response, when the call got its turn, and when the answered copy left. Rejects with
+   * `Refused`, `Unavailable` or a signal's reason.
    * @template {keyof Responses} Route
    * @param {Route} route
    * @param {object} fields
    * @param {CallOptions} [options]
    */
   async call(route, fields, options = {}) {
-    const { timeoutMs = this.timeoutMs, waitMs = 0, signal } = options;
-    const until = performance.now() + waitMs + timeoutMs;
+    const { timeoutMs = this.timeoutMs, waitMs = 0, signal, stop } = options;
+    const startedAt = performance.now();
+    // A call that waits for its turn fails only if the cluster has stopped answering.
+    const deadline = () =>
+      options.hasFixedDeadline || waitMs > 0
+        ? startedAt + waitMs + timeoutMs
+        : Math.max(startedAt, this.#budget.lastAnswerAt) + timeoutMs;
     signal?.throwIfAborted();
-    this.#ledger ??= await this.#findLedger(signal);
+    this.#ledger ??= await this.#findLedger(options);
     // A wait for a lease would keep its permit for minutes. The nodes limit those requests.
-    const limit = waitMs > 0 ? undefined : this.#limitOf(route);
-    if (limit && !(await limit.acquire(until - performance.now(), signal))) {
-      signal?.throwIfAborted();
-      throw new Unavailable("nothing was sent, because too many earlier calls were still waiting");
-    }
+    const lane = waitMs > 0 ? undefined : this.#laneOf(options.lane ?? route);
+    const hasTurn = !lane || (await lane.acquire(deadline, signal, stop));
     try {
-      const { body, sentAt } = await this.#firstAnswer(route, fields, this.#ledger, until, options);
-      return { body: /** @type {Responses[Route]} */ (body), sentAt };
+      signal?.throwIfAborted();
+      stop?.throwIfAborted();
+      if (!hasTurn || deadline() - performance.now() < Math.min(TIME_LEFT_MS_MIN, timeoutMs / 10)) {
+        throw new Unavailable("nothing was sent, because no node has answered in time");
+      }
+      const turnAt = now();
+      const reply = await this.#firstAnswer(route, fields, this.#ledger, deadline, options);
+      return { body: /** @type {Responses[Route]} */ (reply.body), turnAt, sentAt: reply.sentAt };
     } finally {
-      limit?.release();
+      if (hasTurn) lane?.release();
     }
   }
 
-  /** @param {AbortSignal} [signal] */
-  async #findLedger(signal) {
+  /** @param {CallOptions} options */
+  async #findLedger({ signal, stop }) {
     this.#search ??= findLedger(this.#transport, this.timeoutMs).catch((error) => {
       this.#search = undefined;
       throw error;
     });
     const search = this.#search;
-    await waitFor(search, Infinity, signal);
+    await waitFor(search, Infinity, signal, stop);
     signal?.throwIfAborted();
+    stop?.throwIfAborted();
     return search;
   }
 
-  /** @param {string} route */
-  #limitOf(route) {
-    const limit = this.#limits.get(route) ?? new Semaphore(CALLS_PER_ROUTE_MAX);
-    this.#limits.set(route, limit);
-    return limit;
+  /** @param {string} name */
+  #laneOf(name) {
+    const lane = this.#lanes.get(name) ?? new Semaphore(CALLS_PER_LANE_MAX);
+    this.#lanes.set(name, lane);
+    return lane;
   }
 
   /**
    * @param {string} route
    * @param {object} fields
    * @param {string} ledger
-   * @param {number} until
+   * @param {() => number} deadline
    * @param {CallOptions} options
    */
-  async #firstAnswer(route, fields, ledger, until, options) {
+  async #firstAnswer(route, fields, ledger, deadline, options) {
     const { endpoints } = this.#transport;
     /** @type {Map<string, SortedReply>} */
     const replies = new Map();
     /** @param {Kind} kind */
     const withKind = (kind) => [...replies.values()].filter((reply) => reply.kind === kind);
-    for await (const [endpoint, reply] of this.#replies(route, fields, ledger, until, options)) {
+    for await (const [request, reply] of this.#replies(route, fields, ledger, deadline, options)) {
+      const { endpoint } = request;
       if (reply.kind === "answered" || reply.kind === "refused") {
         this.#order = [endpoint, ...endpoints.filter((other) => other !== endpoint)];
+        this.#budget.recordAnswer(request);
         if (reply.kind === "refused") throw refusalOf(route, reply);
         return reply;
       }
@@ -161,55 +178,65 @@ class Nodes {
   }
 
   /**
-   * Sends copies to the nodes in turn, at most one to each at a time, and yields their replies.
+   * Sends the request to the nodes in turn, and yields their replies.
    * @param {string} route
    * @param {object} fields
    * @param {string} ledger
-   * @param {number} until
+   * @param {() => number} deadline
    * @param {CallOptions} options
    */
-  async *#replies(route, fields, ledger, until, { signal, copies, waitMs = 0 }) {
+  async *#replies(route, fields, ledger, deadline, { signal, stop, copies, waitMs = 0 }) {
     const ended = new AbortController();
-    const silenceMs = waitMs + Math.max(SAME_NODE_AFTER_SILENCE_MS_MIN, this.timeoutMs / 2);
-    const post = { ledger, silenceMs, signal: ended.signal };
-    const idle = this.#order.map((endpoint) => ({ endpoint, notBefore: 0 }));
-    /** @type {[string, SortedReply][]} */
+    const patienceMs = Math.max(SAME_NODE_AFTER_SILENCE_MS_MIN, this.timeoutMs / 2);
+    const post = { ledger, silenceMs: waitMs + 2 * patienceMs, signal: ended.signal };
+    const rotation = new Rotation(this.#order, this.#budget, waitMs > 0);
+    /** @type {[Request, SortedReply][]} */
     const arrived = [];
-    let sendAt = 0;
+    let until = deadline();
     let wake = () => {};
 
-    /** @param {string} endpoint */
-    const send = async (endpoint) => {
+    /** @param {Request} request */
+    const send = async (request) => {
       const copy = copies ? { ...fields, repeat: copies.sent > 0 } : fields;
       if (copies) copies.sent += 1;
+      // The connection may be dead, so the call tries another. But the cluster may only be slow, so
+      // this request stays open.
+      const timer = setTimeout(() => {
+        rotation.retry(request, false);
+        wake();
+      }, waitMs + patienceMs);
       const sentAt = now();
-      const reply = await this.#transport.post(`${endpoint}/v1/${route}`, copy, post);
+      const reply = await this.#transport.post(`${request.endpoint}/v1/${route}`, copy, post);
+      clearTimeout(timer);
       const kind = kindOf(reply, ledger);
       const isTurnedAway = reply.isUnsent || kind === "denied" || reply.status === 421;
-      if (copies && isTurnedAway) copies.notApplied += 1;
-      arrived.push([endpoint, { ...reply, kind, sentAt }]);
-      idle.push({ endpoint, notBefore: performance.now() + SAME_NODE_AFTER_FAILURE_MS });
-      sendAt = Math.min(sendAt, performance.now() + NEXT_NODE_AFTER_FAILURE_MS);
+      if (copies && (isTurnedAway || reply.isFull)) copies.notApplied += 1;
+      // A call that a full node has turned away still waits for its turn.
+      if (reply.isFull && !stop?.aborted) until = deadline();
+      arrived.push([request, { ...reply, kind, sentAt }]);
+      rotation.retry(request, reply.isFull ?? false);
       wake();
     };
-    const nextCopyAt = () => Math.max(sendAt, idle[0]?.notBefore ?? Infinity);
+    const wakeIfDue = () => {
+      if (performance.now() >= rotation.nextAt) wake();
+    };
 
+    // Waits for a lease need no budget, and each answer would have to visit all of them.
+    if (waitMs === 0) this.#budget.listeners.add(wakeIfDue);
     try {
       for (;;) {
         while (arrived.length > 0) yield* arrived.splice(0);
         signal?.throwIfAborted();
         if (performance.now() >= until) return;
-        const next = performance.now() >= nextCopyAt() && idle.shift();
-        if (next) {
-          sendAt = performance.now() + NEXT_NODE_AFTER_SILENCE_MS;
-          void send(next.endpoint);
-        }
+        const request = rotation.next();
+        if (request) void send(request);
         const woken = new Promise((resolve) => {
           wake = () => resolve(true);
         });
-        await waitFor(woken, Math.min(nextCopyAt(), until) - performance.now(), signal);
+        await waitFor(woken, Math.min(rotation.nextAt, until) - performance.now(), signal);
       }
     } finally {
+      this.#budget.listeners.delete(wakeIfDue);
       ended.abort(null);
     }
   }

@@ -2,7 +2,7 @@
 "use strict";
 
 const check = require("./check.js");
-const { Unknown } = require("./outcomes.js");
+const { Declined, Unknown } = require("./outcomes.js");
 
 /** @import * as api from "../index.js" */
 /** @typedef {(message: string) => void} Warn */
@@ -54,13 +54,13 @@ function hasKind(value, ...kinds) {
 
 /** @param {unknown} value */
 function isOutcome(value) {
-  return hasKind(value, "charged", "pending", "declined", "not_sent", "unknown");
+  return hasKind(value, "charged", "pending", "declined", "failed", "not_sent", "unknown");
 }
 
 /**
  * Returns the report of an outcome. Money may have moved, so an unusable field is only logged and
  * left out. A payment whose amount is in doubt is unknown: "49.00" may be euros or cents.
- * @param {api.Outcome} outcome
+ * @param {api.Outcome | api.Failed} outcome
  * @param {number} askedMinor
  * @param {Warn} warn
  * @returns {Report}
@@ -88,6 +88,12 @@ function reportOf(outcome, askedMinor, warn) {
   if (isAmountInDoubt) {
     const detail = `the amount of the payment ${fields.paymentId ?? "without an id"} is unclear`;
     return reportOf(Unknown(detail), askedMinor, warn);
+  }
+  if (outcome.kind === "failed") {
+    // A decline that names its payment.
+    const { kind, paymentId, code, ...retry } = outcome;
+    fields.paymentId ||= undefined;
+    return { outcome: Declined(code, retry), fields: renamed(fields) };
   }
   return { outcome, fields: renamed(fields) };
 }

@@ -20,6 +20,9 @@ const REASONS = [
   "outdated",
 ];
 
+// Nodes of version 0.7 do not say when to call again.
+const CALL_AGAIN_IN_MS_DEFAULT = 10_000;
+
 /** The HTTP codes for which the gRPC clients have another name. */
 const REFUSAL_REASONS = new Map([
   ["invalid_request", "INVALID_ARGUMENT"],
@@ -42,6 +45,22 @@ function stateOf(state) {
     paymentId: state.payment_id ?? "",
     dueMinor: state.due_minor ?? 0,
     totalMinor: state.total_minor ?? 0,
+  };
+}
+
+/**
+ * @param {api.Outcome | undefined} outcome
+ * @param {wire.State} state
+ * @returns {api.ChargeResult}
+ */
+function resultOf(outcome, state) {
+  const isFinal = state.reason === "paid" || state.reason === "cancelled";
+  return {
+    isPaid: state.reason === "paid",
+    callAgainInMs: isFinal ? undefined : state.call_again_in_ms || CALL_AGAIN_IN_MS_DEFAULT,
+    needsPerson: state.needs_person || state.reason === "needs_person",
+    outcome,
+    state: stateOf(state),
   };
 }
 
@@ -79,4 +98,4 @@ function refusalOf(route, { body = {}, summary }) {
   return new Refusal(reason, summary, state && stateOf(state));
 }
 
-module.exports = { invoiceOf, refusalOf, stateOf };
+module.exports = { invoiceOf, refusalOf, resultOf, stateOf };

@@ -1,4 +1,4 @@
-// Limits how many calls run at once. The others wait in order, each until its own time-out.
+// Limits how many calls run at once. The others wait in order, each until its own deadline.
 "use strict";
 
 const { waitFor } = require("./time.js");
@@ -7,6 +7,8 @@ class Semaphore {
   #free;
   /** @type {Set<() => void>} */
   #waiters = new Set();
+  /** A new iterator would step over all the deleted entries that the set still stores. */
+  #nextWaiter = this.#waiters.values();
 
   /** @param {number} permits */
   constructor(permits) {
@@ -14,11 +16,11 @@ class Semaphore {
   }
 
   /**
-   * False: the time or the signal has ended the wait, and the caller has no permit.
-   * @param {number} timeoutMs
-   * @param {AbortSignal} [signal]
+   * False: the deadline or a signal has ended the wait, and the caller has no permit.
+   * @param {() => number} deadline A time of `performance.now()`, which may move on meanwhile.
+   * @param {(AbortSignal | undefined)[]} signals
    */
-  async acquire(timeoutMs, signal) {
+  async acquire(deadline, ...signals) {
     if (this.#free > 0) {
       this.#free -= 1;
       return true;
@@ -28,13 +30,17 @@ class Semaphore {
       admit = () => resolve(true);
     });
     this.#waiters.add(admit);
-    await waitFor(admitted, timeoutMs, signal);
+    const mayWait = () => performance.now() < deadline() && !signals.some((one) => one?.aborted);
+    while (this.#waiters.has(admit) && mayWait()) {
+      await waitFor(admitted, deadline() - performance.now(), ...signals);
+    }
     const wasWaiting = this.#waiters.delete(admit);
     return !wasWaiting;
   }
 
   release() {
-    const [admit] = this.#waiters;
+    // An iterator that has reached the end sees no later entries, so it must never get there.
+    const admit = this.#waiters.size > 0 && this.#nextWaiter.next().value;
     if (admit) {
       this.#waiters.delete(admit);
       admit();

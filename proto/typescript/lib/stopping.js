@@ -1,7 +1,7 @@
 // Stops a client's charges for a deployment, and waits for those that run.
 "use strict";
 
-const { AsyncLocalStorage } = require("node:async_hooks");
+const { AsyncLocalStorage } = require("./builtins.js").asyncHooks;
 const { ClientStopped } = require("./errors.js");
 const { waitFor } = require("./time.js");
 
@@ -10,7 +10,9 @@ const currentCall = new AsyncLocalStorage();
 
 /** The calls of `chargeOnce` of one client, and the give-backs that outlast them. */
 class RunningCharges {
-  isStopped = false;
+  #stopped = new AbortController();
+  /** Aborts with `ClientStopped`. */
+  stopSignal = this.#stopped.signal;
   /** @type {Set<Promise<unknown>>} */
   #work = new Set();
 
@@ -19,8 +21,12 @@ class RunningCharges {
     return currentCall.getStore()?.owner === this;
   }
 
-  refuseIfStopped() {
-    if (this.isStopped) throw new ClientStopped("the client is stopped, and begins no charge");
+  get isStopped() {
+    return this.stopSignal.aborted;
+  }
+
+  stop() {
+    this.#stopped.abort(new ClientStopped("the client is stopped, and begins no charge"));
   }
 
   /**

@@ -1,10 +1,11 @@
 // Starts a real node for an application's tests. testing.d.ts documents it.
 "use strict";
 
-const { spawn } = require("node:child_process");
-const { closeSync, mkdtempSync, openSync, readFileSync, rmSync } = require("node:fs");
-const { tmpdir } = require("node:os");
-const { join } = require("node:path");
+const { spawn } = require("./builtins.js").childProcess;
+const { closeSync, mkdtempSync, openSync, readFileSync, rmSync } = require("./builtins.js").fs;
+const { tmpdir } = require("./builtins.js").os;
+const { join } = require("./builtins.js").path;
+const { http, https } = require("./builtins.js");
 const { Client } = require("./client.js");
 const { BillingdError } = require("./errors.js");
 const { pause } = require("./time.js");
@@ -39,6 +40,29 @@ function eventsIn(printed) {
   const wholeLines = printed.split("\n").slice(0, -1);
   const events = wholeLines.filter((line) => line.startsWith("{")).map((line) => JSON.parse(line));
   return new Map(events.map((event) => [event.message, event]));
+}
+
+/**
+ * Returns the ledger's whole name, of which the log has only the first part.
+ * @param {string} endpoint
+ * @param {boolean} hasTls
+ * @returns {Promise<string>}
+ */
+function ledgerAt(endpoint, hasTls) {
+  const url = `${hasTls ? "https" : "http"}://${endpoint}/v1/charges`;
+  // The node is our own child, and gets no secret, so its certificate needs no check.
+  const options = {
+    agent: false,
+    rejectUnauthorized: false,
+    signal: AbortSignal.timeout(START_MS_MAX),
+  };
+  return new Promise((resolve) => {
+    (hasTls ? https : http)
+      .get(url, options, (response) =>
+        resolve(`${response.resume().headers["billing-ledger"] ?? ""}`),
+      )
+      .on("error", () => resolve(""));
+  });
 }
 
 /** @type {typeof import("../testing.js").startNode} */
@@ -82,7 +106,8 @@ async function startNode(...flags) {
     const endpoint = events.get("serving HTTP")?.http_listen;
     const grpcEndpoint = events.get("started")?.listen;
     if (endpoint && grpcEndpoint && events.get("health")?.serving) {
-      return { endpoint, grpcEndpoint, client: new Client(endpoint), log, close };
+      const ledger = await ledgerAt(endpoint, Boolean(events.get("started")?.tls));
+      return { endpoint, grpcEndpoint, ledger, client: new Client(endpoint), log, close };
     }
     await pause(READ_LOG_EVERY_MS);
   }

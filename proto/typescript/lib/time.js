@@ -1,7 +1,7 @@
 // Deadlines and waits.
 "use strict";
 
-const timers = require("node:timers/promises");
+const { timers } = require("./builtins.js");
 
 // The margin for clocks that run differently: see docs/internals/time.md.
 const USABLE_SHARE = 0.98;
@@ -69,19 +69,19 @@ function waitsOf(signal) {
 }
 
 /**
- * Waits until the promise settles, the time is over or the signal aborts. Leaves no timer behind.
+ * Waits until the promise settles, the time is over or a signal aborts. Leaves no timer behind.
  * @param {Promise<unknown>} promise
  * @param {number} ms
- * @param {AbortSignal} [signal]
+ * @param {(AbortSignal | undefined)[]} signals
  */
-async function waitFor(promise, ms, signal) {
+async function waitFor(promise, ms, ...signals) {
   const done = new AbortController();
   const end = () => done.abort(null);
   promise.then(end, end);
-  if (signal?.aborted) return;
-  const waits = signal && waitsOf(signal).add(end);
+  if (signals.some((signal) => signal?.aborted)) return;
+  for (const signal of signals) if (signal) waitsOf(signal).add(end);
   await pause(ms, done.signal);
-  waits?.delete(end);
+  for (const signal of signals) if (signal) waitsOf(signal).delete(end);
 }
 
 module.exports = { Deadline, now, pause, waitFor };

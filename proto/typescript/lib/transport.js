@@ -2,14 +2,15 @@
 // retries, follows no redirect, and uses no proxy.
 "use strict";
 
-const { X509Certificate } = require("node:crypto");
-const { readFileSync } = require("node:fs");
-const http = require("node:http");
-const https = require("node:https");
-const { resolve } = require("node:path");
-const { createSecureContext } = require("node:tls");
+const { X509Certificate } = require("./builtins.js").crypto;
+const { readFileSync } = require("./builtins.js").fs;
+const { http, https } = require("./builtins.js");
+const { resolve } = require("./builtins.js").path;
+const { createSecureContext } = require("./builtins.js").tls;
 const check = require("./check.js");
 
+/** @import { IncomingMessage } from "node:http" */
+/** @import { Agent } from "node:https" */
 /** @import * as api from "../index.js" */
 /** @import { Problem } from "./wire.js" */
 /**
@@ -18,6 +19,7 @@ const check = require("./check.js");
  * @property {string} summary For people.
  * @property {string} [ledger]
  * @property {Problem} [body] The JSON object, if the response has one.
+ * @property {boolean} [isFull] The node has changed nothing, and asks the client to back off.
  * @property {boolean} [isUnsent] No connection was made, so the node has not got the request.
  */
 
@@ -25,6 +27,7 @@ const READ_FILES_EVERY_MS = 1000;
 const RESPONSE_LENGTH_MAX = 64 * 1024;
 // An agent's time-out closes only idle connections.
 const POOL = { keepAlive: true, timeout: 4000 };
+const FULL_CODES = ["unavailable", "too_many_waits"];
 const LOOPBACK = /^(localhost|\[::1\]|127(\.\d+){3})$/;
 
 /**
@@ -46,7 +49,7 @@ function parseEndpoints(endpoints, defaultScheme) {
 }
 
 /**
- * @param {http.IncomingMessage} response
+ * @param {IncomingMessage} response
  * @returns {Promise<Reply>}
  */
 async function readReply(response) {
@@ -59,7 +62,8 @@ async function readReply(response) {
   const body = text.startsWith("{") ? JSON.parse(text) : undefined;
   const ledger = response.headers["billing-ledger"]?.toString();
   const summary = body?.detail ?? `status ${status} ${JSON.stringify(text.slice(0, 200))}`;
-  return { status, summary, ledger, body };
+  const isFull = FULL_CODES.includes(body?.code) && "retry-after" in response.headers;
+  return { status, summary, ledger, body, isFull };
 }
 
 class Transport {
@@ -68,7 +72,7 @@ class Transport {
   #token;
   #warn;
   #plainAgent = new http.Agent(POOL);
-  /** @type {https.Agent | undefined} */
+  /** @type {Agent | undefined} */
   #tlsAgent;
   #pems = "";
   #readAt = performance.now();

@@ -13,6 +13,8 @@ export interface State {
   due_minor?: number;
   total_minor?: number;
   look_up_ticket?: string;
+  call_again_in_ms?: number;
+  needs_person?: boolean;
 }
 
 export interface Permission {

@@ -106,6 +106,24 @@ test("an invoice takes a fee, a retry, a credit note, a transfer and a refund", 
   });
 });
 
+test("the result says when to call again, and whether a person is needed", async () => {
+  /** @param {import("billingd").ChargeResult} result */
+  const advice = ({ callAgainInMs, needsPerson }) => [callAgainInMs, needsPerson];
+  assert.deepEqual(advice(await charge("advice-1", { send: () => Charged("a1") })), [
+    undefined,
+    false,
+  ]);
+  await client.reportPayment("advice-1", Charged("a second payment"));
+  assert.deepEqual(advice(await charge("advice-1")), [undefined, true]);
+  await client.cancelOwnInvoice("advice-2");
+  assert.deepEqual(advice(await charge("advice-2")), [undefined, false]);
+
+  const later = await charge("advice-3", { send: () => Declined("x", { retryInMs: 86_400_000 }) });
+  assert.deepEqual(advice(later), [3_600_000, false]);
+  const never = await charge("advice-4", { send: () => Declined("x", { never: true }) });
+  assert(never.needsPerson && Number(never.callAgainInMs) > 0);
+});
+
 test("a cancellation holds before the first charge", async () => {
   await client.cancelOwnInvoice("cancelled", { reason: "a mistake" });
   assert.equal((await charge("cancelled")).state.reason, "cancelled");

@@ -26,7 +26,7 @@ for (const role of ["charger", "reader"]) {
 }
 const token = await billingctl("token", "create", "--hashes=hashes", "--name=a", "--roles=charger");
 const cacert = "tls/ca.crt";
-const { endpoint } = await startNode(
+const { endpoint, ledger } = await startNode(
   `--cacert=${cacert}`,
   "--cert=tls/node-1.crt",
   "--key=tls/node-1.key",
@@ -64,7 +64,7 @@ test("a new certificate counts once its key has arrived", async () => {
 
 test("a token charges, and is not printed with its client", async () => {
   await assert.rejects(connect(endpoint, { cacert }).holder("b"), { reason: "UNAUTHENTICATED" });
-  const client = connect(`https://${endpoint}`, { cacert, token });
+  const client = connect(`https://${endpoint}`, { cacert, token, ledger });
   assert(await isPaidBy(client, "b"));
   assert(!inspect(client, { depth: null, showHidden: true }).includes(token.trim()));
 });

@@ -1,43 +1,14 @@
-// Installs the package outside the checkout, and runs the manual's examples there.
+// The installed package: the manual's examples, bundles, types and the test node.
 
 import assert from "node:assert/strict";
-import { cpSync, existsSync, readFileSync, writeFileSync } from "node:fs";
-import { basename, join } from "node:path";
-import { json } from "node:stream/consumers";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
 import * as billingd from "billingd";
 import { startNode } from "billingd/testing";
-import { run, serve, temporaryFolder } from "./support.mjs";
-
-const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
-// `npm test` names this package's folder in variables that the inner npm would read.
-const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^npm_/.test(name)));
-
-/** @param {string} path */
-const read = (path) => readFileSync(join(PACKAGE, path), "utf8");
-/** @param {string} page */
-const exampleIn = (page) => read(page).match(/```js\n(.*?)```/s)?.[1] ?? assert.fail("no example");
-
-/**
- * Returns the folder of a new application.
- * @param {string} source
- */
-async function install(source) {
-  const clone = temporaryFolder();
-  cpSync(PACKAGE, clone, { recursive: true, filter: (path) => basename(path) !== "node_modules" });
-  const packed =
-    source === "folder"
-      ? ""
-      : (await run("npm", ["pack", "--offline"], { cwd: clone, env })).stdout;
-  const cwd = temporaryFolder();
-  writeFileSync(join(cwd, "package.json"), "{}");
-  await run("npm", ["install", "--offline", "--no-audit", join(clone, packed.trim())], {
-    cwd,
-    env,
-  });
-  return cwd;
-}
+import { build } from "esbuild";
+import { env, exampleIn, install, PACKAGE, read, readmeCharges } from "./application.mjs";
+import { billingctl, run, temporaryFolder } from "./support.mjs";
 
 for (const source of ["folder", "packed file"]) {
   test(`the installed ${source}`, async (t) => {
@@ -46,39 +17,46 @@ for (const source of ["folder", "packed file"]) {
      * @param {string} file
      * @param {string} code
      */
-    const output = async (file, code, variables = {}) => {
+    const output = async (file, code) => {
       writeFileSync(join(cwd, file), code);
-      return (await run(process.execPath, [file], { cwd, env: { ...env, ...variables } })).stdout;
+      return (await run(process.execPath, [file], { cwd, env })).stdout;
     };
 
-    await t.test("charges once with the README's example", async (t) => {
-      const node = await startNode();
-      t.after(node.close);
+    await t.test("charges once with the README's example", async () => {
       const losesReply = source === "folder";
-      /** @type {{ reference: string, amount_minor: number }[]} */
-      const books = [];
-      const provider = await serve(async (request, response) => {
-        if (request.method === "GET") {
-          const payments = books.filter(({ reference }) => request.url?.endsWith(`=${reference}`));
-          return response.end(JSON.stringify({ payments }));
-        }
-        books.push({ ...Object(await json(request)), id: "pay_1", status: "succeeded" });
-        return losesReply ? response.destroy() : response.end(JSON.stringify(books.at(-1)));
-      });
-      const { headers } = await fetch(`http://${node.endpoint}/v1/charges`);
-      const variables = {
-        BILLINGD_URLS: node.endpoint,
-        BILLINGD_LEDGER: headers.get("billing-ledger"),
-        PROVIDER_URL: provider,
-      };
-      const charge = () => output("charge.mjs", exampleIn("README.md"), variables);
-      if (losesReply) await assert.rejects(charge(), /fetch failed/);
-      assert.deepEqual([await charge(), await charge()], ["true paid\n", "true paid\n"]);
-      assert.deepEqual(
-        books.map((payment) => payment.amount_minor),
-        [4900],
-      );
+      const { stdout, stderr, charges } = await readmeCharges(cwd, [process.execPath], losesReply);
+      assert.equal(stdout, "true paid\n".repeat(3));
+      assert.equal(/fetch failed/.test(stderr), losesReply);
+      assert.deepEqual(charges, ["inv-60: 4900", "inv-61: 4900"]);
     });
+
+    for (const [format, bundle] of /** @type {const} */ ([
+      ["esm", "bundle.mjs"],
+      ["cjs", "bundle.cjs"],
+    ])) {
+      await t.test(`charges in a bundle of the format ${format}`, async () => {
+        writeFileSync(
+          join(cwd, "app.mjs"),
+          `import { Charged, Client } from "billingd";
+          import { startNode } from "billingd/testing";
+          const invoice = { totalMinor: 4900, currency: "EUR", customerId: "cus_42" };
+          startNode()
+            .then(({ endpoint, ledger }) => new Client(endpoint, { ledger }))
+            .then((client) => client.chargeOnce("inv-1", { ...invoice, send: () => Charged() }))
+            .then(({ isPaid }) => console.log(isPaid));`,
+        );
+        // The bundle's folder has no node_modules.
+        const outfile = join(temporaryFolder(), bundle);
+        await build({
+          entryPoints: [join(cwd, "app.mjs")],
+          bundle: true,
+          platform: "node",
+          format,
+          outfile,
+        });
+        assert.equal((await run(process.execPath, [outfile])).stdout, "true\n");
+      });
+    }
 
     await t.test("holds a lease with the reference's example", async () => {
       const code = exampleIn("../../docs/reference/typescript.md");
@@ -111,7 +89,8 @@ for (const source of ["folder", "packed file"]) {
       const tools = join(PACKAGE, "node_modules");
       const flags = "--strict --noEmit --skipLibCheck --module node16 --types node".split(" ");
       const args = [...flags, "--typeRoots", join(tools, "@types"), "charge.mts", "wrong.cts"];
-      await run(join(tools, ".bin/tsc"), args, { cwd });
+      // The example is JavaScript, whose parameters have no types.
+      await run(join(tools, ".bin/tsc"), [...args, "--noImplicitAny", "false"], { cwd });
     });
   });
 }
@@ -120,6 +99,13 @@ test("the package exports what index.d.ts declares", () => {
   const declared = read("index.d.ts").match(/(?<=^export (class|function) )\w+/gm);
   const exported = Object.keys(billingd).filter((name) => /^[A-Z]/.test(name));
   assert.deepEqual(exported, declared?.sort());
+});
+
+test("a test node tells the name of its ledger", async (t) => {
+  const node = await startNode("--ledger-id=shop");
+  t.after(node.close);
+  const status = await billingctl(`--endpoints=${node.grpcEndpoint}`, "cluster", "status");
+  assert.equal(node.ledger, status.match(/^ledger name +(shop\S+)/m)?.[1]);
 });
 
 test("a test node says why it has not started, and leaves no folder", async () => {

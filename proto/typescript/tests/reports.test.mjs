@@ -7,11 +7,11 @@ import { EventEmitter, once } from "node:events";
 import { get } from "node:http";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Charged, Declined, NotSent, Pending, Unknown } from "billingd";
+import { Charged, Declined, Failed, NotSent, Pending, Unknown } from "billingd";
 import { startNode } from "billingd/testing";
 import { connect, DEBT, proxy, run, serve, wrong } from "./support.mjs";
 
-/** @typedef {import("billingd").ChargeOptions["send"]} Send */
+/** @typedef {import("billingd").ChargeRequest["send"]} Send */
 
 const node = await startNode();
 /** @type {Map<string | undefined, Record<string, unknown>>} */
@@ -157,7 +157,13 @@ test("a queued job cannot use the permission after a decline", async () => {
 
 test("after an abort, only a payment counts", async () => {
   const outcomes = [];
-  for (const outcome of [Charged("a1"), Pending("a2"), Declined("x"), NotSent()]) {
+  for (const outcome of [
+    Charged("a1"),
+    Pending("a2"),
+    Declined("x"),
+    Failed("a3", "x"),
+    NotSent(),
+  ]) {
     const controller = new AbortController();
     const send = () => {
       controller.abort();
@@ -166,7 +172,35 @@ test("after an abort, only a payment counts", async () => {
     const report = await reportAfter(send, controller.signal);
     outcomes.push(`${report.outcome} ${report.function_ended}`);
   }
-  assert.deepEqual(outcomes, ["charged true", "pending true", "unknown false", "unknown false"]);
+  assert.deepEqual(outcomes, ["charged true", "pending true", ...Array(3).fill("unknown false")]);
+});
+
+test("Failed is reported as Declined is, and names its payment", async () => {
+  const leaves = () => void queued().then(wrong);
+  for (const options of [undefined, { retryInMs: 5000 }, { never: true }]) {
+    for (const prepare of [() => {}, leaves]) {
+      const reportOf = async (/** @type {import("billingd").Declined | Failed} */ outcome) => {
+        const { key, token, ...fields } = await reportAfter(() => {
+          prepare();
+          return outcome;
+        });
+        return fields;
+      };
+      const declined = await reportOf(Declined("no_funds", options));
+      assert.equal(declined.function_ended, prepare !== leaves);
+      const id = randomUUID();
+      assert.deepEqual(await reportOf(Failed(id, "no_funds", options)), {
+        ...declined,
+        payment_id: id,
+      });
+      for (const unusable of [undefined, "", {}]) {
+        assert.deepEqual(await reportOf(Failed(wrong(unusable), "no_funds", options)), declined);
+      }
+    }
+  }
+  const send = () => Failed("f1", "no_funds", { never: true });
+  const { outcome } = await client.chargeOnce("failed", { ...DEBT, send });
+  assert.deepEqual(outcome, Declined("no_funds", { never: true }));
 });
 
 test("an error's text stays out of the audit log", async () => {

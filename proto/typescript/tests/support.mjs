@@ -57,7 +57,7 @@ export async function until(condition) {
  * @param {import("node:http").RequestListener} listener
  */
 export async function serve(listener) {
-  const server = createServer(listener).listen(0, "127.0.0.1");
+  const server = createServer({ keepAliveTimeout: PATIENCE_MS }, listener).listen(0, "127.0.0.1");
   await once(server, "listening");
   server.unref().on("connection", (socket) => socket.unref());
   return `http://127.0.0.1:${Object(server.address()).port}`;

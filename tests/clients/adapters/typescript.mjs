@@ -1,5 +1,6 @@
 // The suite's application for the TypeScript client. It has no retries and no rules of its own.
 
+import { setMaxListeners } from "node:events";
 import { createInterface } from "node:readline";
 import * as billingd from "../../../proto/typescript/lib/index.js";
 
@@ -11,13 +12,16 @@ let cancellation = new AbortController();
 async function callProvider(path, request = {}) {
   const stop = new AbortController();
   const timer = setTimeout(() => stop.abort(), Number(env.PROVIDER_TIMEOUT_MS));
-  cancellation.signal.addEventListener("abort", () => stop.abort());
+  const cancel = () => stop.abort();
+  const { signal } = cancellation;
+  signal.addEventListener("abort", cancel);
   try {
     const response = await fetch(env.PROVIDER_URL + path, { ...request, signal: stop.signal });
     if (![200, 402].includes(response.status)) throw new Error(`status ${response.status}`);
     return { isDeclined: response.status === 402, body: await response.json() };
   } finally {
     clearTimeout(timer);
+    signal.removeEventListener("abort", cancel);
   }
 }
 
@@ -31,8 +35,7 @@ function statusOf({ status, id, amountMinor }) {
   }[status];
 }
 
-async function charge(invoiceId, totalMinor, version) {
-  cancellation = new AbortController();
+async function chargeOnce(invoiceId, totalMinor, version) {
   const result = await client.chargeOnce(invoiceId, {
     totalMinor: Number(totalMinor),
     currency: "EUR",
@@ -57,12 +60,29 @@ async function charge(invoiceId, totalMinor, version) {
       return body.payments.length === 0 ? billingd.NoPayment() : statusOf(body.payments[0]);
     },
   });
-  return result.state;
+  return result.state.reason;
 }
 
-function news(invoiceId, status, id, reference, amountMinor, atUnixMs) {
+function charge(invoiceId, totalMinor, version) {
+  cancellation = new AbortController();
+  return chargeOnce(invoiceId, totalMinor, version);
+}
+
+async function burst(prefix, count, totalMinor) {
+  cancellation = new AbortController();
+  setMaxListeners(Number(count) + 1, cancellation.signal);
+  const ids = Array.from({ length: Number(count) }, (_, number) => `${prefix}-${number}`);
+  const ends = await Promise.all(ids.map((id) => chargeOnce(id, totalMinor, 1).catch(String)));
+  for (const [number, end] of ends.entries()) {
+    if (end !== "paid") console.error(`${ids[number]}: ${end}`);
+  }
+  return `paid ${ends.filter((end) => end === "paid").length}`;
+}
+
+async function news(invoiceId, status, id, reference, amountMinor, atUnixMs) {
   const payment = statusOf({ status, id, amountMinor: Number(amountMinor) });
-  return client.reportPayment(invoiceId, payment, { reference, at: new Date(Number(atUnixMs)) });
+  const options = { reference, at: new Date(Number(atUnixMs)) };
+  return (await client.reportPayment(invoiceId, payment, options)).reason;
 }
 
 async function stop() {
@@ -76,9 +96,9 @@ for await (const line of createInterface({ input: process.stdin })) {
   if (command === "cancel") {
     cancellation.abort();
   } else {
-    const run = { charge, news }[command];
+    const run = { burst, charge, news }[command];
     run(...words).then(
-      (state) => console.log(state.reason),
+      (answer) => console.log(answer),
       (error) => console.log(`error ${JSON.stringify(String(error))}`),
     );
   }

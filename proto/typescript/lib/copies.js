@@ -1,0 +1,67 @@
+// Decides when a call may send a copy of its request to a further node, because a node is silent.
+//
+// Every node forwards to the same leader, so copies only add to the work of a slow cluster. They
+// therefore have a budget, like the retries of gRPC. But a frozen node must not hold calls up, so a
+// copy is free once another node has overtaken the silent one.
+"use strict";
+
+/**
+ * A request to one node. `sentAt` is a time of `performance.now()`.
+ * @typedef {{ endpoint: string, sentAt: number }} Request
+ */
+
+const COPY_AFTER_SILENCE_MS = 200;
+const COPIES_MAX = 10;
+const COPIES_PER_ANSWER = 0.1;
+const ONE_COPY_EVERY_MS = 500;
+
+/** The budget of one client, and what the client has heard from each node. */
+class CopyBudget {
+  /** When the budget was empty, had it only grown with time since. */
+  #emptyAt = -Infinity;
+  /** @type {Map<string, number>} */
+  #answeredAt = new Map();
+  /** When the newest of all answered requests left. */
+  #newestAnsweredSentAt = -Infinity;
+  /**
+   * The open calls, each of which checks after an answer whether it may send now.
+   * @type {Set<() => void>}
+   */
+  listeners = new Set();
+
+  /** When the budget has a whole copy. */
+  get nextCopyAt() {
+    return this.#emptyAt + ONE_COPY_EVERY_MS;
+  }
+
+  spend() {
+    const emptyAtIfFull = performance.now() - COPIES_MAX * ONE_COPY_EVERY_MS;
+    this.#emptyAt = Math.max(this.#emptyAt, emptyAtIfFull) + ONE_COPY_EVERY_MS;
+  }
+
+  /** When the cluster last answered this client. */
+  get lastAnswerAt() {
+    return Math.max(-Infinity, ...this.#answeredAt.values());
+  }
+
+  /** @param {Request} request */
+  recordAnswer({ endpoint, sentAt }) {
+    this.#emptyAt -= COPIES_PER_ANSWER * ONE_COPY_EVERY_MS;
+    this.#answeredAt.set(endpoint, performance.now());
+    this.#newestAnsweredSentAt = Math.max(this.#newestAnsweredSentAt, sentAt);
+    for (const listener of this.listeners) listener();
+  }
+
+  /**
+   * Whether another node has answered a much later request, and this request's node has answered
+   * nothing since that one left. The nodes of a slow cluster answer in order, so none is overtaken.
+   * @param {Request} request
+   */
+  isOvertaken({ endpoint, sentAt }) {
+    const laterSentAt = this.#newestAnsweredSentAt;
+    const answeredAt = this.#answeredAt.get(endpoint) ?? -Infinity;
+    return laterSentAt >= sentAt + COPY_AFTER_SILENCE_MS && answeredAt < laterSentAt;
+  }
+}
+
+module.exports = { COPY_AFTER_SILENCE_MS, CopyBudget };

@@ -1,0 +1,93 @@
+// Decides which node one call asks next, and when. Sends nothing itself.
+"use strict";
+
+const { COPY_AFTER_SILENCE_MS } = require("./copies.js");
+
+/** @import { CopyBudget, Request } from "./copies.js" */
+
+const NEXT_NODE_AFTER_FAILURE_MS = 50;
+const SAME_NODE_AFTER_FAILURE_MS = 200;
+// Nodes of version 0.7 also say `Retry-After` during an election. So the pause begins below the
+// usual one, and exceeds it only after the time that an election takes.
+const BACK_OFF_MS_FIRST = 50;
+const BACK_OFF_MS_MAX = 2000;
+
+class Rotation {
+  #budget;
+  /** The nodes without an open request, in the order in which the call asks them. */
+  #idle;
+  /** @type {Set<Request>} */
+  #open = new Set();
+  /** The first request, and one more for each copy that the budget has paid. */
+  #openMax;
+  #sendAt = 0;
+  /**
+   * The next pause for each node that has said that it is full.
+   * @type {Map<string, number>}
+   */
+  #backOffMs = new Map();
+
+  /**
+   * @param {string[]} endpoints
+   * @param {CopyBudget} budget
+   * @param {boolean} waitsAtNode Silence is then normal, so copies must not empty the budget. The
+   *   nodes limit such requests themselves.
+   */
+  constructor(endpoints, budget, waitsAtNode) {
+    this.#budget = budget;
+    this.#idle = endpoints.map((endpoint) => ({ endpoint, notBefore: 0 }));
+    this.#openMax = waitsAtNode ? endpoints.length : 1;
+  }
+
+  /** When the next request may leave. An answer to another call can bring that forward. */
+  get nextAt() {
+    const at = Math.max(this.#sendAt, this.#idle[0]?.notBefore ?? Infinity);
+    return this.#needsBudget() ? Math.max(at, this.#budget.nextCopyAt) : at;
+  }
+
+  /** Returns the request to send now, if one is due. */
+  next() {
+    const sentAt = performance.now();
+    const node = sentAt >= this.nextAt && this.#idle.shift();
+    if (!node) return undefined;
+    if (this.#needsBudget()) {
+      this.#budget.spend();
+      this.#openMax += 1;
+    }
+    const request = { endpoint: node.endpoint, sentAt };
+    this.#open.add(request);
+    this.#sendAt = sentAt + COPY_AFTER_SILENCE_MS;
+    return request;
+  }
+
+  /**
+   * Replaces a request that has failed. A second report of the same request changes nothing.
+   * @param {Request} request
+   * @param {boolean} isFull The node has said so.
+   */
+  retry(request, isFull) {
+    if (!this.#open.delete(request)) return;
+    const { endpoint } = request;
+    const pauseMs = isFull ? this.#backOff(endpoint) : SAME_NODE_AFTER_FAILURE_MS;
+    this.#idle.push({ endpoint, notBefore: performance.now() + pauseMs });
+    this.#idle.sort((one, other) => one.notBefore - other.notBefore);
+    this.#sendAt = Math.min(this.#sendAt, performance.now() + NEXT_NODE_AFTER_FAILURE_MS);
+  }
+
+  /**
+   * Doubles the pause. The jitter keeps a crowd of clients from returning together.
+   * @param {string} endpoint
+   */
+  #backOff(endpoint) {
+    const pauseMs = this.#backOffMs.get(endpoint) ?? BACK_OFF_MS_FIRST;
+    this.#backOffMs.set(endpoint, Math.min(2 * pauseMs, BACK_OFF_MS_MAX));
+    return Math.max(SAME_NODE_AFTER_FAILURE_MS, pauseMs * (0.5 + Math.random() / 2));
+  }
+
+  #needsBudget() {
+    const awaited = [...this.#open].filter((request) => !this.#budget.isOvertaken(request));
+    return awaited.length >= this.#openMax;
+  }
+}
+
+module.exports = { Rotation };

@@ -1,0 +1,225 @@
+// Many calls at once, at mock nodes that are slow, frozen or full. tests/clients has real bursts.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Charged, ClientStopped, Unavailable } from "billingd";
+import { CopyBudget } from "../lib/copies.js";
+import { Rotation } from "../lib/rotation.js";
+import { connect, DEBT, mustNotSend, serve, until } from "./support.mjs";
+
+const ledger = "shop.1";
+const LANE = 32;
+const PERMISSION = {
+  key: "key",
+  reference: "reference",
+  token: "1",
+  amount_minor: 4900,
+  send_within_ms: 60_000,
+  expires_in_ms: 60_000,
+};
+const never = () => new Promise(() => {});
+
+/**
+ * Starts a node that permits every charge. It answers once `before` has ended, with the status 503
+ * if that returns "full".
+ * @param {(route: string) => unknown} before
+ * @param {object} [permission] Its answer to a Begin.
+ */
+async function mockNode(before, permission = PERMISSION) {
+  /** @type {string[]} */
+  const routes = [];
+  const url = await serve(async (request, response) => {
+    const route = request.url?.split("/").at(-1) ?? "";
+    routes.push(route);
+    response.setHeader("billing-ledger", ledger);
+    if ((await before(route)) === "full") {
+      response.writeHead(503, { "retry-after": "1" }).end('{"code":"unavailable"}');
+    } else {
+      response.end(JSON.stringify(route === "begin" ? permission : { state: { reason: "paid" } }));
+    }
+  });
+  /** @param {string} route */
+  const count = (route) => routes.filter((one) => one === route).length;
+  return { url, count };
+}
+
+/**
+ * @param {import("billingd").Client} client
+ * @param {number} count
+ * @param {Partial<import("billingd").ChargeOptions>} [options]
+ */
+function charges(client, count, options) {
+  const terms = { ...DEBT, send: () => Charged(), ...options };
+  return Array.from({ length: count }, (_, id) => client.chargeOnce(id, terms));
+}
+
+/**
+ * Replaces the monotonic clock, and returns a function that moves it on.
+ * @param {import("node:test").TestContext} t
+ */
+function mockClock(t) {
+  let ms = 1_000_000;
+  t.mock.method(performance, "now", () => ms);
+  return (stepMs = 0) => {
+    ms += stepMs;
+  };
+}
+
+/** @param {CopyBudget} budget */
+function openCalls(budget) {
+  const calls = Array.from({ length: LANE }, () => new Rotation(["a", "b", "c"], budget, false));
+  return () => calls.flatMap((call) => call.next() ?? []);
+}
+
+test("the budget has ten copies, and gains one in 500 ms or with ten answers", (t) => {
+  const pass = mockClock(t);
+  const budget = new CopyBudget();
+  const send = openCalls(budget);
+  const first = send();
+  assert.equal(first.length, LANE);
+  pass(199);
+  assert.equal(send().length, 0);
+  pass(1);
+  assert.equal(send().length, 10);
+  pass(499);
+  assert.equal(send().length, 0);
+  pass(1);
+  assert.equal(send().length, 1);
+  for (const request of first.slice(0, 20)) budget.recordAnswer(request);
+  assert.equal(send().length, 2);
+  pass(3_600_000);
+  assert.equal(send().length, 10);
+});
+
+test("copies are free once a node is overtaken, also if it has answered before it froze", (t) => {
+  const pass = mockClock(t);
+  const budget = new CopyBudget();
+  const send = openCalls(budget);
+  const [first] = send();
+  pass(5);
+  budget.recordAnswer(first ?? assert.fail());
+  pass(195);
+  const [copy] = send();
+  pass(5);
+  budget.recordAnswer(copy ?? assert.fail());
+  assert.equal(send().length, LANE - 10);
+});
+
+test("a call backs off from a full node, and not from one that has failed", (t) => {
+  const pass = mockClock(t);
+  t.mock.method(Math, "random", () => 1);
+  /** @param {boolean} isFull */
+  const pauses = (isFull) => {
+    const call = new Rotation(["a"], new CopyBudget(), false);
+    return Array.from({ length: 8 }, () => {
+      call.retry(call.next() ?? assert.fail(), isFull);
+      const pauseMs = call.nextAt - performance.now();
+      pass(pauseMs);
+      return pauseMs;
+    });
+  };
+  assert.deepEqual(pauses(true), [200, 200, 200, 400, 800, 1600, 2000, 2000]);
+  assert.deepEqual(pauses(false), Array(8).fill(200));
+});
+
+test("a node that is down makes no copy free", (t) => {
+  const pass = mockClock(t);
+  const budget = new CopyBudget();
+  for (let copies = 0; copies < 10; copies += 1) budget.spend();
+  const call = new Rotation(["down", "slow", "c"], budget, false);
+  call.retry(call.next() ?? assert.fail(), false);
+  pass(50);
+  assert.equal(call.next()?.endpoint, "slow");
+  pass(449);
+  assert.equal(call.next(), undefined);
+});
+
+test("a frozen node costs a full lane less than the budget would", async () => {
+  const [frozen, healthy] = [await mockNode(never), await mockNode(() => {})];
+  const client = connect([frozen.url, healthy.url], { ledger });
+  const startedAt = performance.now();
+  await Promise.all(charges(client, LANE));
+  // The budget alone would need more than 8 s for the copies.
+  assert(performance.now() - startedAt < 7000);
+});
+
+test("a long wait for a turn fails no call, and uses up no send window", async () => {
+  const node = await mockNode(() => sleep(600), { ...PERMISSION, send_within_ms: 5000 });
+  const client = connect(node.url, { ledger, timeoutMs: 5000 });
+  let sent = 0;
+  const send = () => Charged(++sent);
+  await Promise.all(charges(client, 10 * LANE, { send }));
+  assert.equal(sent, 10 * LANE);
+});
+
+test("a call outlasts a full node while the cluster answers others", async () => {
+  const freeAt = performance.now() + 4000;
+  const node = await mockNode((route) => route === "begin" && performance.now() < freeAt && "full");
+  const client = connect(node.url, { ledger, timeoutMs: 3500 });
+  let isDone = false;
+  const charged = Promise.all(charges(client, 1)).finally(() => {
+    isDone = true;
+  });
+  while (!isDone) await client.reportPayment(1, Charged("p")).then(() => sleep(100));
+  await charged;
+  assert(node.count("begin") <= 10);
+});
+
+test("a full node has granted nothing, so nothing is given back", async () => {
+  const refusal = { code: "no_permission", state: { reason: "not_before" } };
+  let requests = 0;
+  const node = await mockNode(() => ++requests <= 2 && "full", refusal);
+  await Promise.all(charges(connect(node.url, { ledger }), 1));
+  assert.deepEqual([node.count("begin"), node.count("give-back")], [3, 0]);
+});
+
+test("a dead cluster costs one time-out, and the waiting calls are not sent", async () => {
+  const node = await mockNode(never);
+  const client = connect(node.url, { ledger, timeoutMs: 1000 });
+  const startedAt = performance.now();
+  const calls = Array.from({ length: 30 * LANE }, (_, id) => client.holder(id));
+  const errors = await Promise.all(calls.map((call) => call.catch((error) => error)));
+  assert(errors.every((error) => error instanceof Unavailable));
+  assert(errors.some((error) => /nothing was sent/.test(error.message)));
+  assert(performance.now() - startedAt < 15_000);
+});
+
+test("a signal or a stop ends the wait, and other routes do not wait behind Begins", async () => {
+  let answer = () => {};
+  const answered = new Promise((resolve) => {
+    answer = () => resolve(true);
+  });
+  const node = await mockNode((route) => route === "begin" && answered);
+  const client = connect(node.url, { ledger });
+  const open = charges(client, LANE, { send: mustNotSend });
+  const controller = new AbortController();
+  const cancelled = charges(client, 100, { signal: controller.signal });
+  const stopped = charges(client, 100);
+  await until(() => node.count("begin") === LANE);
+  await client.reportCharged("key", "p");
+  controller.abort();
+  await Promise.all(cancelled.map((call) => assert.rejects(call, { name: "AbortError" })));
+  client.stop();
+  await Promise.all(stopped.map((call) => assert.rejects(call, ClientStopped)));
+  answer();
+  for (const { outcome } of await Promise.all(open)) assert.equal(outcome?.kind, "not_sent");
+  assert.deepEqual([node.count("begin"), node.count("give-back")], [LANE, 0]);
+});
+
+test("a node of version 0.7 gets default advice", async () => {
+  const expected = {
+    paid: [undefined, false],
+    cancelled: [undefined, false],
+    pending: [10_000, false],
+    needs_person: [10_000, true],
+  };
+  for (const [reason, advice] of Object.entries(expected)) {
+    const url = await serve((_, response) => {
+      const refusal = { code: "no_permission", state: { reason } };
+      response.writeHead(409, { "billing-ledger": ledger }).end(JSON.stringify(refusal));
+    });
+    const [result] = await Promise.all(charges(connect(url, { ledger }), 1));
+    assert.deepEqual([result?.callAgainInMs, result?.needsPerson], advice);
+  }
+});

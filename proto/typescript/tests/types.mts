@@ -1,0 +1,54 @@
+// Programs that must compile. `npm run lint` checks them, and nothing runs them.
+
+import * as billingd from "billingd";
+import { startNode, type TestNode } from "billingd/testing";
+
+declare const client: billingd.Client;
+declare const permission: billingd.Permission;
+declare const state: billingd.ChargeState;
+declare const invoice: Omit<billingd.ChargeOptions, "send">;
+
+// One mapping serves `send`, the look-up and news.
+declare function statusOf(payment: unknown): billingd.PaymentStatus;
+await client.chargeOnce(1, { ...invoice, send: async () => statusOf(1), lookUp: statusOf });
+await client.reportPayment(1, statusOf(1));
+// @ts-expect-error: Only a look-up can find no payment.
+await client.chargeOnce(1, { ...invoice, send: billingd.NoPayment });
+
+export const ledger: string = (await startNode()).ledger;
+
+// The rest is written for version 0.7.
+
+export function exhaustive(outcome: billingd.Outcome): number {
+  switch (outcome.kind) {
+    case "charged":
+    case "pending":
+      return 1;
+    case "declined":
+    case "not_sent":
+    case "unknown":
+      return 0;
+  }
+}
+
+async function fake(_: billingd.Id, options: billingd.ChargeOptions) {
+  const outcome = await options.send(permission);
+  return { isPaid: exhaustive(outcome) === 1, outcome, state };
+}
+
+export const mock: Pick<billingd.Client, "chargeOnce"> = { chargeOnce: fake };
+export const result: billingd.ChargeResult = await fake(1, {
+  ...invoice,
+  send: () => billingd.Charged(),
+});
+
+// This is how the mocks of Jest and Vitest get their types.
+export const spy = (...args: Parameters<billingd.Client["chargeOnce"]>) => fake(...args);
+
+export class Subclass extends billingd.Client {
+  override chargeOnce(id: billingd.Id, options: billingd.ChargeOptions) {
+    return id === 0 ? fake(id, options) : super.chargeOnce(id, options);
+  }
+}
+
+export const node: TestNode = { endpoint: "", grpcEndpoint: "", client, log: "", async close() {} };
