@@ -41,7 +41,11 @@ def function_facts(subject: str, function: Callable[..., object]) -> Iterator[Fa
         name = parameter.name
         if name == "self" or parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
             continue
-        yield subject, f"{name}: {type_name(parameter.annotation)}"
+        annotation = type_name(parameter.annotation)
+        yield subject, f"{name}: {annotation}"
+        if name == "send":
+            # A function that returns only some members of the union fits the parameter too.
+            yield subject, f"{name}: {annotation.replace('Outcome | Failed', 'Outcome')}"
         if parameter.kind != parameter.KEYWORD_ONLY:
             yield subject, f"{name} at position {position}"
         if parameter.kind != parameter.POSITIONAL_ONLY:

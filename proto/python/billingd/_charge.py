@@ -1,9 +1,9 @@
 """An own charge from its Begin to its Finish: see docs/internals/own-charge.md.
 
-A charge has a thread to itself for all its calls. The program waits for the permission, runs the
-user's function, and leaves the outcome to that thread. So a cancelled task, Ctrl-C and a blocked
-event loop cannot cut a call short. A lost lease does not stop the function, because its request may
-be on its way, and its outcome still counts.
+Once it has its turn, a charge has a thread to itself for all its calls. The program waits for the
+permission, runs the user's function, and leaves the outcome to that thread. So a cancelled task,
+Ctrl-C and a blocked event loop cannot cut a call short. A lost lease does not stop the function,
+because its request may be on its way, and its outcome still counts.
 """
 
 import asyncio
@@ -20,11 +20,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, NamedTuple, TypeVar
 
-from ._errors import NotReported, Refused, Unavailable
+from ._errors import ClientStopped, NotReported, Refused, Unavailable
 from ._flag import CANCELLED_WAIT_S, Flag
+from ._lanes import Turn
 from ._lease import Lease, usable
-from ._leftovers import has_ended, has_running_call
+from ._leftovers import Leftovers
 from ._messages import CLASSES
+from ._news import Failed, as_decline
 from ._nodes import DENIALS, SAME_NODE_AFTER_DENIAL_S, Nodes, Stopped, needs_upgrade
 from ._outcomes import (
     Charged,
@@ -32,7 +34,6 @@ from ._outcomes import (
     ChargeResult,
     ChargeState,
     NotSent,
-    Outcome,
     Pending,
     Permission,
     Unknown,
@@ -110,6 +111,7 @@ class Charge:
         self._request = request
         self._nodes = request.nodes
         self._pid = os.getpid()
+        self._turn = Turn(self._nodes.lanes.begins, now() + request.timeout)
         self._request_id = b""
         self._copies_sent = 0
         # A copy of the request may have got a permission that has not reached this process.
@@ -138,6 +140,8 @@ class Charge:
         try:
             try:
                 self._start()
+                self._turn.wait(self._request.running.is_ending)
+                self._check_turn()
                 self._answered.wait()
                 answer = self._checked_answer()
                 if isinstance(answer, _Refusal):
@@ -161,6 +165,8 @@ class Charge:
         try:
             try:
                 self._start()
+                await self._turn.wait_async(self._request.running.is_ending)
+                self._check_turn()
                 await self._answered.wait_async()
                 answer = self._checked_answer()
                 if isinstance(answer, _Refusal):
@@ -184,19 +190,23 @@ class Charge:
         return self._result()
 
     def _send(self, send: Callable[[Permission], object], given: Permission) -> None:
+        leftovers = Leftovers(given)
+        leftovers.start()
         self._may_go_on = True
         self._returned = _INTERRUPTED
         try:
             self._returned = send(given)
         except Exception as error:
-            self._may_go_on = not has_ended(given, error)
+            self._may_go_on = not leftovers.has_ended(error)
             raise
         drop_later_work(self._returned)
-        self._may_go_on = not has_ended(given, self._returned)
-        self._check_not_sent(given)
+        self._may_go_on = not leftovers.has_ended(self._returned)
+        self._check_not_sent(leftovers)
 
     async def _send_async(self, send: Callable[[Permission], object], given: Permission) -> None:
         cancellations = _cancellations()
+        leftovers = Leftovers(given)
+        leftovers.start()
         self._may_go_on = True
         self._returned = _INTERRUPTED
         try:
@@ -204,34 +214,52 @@ class Charge:
                 returned = send(given)
                 self._returned = await returned if inspect.isawaitable(returned) else returned
         except Exception as error:
-            self._may_go_on = _cancellations() > cancellations or not has_ended(given, error)
+            self._may_go_on = _cancellations() > cancellations or not leftovers.has_ended(error)
             raise
         drop_later_work(self._returned)
         is_cancelled = _cancellations() > cancellations
-        self._may_go_on = is_cancelled or not has_ended(given, self._returned)
-        was_cut_short = is_cancelled or (groups.has_failed and self._may_go_on)
+        self._may_go_on = is_cancelled or not leftovers.has_ended(self._returned)
+        was_cut_short = is_cancelled or (groups.has_failed and leftovers.is_in_use(self._returned))
         if was_cut_short and not isinstance(self._returned, Charged | Pending):
             # The function has caught a cancellation, or a group has cancelled one of its tasks. A
             # thread that either has awaited may still send.
             self._returned = Unknown("the function was cancelled")
-        self._check_not_sent(given)
+        self._check_not_sent(leftovers)
 
-    def _check_not_sent(self, given: Permission) -> None:
+    def _check_not_sent(self, leftovers: Leftovers) -> None:
         """`NotSent` frees the invoice, so it does not count while other work may send. `Declined`
         does, because it says that the provider has answered the request."""
-        given._end()  # A job that starts after this check must find `may_send` false.
-        if isinstance(self._returned, NotSent) and has_running_call(given):
+        # A job that starts after this check must find `may_send` false.
+        leftovers.permission._end()
+        if isinstance(self._returned, NotSent) and leftovers.has_running_call(self._returned):
             self._may_go_on = True
             self._returned = Unknown("the function has left work that may send")
 
     def _start(self) -> None:
-        self._request.running.refuse_if_stopped()
+        self._request.running.refuse_if_ending()
         prepare_green_threads()
         _running.add(self)
+        self._turn.join(self._start_thread)
+
+    def _start_thread(self) -> bool:
+        """Runs in any thread once the charge has its turn. False: the caller gets an error."""
         try:
+            self._request.running.refuse_if_ending()
             self._request.threads.run(f"charge {self._request.begin.invoice_id}", self._run)
+            return True
         except RuntimeError as error:
-            raise Unavailable(f"nothing was sent: {error}") from error
+            self._answer = Unavailable(f"nothing was sent: {error}")
+        except (ClientStopped, ValueError) as error:  # ValueError: the client is closed.
+            self._answer = error
+        self._answered.set()
+        return False
+
+    def _check_turn(self) -> None:
+        try:
+            self._turn.check()
+        except Unavailable:
+            self._request.running.refuse_if_ending()
+            raise
 
     def _checked_answer(self) -> Permission | _Refusal:
         if isinstance(self._answer, Exception):
@@ -262,6 +290,7 @@ class Charge:
         if self._has_thread:
             self._request.running.add_thread(self._finished)
         else:
+            self._turn.leave()
             _running.discard(self)
 
     def _can_wait(self) -> bool:
@@ -291,6 +320,7 @@ class Charge:
             # would wait for the calls of a thread that `_leave` has missed.
             self._has_thread = True
             if self._left.is_set():
+                self._turn.leave()
                 return
             try:
                 answer = self._begin()
@@ -302,12 +332,11 @@ class Charge:
                 self._answered.set()
                 if isinstance(answer, Permission):
                     try:
-                        self._renew_until_left(answer)
+                        self._renew_until_left(answer.token)
                     finally:
                         self._left.wait()
                         if os.getpid() == self._pid:
-                            outcome = outcome_of(self._returned, answer.amount_minor)
-                            self._reported = self._report(answer, outcome)
+                            self._reported = self._report(answer, self._returned)
             if self._may_hide_permission:
                 self._take_back()
         finally:
@@ -318,21 +347,26 @@ class Charge:
 
     def _begin(self) -> Permission | _Refusal:
         reissues = 0
-        while True:
-            self._request_id = os.urandom(16)
-            self._copies_sent = 0
-            try:
-                return self._begin_once()
-            except Refused as refused:
-                is_used_up = refused.reason == "LEASE_ENDED" and not self._request.lease
-                must_stop = self._left.is_set() or self._may_hide_permission
-                if not is_used_up or reissues == _REISSUES_MAX or must_stop:
-                    raise
-            reissues += 1
-
-    def _begin_once(self) -> Permission | _Refusal:
+        until = self._turn.until
         try:
-            answer = self._ask(now() + self._request.timeout)
+            while True:
+                self._request_id = os.urandom(16)
+                self._copies_sent = 0
+                try:
+                    return self._begin_once(until)
+                except Refused as refused:
+                    is_used_up = refused.reason == "LEASE_ENDED" and not self._request.lease
+                    must_stop = self._left.is_set() or self._may_hide_permission
+                    if not is_used_up or reissues == _REISSUES_MAX or must_stop:
+                        raise
+                reissues += 1
+                until = now() + self._request.timeout
+        finally:
+            self._turn.leave()
+
+    def _begin_once(self, until: float) -> Permission | _Refusal:
+        try:
+            answer = self._ask(until)
         except Refused as refused:
             if refused.reason not in DENIALS and (refusal := self._after_refusal()):
                 return refusal
@@ -372,6 +406,7 @@ class Charge:
         response, sent_at = self._nodes.call_with("Begin", self._next_copy, until)
         if response.refusal.reason == ChargeReason.HELD.value and self._copies_sent > 1:
             # A repeat may have overtaken the first copy, which then found this request's own lease.
+            until = max(until, now() + self._request.timeout)
             response, sent_at = self._nodes.call_with("Begin", self._next_copy, until)
         if not response.HasField("permission"):
             return _Refusal(state_from_wire(response.refusal), response.refusal.look_up_ticket)
@@ -399,7 +434,8 @@ class Charge:
             if self._even_if_closed(lambda: self._give_back(until)):
                 return
             # An older cluster takes back only a permission that a repeat gets.
-            answer = self._even_if_closed(lambda: self._ask(until))
+            with self._nodes.turn("GiveBack", until) as deadline:
+                answer = self._even_if_closed(lambda: self._ask(deadline))
         except (Refused, RuntimeError):  # RuntimeError: this is a forked child.
             return
         except Unavailable as error:
@@ -409,18 +445,17 @@ class Charge:
         if isinstance(answer, Permission):
             self._report(answer, _NOT_STARTED)
 
-    def _renew_until_left(self, permission: Permission) -> None:
+    def _renew_until_left(self, token: int) -> None:
         """Renews the lease with the TTL that it has, until the function ends or the cluster
-        refuses."""
-        fields = {"invoice_id": self._request.begin.invoice_id, "token": permission.token}
+        refuses. It takes no permission, because `Leftovers` counts the references to that."""
+        invoice_id = self._request.begin.invoice_id
         while os.getpid() == self._pid:
             pause = max((self._lease_until - now()) / _RENEWALS_PER_TTL, _RENEWAL_PAUSE_S_MIN)
             if self._left.wait(pause):
                 return
-            sent_at = now()
-            until = sent_at + self._request.timeout
+            until = now() + self._request.timeout
             try:
-                lease = self._nodes.call("RenewLease", until, self._left, **fields).lease
+                lease, sent_at = self._nodes.renew(invoice_id, token, until, self._left)
                 self._lease_until = sent_at + usable(lease.expires_in_ms / 1000)
             except (Stopped, ValueError):  # ValueError: the client is closed.
                 return
@@ -436,18 +471,24 @@ class Charge:
         if lease and not lease.lost:
             lease._end("the report of its charge has ended it", is_loss=False)
 
-    def _report(self, permission: Permission, outcome: Outcome) -> ChargeResult | NotReported:
+    def _report(self, permission: Permission, returned: object) -> ChargeResult | NotReported:
         request = self._request
+        failed_payment = None
+        if isinstance(returned, Failed):
+            failed_payment = returned.payment_id
+            returned = as_decline(returned)
+        outcome = outcome_of(returned, permission.amount_minor)
         self._end_callers_lease()
         self._check_name(permission)
         until = now() + request.report_for
         try:
+            fields = outcome_to_wire(outcome, failed_payment)
             with suppress(Unavailable):
                 first_until = min(until, now() + request.timeout)
-                return ChargeResult(outcome, self._finish(permission, outcome, first_until))
+                return ChargeResult(outcome, self._finish(permission, fields, first_until))
             # If the process is killed meanwhile, this line is all that is left of the outcome.
             _log.warning("no node has taken %r for attempt %s yet", outcome, permission.key)
-            return ChargeResult(outcome, self._finish(permission, outcome, until))
+            return ChargeResult(outcome, self._finish(permission, fields, until))
         except Exception as error:  # noqa: BLE001, the caller must get the key and the outcome.
             failure = NotReported(permission.key, outcome, str(error))
             failure.__cause__ = error
@@ -466,9 +507,9 @@ class Charge:
             )
             _log.warning(message, permission._key)
 
-    def _finish(self, permission: Permission, outcome: Outcome, until: float) -> ChargeState:
+    def _finish(self, permission: Permission, outcome: dict[str, Any], until: float) -> ChargeState:
         """Repeats a denied report, because new credentials may arrive in time."""
-        fields = {"key": permission.key, "token": permission.token, **outcome_to_wire(outcome)}
+        fields = {"key": permission.key, "token": permission.token, **outcome}
         fields["function_ended"] = not self._may_go_on
         while True:
             self._refuse_child()

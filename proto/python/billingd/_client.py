@@ -15,7 +15,7 @@ from ._invoices import OwnInvoice, checked_version, entry_to_wire, invoice_from_
 from ._lease import Lease, Request, default_holder, finish_releases
 from ._look_up import LookUp, LookUpOutcome, charge, charge_async
 from ._messages import CLASSES
-from ._news import PaymentNews, news_to_wire, required_id
+from ._news import Failed, PaymentNews, news_to_wire, required_id
 from ._nodes import Nodes
 from ._outcomes import (
     Charged,
@@ -67,7 +67,8 @@ class Client:
         cacert: the CA's PEM file, which switches TLS on. `cert` and `key` identify this client.
         token: a bearer token. Without TLS, all endpoints must be loopback addresses.
         token_file: a file with that token.
-        timeout: for how many seconds a call is retried, such as an acquire or a release.
+        timeout: for how many seconds a call is retried, such as an acquire or a release. A call
+            that waits for its turn counts them from the cluster's last answer to this client.
         ledger: the name that `billingctl cluster status` shows. Set it in production: the client
             then uses no node of another ledger. Default: own charges stay with the ledger that
             answers first.
@@ -83,7 +84,7 @@ class Client:
     def stop(self) -> None:
         """Lets no further `send` start: `charge_once` raises `ClientStopped` from now on. Running
         charges, news and leases go on. Returns at once, so a signal handler may call it."""
-        self._running.is_stopped = True
+        self._running.stop()
 
     @property
     def is_stopped(self) -> bool:
@@ -107,6 +108,7 @@ class Client:
         A lease that is still held is lost at its next renewal. A charge whose function still runs
         loses its lease too, and its outcome is reported all the same.
         """
+        self._running.is_ending.set()
         finish_reports(self._nodes)
         finish_releases(self._nodes)
         self._nodes.close()
@@ -131,7 +133,7 @@ class Client:
         total_minor: int,
         currency: str,
         customer_id: str,
-        send: Callable[[Permission], Outcome],
+        send: Callable[[Permission], Outcome | Failed],
         amount_minor: int | None = None,
         holder: str | None = None,
         ttl: float | None = None,
@@ -148,10 +150,14 @@ class Client:
         number of processes may call this for the same invoice.
 
         `send` must send one request to the provider, with its library's retries off, and return
-        `Charged`, `Pending`, `Declined`, `NotSent` or `Unknown`. Any other value and any exception
-        mean unknown, and the exception propagates. Without `keys_honoured`, no process then charges
-        the invoice until news, a look-up or a person has said what happened. When `send` returns,
-        no task or thread that it has started may still send.
+        `Charged`, `Pending` or `Failed` for a payment, or else `Declined`, `NotSent` or `Unknown`.
+        Any other value and any exception mean unknown, and the exception propagates. Without
+        `keys_honoured`, no process then charges the invoice until news, a look-up or a person has
+        said what happened. When `send` returns, no task or thread that it has started may still
+        send.
+
+        Call again after the result's `call_again_in`, until that is `None`. In a burst, the call
+        waits for its turn while the cluster answers other calls of this client.
 
         total_minor: the whole invoice in the currency's minor unit, such as cents.
         amount_minor: what to charge, if less than the total is due. It must be what is due.
@@ -210,7 +216,7 @@ class Client:
         total_minor: int,
         currency: str,
         customer_id: str,
-        send: Callable[[Permission], Awaitable[Outcome]],
+        send: Callable[[Permission], Awaitable[Outcome | Failed]],
         amount_minor: int | None = None,
         holder: str | None = None,
         ttl: float | None = None,

@@ -106,7 +106,7 @@ class Lease:
         self._loop: asyncio.AbstractEventLoop | None = None
         # The id of the request that the cluster may have granted.
         self._request_id: bytes | None = None
-        # When the request that last granted or renewed the lease was first sent.
+        # When the request that last granted or renewed the lease was sent, or an earlier time.
         self._sent_at = math.inf
         # Why the lease is no longer valid, and whether that is a loss. A release is none.
         self._why = ""
@@ -319,8 +319,7 @@ class Lease:
         )
         # The instant of the grant is unknown, so after a wait only a renewal gives a deadline.
         if now() - sent_at > request.ttl / _RENEWALS_PER_TTL:
-            sent_at = now()
-            self._renew(sent_at + request.timeout)
+            sent_at = self._renew(now() + request.timeout)
         self._sent_at = sent_at
 
     def _hold(self) -> None:
@@ -339,13 +338,12 @@ class Lease:
                 self._is_loss = True
                 self._call_on_lost()
 
-    def _renew(self, until: float) -> None:
-        """Repeats a denied renewal, because new credentials may arrive in time."""
-        fields = {"invoice_id": self.invoice_id, "token": self.token}
+    def _renew(self, until: float) -> float:
+        """Returns when the answered request left. Repeats a denied renewal, because new credentials
+        may arrive in time."""
         while True:
             try:
-                self._request.nodes.call("RenewLease", until, self._stop, **fields)
-                return
+                return self._request.nodes.renew(self.invoice_id, self.token, until, self._stop)[1]
             except Refused as refused:
                 if refused.reason not in DENIALS or now() + SAME_NODE_AFTER_DENIAL_S >= until:
                     raise
@@ -354,9 +352,8 @@ class Lease:
     def _renew_until_ended(self) -> None:
         ttl = self._request.ttl
         while not self.wait_lost(self._sent_at + ttl / _RENEWALS_PER_TTL - now()):
-            sent_at = now()
             try:
-                self._renew(self._deadline)
+                sent_at = self._renew(self._deadline)
             except Stopped:
                 return
             except Unavailable as error:
@@ -367,8 +364,9 @@ class Lease:
                 if self._end(str(refused), is_loss=True):
                     until = min(self._deadline, now() + ttl * _READ_ENDING_SHARE)
                     self._is_loss = self._read_ending(until) is not Ending.SETTLED
-            if not self.lost:
-                self._sent_at = sent_at
+            else:
+                if not self.lost:
+                    self._sent_at = sent_at
 
     def _release(self) -> bool:
         """Ends what the request was granted, and makes the cluster refuse late copies of it.

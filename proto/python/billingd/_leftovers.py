@@ -6,17 +6,20 @@ person must confirm its end.
 """
 
 import asyncio
+import gc
 import inspect
 import multiprocessing
 import queue
 import subprocess
 import sys
 import traceback
-from collections.abc import Callable, Iterator
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
 from concurrent import futures
 from types import FrameType
 
-from ._outcomes import Charged, Outcome, Pending, Permission
+from ._news import Failed
+from ._outcomes import Charged, Declined, Outcome, Pending, Permission
 from ._runtime import running_loop
 
 # The errors of a wait that was given up. A socket raises the same `TimeoutError` as a future.
@@ -36,21 +39,78 @@ _DICT_DEPTH_MAX = 3
 _DICT_LENGTH_MAX = 64
 
 
-def has_ended(permission: Permission, result: object) -> bool:
-    """`result` is what the function has returned or raised. Call this in its thread or task."""
-    if isinstance(result, Exception):
-        return not any(map(_has_given_up, _chain(result))) and not _is_in_use(permission)
-    if isinstance(result, Charged | Pending):
-        return True  # The provider has answered the request.
-    # Another outcome may follow a time-out that the function has caught. Any other value may stand
-    # for work that goes on, as a future does.
-    return isinstance(result, Outcome) and not _is_in_use(permission)
+class Leftovers:
+    """Watches one run of the function. Use it only in the function's thread or task.
+
+    `result` is always what the function has returned or raised.
+    """
+
+    def __init__(self, permission: Permission) -> None:
+        self.permission = permission
+        self._names = [name for name in (permission._key, permission._reference) if name]
+        self._references_before: dict[int, int] = {}
+
+    def start(self) -> None:
+        """Call it just before the function. The constructor would also count its own argument."""
+        self._references_before = self._references()
+
+    def has_ended(self, result: object) -> bool:
+        if isinstance(result, Exception):
+            return not any(map(_has_given_up, _chain(result))) and not self.is_in_use(result)
+        if isinstance(result, Charged | Pending):
+            return True  # The provider has answered the request.
+        if isinstance(result, Declined | Failed) and not self.permission.continued:
+            # This decline ends its attempt, so a needless "no" costs nothing, and saves the search.
+            return not self._is_kept(result)
+        # Another outcome may follow a time-out that the function has caught. Any other value may
+        # stand for work that goes on, as a future does.
+        return isinstance(result, Outcome | Failed) and not self.is_in_use(result)
+
+    def is_in_use(self, result: object) -> bool:
+        """Whether another thread or task has the permission, its key or its reference in a
+        variable."""
+        return self._is_kept(result) and self._is_held(_variables)
+
+    def has_running_call(self, result: object) -> bool:
+        """As `is_in_use`, but only for arguments and closures, because an idle worker keeps its
+        last job in a variable."""
+        return self._is_kept(result) and self._is_held(_arguments)
+
+    def _references(self) -> dict[int, int]:
+        return {id(value): sys.getrefcount(value) for value in (self.permission, *self._names)}
+
+    def _is_kept(self, result: object) -> bool:
+        """Whether anything but the result has got a new reference to the permission or a name.
+        Usually nothing has, and then we need not search all threads and tasks."""
+        owned = _references_within(_chain(result) if isinstance(result, Exception) else [result])
+        return any(
+            count - owned[value] != self._references_before[value]
+            for value, count in self._references().items()
+        )
+
+    def _is_held(self, values_of: Callable[[FrameType], list[object]]) -> bool:
+        wanted = set(self._references_before)
+        for stack in _stacks():
+            # That leaves out this caller, the callers for other invoices, and the charges' threads.
+            if any(_module(frame) == f"{__package__}._charge" for frame in stack):
+                continue
+            for frame in stack:
+                if any(_contains(value, wanted, _DICT_DEPTH_MAX) for value in values_of(frame)):
+                    return True
+        return False
 
 
-def has_running_call(permission: Permission) -> bool:
-    """Whether another thread or task is still in a call that was given the permission, its key or
-    its reference. Other variables do not count, because an idle worker keeps its last job in one."""
-    return _is_held(permission, _arguments)
+def _references_within(roots: Iterable[object]) -> Counter[int]:
+    """Counts, by id, the references from the roots and from all that only they keep alive, such as
+    the frames of an exception's traceback and the request in their variables."""
+    counts: Counter[int] = Counter()
+    owners = list(roots)
+    while owners:
+        counts.update(map(id, gc.get_referents(*owners)))
+        found = {id(value): value for value in gc.get_referents(*owners)}
+        # `found` and the argument of `getrefcount` are two further references.
+        owners = [found[key] for key in found if sys.getrefcount(found[key]) == counts[key] + 2]
+    return counts
 
 
 def _chain(error: BaseException) -> Iterator[BaseException]:
@@ -79,23 +139,6 @@ def _has_given_up(error: BaseException) -> bool:
     # Only a `TimeoutError` can also come from the function itself, or from a provider's library.
     has_waited = not isinstance(error, TimeoutError) or bool(packages & _WAITERS)
     return has_waited and not packages & _NETWORK
-
-
-def _is_in_use(permission: Permission) -> bool:
-    """Whether another thread or task has the permission, its key or its reference in a variable."""
-    return _is_held(permission, _variables)
-
-
-def _is_held(permission: Permission, values_of: Callable[[FrameType], list[object]]) -> bool:
-    wanted = {id(value) for value in (permission, permission._key, permission._reference) if value}
-    for stack in _stacks():
-        # That leaves out this caller, the callers for other invoices, and the charges' own threads.
-        if any(_module(frame) == f"{__package__}._charge" for frame in stack):
-            continue
-        for frame in stack:
-            if any(_contains(value, wanted, _DICT_DEPTH_MAX) for value in values_of(frame)):
-                return True
-    return False
 
 
 def _variables(frame: FrameType) -> list[object]:

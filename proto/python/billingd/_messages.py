@@ -105,6 +105,8 @@ _MESSAGES: dict[str, dict[str, tuple[int, Any]]] = {
         "reference": (8, _STRING),
         "look_up_ticket": (9, _STRING),
         "total_minor": (10, _INT64),
+        "call_again_in_ms": (11, _UINT64),
+        "needs_person": (12, _BOOL),
     },
     "FinishRequest": {
         "key": (1, _STRING),
@@ -118,7 +120,12 @@ _MESSAGES: dict[str, dict[str, tuple[int, Any]]] = {
         "function_ended": (9, _BOOL),
     },
     "Charged": {"payment_id": (1, _STRING), "amount_minor": (2, _INT64)},
-    "Declined": {"code": (1, _STRING), "retry_in_ms": (2, _UINT64), "never": (3, _BOOL)},
+    "Declined": {
+        "code": (1, _STRING),
+        "retry_in_ms": (2, _UINT64),
+        "never": (3, _BOOL),
+        "payment_id": (4, _STRING),
+    },
     "NotSent": {"detail": (1, _STRING), "retry_in_ms": (2, _UINT64)},
     "Unknown": {"detail": (1, _STRING)},
     "NotCharged": {"stopped_holder": (1, _STRING), "evidence": (2, _STRING)},

@@ -4,7 +4,7 @@ from dataclasses import KW_ONLY, dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from ._outcomes import Charged, Pending, checked_amount, wait_ms, wire_text
+from ._outcomes import Charged, Declined, Pending, checked_amount, wait_ms, wire_text
 from ._values import checked_flag, checked_id
 
 _EPOCH = datetime.fromtimestamp(0, UTC)
@@ -19,7 +19,8 @@ class Failed:
     """The provider's code, such as `insufficient_funds`."""
     _: KW_ONLY
     retry_in: float | timedelta | None = None
-    """Seconds until the next attempt. `None`: a day."""
+    """Seconds until the next attempt. `None`: from `send` as for `Declined`, and otherwise a
+    day."""
     never: bool = False
     """No further attempt follows, and the invoice needs a person."""
 
@@ -51,7 +52,16 @@ class Refunded:
     """What has gone back."""
 
 
+# What `send`, a look-up and `Client.report_payment` all accept.
+PaymentStatus = Charged | Pending | Failed
 PaymentNews = Charged | Pending | Failed | Returned | Refunded
+
+
+def as_decline(failed: Failed) -> Declined:
+    """The outcome of a `send` that has returned this failure."""
+    wait = failed.retry_in
+    seconds = wait.total_seconds() if isinstance(wait, timedelta) else wait
+    return Declined(failed.code, retry_in=seconds, never=failed.never)
 
 
 def news_to_wire(

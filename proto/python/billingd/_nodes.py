@@ -1,7 +1,7 @@
 """Sends a request to the given nodes until one answers. Never follows the address of a leader.
 
 Every node forwards to the leader, and every request here is safe to repeat. So a slow node is not
-given up: the next node gets a copy, and the first answer counts.
+given up: the next node gets a copy if `_copies.py` allows one, and the first answer counts.
 
 A node of another cluster would grant its copy at once. So the path of each call has the id of a
 data folder, and only the cluster that has this folder serves the call.
@@ -10,25 +10,32 @@ data folder, and only the cluster that has this folder serves the call.
 import enum
 import os
 import queue
-from collections.abc import Callable, Generator
-from contextlib import closing
+import random
+from collections.abc import Callable, Generator, Iterator
+from contextlib import closing, contextmanager
 from functools import partial
 from typing import Any, NamedTuple
 
 import grpc
 
 from ._channels import Channels
+from ._copies import COPY_AFTER_SILENCE_S, CopyBudget
 from ._errors import HeldByOther, Refused, Unavailable
 from ._flag import Flag
+from ._lanes import Lanes, Turn
 from ._ledger import METADATA
 from ._messages import CLASSES, SERVICES, error_detail, error_reason, response_class
 from ._outcomes import state_from_wire
 from ._runtime import now
 
-_NEXT_NODE_AFTER_SILENCE_S = 0.2
 _NEXT_NODE_AFTER_FAILURE_S = 0.05
 # The pause before a node is asked again that has turned the client away.
 SAME_NODE_AFTER_DENIAL_S = 0.5
+# The first and the longest pause before a call asks a full node again. It doubles in between.
+_FULL_NODE_PAUSE_S_MIN, _FULL_NODE_PAUSE_S_MAX = 0.1, 2
+# For how many time-outs a Begin asks full nodes while they answer other calls. There is a limit,
+# because a cluster that has run out of memory refuses only new invoices, and does so for long.
+_FULL_NODE_TIMEOUTS_MAX = 6
 # A node that is down or denies the client says so more often than this.
 _SILENT_AFTER_S = 1
 # How long a silent endpoint has to say that it is of another cluster.
@@ -38,6 +45,9 @@ DENIALS = ("UNAUTHENTICATED", "PERMISSION_DENIED", "UNIMPLEMENTED")
 # The words of a node that knows the folder in the path, and is too old for the method.
 _UNKNOWN_METHOD = "does not know the method"
 _OWN_SERVICES = ("OwnChargeService", "OwnPaymentService", "OwnInvoiceService")
+
+# The module's own generator belongs to the program, which may have seeded it.
+_jitter = random.SystemRandom()
 
 
 class Stopped(Exception):
@@ -63,8 +73,26 @@ class _Reply(NamedTuple):
     folder: str = ""
     ledger: str = ""
     details: bytes = b""
+    is_full: bool = False
     sent_at: float = 0
     at: float = 0
+
+
+class _Call(NamedTuple):
+    method: str
+    request: Callable[[], bytes]
+    """Makes each copy."""
+    stop: Flag
+    has_free_copies: bool
+
+
+class _Traffic:
+    """What the calls of one client share. A forked child has none of its parent's open calls."""
+
+    def __init__(self, nodes: int) -> None:
+        self.pid = os.getpid()
+        self.budget = CopyBudget(nodes)
+        self.lanes = Lanes(self.budget.answered_at)
 
 
 class Nodes:
@@ -77,10 +105,15 @@ class Nodes:
         self._answered_last = 0
         # The id of a data folder of the cluster. None: not known yet. Empty: its nodes name none.
         self._folder: str | None = None
+        self._traffic = _Traffic(len(self.endpoints))
 
     @property
     def closed(self) -> bool:
         return self._channels.closed
+
+    @property
+    def lanes(self) -> Lanes:
+        return self._own_traffic().lanes
 
     def close(self) -> None:
         self._channels.close()
@@ -89,37 +122,76 @@ class Nodes:
         """The same nodes, with connections that the caller must close."""
         nodes = Nodes(self._channels.reopened())
         nodes._folder = self._folder
+        nodes._traffic = self._traffic
         return nodes
 
     def call(self, method: str, until: float, stop: Flag | None = None, **fields: object) -> Any:
-        """Returns the response. Raises `Refused`, `Unavailable` at `until`, or `Stopped` once
-        `stop` is set."""
+        """Waits for its turn, and returns the response. Raises `Refused`, `Unavailable` at `until`,
+        or `Stopped` once `stop` is set. The wait can move `until`: see `Turn.until`."""
         request = CLASSES[f"{method}Request"](**fields).SerializeToString()
-        return self.call_with(method, lambda: request, until, stop)[0]
+        if fields.get("wait_ms"):
+            # A wait for a lease is silent for long, so it would use up the places and the copies.
+            return self._answer(_Call(method, lambda: request, stop or Flag(), True), until)[0]
+        with self.turn(method, until, stop) as deadline:
+            return self.call_with(method, lambda: request, deadline, stop)[0]
+
+    def renew(self, invoice_id: str, token: int, until: float, stop: Flag) -> tuple[Any, float]:
+        """As `call` for a renewal. Returns the lease, and when the answered request left."""
+        request = CLASSES["RenewLeaseRequest"](invoice_id=invoice_id, token=token)
+        with self.turn("RenewLease", until, stop):
+            response, sent_at = self.call_with("RenewLease", request.SerializeToString, until, stop)
+        return response.lease, sent_at
+
+    @contextmanager
+    def turn(self, method: str, until: float, stop: Flag | None = None) -> Iterator[float]:
+        """Holds a place in the method's lane, and yields the call's deadline."""
+        stop = stop or Flag()
+        turn = Turn(self.lanes.of(method), until)
+        try:
+            turn.join()
+            turn.wait(stop)
+            if stop.is_set():
+                raise Stopped
+            turn.check()
+            yield turn.until
+        finally:
+            turn.leave()
 
     def call_with(
         self, method: str, request: Callable[[], bytes], until: float, stop: Flag | None = None
     ) -> tuple[Any, float]:
-        """As `call`, and `request` makes each copy. Also returns when the answered one left."""
-        stop = stop or Flag()
+        """As `call`, for a caller that has its turn. `request` makes each copy. Also returns when
+        the answered one left."""
+        return self._answer(_Call(method, request, stop or Flag(), False), until)
+
+    def ledger_name(self, until: float) -> str:
+        """The ledger of the first node that answers."""
+        return self._first_answer(_status_call(Flag()), "", until).ledger
+
+    def _own_traffic(self) -> _Traffic:
+        if self._traffic.pid != os.getpid():
+            self._traffic = _Traffic(len(self.endpoints))
+        return self._traffic
+
+    def _answer(self, call: _Call, until: float) -> tuple[Any, float]:
         while True:
             folder = self._folder if len(self.endpoints) > 1 else ""
             if folder is None:
-                folder = self._folder = self._choose_cluster(until, stop)
-            reply = self._first_answer(method, request, folder, until, stop)
+                folder = self._folder = self._choose_cluster(until, call.stop)
+            reply = self._first_answer(call, folder, until)
             if reply.kind is _Kind.ANSWERED:
                 self._folder = reply.folder or folder
-                return response_class(method).FromString(reply.response), reply.sent_at
+                return response_class(call.method).FromString(reply.response), reply.sent_at
             self._folder = None  # Most endpoints have new folders, as after a restore.
 
     def _choose_cluster(self, until: float, stop: Flag) -> str:
         """Returns a folder that most endpoints know, or to which none objects."""
         objectors: list[int] = []
         while True:
-            folder = self._first_answer("GetStatus", lambda: b"", "", until, stop).folder
+            folder = self._first_answer(_status_call(stop), "", until).folder
             replies: dict[int, _Reply] = {}
             end = now() + min(_OBJECT_WITHIN_S, (until - now()) / 2)
-            with closing(self._replies("GetStatus", lambda: b"", folder, end, stop)) as arriving:
+            with closing(self._replies(_status_call(stop), folder, end)) as arriving:
                 for node, reply in arriving:
                     replies[node] = reply
                     if len(_nodes_with(_Kind.ANSWERED, replies)) >= self._majority:
@@ -133,17 +205,15 @@ class Nodes:
             if until - now() < _OBJECT_WITHIN_S:
                 listed = ", ".join(self.endpoints[node] for node in objectors)
                 raise Unavailable(f"{listed}: of another cluster than the other endpoints")
-            stop.wait(_NEXT_NODE_AFTER_SILENCE_S)
+            stop.wait(COPY_AFTER_SILENCE_S)
 
-    def _first_answer(
-        self, method: str, request: Callable[[], bytes], folder: str, until: float, stop: Flag
-    ) -> _Reply:
+    def _first_answer(self, call: _Call, folder: str, until: float) -> _Reply:
         """Returns the first response, or an objection to the folder once most nodes have made it.
 
         A denial counts only when no other node is left that may serve the call.
         """
         replies: dict[int, _Reply] = {}
-        with closing(self._replies(method, request, folder, until, stop)) as arriving:
+        with closing(self._replies(call, folder, until)) as arriving:
             for node, reply in arriving:
                 replies[node] = reply
                 if reply.kind is _Kind.ANSWERED:
@@ -155,9 +225,9 @@ class Nodes:
                 if len(_nodes_with(_Kind.FOREIGN, replies)) >= self._majority:
                     return reply
                 if all(_is_of_no_use(replies.get(one)) for one in range(len(self.endpoints))):
-                    _raise_denial(method, replies)
+                    _raise_denial(call.method, replies)
         if len(_nodes_with(_Kind.DENIED, replies)) >= self._majority:
-            _raise_denial(method, replies)
+            _raise_denial(call.method, replies)
         errors = dict.fromkeys(self.endpoints, "no answer")
         errors.update((self.endpoints[node], reply.message) for node, reply in replies.items())
         # A lost majority explains the other errors, so it comes first.
@@ -165,48 +235,64 @@ class Nodes:
         raise Unavailable("; ".join(f"{endpoint}: {why}" for endpoint, why in ordered))
 
     def _replies(
-        self, method: str, request: Callable[[], bytes], folder: str, until: float, stop: Flag
+        self, call: _Call, folder: str, until: float
     ) -> Generator[tuple[int, _Reply], None, None]:
         """Sends copies to the nodes in turn until `until`, and yields each node's replies."""
         count = len(self.endpoints)
-        path = f"/billing.v1.{SERVICES.get(method, 'LeaseService')}/{method}"
+        path = f"/billing.v1.{SERVICES.get(call.method, 'LeaseService')}/{call.method}"
+        traffic = self._own_traffic()
         copies: dict[int, grpc.Future[bytes]] = {}
-        # At most one entry for each copy, and those from `stop`.
+        # At most one entry for each copy, and those from `wake`.
         finished: queue.SimpleQueue[int | None] = queue.SimpleQueue()
         wake = partial(finished.put, None)
         sent_at = [0.0] * count
-        paused_until = [0.0] * count
+        pauses = _Pauses(count)
         prefixes = [f"/cluster-of/{folder}" if folder else ""] * count
-        turn, send_at = self._answered_last, now()
-        pid = os.getpid()
+        first, send_at = self._answered_last, now()
+        timeout = until - now()
+        until_max = now() + timeout * _FULL_NODE_TIMEOUTS_MAX
+        # Whether the next request follows a silence, and not a failure. Only that needs the budget.
+        follows_silence = False
+        waits_for_budget = False
 
         def send(node: int) -> None:
-            if os.getpid() != pid:  # Under gevent, a fork copies the caller.
+            if os.getpid() != traffic.pid:  # Under gevent, a fork copies the caller.
                 raise RuntimeError("this call belongs to the parent of this forked process")
             sent_at[node] = now()
             copies[node] = self._channels.send(
-                node, prefixes[node] + path, request(), until - now()
+                node, prefixes[node] + path, call.request(), until - now()
             )
             copies[node].add_done_callback(lambda _: finished.put(node))
             self._channels.keep_thread(node, copies[node])
 
+        def idle_node() -> int | None:
+            nodes = ((first + step) % count for step in range(count))
+            return next((one for one in nodes if one not in copies and pauses.is_over(one)), None)
+
         try:
-            stop.add_listener(wake)
+            call.stop.add_listener(wake)
             while now() < until:
-                if stop.is_set():
+                if call.stop.is_set():
                     raise Stopped
                 if now() >= send_at:
-                    for idle in ((turn + step) % count for step in range(count)):
-                        if idle not in copies and now() >= paused_until[idle]:
-                            send(idle)
-                            turn = idle + 1
-                            break
-                    send_at = now() + _NEXT_NODE_AFTER_SILENCE_S
+                    idle = idle_node()
+                    delay = 0.0
+                    if idle is not None and follows_silence and not call.has_free_copies:
+                        silent = {node: sent_at[node] for node in copies}
+                        delay = traffic.budget.take_copy(silent, wake)
+                    waits_for_budget = delay > 0
+                    if idle is not None and not waits_for_budget:
+                        send(idle)
+                        first = idle + 1
+                        follows_silence = True
+                    send_at = now() + (delay or COPY_AFTER_SILENCE_S)
                 try:
                     node = finished.get(timeout=max(0, min(send_at, until) - now()))
                 except queue.Empty:
                     continue
                 if node is None:
+                    if waits_for_budget:
+                        send_at = now()
                     continue
                 reply = _reply(copies.pop(node), has_folder=bool(prefixes[node]))
                 if objection := self._objection(path, reply):
@@ -215,12 +301,19 @@ class Nodes:
                     prefixes[node] = ""
                     send(node)
                     continue
-                if reply.kind in (_Kind.DENIED, _Kind.FOREIGN, _Kind.OTHER_LEDGER):
-                    paused_until[node] = now() + SAME_NODE_AFTER_DENIAL_S
+                # A node answers GetStatus by itself, even if its cluster is down.
+                if reply.kind in (_Kind.ANSWERED, _Kind.REFUSED) and call.method != "GetStatus":
+                    traffic.budget.note_answer(node, sent_at[node])
+                if reply.is_full and call.method == "Begin":
+                    # The call waits for room at the node, as it has waited for its turn here.
+                    until = max(until, min(traffic.budget.answered_at() + timeout, until_max))
+                pauses.note(node, reply)
+                follows_silence = False
                 send_at = min(send_at, now() + _NEXT_NODE_AFTER_FAILURE_S)
                 yield node, reply._replace(sent_at=sent_at[node], at=now())
         finally:
-            stop.remove_listener(wake)
+            call.stop.remove_listener(wake)
+            traffic.budget.forget(wake)
             for copy in copies.values():
                 copy.cancel()
 
@@ -233,6 +326,29 @@ class Nodes:
         if ledger.is_setting and (is_old or reply.kind is _Kind.ANSWERED):
             return "this node does not name its ledger: upgrade it to version 0.7"
         return ""
+
+
+class _Pauses:
+    """When one call may ask each node again."""
+
+    def __init__(self, nodes: int) -> None:
+        self._until = [0.0] * nodes
+        self._back_off = [_FULL_NODE_PAUSE_S_MIN] * nodes
+
+    def is_over(self, node: int) -> bool:
+        return now() >= self._until[node]
+
+    def note(self, node: int, reply: _Reply) -> None:
+        if reply.kind in (_Kind.DENIED, _Kind.FOREIGN, _Kind.OTHER_LEDGER):
+            self._until[node] = now() + SAME_NODE_AFTER_DENIAL_S
+        elif reply.is_full:
+            self._until[node] = now() + self._back_off[node] * _jitter.uniform(0.5, 1)
+            self._back_off[node] = min(2 * self._back_off[node], _FULL_NODE_PAUSE_S_MAX)
+
+
+def _status_call(stop: Flag) -> _Call:
+    """Its copies are free, because an endpoint that is not asked cannot object to a cluster."""
+    return _Call("GetStatus", lambda: b"", stop, has_free_copies=True)
 
 
 def _refusal(reply: _Reply) -> Refused:
@@ -295,4 +411,7 @@ def _reply(copy: Any, has_folder: bool) -> _Reply:
     else:
         kind = _Kind.DENIED if code in DENIALS else _Kind.DOWN
     ledger = metadata.get(METADATA, "")
-    return _Reply(kind, reason or code, message or code, ledger=ledger, details=details)
+    is_full = status is grpc.StatusCode.RESOURCE_EXHAUSTED
+    return _Reply(
+        kind, reason or code, message or code, ledger=ledger, details=details, is_full=is_full
+    )

@@ -22,6 +22,8 @@ _FLOAT_EXACT_MAX = 2**53
 # The ledger keeps no more of any text, and a node refuses a huge request.
 _TEXT_LENGTH_MAX = 1024
 _WAIT_S_MAX = 31 * 24 * 3600
+# When to call again if the cluster is older than 0.8, and names no time.
+_CALL_AGAIN_IN_S = 10.0
 
 _log = logging.getLogger("billingd")
 
@@ -186,14 +188,22 @@ class ChargeState:
         total_minor: int = 0
         """The recorded total, if the invoice has a version, and in `Refused.state`. With PAID, it
         may differ from yours. A person is then asked, and billingd never charges the difference."""
+        _call_again_in: float = 0
+        _needs_person: bool = False
     else:
         # Not fields, because programs unpack `astuple(state)` into seven variables.
         reference: InitVar[str] = ""
         total_minor: InitVar[int] = 0
+        _call_again_in: InitVar[float] = 0
+        _needs_person: InitVar[bool] = False
 
-        def __post_init__(self, reference: str, total_minor: int) -> None:
+        def __post_init__(
+            self, reference: str, total_minor: int, call_again_in: float, needs_person: bool
+        ) -> None:
             object.__setattr__(self, "reference", reference)
             object.__setattr__(self, "total_minor", total_minor)
+            object.__setattr__(self, "_call_again_in", call_again_in)
+            object.__setattr__(self, "_needs_person", needs_person)
 
 
 @dataclass(frozen=True)
@@ -208,6 +218,19 @@ class ChargeResult:
     def is_paid(self) -> bool:
         """Whether the invoice is paid, by this call or before."""
         return self.state.reason is ChargeReason.PAID
+
+    @property
+    def call_again_in(self) -> float | None:
+        """Seconds until you should read the invoice and call again, at most an hour. `None`: the
+        invoice is paid or cancelled."""
+        if self.state.reason in (ChargeReason.PAID, ChargeReason.CANCELLED):
+            return None
+        return self.state._call_again_in or _CALL_AGAIN_IN_S
+
+    @property
+    def needs_person(self) -> bool:
+        """Whether the invoice is listed for a person. A paid invoice can be listed too."""
+        return self.state._needs_person or self.state.reason is ChargeReason.NEEDS_PERSON
 
 
 _REASONS = {reason.value: reason for reason in ChargeReason}
@@ -224,6 +247,8 @@ def state_from_wire(state: Any) -> ChargeState:
         due_minor=state.due_minor,
         reference=state.reference,
         total_minor=state.total_minor,
+        _call_again_in=state.call_again_in_ms / 1000,
+        _needs_person=state.needs_person,
     )
 
 
@@ -267,9 +292,12 @@ def _spells(value: object, amount: int) -> bool:
         return False
 
 
-def outcome_to_wire(outcome: Outcome) -> dict[str, object]:
+def outcome_to_wire(outcome: Outcome, failed_payment: object = None) -> dict[str, object]:
     """The fields of a `FinishRequest`. Money may have moved, so no field is refused: an unusable
-    one is logged, and the report goes without it."""
+    one is logged, and the report goes without it.
+
+    failed_payment: the provider's id of a payment that it has declined.
+    """
 
     def text(name: str) -> str:
         return _or_default(wire_text, name, getattr(outcome, name), "")
@@ -284,7 +312,8 @@ def outcome_to_wire(outcome: Outcome) -> dict[str, object]:
         case Declined():
             never = _or_default(checked_flag, "never", outcome.never, bool(outcome.never))
             retry = {"retry_in_ms": wait("retry_in"), "never": never}
-            return {"declined": {"code": text("code"), **retry}}
+            payment_id = _or_default(wire_text, "payment_id", failed_payment, "")
+            return {"declined": {"code": text("code"), "payment_id": payment_id, **retry}}
         case NotSent():
             return {"not_sent": {"detail": text("detail"), "retry_in_ms": wait("retry_in")}}
         case Unknown():

@@ -32,7 +32,13 @@ class RunningCharges:
 
     def __init__(self) -> None:
         self.is_stopped = False
+        # Set by a stop and by `Client.close`. It wakes the charges that wait for their turn.
+        self.is_ending = Flag()
         self._work: dict[Flag, _Work] = {}
+
+    def stop(self) -> None:
+        self.is_stopped = True
+        self.is_ending.set()
 
     @contextmanager
     def call(self, is_async: bool) -> Iterator[None]:
@@ -45,16 +51,18 @@ class RunningCharges:
         finally:
             ended.set()
 
-    def refuse_if_stopped(self) -> None:
+    def refuse_if_ending(self) -> None:
         """Call it inside `call`. `drain` stops first and reads second, so one sees the other."""
         if self.is_stopped:
             raise ClientStopped("the client is stopped, and begins no charge")
+        if self.is_ending.is_set():
+            raise ValueError("the client is closed")
 
     def add_thread(self, finished: Flag) -> None:
         self._add(finished, None)
 
     def drain(self, timeout: float) -> bool:
-        self.is_stopped = True
+        self.stop()
         until = now() + timeout
         if any(caller.thread == threading.get_ident() for caller in self._callers()):
             return _refuse_wait()
@@ -64,7 +72,7 @@ class RunningCharges:
         return not running
 
     async def drain_async(self, timeout: float) -> bool:
-        self.is_stopped = True
+        self.stop()
         until = now() + timeout
         thread = threading.get_ident()
         if {_Caller(thread, None), _Caller(thread, asyncio.current_task())} & self._callers():

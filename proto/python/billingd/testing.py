@@ -20,6 +20,7 @@ from pathlib import Path
 
 from ._client import Client
 from ._errors import Error
+from ._runtime import now, prepare_green_threads
 
 __all__ = ["Node", "NodeNotStarted", "start_node"]
 
@@ -53,6 +54,12 @@ class Node:
     client: Client
     log: Path
     """The node's log. It is deleted with the node's folder."""
+
+    @property
+    def ledger(self) -> str:
+        """The ledger's name, for the argument `ledger` of your application's own `Client`."""
+        prepare_green_threads()
+        return self.client._nodes.ledger_name(now() + _START_S_MAX)
 
 
 @contextmanager

@@ -12,10 +12,11 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
+from unittest import mock
 
 import aiohttp
 import requests
-from billingd import Charged, Declined, NotSent, Pending, Permission, Unknown
+from billingd import Charged, Declined, Failed, NotSent, Pending, Permission, Unknown
 from charging import DEBT, Charging, at_first, network, raising, returning
 from support import PATIENCE, wait_until
 
@@ -70,7 +71,14 @@ class Functions(Charging):
 
 class Threads(Functions):
     def test_an_outcome_or_an_ordinary_exception_is_the_end(self) -> None:
-        outcomes = [Charged(), Pending("PM"), Declined("no"), NotSent(), Unknown("HTTP 500")]
+        outcomes: list[object] = [
+            Charged(),
+            Pending("PM"),
+            Declined("no"),
+            NotSent(),
+            Unknown("HTTP 500"),
+        ]
+        outcomes.append(Failed("PM", "no"))
         errors = [KeyError(), ConnectionResetError(), TimeoutError("no reply")]
         self.check(True, *map(returning, outcomes), *map(raising, errors))
 
@@ -187,6 +195,42 @@ class Threads(Functions):
 
         self.check_outcome("declined", send)
 
+    def test_a_decline_or_a_failure_is_no_end_while_a_thread_has_the_attempt(self) -> None:
+        def leaves_a_job(outcome: object) -> Callable[[Permission], object]:
+            def send(permission: Permission) -> object:
+                self.pool.submit(self.stalls_with, permission)
+                self.has_started.wait(PATIENCE)
+                return outcome
+
+            return send
+
+        self.check(False, leaves_a_job(Declined("no")), leaves_a_job(Failed("PM", "no")))
+
+    def test_a_request_that_a_traceback_shares_with_a_thread_is_no_end(self) -> None:
+        def shares_a_dict(permission: Permission) -> None:
+            body = {"metadata": {"order": permission.key}}
+            self.pool.submit(self.stalls_with, body["metadata"])
+            self.has_started.wait(PATIENCE)
+            raise OSError(body)
+
+        def shares_a_closure(permission: Permission) -> None:
+            def sends_later() -> str:
+                self.stalls_with(None)
+                return permission.key
+
+            self.pool.submit(sends_later)
+            self.has_started.wait(PATIENCE)
+            raise OSError
+
+        self.check(False, shares_a_dict, shares_a_closure)
+
+    def test_a_stored_permission_is_the_end(self) -> None:
+        def raises(permission: Permission) -> None:
+            self.provider.charge(permission)
+            raise OSError
+
+        self.check(True, self.charges_and_times_out, raises)
+
     def test_the_threads_of_other_invoices_do_not_count(self) -> None:
         def stalls(permission: Permission) -> Unknown:
             self.stalls_with(permission)
@@ -278,6 +322,51 @@ class Tasks(Functions):
             raise OSError
 
         self.check(False, is_cancelled, returns, raises)
+
+
+class Cost(Functions):
+    """The search of all threads and tasks is slow, so an ordinary end must do without it."""
+
+    def run_charge(self, name: str, send: Any) -> None:
+        asyncio.run(self.client.charge_once_async(name, **DEBT, send=send))
+
+    def test_no_outcome_and_no_error_of_an_http_library_starts_the_search(self) -> None:
+        session = self.enterContext(requests.Session())
+        session.trust_env = False
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+        def body_of(permission: Permission) -> dict[str, Any]:
+            return {"metadata": {"order": permission.key}}
+
+        async def by_aiohttp(permission: Permission) -> object:
+            async with aiohttp.ClientSession() as session:
+                headers = {"Idempotency-Key": permission.key}
+                return await session.post(self.urls[1], json=body_of(permission), headers=headers)
+
+        def by_requests(permission: Permission) -> object:
+            headers = {"Idempotency-Key": permission.key}
+            return session.post(self.urls[1], json=body_of(permission), headers=headers)
+
+        def by_urllib(permission: Permission) -> object:
+            headers = {"Idempotency-Key": permission.key}
+            return opener.open(urllib.request.Request(self.urls[1], b"", headers))
+
+        async def in_a_thread(permission: Permission) -> object:
+            return await asyncio.to_thread(by_requests, permission)
+
+        def names_its_key(permission: Permission) -> object:
+            raise OSError(permission.key)
+
+        def stores_and_declines(permission: Permission) -> object:
+            self.provider.charge(permission)
+            return Declined("no")
+
+        outcomes = [Declined("no"), Failed("PM", "no"), NotSent(), Unknown()]
+        errors = [by_aiohttp, by_requests, by_urllib, in_a_thread, names_its_key]
+        for number, send in enumerate([*map(returning, outcomes), *errors, stores_and_declines]):
+            with self.subTest(send.__name__), mock.patch("billingd._leftovers._stacks") as search:
+                self.report_of(f"{self.name}-{number}", send)
+                search.assert_not_called()
 
 
 unittest.main()

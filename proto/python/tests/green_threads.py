@@ -153,6 +153,16 @@ assert charge(green.__name__, send=slow, ttl=5).is_paid and len(sent) == 1
             with self.subTest(patch):
                 run(patch + CLIENT + CHARGE + program)
 
+    def test_a_crowd_of_greenlets_waits_its_turn(self) -> None:
+        program = """
+tasks = [gevent.spawn(charge, f"crowd-{number}", send=send) for number in range(200)]
+gevent.joinall(tasks, raise_error=True)
+assert all(task.value.is_paid for task in tasks) and len(sent) == 200
+"""
+        for start in (PATCH + CLIENT, CLIENT + PATCH):
+            with self.subTest(start):
+                run(start + CHARGE + program.replace("crowd", f"crowd-{start.index('gevent')}"))
+
     def test_a_killed_greenlet_reports_unknown(self) -> None:
         program = """
 import unittest.mock

@@ -11,6 +11,7 @@ from datetime import UTC, datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import billingd
 from billingd import (
@@ -381,28 +382,57 @@ class Guide(unittest.TestCase):
         program = first_program("own-charge.md")
         program = re.sub(r'Client\(".*"', f'Client("{ENDPOINTS}", timeout={PATIENCE}', program)
         program = program.replace("in_flight=36 * 3600", "in_flight=1, send_window=3")
-        functions, self.loop = program.split('for invoice_id in ["inv-61", "inv-61"]')
+        functions, _loop = program.split("for instance in")
         self.program: dict[str, Any] = {"print": lambda *_: None}
         functions += first_program("webhooks.md")
         exec(functions, self.program)  # noqa: S102, the page is the subject of the test.
         self.enterContext(self.program["client"])
-        self.program.update(pay=self.pay, search=self.search)
+        self.program.update(pay=self.pay, search=self.search, logging=mock.Mock())
         self.books: dict[str, dict[str, Any]] = {}
+        self.invoice_id = ""
         self.is_down = False
 
     def pay(self, amount_minor: int, reference: str) -> dict[str, Any]:
         if self.is_down:
             raise ConnectionRefusedError
         payment = {"id": f"PM-{reference}", "status": "succeeded", "amount": amount_minor}
-        self.books[reference] = payment | {"invoice_id": self.program["invoice_id"]}
+        self.books[reference] = payment | {"invoice_id": self.invoice_id}
         return payment
 
-    def search(self, reference: str) -> dict[str, Any] | None:
-        return self.books.get(reference)
+    def search(self, reference: str) -> list[dict[str, Any]]:
+        return [self.books[reference]] if reference in self.books else []
+
+    def collect(self, invoice_id: str) -> Any:
+        self.invoice_id = invoice_id
+        row = {"total_minor": 4900, "version": 1, "is_paid": False}
+        self.program["invoices"].setdefault(invoice_id, row)
+        return self.program["collect"](invoice_id)
 
     def has_charged(self, invoices: list[str]) -> bool:
-        exec(f"for invoice_id in {invoices}{self.loop}", self.program)  # noqa: S102, as above.
-        return len(self.books) >= len(invoices)
+        for invoice_id in invoices:
+            self.collect(invoice_id)
+        return all(self.program["invoices"][invoice_id]["is_paid"] for invoice_id in invoices)
+
+    def test_an_unexpected_answer_is_looked_up_and_not_charged_again(self) -> None:
+        self.program["pay"] = lambda *request: self.pay(*request) | {"status": "server_error"}
+        self.assertEqual(self.collect("unexpected"), 60)
+        self.assertIsNone(self.collect("unexpected"))
+        self.assertTrue(self.program["invoices"]["unexpected"]["is_paid"])
+        self.assertEqual(len(self.books), 1)
+
+    def test_the_look_up_prefers_a_success_then_a_running_payment_then_the_awaited_one(
+        self,
+    ) -> None:
+        found: list[dict[str, Any]] = [
+            {"status": "failed", "id": "PM-other", "code": "funds"},
+            {"status": "failed", "id": "PM-awaited", "code": "funds"},
+            {"status": "pending", "id": "PM-running"},
+            {"status": "succeeded", "id": "PM-paid", "amount": 4900},
+        ]
+        self.program["search"] = lambda _: found
+        while found:
+            status = self.program["look_up"](LookUp("R", True, "PM-awaited"))
+            self.assertEqual(status.payment_id, found.pop()["id"])
 
     def test_a_provider_that_refuses_connections_for_a_while_needs_no_person(self) -> None:
         invoices = [f"down-{number}" for number in range(60)]

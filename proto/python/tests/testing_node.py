@@ -15,6 +15,25 @@ import billingd
 from billingd.testing import NodeNotStarted, start_node
 
 PROGRAM = Path(os.environ["BILLINGD_PROGRAM"])
+# Replaces the manual's `pay` with one that behaves as Go's `net/http` and Deno's `fetch` can.
+RESENDS_ON_A_REUSED_CONNECTION = """
+pay_once = pay
+
+def pay(connection, reference):
+    is_reused = connection.sock is not None
+    try:
+        return pay_once(connection, reference)
+    except ConnectionError:
+        if not is_reused:
+            raise
+        connection.close()
+        return pay_once(connection, reference)
+"""
+
+
+def manuals_tests() -> list[str]:
+    page = (Path(__file__).parents[3] / "docs/clients/testing.md").read_text()
+    return [block.split("```")[0] for block in page.split("```python\n")[1:]]
 
 
 def charge(client: billingd.Client) -> billingd.ChargeResult:
@@ -42,9 +61,10 @@ class Nodes(unittest.TestCase):
             for node in first, second:
                 self.assertRegex(node.endpoint, r"^127\.0\.0\.1:")
                 self.assertEqual(charge(node.client).outcome, billingd.Charged("pay-1"))
-                with billingd.Client(node.endpoint) as client:
+                with billingd.Client(node.endpoint, ledger=node.ledger) as client:
                     again = charge(client)
                 self.assertEqual((again.is_paid, again.outcome), (True, None))
+            self.assertNotEqual(first.ledger, second.ledger)
         self.assert_left_nothing()
 
     def test_a_failed_test_leaves_nothing(self) -> None:
@@ -86,16 +106,25 @@ class Nodes(unittest.TestCase):
         program = "import sys; sys.modules['pytest'] = None; import billingd.testing"
         subprocess.run([sys.executable, "-B", "-c", program], check=True)
 
-    def test_the_manuals_test_passes_twice_with_the_fixture(self) -> None:
-        page = (Path(__file__).parents[3] / "docs/clients/testing.md").read_text()
-        blocks = [block.split("```")[0] for block in page.split("```python\n")[1:]]
-        (example,) = (block for block in blocks if "billingd_node" in block)
-        for name in "test_first.py", "test_second.py":
-            (self.folder / name).write_text(example)
+    def run_pytest(self, *files: str) -> str:
+        """Returns what pytest prints for files with these texts."""
+        for number, text in enumerate(files):
+            (self.folder / f"test_{number}.py").write_text(text)
         (self.folder / "conftest.py").write_text('pytest_plugins = ["billingd.testing"]')
         os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
         command = [sys.executable, "-B", "-m", "pytest", "-W", "error::pytest.PytestWarning"]
-        self.assertIn("2 passed", subprocess.check_output(command, cwd=self.folder, text=True))
+        return subprocess.run(
+            command, cwd=self.folder, text=True, stdout=subprocess.PIPE, check=False
+        ).stdout
+
+    def test_the_manuals_tests_pass_with_a_node_for_each(self) -> None:
+        self.assertRegex(self.run_pytest(*manuals_tests()), "= 2 passed in")
+
+    def test_the_manuals_lost_reply_shows_a_resend_on_a_reused_connection(self) -> None:
+        _first, lost_reply = manuals_tests()
+        printed = self.run_pytest(lost_reply + RESENDS_ON_A_REUSED_CONNECTION)
+        self.assertIn("AssertionError: the HTTP library has repeated a request", printed)
+        self.assertIn("assert 3 == 2", printed)
 
 
 unittest.main()

@@ -4,9 +4,11 @@ import json
 import os
 import queue
 import signal
+import sys
 import threading
 import urllib.error
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from typing import Any
 
@@ -52,38 +54,71 @@ def send(invoice_id: str, permission: billingd.Permission) -> Any:
     try:
         payment = call_provider("/charges", json.dumps(body).encode())
     except urllib.error.HTTPError as error:
-        if error.code == 402:
-            return billingd.Declined(json.load(error)["code"], retry_in=1)
-        raise
+        if error.code != 402:
+            raise
+        refusal = json.load(error)
+        if "payment_id" in refusal:
+            return billingd.Failed(refusal["payment_id"], refusal["code"], retry_in=1)
+        return billingd.Declined(refusal["code"], retry_in=1)
     return status_of(payment["status"], payment["id"])
 
 
 def look_up(attempt: billingd.LookUp) -> Any:
     found = call_provider(f"/payments?reference={attempt.reference}")["payments"]
+    for status in "succeeded", "pending", "failed":
+        for payment in found:
+            if payment["status"] == status:
+                return status_of(status, payment["id"])
     return status_of(found[0]["status"], found[0]["id"]) if found else billingd.NoPayment()
 
 
-def run(command: list[str]) -> billingd.ChargeState:
+def charge(invoice_id: str, total_minor: int, version: int) -> billingd.ChargeResult:
+    return client.charge_once(
+        invoice_id,
+        total_minor=total_minor,
+        currency="EUR",
+        customer_id="cus_42",
+        version=version,
+        send=lambda permission: send(invoice_id, permission),
+        sends_reference=True,
+        look_up=look_up,
+        ttl=seconds("TTL_MS"),
+        send_window=seconds("SEND_WINDOW_MS"),
+        in_flight=seconds("IN_FLIGHT_MS"),
+        keys_honoured=seconds("KEYS_HONOURED_MS") or None,
+    )
+
+
+def burst(prefix: str, count: int, total_minor: int) -> int:
+    """Charges all invoices at once, each in a thread, and returns how many are paid."""
+    all_started = threading.Barrier(count)
+
+    def is_paid(invoice_id: str) -> bool:
+        all_started.wait()
+        try:
+            result = charge(invoice_id, total_minor, version=1)
+        except (OSError, billingd.Error) as error:
+            print(invoice_id, repr(error), file=sys.stderr)
+            return False
+        if not result.is_paid:
+            print(invoice_id, result.state.reason.name, file=sys.stderr)
+        return result.is_paid
+
+    with ThreadPoolExecutor(count) as pool:
+        return sum(pool.map(is_paid, (f"{prefix}-{number}" for number in range(count))))
+
+
+def run(command: list[str]) -> str:
     match command:
         case ["charge", invoice_id, total, version]:
-            return client.charge_once(
-                invoice_id,
-                total_minor=int(total),
-                currency="EUR",
-                customer_id="cus_42",
-                version=int(version),
-                send=lambda permission: send(invoice_id, permission),
-                sends_reference=True,
-                look_up=look_up,
-                ttl=seconds("TTL_MS"),
-                send_window=seconds("SEND_WINDOW_MS"),
-                in_flight=seconds("IN_FLIGHT_MS"),
-                keys_honoured=seconds("KEYS_HONOURED_MS") or None,
-            ).state
+            return charge(invoice_id, int(total), int(version)).state.reason.name.lower()
+        case ["burst", prefix, count, total]:
+            return f"paid {burst(prefix, int(count), int(total))}"
         case ["news", invoice_id, status, payment_id, reference, amount, at_ms]:
             news = status_of(status, payment_id, int(amount))
             at = datetime.fromtimestamp(int(at_ms) / 1000, UTC)
-            return client.report_payment(invoice_id, news, reference=reference, at=at)
+            state = client.report_payment(invoice_id, news, reference=reference, at=at)
+            return state.reason.name.lower()
     raise ValueError(command)
 
 
@@ -111,7 +146,7 @@ def main() -> None:
     threading.Thread(target=read, daemon=True).start()
     while command := commands.get():
         try:
-            print(run(command).reason.name.lower(), flush=True)
+            print(run(command), flush=True)
         except (OSError, billingd.Error, KeyboardInterrupt) as error:
             print("error", repr(error), flush=True)
     client.drain()

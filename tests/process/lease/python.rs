@@ -107,6 +107,23 @@ async fn charges_and_leases_outlast_a_shortage_of_threads() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs Python"]
+async fn more_callers_wait_their_turn_and_send_few_copies() -> Result<()> {
+    let Some(mut python) = python_running("bursts.py") else {
+        return Ok(());
+    };
+    python.env("BILLINGD_PROGRAM", binary("billingd")?);
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    passes(python, &mut cluster).await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn a_failure_is_a_decline_and_a_result_says_when_to_call_again() -> Result<()> {
+    passes_with_one_node("results.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
 async fn a_run_of_charges_reuses_its_threads() -> Result<()> {
     passes_with_one_node("reused_threads.py").await
 }
