@@ -4,19 +4,24 @@
 //! A timer runs it again and again. `make example` runs three instances of it on three nodes, and
 //! kills an instance and the leader.
 
+use std::collections::VecDeque;
 use std::error::Error;
 use std::{env, process, time::Duration};
 
 use billing_client::{
-    ChargeOutcome, Client, LookUp, LookUpOutcome, OwnCharge, PaymentNews, Permission,
+    ChargeOutcome, Client, LookUp, LookUpOutcome, OwnCharge, PaymentNews, PaymentStatus, Permission,
 };
 use billing_testkit::http::{Request, Response};
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep_until};
 
 type AnyError = Box<dyn Error + Send + Sync>;
 
 /// The longest time from a request until the provider's search shows its payment.
 const IN_FLIGHT: Duration = Duration::from_secs(300);
+/// A call that is due later than this after the start is left to the timer's next run.
+const REPEAT_FOR: Duration = Duration::from_secs(3);
+const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(1);
 
 #[tokio::main]
 async fn main() -> Result<(), AnyError> {
@@ -27,22 +32,67 @@ async fn main() -> Result<(), AnyError> {
         .build()?;
     let ttl = Duration::from_millis(env::var("TTL_MS")?.parse()?);
     let holder = format!("shop-{}", process::id());
-    for id in env::args().skip(1) {
+    // Stands for your job queue: each invoice, with the time of its next call.
+    let started = Instant::now();
+    let mut queue: VecDeque<_> = env::args().skip(1).map(|id| (started, id)).collect();
+    while let Some((due, id)) = queue.pop_front() {
+        sleep_until(due).await;
+        // Read the invoice from your database before each call, because it may have changed.
         let invoice = OwnCharge::new(&id, 4_900, "EUR", "cus_42")
+            .version(1)
             .sends_reference()
             .in_flight(IN_FLIGHT)
             .ttl(ttl);
-        let send = |permission| charge(&id, permission);
-        let result = client.charge_once_with_look_up(&invoice, &holder, send, look_up);
-        match result.await {
-            Ok(result) => println!("{id}: {}", result.state.message),
-            Err(error) => println!("{id}: {error}"),
+        let Some(wait) = collect(&client, &id, &invoice, &holder).await else {
+            continue;
+        };
+        let due = Instant::now() + wait;
+        if due < started + REPEAT_FOR {
+            let place = queue.partition_point(|(other, _)| *other <= due);
+            queue.insert(place, (due, id));
         }
     }
     let reported = report_returns(&client).await;
     // The client may still be giving back a permission whose response was lost.
     client.given_back(Duration::from_secs(30)).await;
     reported
+}
+
+/// Calls billingd once for the invoice, and returns when to call again. None: never.
+async fn collect(client: &Client, id: &str, invoice: &OwnCharge, holder: &str) -> Option<Duration> {
+    let send = |permission| charge(id, permission);
+    let result = client.charge_once_with_look_up(invoice, holder, send, look_up);
+    match result.await {
+        Ok(result) => {
+            if result.is_paid() {
+                println!("{id}: paid"); // Mark it as paid in your database.
+            } else {
+                println!("{id}: {}", result.state.message);
+            }
+            if result.needs_person() {
+                eprintln!("{id} needs a person: billingctl invoice explain {id}");
+            }
+            result.call_again_in()
+        }
+        Err(error) => {
+            eprintln!("{id}: {error}");
+            Some(PAUSE_AFTER_ERROR)
+        }
+    }
+}
+
+/// Maps the provider's payment, for the charge and the look-up. A webhook handler would pass the
+/// result to `PaymentNews::of`. Anything unexpected is an error, so billingd concludes nothing.
+fn status_of(payment: &Value) -> Result<PaymentStatus, AnyError> {
+    let id = text(payment, "id")?;
+    match text(payment, "status")? {
+        "succeeded" => Ok(PaymentStatus::charged(id)),
+        "pending" => Ok(PaymentStatus::pending(id)),
+        // Only a final failure counts.
+        "failed" if payment["will_retry"] == true => Ok(PaymentStatus::pending(id)),
+        "failed" => Ok(PaymentStatus::failed(id, text(payment, "code")?)),
+        status => Err(format!("payment {id} is {status}").into()),
+    }
 }
 
 /// Sends the one request. Every error passes, because a lost connection does not prove that nothing
@@ -56,32 +106,28 @@ async fn charge(invoice_id: &str, permission: Permission) -> Result<ChargeOutcom
     let response = call_provider(request).await?;
     let body = response.json()?;
     match response.status {
-        200 => Ok(ChargeOutcome::charged(text(&body, "id")?)),
+        200 => Ok(status_of(&body)?.into()),
+        // The provider has refused, and made no payment.
         402 => Ok(ChargeOutcome::declined(text(&body, "code")?)),
         status => Err(format!("the provider has answered {status}").into()),
     }
 }
 
-/// Searches for the payment of an attempt whose outcome is unknown. Only an empty list means "no
-/// payment". After an error, nothing changes.
+/// Reads all payments with the attempt's reference. A success wins, then a running payment, and only
+/// then a failure. Only an empty list means "no payment". After an error, nothing changes.
 async fn look_up(attempt: LookUp) -> Result<LookUpOutcome, AnyError> {
     let reference = attempt.reference().ok_or("sends_reference is not set")?;
     let request = Request::new(&format!("GET /payments?reference={reference}"));
     let body = call_provider(request).await?.ok()?.json()?;
-    let payment = match list(&body, "payments")?.as_slice() {
-        [] => return Ok(LookUpOutcome::NoPayment),
-        [payment] => payment,
-        _ => return Err("several payments have this reference".into()),
-    };
-    let id = text(payment, "id")?;
-    match text(payment, "status")? {
-        "succeeded" => Ok(LookUpOutcome::charged(id)),
-        "pending" => Ok(LookUpOutcome::pending(id)),
-        // Only a final failure counts.
-        "failed" if payment["will_retry"] == true => Ok(LookUpOutcome::pending(id)),
-        "failed" => Ok(LookUpOutcome::failed(id, text(payment, "code")?)),
-        status => Err(format!("payment {id} is {status}").into()),
-    }
+    let payments = list(&body, "payments")?.iter().map(status_of);
+    let payments = payments.collect::<Result<Vec<_>, _>>()?;
+    let best = payments.into_iter().min_by_key(|status| match status {
+        PaymentStatus::Charged { .. } => 0,
+        PaymentStatus::Pending { .. } => 1,
+        PaymentStatus::Failed { payment_id, .. } if attempt.payment_id() == Some(payment_id) => 2,
+        _ => 3,
+    });
+    Ok(best.map_or(LookUpOutcome::NoPayment, Into::into))
 }
 
 /// Reports the money that has gone back, which no look-up shows: a bank's returns, and the shop's

@@ -4,18 +4,23 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use billing_testkit::harness::steps::billingctl;
-use billing_testkit::harness::{Process, Signal, TIMEOUT, wait_until};
+use billing_testkit::harness::steps::{billingctl, start_in};
+use billing_testkit::harness::{Process, Signal, TIMEOUT, binary, wait_until};
 use billing_testkit::require_command;
 use serde_json::Value;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+use tokio::sync::mpsc;
 
 use crate::charge::charge_script::{CHARGED, INVOICE, NOT_RUN, Shop, TAKE, UNTIL_GO};
 
 /// The time in flight is short, so that a look-up soon counts. The send window also limits the
 /// script and the look-up, so it must outlast the stalls of a busy machine.
 const FLAGS: &str = "--sends-reference --send-window 10s --in-flight 1s --look-up ./look-up.sh";
+const SHELL_PAGE: &str = include_str!("../../../docs/reference/shell.md");
 const NO_PAYMENT: &str = "echo no_payment > $BILLING_OUTCOME";
 const NO_ANSWER: &str = "the look-up has given no answer";
 
@@ -72,6 +77,9 @@ async fn a_pending_payment_has_an_exit_code_of_its_own_until_a_look_up_ends_it()
     first_attempt(&shop, "a", debit, 4).await?;
     let state = refusal(&shop, "a", 4).await?["state"].take();
     assert_eq!(state["reason"], "PENDING");
+    assert_eq!(state["needs_person"], false);
+    let call_again_in_ms = state["call_again_in_ms"].as_u64();
+    assert!(matches!(call_again_in_ms, Some(1..=3_600_000)), "{state}");
     // The key is not set, so a script cannot send another name than its look-up searches for.
     let names = ["reference", "payment_id"].map(|name| state[name].as_str().unwrap_or("?"));
     assert_eq!(shop.read("sent").trim(), names.join(" "));
@@ -95,6 +103,7 @@ async fn a_pending_payment_has_an_exit_code_of_its_own_until_a_look_up_ends_it()
         let failed = format!("echo failed $BILLING_PAYMENT_ID {rest} > $BILLING_OUTCOME");
         look_up(&shop, id, &failed, 1, &[words]).await?;
     }
+    assert_eq!(refusal(&shop, "d", 1).await?["state"]["needs_person"], true);
     first_attempt(&shop, "e", debit, 4).await?;
     let less = "echo charged $BILLING_PAYMENT_ID amount_minor=1 > $BILLING_OUTCOME";
     look_up(&shop, "e", less, 3, &["invoice explain e"]).await?;
@@ -179,6 +188,88 @@ async fn no_payment_counts_only_after_the_flight_of_a_script_that_is_known_to_be
     Ok(())
 }
 
+/// Writes the manual's `status.jq` into the shop's folder, and returns its three scripts.
+fn scripts_of_the_manual(shop: &Shop) -> Result<[&'static str; 3]> {
+    let blocks = |start: &'static str| {
+        let blocks = SHELL_PAGE.split(start).skip(1);
+        blocks.filter_map(|block| block.split("```").next())
+    };
+    let mapping = blocks("```jq\n").next().context("the page has no jq")?;
+    fs::write(shop.cluster.folder().join("status.jq"), mapping)?;
+    let scripts: Vec<&str> = blocks("```sh\n#!/bin/sh\n").collect();
+    scripts.try_into().ok().context("not three scripts")
+}
+
+/// A provider that keeps its connections open, and loses the reply to its second charge. Each
+/// charge's request goes to `charges`.
+async fn lossy_provider(listener: TcpListener, charges: mpsc::Sender<String>) -> Result<()> {
+    let mut count = 0;
+    loop {
+        let mut connection = listener.accept().await?.0;
+        let mut request = String::new();
+        let mut buffer = [0; 1_024];
+        while let Ok(length @ 1..) = connection.read(&mut buffer).await {
+            request.push_str(&String::from_utf8_lossy(&buffer[..length]));
+            let body = if request.ends_with("currency=EUR") {
+                charges.send(request.clone()).await?;
+                count += 1;
+                if count == 2 {
+                    break;
+                }
+                r#"{"id": "p1", "status": "succeeded"}"#
+            } else if request.starts_with("GET") && request.ends_with("\r\n\r\n") {
+                r#"{"payments": [{"id": "p2", "status": "succeeded"}]}"#
+            } else {
+                continue;
+            };
+            let length = body.len();
+            let response = format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{body}");
+            connection.write_all(response.as_bytes()).await?;
+            request.clear();
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs jq"]
+async fn the_loop_of_the_manual_sends_one_request_although_a_second_reply_is_lost() -> Result<()> {
+    if !require_command("jq", &["--version"]) || !require_command("curl", &["--version"]) {
+        return Ok(());
+    }
+    let shop = Shop::start(1).await?;
+    let [charge, search, collect] = scripts_of_the_manual(&shop)?;
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let url = format!("http://{}", listener.local_addr()?);
+    let (sender, mut charges) = mpsc::channel(8);
+    let provider = tokio::spawn(lossy_provider(listener, sender));
+    for (name, text) in [
+        ("charge.sh", charge),
+        ("look-up.sh", search),
+        ("read-invoice.sh", "echo 49.00 EUR cus_42 1"),
+        ("mark-paid.sh", "echo $1 >> paid"),
+    ] {
+        write_program(&shop, name, &format!("#!/bin/sh\n{text}"))?;
+    }
+    let programs = binary("billingctl")?.with_file_name("");
+    let path = format!("{}:{}", programs.display(), std::env::var("PATH")?);
+    for id in ["a", "b"] {
+        let mut command = Command::new("sh");
+        command.args(["-c", collect, "collect.sh", id]);
+        command.env("PATH", &path).env("PROVIDER_URL", &url);
+        command.env("no_proxy", "127.0.0.1");
+        command.env("BILLINGCTL_ENDPOINTS", shop.cluster.endpoint(1));
+        let mut process = start_in(shop.cluster.folder(), id, command)?;
+        process.expect_exit(0, &["is paid"]).await?;
+        assert_eq!(process.printed().contains("answered charged"), id == "b");
+    }
+    provider.abort();
+    assert_eq!(shop.read("paid"), "a\nb\n");
+    let mut requests = Vec::new();
+    charges.recv_many(&mut requests, 8).await;
+    assert_eq!(requests.len(), 2, "{requests:?}");
+    Ok(())
+}
+
 #[tokio::test]
 #[ignore = "needs jq"]
 async fn the_scripts_of_the_manual_read_the_providers_answers() -> Result<()> {
@@ -186,14 +277,7 @@ async fn the_scripts_of_the_manual_read_the_providers_answers() -> Result<()> {
         return Ok(());
     }
     let shop = Shop::start(1).await?;
-    let blocks = include_str!("../../../docs/reference/shell.md").split("```sh\n");
-    let scripts: Vec<&str> = blocks
-        .filter(|block| block.starts_with("#!/bin/sh"))
-        .filter_map(|block| block.split("```").next())
-        .collect();
-    let [charge, search] = scripts[..] else {
-        anyhow::bail!("the page has {} scripts", scripts.len());
-    };
+    let [charge, search, _] = scripts_of_the_manual(&shop)?;
     // In place of the provider, `curl` prints the file `answer`, and fails if that is empty.
     let provider = "PROVIDER_URL=; curl() { grep . answer; }";
     let search = format!("{provider}\n{search}");
@@ -233,12 +317,31 @@ async fn the_scripts_of_the_manual_read_the_providers_answers() -> Result<()> {
             0,
             "charged (p4)",
         ),
+        (
+            "e",
+            r#"{"id": "p5", "status": "failed", "code": "AM04"}"#,
+            1,
+            "declined (AM04)",
+        ),
+        (
+            "f",
+            r#"{"id": "p6", "status": "failed", "will_retry": true}"#,
+            4,
+            "pending (p6)",
+        ),
+        (
+            "g",
+            r#"{"status": "failed", "code": "timeout"}"#,
+            3,
+            "no outcome",
+        ),
     ] {
         fs::write(shop.cluster.folder().join("answer"), answer)?;
         let mut process = start(&shop, id, &search, &charge)?;
         let ended = process.expect_exit(code, &[words]).await;
         ended.with_context(|| format!("{id}: {answer}"))?;
     }
-    assert_eq!(shop.read("books"), "a 4900\nb 4900\nc 4900\nd 4900\n");
+    let once_each = ["a", "b", "c", "d", "e", "f", "g"].map(|id| format!("{id} 4900\n"));
+    assert_eq!(shop.read("books"), once_each.concat());
     Ok(())
 }

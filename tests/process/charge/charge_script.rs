@@ -117,6 +117,8 @@ async fn a_script_gets_the_charge_and_a_private_folder_and_json_has_stdout_to_it
     assert_eq!(json["outcome"], "charged");
     assert_eq!(json["state"]["reason"], "PAID");
     assert_eq!(json["state"]["payment_id"], "pay_a");
+    assert_eq!(json["state"]["needs_person"], false);
+    assert_eq!(json["state"].get("call_again_in_ms"), None);
     let seen = shop.read("seen");
     let is_right = seen.starts_with("Müller EUR 700 ") && seen.ends_with(".1.a\n");
     ensure!(is_right, "{seen}");
@@ -140,6 +142,11 @@ async fn only_a_valid_line_states_an_outcome_whatever_the_exit_code() -> Result<
         ("declined", 1, "may begin in"),
         ("declined poor retry=2h", 1, "may begin in 7200000 ms"),
         ("declined stolen retry=never", 1, "needs a person"),
+        ("failed p11 poor", 1, "may begin in 60000 ms"),
+        ("failed p12 poor retry=2h", 1, "may begin in 7200000 ms"),
+        ("failed p13 retry=never", 1, "needs a person"),
+        ("failed", 3, invalid),
+        ("failed retry=1s", 3, invalid),
         ("not_sent\n", 2, "may begin in"),
         ("unknown\n", 3, "does not know"),
         ("", 3, "no outcome"),
@@ -197,6 +204,7 @@ async fn only_a_payment_counts_if_the_script_is_killed_or_leaves_a_process() -> 
         ("d", "declined", orphan, 3),
         ("e", "not_sent", orphan, 3),
         ("f", "pending p1", orphan, 4),
+        ("g", "failed p2", orphan, 3),
     ] {
         let script = format!("echo {line} > $BILLING_OUTCOME; {rest}");
         shop.expect(id, &script, code, &[]).await?;

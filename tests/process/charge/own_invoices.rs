@@ -179,6 +179,46 @@ async fn with_the_setting_no_call_reaches_another_ledger_of_the_same_id() -> Res
 }
 
 #[tokio::test]
+async fn without_the_setting_one_endpoint_of_another_cluster_gets_no_call() -> Result<()> {
+    let (folder, mut live) = start_cluster(3, &[]).await?;
+    let (_staging_folder, staging) = start_cluster(1, &[]).await?;
+    let paid = invoice("inv", 4_900);
+    assert_eq!(charge(&live.client, &paid).await?, Ok(4_900));
+    fs::write(folder.path().join("charge.sh"), "echo 4900 >>books")?;
+    let endpoints = [live.endpoint(1), staging.endpoint(1), live.endpoint(3)];
+    let billingctl = |line: &str| {
+        run_in(
+            &folder,
+            &format!("billingctl --endpoints {} {line}", endpoints.join(",")),
+        )
+    };
+    let charge_run = "charge run inv --total 49.00 --currency EUR --customer cus-1 -- sh charge.sh";
+
+    // Each new client begins at a random endpoint.
+    for _ in 0..12 {
+        let client = Client::builder().endpoints(endpoints.clone());
+        let client = client.deadline(TIMEOUT).build()?;
+        assert!(
+            charge(&client, &paid).await?.is_err(),
+            "a second permission"
+        );
+    }
+    for _ in 0..4 {
+        billingctl(charge_run)?.expect(0, &["is paid"])?;
+        billingctl("invoice get inv")?.expect(0, &["PAID"])?;
+    }
+
+    // As in a rolling restart: one endpoint is left of each cluster.
+    live.kill(1)?;
+    for line in [charge_run, "invoice cancel inv --reason duplicate"] {
+        billingctl(&format!("--timeout 4s {line}"))?.expect(2, &["none has a majority"])?;
+    }
+    assert!(!folder.path().join("books").exists());
+    assert!(staging.client.get_own_invoice("inv").await.is_err());
+    Ok(())
+}
+
+#[tokio::test]
 async fn without_the_setting_a_client_does_not_follow_to_an_empty_cluster() -> Result<()> {
     let (folder, mut first) = start_cluster(1, &[]).await?;
     let client = Client::builder().endpoints(first.endpoints());

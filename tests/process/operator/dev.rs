@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use billing_client::Client;
 use billing_testkit::harness::dev::{Dev, dev, runs};
-use billing_testkit::harness::steps::{billingctl, command, run_in};
+use billing_testkit::harness::steps::{billingctl, command, run_in, start_in};
 use billing_testkit::harness::{
     Cluster, ClusterOptions, Signal, TIMEOUT, VirtualNetwork, binary, invoices, run, wait_for,
     wait_until,
@@ -58,6 +58,25 @@ async fn make_cluster_replaces_a_killed_leader_and_stops_when_a_node_fails() -> 
     cluster.process.expect_exit(2, &words).await?;
     assert!(!children.into_iter().any(runs));
     Ok(())
+}
+
+#[tokio::test]
+async fn a_node_for_tests_tells_the_name_of_its_ledger() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let command = dev(&binary("billingctl")?, "--nodes-only --free-ports -o jsonl");
+    let mut node = start_in(folder.path(), "dev", command)?;
+    let printed = wait_for("the line of JSON", TIMEOUT, async || {
+        let printed = node.printed();
+        let mut lines = printed.lines();
+        Ok(lines.find_map(|line| serde_json::from_str::<Value>(line).ok()))
+    })
+    .await?;
+    let endpoint = printed["endpoints"][0].as_str().context("no endpoint")?;
+    let client = Client::builder().endpoints([endpoint]).deadline(TIMEOUT);
+    let ledger = client.build()?.ledger(false).await?;
+    assert_eq!(printed["ledger"], ledger.ledger_name);
+    node.signal(Signal::TERM)?;
+    node.expect_exit(0, &[]).await
 }
 
 #[tokio::test]
