@@ -283,7 +283,8 @@ test-faults: debug ## cut networks, wrong clocks, power cuts; fails if none of t
 	$(CARGO) test --locked --workspace --test faults -- $(FAULT)
 
 # Needs root. It names the tools that are missing.
-test-install: target/tools/python/installed $(BUILD_PROGRAMS) ## follow the install page on empty machines with systemd, with and without workers; lose, replace and upgrade machines during a charge run (ARGS=--help)
+test-install: export NODE_PATH := $(CURDIR)/target/tools/page/node_modules
+test-install: target/tools/python/installed target/tools/page/installed $(BUILD_PROGRAMS) ## follow the install page on empty machines with systemd, with and without workers; lose, replace and upgrade machines during a charge run (ARGS=--help)
 	@tests/install/run.py '$(PROGRAMS)' $(ARGS)
 	@$(if $(ARGS),:,target/tools/python/bin/python -B tests/install/own_charge.py '$(PROGRAMS)')
 
