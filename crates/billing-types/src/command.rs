@@ -2,6 +2,7 @@
 //! commands, so a released one never changes: a new field needs a new command.
 
 mod collection;
+mod creates;
 mod debts;
 mod facts;
 pub mod finding;

@@ -47,6 +47,7 @@ pub use raft_node::LeaderHint;
 pub use read::backup::TakenSnapshot;
 pub use start::StartError;
 pub use status::{Member, NodeStatus, Receiving, Role};
+pub(crate) use write::memory_limit::MEMORY_FULL;
 pub use write::proposals::Answer;
 
 use crate::raft::archivist::Archivist;

@@ -40,10 +40,12 @@ pub enum Work {
 /// - `token`: the fencing token that its client must have been granted.
 /// - `reads`: the invoices whose archived records it needs. `()`: none.
 /// - `sessions`: the part that names sessions. `()`: none.
+/// - `creates`: whether it may create an invoice. See `creates.rs`.
 macro_rules! command_table {
     ($($variant:ident $(($payload:pat))? {
         release: $release:expr, work: $work:expr, calls: [$($method:literal => $sender:ident),*],
-        token: $token:expr, reads: $reads:expr, sessions: $sessions:expr $(,)?
+        token: $token:expr, reads: $reads:expr, sessions: $sessions:expr,
+        creates: $creates:expr $(,)?
     })*) => {
         #[allow(unused_variables, reason = "few columns use the payload")]
         impl Command {
@@ -58,6 +60,11 @@ macro_rules! command_table {
             #[must_use]
             pub fn work(&self) -> Work {
                 match self { $(Self::$variant $(($payload))? => $work,)* }
+            }
+
+            /// Returns whether the command may create an invoice.
+            pub(super) fn creates(&self) -> Creates<'_> {
+                match self { $(Self::$variant $(($payload))? => $creates,)* }
             }
 
             /// Returns who may call this gRPC method, or None if the table does not list it. A use

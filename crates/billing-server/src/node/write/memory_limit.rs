@@ -8,13 +8,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use billing_core::Command;
+use billing_core::{InvoiceId, Rejection};
 use parking_lot::Mutex;
 
 use super::proposals::{QueuedCommand, refuse};
 use crate::memory;
 use crate::node::raft_node::RaftNode;
 use crate::raft::error::CallError;
+
+/// The bound that a refusal names, and so the end of its message. It has no [`CallError`] of its
+/// own, because a follower of an older release could not read that.
+pub(crate) const MEMORY_FULL: &str = "bytes of memory in use on the leader (--memory-max), so new \
+    invoices are refused until others are paid; nothing was charged or recorded";
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
@@ -107,33 +112,26 @@ impl MemoryLimit {
         invoice_bytes >= max / 100 * INVOICE_SHARE_PERCENT
     }
 
-    /// While the memory is full, answers `Overloaded` to every submission, and to the commands that
-    /// state a debt or request a charge for an unknown invoice. Returns the other commands.
+    /// While the memory is full, answers `Overloaded` to the commands that add an invoice, and
+    /// returns the others.
     pub fn refuse_if_full(&self, node: &RaftNode, batch: Vec<QueuedCommand>) -> Vec<QueuedCommand> {
         let Some(max) = self.max.filter(|max| self.is_full(node, *max)) else {
             return batch;
         };
-        let is_unknown = |id: &billing_core::InvoiceId| {
+        // A lease alone does not make an id an invoice.
+        let is_unknown = |id: &InvoiceId| {
             let ledger = &node.replica.state().ledger;
-            ledger.invoice_view(id).is_none() && ledger.archived_number(id).is_none()
+            ledger.archived_number(id).is_none()
+                && matches!(
+                    ledger.own_invoice(id, None),
+                    Err(Rejection::NotFound { .. })
+                )
         };
-        let is_new = |queued: &QueuedCommand| match &queued.command {
-            Command::SubmitInvoice(_) | Command::SubmitOrCorrect(_) => true,
-            // A worker must be able to lower and close known invoices, or it cannot charge them.
-            Command::ReportRow(row) => is_unknown(&row.submit.invoice),
-            Command::StateDebt(debt) | Command::StateOpenAmount(debt) => {
-                is_unknown(&debt.submit.invoice)
-            }
-            Command::ReportMissingMethod(submit) => is_unknown(&submit.invoice),
-            Command::RequestAmount(asked) => is_unknown(&asked.request.submit.invoice),
-            Command::RequestCharge(request) => is_unknown(&request.submit.invoice),
-            // Payments, settlements and cancellations pass for unknown ids, too. If a payment of 80
-            // or a cancellation were lost, a worker would charge the 80 once the debt is stated.
-            _ => false,
-        };
-        let (refused, passed): (Vec<_>, Vec<_>) = batch.into_iter().partition(is_new);
+        let (refused, passed): (Vec<_>, Vec<_>) = batch
+            .into_iter()
+            .partition(|queued| queued.command.adds_invoice(is_unknown));
         let error = CallError::Overloaded {
-            bound: "bytes of memory in use on the leader, so new invoices are refused until others are paid".to_owned(),
+            bound: MEMORY_FULL.to_owned(),
             max,
         };
         refuse(refused, &error);

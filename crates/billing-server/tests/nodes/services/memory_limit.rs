@@ -1,12 +1,17 @@
 //! A node above its memory limit refuses an invoice only if invoices take their share of the limit.
 
-use anyhow::{Context, Result};
-use billing_proto::v1;
+use anyhow::{Context, Result, bail};
+use billing_client::{OwnEntry, PaymentNews};
+use billing_proto::v1::own_charge_stream_service_client::OwnChargeStreamServiceClient;
+use billing_proto::v1::own_invoice_service_client::OwnInvoiceServiceClient;
+use billing_proto::v1::{self, ChargeReason, charge_stream_request, charge_stream_response};
+use futures::stream;
 use tonic::Code;
 
 use super::calls::{
     acquire, acquire_waiting, assert_refused, failed, invoice, lease, renew, send, submit,
 };
+use super::own_charge::{begin, charged, permission, refusal};
 use crate::harness::Cluster;
 
 /// Every process is above this limit. Its share for invoices is 100 open ones.
@@ -81,5 +86,102 @@ async fn paid_invoices_make_room_for_new_ones() -> Result<()> {
         cluster.invoices(1).mark_invoice_paid(paid).await?;
     }
     fill_the_share(&cluster, "second").await?;
+    cluster.stop_all().await
+}
+
+/// Returns a node with the archived invoice `inv-1`, which Begins have then filled, and the
+/// permission for the open invoice `inv-3`.
+async fn filled_by_own_charges() -> Result<(Cluster, v1::Permission)> {
+    let cluster = Cluster::tuned(1, |config| {
+        config.memory_max = Some(MEMORY_MAX);
+        config.settled_kept = 1;
+    })
+    .await?;
+    let permit = async |id: u8| {
+        let request = begin(&format!("inv-{id}"), "ana", id);
+        permission(cluster.begin_own(1, request).await?)
+    };
+    for id in 1..=2 {
+        let granted = permit(id).await?;
+        let report = charged(&granted.key, granted.token, &format!("pay_{id}"));
+        cluster.finish_own(1, report).await?;
+    }
+    assert_eq!(cluster.archived(1).await?, 1);
+    let open = permit(3).await?;
+    for id in 4..=102 {
+        permit(id).await?;
+    }
+    Ok((cluster, open))
+}
+
+fn assert_is_full<T: std::fmt::Debug>(answer: Result<T, tonic::Status>) {
+    let refused = failed(answer, Code::ResourceExhausted, "memory");
+    assert!(refused.message().contains("nothing was charged"));
+}
+
+#[tokio::test]
+async fn a_full_node_refuses_new_invoices_of_an_application_on_every_route() -> Result<()> {
+    let (cluster, _) = filled_by_own_charges().await?;
+    cluster.leased(1, "only-leased", "ana").await?;
+    let mut with_reference = begin("new", "ana", 200);
+    with_reference.sends_reference = true;
+    let others = [begin("new", "ana", 201), begin("only-leased", "ana", 202)];
+    for request in others.into_iter().chain([with_reference]) {
+        assert_is_full(cluster.own_charges(1).begin(request).await);
+    }
+
+    let mut tagged = v1::ChargeStreamRequest::default();
+    tagged.request = Some(charge_stream_request::Request::Begin(begin(
+        "new", "ana", 203,
+    )));
+    let mut streams = OwnChargeStreamServiceClient::new(cluster.channel(1));
+    let mut responses = streams.charge_stream(stream::iter([tagged])).await?;
+    let response = responses.get_mut().message().await?.context("a response")?;
+    let Some(charge_stream_response::Result::Error(error)) = response.result else {
+        bail!("{response:?}");
+    };
+    assert_is_full::<()>(Err(error.into()));
+
+    let mut invoices = OwnInvoiceServiceClient::new(cluster.channel(1));
+    let mut cancel = v1::CancelOwnInvoiceRequest::default();
+    cancel.invoice_id = "new".into();
+    assert_is_full(invoices.cancel_own_invoice(cancel).await);
+    let mut note = v1::RecordOwnCreditNoteRequest::default();
+    note.invoice_id = "new".into();
+    note.id = "note-1".into();
+    note.amount_minor = 100;
+    note.currency = "EUR".into();
+    assert_is_full(invoices.record_own_credit_note(note).await);
+    cluster.stop_all().await
+}
+
+#[tokio::test]
+async fn a_full_node_serves_known_invoices_and_takes_all_news_of_money() -> Result<()> {
+    let (cluster, open) = filled_by_own_charges().await?;
+    let client = cluster.client()?;
+    // These come first and stay open, so the node remains full when `inv-3` is paid.
+    for id in ["early-1", "early-2", "early-3"] {
+        let transfer = OwnEntry::new(id, 100, "EUR");
+        client.record_own_transfer(id, transfer).await?;
+    }
+    for (id, reason) in [("inv-1", ChargeReason::Paid), ("inv-3", ChargeReason::Held)] {
+        let state = refusal(cluster.begin_own(1, begin(id, "ben", 200)).await?)?;
+        assert_eq!(state.reason(), reason, "{id}");
+    }
+    let report = charged(&open.key, open.token, "pay_3");
+    let state = cluster.finish_own(1, report).await?;
+    assert_eq!(state.reason(), ChargeReason::Paid);
+
+    // A restore may have lost the invoices of a report and of a webhook.
+    let report = charged(&open.key.replace("inv-3", "lost-1"), open.token, "pay_4");
+    cluster.finish_own(1, report).await?;
+    let news = PaymentNews::succeeded("lost-2", "pay_5", Some(4_900));
+    client.report_payment(news).await?;
+    for (id, payment_id) in [("lost-1", "pay_4"), ("lost-2", "pay_5")] {
+        let recorded = format!("{:?}", cluster.view(1, id).await?);
+        assert!(recorded.contains(payment_id), "{recorded}");
+    }
+
+    assert_is_full(cluster.own_charges(1).begin(begin("new", "ana", 201)).await);
     cluster.stop_all().await
 }

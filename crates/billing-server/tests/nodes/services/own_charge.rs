@@ -20,11 +20,11 @@ use crate::harness::{Cluster, assert_matches};
 use crate::replication::restored::without_node_3_at_release;
 
 impl Cluster {
-    fn own_charges(&self, at: u64) -> OwnChargeServiceClient<Channel> {
+    pub(super) fn own_charges(&self, at: u64) -> OwnChargeServiceClient<Channel> {
         OwnChargeServiceClient::new(self.channel(at))
     }
 
-    async fn begin_own(
+    pub(super) async fn begin_own(
         &self,
         at: u64,
         request: impl IntoRequest<v1::BeginRequest>,
@@ -33,7 +33,7 @@ impl Cluster {
         response.into_inner().answer.context("an answer")
     }
 
-    async fn finish_own(
+    pub(super) async fn finish_own(
         &self,
         at: u64,
         request: impl IntoRequest<v1::FinishRequest>,
@@ -44,7 +44,7 @@ impl Cluster {
 }
 
 /// A first request. `id` stands for its random id.
-fn begin(invoice: &str, holder: &str, id: u8) -> v1::BeginRequest {
+pub(super) fn begin(invoice: &str, holder: &str, id: u8) -> v1::BeginRequest {
     let mut request = v1::BeginRequest::default();
     request.invoice_id = invoice.into();
     request.total_minor = 4_900;
@@ -61,7 +61,7 @@ fn repeat(mut request: v1::BeginRequest) -> v1::BeginRequest {
     request
 }
 
-fn charged(key: &str, token: u64, payment_id: &str) -> v1::FinishRequest {
+pub(super) fn charged(key: &str, token: u64, payment_id: &str) -> v1::FinishRequest {
     let mut charged = Charged::default();
     charged.payment_id = payment_id.into();
     let mut request = v1::FinishRequest::default();
@@ -71,14 +71,14 @@ fn charged(key: &str, token: u64, payment_id: &str) -> v1::FinishRequest {
     request
 }
 
-fn permission(answer: Answer) -> Result<v1::Permission> {
+pub(super) fn permission(answer: Answer) -> Result<v1::Permission> {
     match answer {
         Answer::Permission(permission) => Ok(permission),
         other => bail!("no permission: {other:?}"),
     }
 }
 
-fn refusal(answer: Answer) -> Result<v1::ChargeState> {
+pub(super) fn refusal(answer: Answer) -> Result<v1::ChargeState> {
     match answer {
         Answer::Refusal(state) => Ok(state),
         other => bail!("no refusal: {other:?}"),
