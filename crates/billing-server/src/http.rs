@@ -33,6 +33,8 @@ use crate::settings::Settings;
 const PORT_OFFSET: u16 = 1_000;
 /// A node whose runtime runs no task for this long is not ready.
 const STALL_MAX: Duration = Duration::from_secs(2);
+/// Requests that may wait for a lease at the same time.
+const WAITS_MAX: usize = 128;
 const PAGE_IS_OFF: &str = "This node runs with --insecure, so it serves only /livez, /readyz and /metrics.\n\
     To get the page, and leases and charges over HTTP, start it with --http-listen HOST:PORT. \
     Without roles, every visitor can then read and change invoices.\n";
@@ -45,8 +47,7 @@ pub(crate) struct Http {
     by_default: bool,
     insecure: bool,
     page: billing_page::Options,
-    /// Requests that may wait for a lease at the same time.
-    waits_max: usize,
+    limits: http_leases::Limits,
     started: Arc<OnceLock<StartedNode>>,
 }
 
@@ -67,7 +68,8 @@ impl Http {
     ) -> Result<Http, Fatal> {
         let settings = &config.settings;
         let started = Arc::new(OnceLock::new());
-        let max = open_files::http_connections_that_fit(settings.connections_max);
+        let fit = open_files::http_connections_that_fit(settings.connections_max);
+        let max = fit.for_requests + fit.spare;
         let listen = async |address: &str| {
             let clock = env.clock.clone();
             let tls = tls.cloned();
@@ -91,14 +93,25 @@ impl Http {
         };
         if let Some(server) = &server {
             tracing::info!(http_listen = %server.address(), "serving HTTP");
+            if fit.for_requests < settings.connections_max as usize {
+                tracing::warn!(
+                    connections_max = settings.connections_max,
+                    "only {} HTTP requests at a time fit under the limit of open files: raise the limit (LimitNOFILE= in a unit), or lower connections_max",
+                    fit.for_requests
+                );
+            }
         }
+        // A wait holds a connection and a call. Half of each stay free for other requests.
+        let half = (fit.for_requests / 2).min(settings.calls_max as usize / 2);
         Ok(Http {
             server,
             env: env.clone(),
             by_default: settings.http_listen.is_none(),
             page: page_options(settings),
-            // A wait holds a connection and a call. Half of each stay free for other requests.
-            waits_max: max.min(settings.calls_max as usize) / 2,
+            limits: http_leases::Limits {
+                requests_max: fit.for_requests,
+                waits_max: half.min(WAITS_MAX),
+            },
             insecure: settings.insecure && tls.is_none(),
             started,
         })
@@ -139,7 +152,7 @@ impl Http {
                     Router::new()
                 }
             };
-            http_leases::router(serving, self.page.clone(), self.waits_max).merge(page)
+            http_leases::router(serving, self.page.clone(), self.limits).merge(page)
         };
         self.started.get_or_init(|| StartedNode {
             readiness: serving.readiness(),

@@ -11,7 +11,8 @@ use crate::node::NODE_CONNECTIONS_MAX;
 /// to and from other nodes. A node in a cluster of three uses about 40.
 const NODE_FILES: u64 = 256;
 const _: () = assert!(NODE_FILES >= NODE_CONNECTIONS_MAX as u64 + 128);
-const HTTP_CONNECTIONS_MAX: u64 = 256;
+/// See [`HttpConnections::spare`].
+const HTTP_SPARE: u64 = 64;
 /// [`NODE_FILES`] has space for this many.
 const HTTP_CONNECTIONS_MIN: u64 = 32;
 
@@ -22,12 +23,31 @@ pub fn connections_that_fit(connections: u32) -> Result<u32, Fatal> {
     connections_within(connections, files)
 }
 
-/// Raises the soft limit for the HTTP port too. Returns how many HTTP connections may be open
-/// beside `connections` client connections, and at least `HTTP_CONNECTIONS_MIN`.
-pub fn http_connections_that_fit(connections: u32) -> usize {
-    let others = u64::from(connections) + NODE_FILES;
-    let left = raise_limit(others + HTTP_CONNECTIONS_MAX).saturating_sub(others);
-    left.clamp(HTTP_CONNECTIONS_MIN, HTTP_CONNECTIONS_MAX) as usize
+/// How many connections the HTTP port takes.
+#[derive(Debug, PartialEq, Eq)]
+pub struct HttpConnections {
+    /// Requests for leases and charges may keep this many busy.
+    pub for_requests: usize,
+    /// Further ones, so that a full node still answers its probes, and tells callers that it is full.
+    pub spare: usize,
+}
+
+/// Raises the soft limit for as many HTTP connections as client connections, and the spare ones.
+/// The HTTP port gets the files that the client port leaves, and at least `HTTP_CONNECTIONS_MIN`.
+pub fn http_connections_that_fit(connections: u32) -> HttpConnections {
+    let connections = u64::from(connections);
+    let files = raise_limit(2 * connections + NODE_FILES + HTTP_SPARE);
+    http_connections_within(connections, files)
+}
+
+fn http_connections_within(connections: u64, files: u64) -> HttpConnections {
+    let left = files.saturating_sub(connections + NODE_FILES);
+    let left = left.max(HTTP_CONNECTIONS_MIN);
+    let for_requests = connections.min(left - HTTP_SPARE.min(left / 4));
+    HttpConnections {
+        for_requests: for_requests as usize,
+        spare: HTTP_SPARE.min(left - for_requests) as usize,
+    }
 }
 
 /// Raises the soft limit towards `wanted`, and returns the limit.
@@ -80,6 +100,23 @@ mod tests {
         assert_eq!(connections_within(4_096, NODE_FILES + 1)?, 1);
         assert_eq!(connections_within(1, NODE_FILES + 1)?, 1);
         Ok(())
+    }
+
+    #[test]
+    fn the_http_port_follows_the_setting_and_always_has_spare_connections() {
+        for (connections, files, for_requests, spare) in [
+            (4_096, u64::MAX, 4_096, 64),
+            (1, u64::MAX, 1, 64),
+            (4_096, 8_512, 4_096, 64),
+            (4_096, 8_511, 4_095, 64),
+            (4_096, 1_024, 24, 8),
+        ] {
+            let expected = HttpConnections {
+                for_requests,
+                spare,
+            };
+            assert_eq!(http_connections_within(connections, files), expected);
+        }
     }
 
     #[test]

@@ -115,8 +115,9 @@ pub struct Settings {
           value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub calls_max: u32,
 
-    /// Client connections at the same time, up to 1000000. One more is closed at once. The node
-    /// takes fewer when the limit of open files (`ulimit -Hn`) is below this number plus 256
+    /// Client connections at the same time, up to 1000000, for gRPC and again for HTTP. One more is
+    /// closed at once, or gets status 503 over HTTP. The node takes fewer when the limit of open
+    /// files (`ulimit -Hn`) is below twice this number plus 320
     #[arg(long, value_name = "CONNECTIONS", env = "BILLINGD_CONNECTIONS_MAX", default_value = "4096",
           value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub connections_max: u32,

@@ -23,11 +23,12 @@ use billing_page::Options;
 
 use crate::server::Serving;
 use problem::{Code, Problem};
+pub(crate) use services::Limits;
 use services::Services;
 
-/// Serves `/v1/leases/`, `/v1/charges/` and `/openapi.json`. At most `waits_max` requests wait for
-/// a lease at the same time. `options` has the host names under which the web UI answers.
-pub(crate) fn router(serving: &Serving, options: Options, waits_max: usize) -> Router {
+/// Serves `/v1/leases/`, `/v1/charges/` and `/openapi.json`. `options` has the host names under
+/// which the web UI answers.
+pub(crate) fn router(serving: &Serving, options: Options, limits: Limits) -> Router {
     let (routes, description) = routes::all()
         .merge(charge_routes::all())
         .merge(invoice_routes::all())
@@ -51,5 +52,5 @@ pub(crate) fn router(serving: &Serving, options: Options, waits_max: usize) -> R
             guard::only_this_ledger,
         ))
         .layer(from_fn_with_state(options, guard::only_programs))
-        .with_state(Services::new(serving, waits_max))
+        .with_state(Services::new(serving, limits))
 }

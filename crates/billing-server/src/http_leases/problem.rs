@@ -3,7 +3,8 @@
 //!
 //! The status tells a client its next step. After 429 or 503 it repeats the request. The ledger
 //! keeps its refusal of an acquire for each repeat, so such a refusal is never one of these two,
-//! even if its cause passes.
+//! even if its cause passes. Only a node that is full adds `Retry-After`: its clients back off, while
+//! they ask again at once during an election.
 
 use axum::response::{IntoResponse, Response};
 use billing_core::Rejection;
@@ -14,6 +15,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::charge_state::ChargeState;
+use crate::node::MEMORY_FULL;
 
 pub const MEDIA_TYPE: &str = "application/problem+json";
 
@@ -44,6 +46,9 @@ pub struct Problem {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     state: Option<Box<ChargeState>>,
+    /// The node is full, so the response has `Retry-After`.
+    #[serde(skip)]
+    is_full: bool,
 }
 
 /// What went wrong. Programs depend on the names, and docs/reference/http-leases.md explains them.
@@ -108,6 +113,15 @@ impl Problem {
             holder: None,
             retry_in_ms: None,
             state: None,
+            is_full: false,
+        }
+    }
+
+    /// Returns the problem of a node that is full, and has changed nothing.
+    pub fn full(code: Code, detail: impl Into<String>) -> Problem {
+        Problem {
+            is_full: true,
+            ..Problem::new(code, detail)
         }
     }
 
@@ -146,12 +160,17 @@ impl From<Failure> for Problem {
         match failure {
             Failure::Rejected(rejection) => rejection.into(),
             Failure::NotApplied(status) => {
-                let code = match status.code() {
-                    tonic::Code::Unauthenticated => Code::Unauthorized,
-                    tonic::Code::PermissionDenied => Code::Forbidden,
-                    _ => Code::Unavailable,
-                };
-                Problem::new(code, status.message())
+                let detail = status.message();
+                match status.code() {
+                    tonic::Code::Unauthenticated => Problem::new(Code::Unauthorized, detail),
+                    tonic::Code::PermissionDenied => Problem::new(Code::Forbidden, detail),
+                    // No repeat within a client's time-out would find more memory.
+                    tonic::Code::ResourceExhausted if detail.ends_with(MEMORY_FULL) => {
+                        Problem::new(Code::Refused, detail)
+                    }
+                    tonic::Code::ResourceExhausted => Problem::full(Code::Unavailable, detail),
+                    _ => Problem::new(Code::Unavailable, detail),
+                }
             }
             Failure::Unknown(status) => Problem::new(Code::OutcomeUnknown, status.message()),
         }
@@ -211,7 +230,7 @@ impl IntoResponse for Problem {
         let mut response = (status, headers, body).into_response();
         let (name, value) = match status {
             StatusCode::UNAUTHORIZED => (WWW_AUTHENTICATE, "Bearer"),
-            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => (RETRY_AFTER, "1"),
+            _ if self.is_full => (RETRY_AFTER, "1"),
             _ => return response,
         };
         let value = HeaderValue::from_static(value);

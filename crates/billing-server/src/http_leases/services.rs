@@ -1,5 +1,5 @@
 //! Calls the node's gRPC services in this process, in the name of one HTTP caller. Bounds the
-//! requests that wait for a lease.
+//! requests in progress, and those that wait for a lease.
 
 use std::sync::Arc;
 
@@ -28,19 +28,30 @@ pub struct Services {
     node: Node,
     api: ClientApi,
     access: Option<Arc<Access>>,
+    limits: Limits,
+    requests: Arc<Semaphore>,
     waits: Arc<Semaphore>,
-    waits_max: usize,
+}
+
+/// How many requests a node works on at the same time.
+#[derive(Clone, Copy)]
+pub struct Limits {
+    /// All requests for leases and charges. A request counts once its body has arrived, so that a
+    /// slow client keeps no other one out.
+    pub requests_max: usize,
+    /// Those of them that wait for a lease.
+    pub waits_max: usize,
 }
 
 impl Services {
-    /// Allows `waits_max` requests to wait for a lease at the same time.
-    pub fn new(serving: &Serving, waits_max: usize) -> Services {
+    pub fn new(serving: &Serving, limits: Limits) -> Services {
         Services {
             node: serving.node().clone(),
             api: serving.api(),
             access: serving.access(),
-            waits: Arc::new(Semaphore::new(waits_max)),
-            waits_max,
+            limits,
+            requests: Arc::new(Semaphore::new(limits.requests_max)),
+            waits: Arc::new(Semaphore::new(limits.waits_max)),
         }
     }
 }
@@ -127,10 +138,16 @@ impl HttpCaller {
 
     /// Waits for the response to a call, but not while this node is cut off from the majority. A
     /// call to a leader that has gone could otherwise hold its connection for a call time-out.
+    /// At the limit of requests, fails without making the call.
     pub async fn response<T>(
         &self,
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, Failure> {
+        let Ok(_permit) = self.services.requests.try_acquire() else {
+            let max = self.services.limits.requests_max;
+            let full = status::queue_full("HTTP requests in progress (--connections-max)", max);
+            return Err(Failure::NotApplied(full));
+        };
         tokio::select! {
             biased;
             response = call => Ok(response?.into_inner()),
@@ -142,9 +159,9 @@ impl HttpCaller {
     /// limit.
     pub fn begin_wait(&self) -> Result<SemaphorePermit<'_>, Problem> {
         self.services.waits.try_acquire().map_err(|_| {
-            let max = self.services.waits_max;
+            let max = self.services.limits.waits_max;
             let why = format!("this node lets at most {max} requests wait: try another one");
-            Problem::new(Code::TooManyWaits, why)
+            Problem::full(Code::TooManyWaits, why)
         })
     }
 }

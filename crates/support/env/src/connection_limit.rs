@@ -3,7 +3,7 @@
 //! At the bound, the listener closes the connection that has waited longest for its client: in a
 //! TLS handshake, in a request's head or body, between two requests, or unread. That connection is
 //! *replaced*. The listener never closes a connection whose handler is working. A streamed response
-//! is safe only while it keeps writing.
+//! is safe only while it keeps writing. A request that has already arrived keeps its connection.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,8 +18,11 @@ use tokio::sync::Notify;
 
 use crate::{BoxFuture, BoxIo, Clock, Listener, MonoTime, within};
 
-/// A connection is not replaced for this long after its accept and after each write. So it has time
-/// for its handshake, its request, and the next part of a streamed response.
+/// A connection is not replaced for this long after its accept. In a burst, a busy client opens
+/// hundreds of connections before it sends its first request.
+const NEW_AGE_MIN: Duration = Duration::from_secs(1);
+/// Nor is it replaced for this long after each write. So it has time for its handshake, its next
+/// request, and the next part of a streamed response.
 const AGE_MIN: Duration = Duration::from_millis(250);
 /// How often a full listener searches for a connection that it may replace.
 const REPLACE_RETRY: Duration = Duration::from_millis(25);
@@ -53,9 +56,9 @@ pub struct ConnectionState(Arc<Mutex<ConnectionActivity>>);
 #[derive(Default)]
 struct ConnectionActivity {
     client: Option<SocketAddr>,
-    /// The time of the last write, or at first of the accept. Reads don't count: a slow client
-    /// could send one byte after the other.
-    written_at: MonoTime,
+    /// It is not replaced before this time. Reads don't move it: a slow client could send one byte
+    /// after the other.
+    safe_until: MonoTime,
     busy: bool,
     replaced: bool,
     /// The task that last used the connection.
@@ -98,6 +101,13 @@ impl ConnectionLimit {
         })
     }
 
+    /// Whether less than an eighth of the connections is free. A server should then keep no
+    /// further one alive, since its client may send a request just as it is replaced.
+    #[must_use]
+    pub fn is_crowded(&self) -> bool {
+        self.0.open.lock().len() > self.0.max - self.0.max / 8
+    }
+
     /// The state of the newest connection from `client`. If there is none, returns a state that
     /// belongs to no connection.
     #[must_use]
@@ -135,8 +145,8 @@ fn replace_one(open: &[ConnectionState], now: MonoTime) {
         .iter()
         .map(|connection| connection.0.lock())
         .filter(|state| !state.busy && !state.replaced)
-        .filter(|state| now.since(state.written_at) >= AGE_MIN);
-    if let Some(mut state) = old.min_by_key(|state| state.written_at) {
+        .filter(|state| now >= state.safe_until);
+    if let Some(mut state) = old.min_by_key(|state| state.safe_until) {
         state.replaced = true;
         if let Some(waker) = state.waker.take() {
             waker.wake();
@@ -185,7 +195,7 @@ impl LimitedIo {
         let now = limit.clock.monotonic();
         let state = ConnectionState(Arc::new(Mutex::new(ConnectionActivity {
             client: Some(client),
-            written_at: now,
+            safe_until: now + NEW_AGE_MIN,
             ..ConnectionActivity::default()
         })));
         limit.open.lock().push(state.clone());
@@ -217,7 +227,13 @@ impl AsyncRead for LimitedIo {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.io(cx)?.poll_read(cx, buf)
+        let read = Pin::new(&mut self.io).poll_read(cx, buf);
+        if read.is_ready() {
+            // A busy server may have taken the connection for idle before it read the request.
+            self.state.0.lock().replaced = false;
+        }
+        self.io(cx)?;
+        read
     }
 }
 
@@ -229,7 +245,7 @@ impl AsyncWrite for LimitedIo {
     ) -> Poll<io::Result<usize>> {
         let written = self.io(cx)?.poll_write(cx, buf);
         if written.is_ready() {
-            self.state.0.lock().written_at = self.limit.clock.monotonic();
+            self.state.0.lock().safe_until = self.limit.clock.monotonic() + AGE_MIN;
         }
         written
     }

@@ -47,10 +47,31 @@ impl Net for RealNet {
     fn listen(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Listener>>> {
         let address = address.to_owned();
         Box::pin(async move {
-            let listener = tokio::net::TcpListener::bind(address).await?;
-            Ok(Box::new(RealListener(listener)) as Box<dyn Listener>)
+            let mut error = io::Error::new(io::ErrorKind::InvalidInput, "the name has no address");
+            for address in tokio::net::lookup_host(address).await? {
+                match listen_at(address) {
+                    Ok(listener) => {
+                        return Ok(Box::new(RealListener(listener)) as Box<dyn Listener>);
+                    }
+                    Err(last) => error = last,
+                }
+            }
+            Err(error)
         })
     }
+}
+
+/// Like `TcpListener::bind`, whose backlog of 128 would make most connections of a burst wait a
+/// second or more for the retransmission of their SYN.
+fn listen_at(address: SocketAddr) -> io::Result<tokio::net::TcpListener> {
+    const BACKLOG: u32 = 4_096;
+    let socket = match address {
+        SocketAddr::V4(_) => tokio::net::TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => tokio::net::TcpSocket::new_v6()?,
+    };
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
 
 struct RealListener(tokio::net::TcpListener);

@@ -3,6 +3,7 @@
 //! The server has a thread of its own. So probes get their answer while the main thread loads a
 //! snapshot, and the main thread does not wait while a response is rendered.
 
+use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -18,7 +19,8 @@ use billing_env::{
 };
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use http::{Request, StatusCode};
+use http::header::CONNECTION;
+use http::{HeaderValue, Request, StatusCode};
 use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -89,7 +91,8 @@ impl HttpServer {
     /// Listens on `address` in a new thread, and serves `router` on the connections that `accept`
     /// yields. Each request has its [`Origin`] and an [`ExtraTime`] as extensions. A connection
     /// beyond `connections_max` replaces one that waits for its client. It is closed at once if a
-    /// handler runs for each of the others. A handler is dropped when its client hangs up.
+    /// handler runs for each of the others. Near that limit, each response closes its connection.
+    /// A handler is dropped when its client hangs up.
     pub async fn start(
         address: &str,
         connections_max: usize,
@@ -149,9 +152,9 @@ async fn serve(
     let mut open = JoinSet::new();
     while let Some(Some((io, origin))) = stop.run_until_cancelled(accepted.next()).await {
         while open.try_join_next().is_some() {}
-        let state = limit.state_of(origin.address);
+        let limit = limit.clone();
         let router = router.clone();
-        open.spawn(serve_connection(io, origin, state, router, stop.clone()));
+        open.spawn(serve_connection(io, origin, limit, router, stop.clone()));
     }
     drop(accepted);
     let _ = timeout(SHUTDOWN_GRACE, open.join_all()).await;
@@ -160,10 +163,11 @@ async fn serve(
 async fn serve_connection(
     io: BoxIo,
     origin: Origin,
-    state: ConnectionState,
+    limit: ConnectionLimit,
     router: Router,
     stop: CancellationToken,
 ) {
+    let state = limit.state_of(origin.address);
     let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(origin.clone());
         let extra_time = ExtraTime::default();
@@ -172,10 +176,18 @@ async fn serve_connection(
         state.set_busy(true);
         let request = request.map(|body| RequestBody(body, state.clone()));
         let response = extra_time.limit(RESPONSE_TIMEOUT, router.clone().oneshot(request));
+        let limit = limit.clone();
         async move {
-            let response = response.await;
+            let mut response = match response.await {
+                Some(Ok(response)) => response,
+                None => StatusCode::GATEWAY_TIMEOUT.into_response(),
+            };
             state.set_busy(false);
-            response.unwrap_or_else(|| Ok(StatusCode::GATEWAY_TIMEOUT.into_response()))
+            if limit.is_crowded() {
+                let close = HeaderValue::from_static("close");
+                response.headers_mut().insert(CONNECTION, close);
+            }
+            Ok::<_, Infallible>(response)
         }
     });
     let mut io = TimeoutWriter::new(io);

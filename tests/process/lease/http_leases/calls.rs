@@ -216,7 +216,8 @@ async fn a_follower_without_peers_answers_before_the_call_time_out() -> Result<(
         let sent = Instant::now();
         let response = post(node, route, &body).await?;
         assert_eq!(response.status, 503, "{route}: {response}");
-        assert_eq!(response.header("retry-after"), Some("1"));
+        // A client must not back off from a node that only lacks a leader.
+        assert_eq!(response.header("retry-after"), None);
         assert!(sent.elapsed() < Duration::from_secs(10), "{route}");
     }
     Ok(())

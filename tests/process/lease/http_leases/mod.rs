@@ -4,6 +4,7 @@ mod calls;
 mod charges;
 mod description;
 mod examples;
+mod full;
 mod guards;
 mod invoices;
 mod payments;

@@ -90,7 +90,9 @@ async fn check_limit(flags: &[&str], count: u32, max: u32) -> Result<()> {
         .map(|_| spawn_acquire(node, &waiting("eve")))
         .collect();
     for refused in further {
-        problem(&refused.await??, 429, "too_many_waits")?;
+        let refused = refused.await??;
+        problem(&refused, 429, "too_many_waits")?;
+        assert_eq!(refused.header("retry-after"), Some("1"));
     }
     let _stalled = stalled_connections(node, count as usize).await?;
 
@@ -110,7 +112,7 @@ async fn check_limit(flags: &[&str], count: u32, max: u32) -> Result<()> {
 
 #[tokio::test]
 async fn waits_leave_connections_for_probes_renewals_and_releases() -> Result<()> {
-    check_limit(&[], 250, 128).await
+    check_limit(&["--connections-max", "300"], 250, 128).await
 }
 
 #[tokio::test]

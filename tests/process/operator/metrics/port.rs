@@ -105,7 +105,7 @@ async fn a_node_is_alive_and_not_ready_while_it_ends_and_while_it_loads() -> Res
 #[ignore = "long"]
 async fn connections_their_silence_and_their_headers_are_bounded() -> Result<()> {
     let setup = NodeSetup::new()?;
-    let _node = setup.serve("--bootstrap").await?;
+    let _node = setup.serve("--bootstrap --connections-max 200").await?;
     let requests = [
         "",
         "GET /livez HTTP/1.1\r\nHost: unfinished",
