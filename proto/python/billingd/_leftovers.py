@@ -12,6 +12,7 @@ import multiprocessing
 import queue
 import subprocess
 import sys
+import time
 import traceback
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
@@ -37,6 +38,8 @@ _NETWORK = {"aiohttp", "http", "httpcore", "httpx", "socket", "ssl", "urllib3"}
 # How deep and how wide the search looks into dicts, such as `kwargs["json"]["metadata"]`.
 _DICT_DEPTH_MAX = 3
 _DICT_LENGTH_MAX = 64
+# A pool's thread drops its job just after it has delivered the result. These pauses let it run.
+_PAUSES_FOR_POOLS_S = (0.0002, 0.001, 0.002)
 
 
 class Leftovers:
@@ -82,6 +85,13 @@ class Leftovers:
     def _is_kept(self, result: object) -> bool:
         """Whether anything but the result has got a new reference to the permission or a name.
         Usually nothing has, and then we need not search all threads and tasks."""
+        for pause in _PAUSES_FOR_POOLS_S:
+            if not self._has_new_reference(result):
+                return False
+            time.sleep(pause)
+        return self._has_new_reference(result)
+
+    def _has_new_reference(self, result: object) -> bool:
         owned = _references_within(_chain(result) if isinstance(result, Exception) else [result])
         return any(
             count - owned[value] != self._references_before[value]

@@ -361,6 +361,8 @@ class Cost(Functions):
             self.provider.charge(permission)
             return Declined("no")
 
+        # On a busy machine, a pool's thread can take long to drop its job.
+        self.enterContext(mock.patch("billingd._leftovers._PAUSES_FOR_POOLS_S", [0.02] * 50))
         outcomes = [Declined("no"), Failed("PM", "no"), NotSent(), Unknown()]
         errors = [by_aiohttp, by_requests, by_urllib, in_a_thread, names_its_key]
         for number, send in enumerate([*map(returning, outcomes), *errors, stores_and_declines]):
