@@ -8,7 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::{Context, Result, bail};
 use billing_client::{
     ChargeOutcome, Client, LookUp, LookUpOutcome, OwnCharge, PaymentFailure, PaymentNews,
-    Permission, v1,
+    PaymentStatus, Permission, v1,
 };
 use billing_testkit::http::{Request, Response};
 use futures::future::join_all;
@@ -132,6 +132,13 @@ async fn send(invoice_id: &str, permission: Permission) -> Result<ChargeOutcome,
             payment_id: text(&body, "id")?.to_owned(),
             expected_in: None,
         }),
+        (402, _) if body["payment_id"].is_string() => {
+            let failed = PaymentStatus::Failed {
+                payment_id: text(&body, "payment_id")?.to_owned(),
+                failure: failure(),
+            };
+            Ok(failed.into())
+        }
         (402, _) => Ok(ChargeOutcome::Declined {
             code: text(&body, "code")?.to_owned(),
             retry_in: Some(RETRY_IN),

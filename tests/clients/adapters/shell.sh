@@ -13,6 +13,10 @@ call_provider() {
     *'"pending"'*' 200') echo "pending $word" ;;
     *'"failed"'*' 200') echo "failed $word no_funds retry=1s" ;;
     '{"payments":[]} 200') echo no_payment ;;
+    *'"payment_id":"'*' 402')
+      payment=${answer#*'"payment_id":"'}
+      echo "failed ${payment%%'"'*} $word retry=1s"
+      ;;
     *' 402') echo "declined $word retry=1s" ;;
     *) exit 1 ;;
   esac >"$BILLING_OUTCOME"
