@@ -11,6 +11,7 @@
  */
 
 const COPY_AFTER_SILENCE_MS = 200;
+const LOST_AFTER_MS = 2000;
 const COPIES_MAX = 10;
 const COPIES_PER_ANSWER = 0.1;
 const ONE_COPY_EVERY_MS = 500;
@@ -53,12 +54,14 @@ class CopyBudget {
   }
 
   /**
-   * Whether another node has answered a much later request, and this request's node has answered
+   * Whether another node has answered a later request, and this request's node has answered
    * nothing since that one left. The nodes of a slow cluster answer in order, so none is overtaken.
+   * An answer to a far later request counts from any node, because one connection can die alone.
    * @param {Request} request
    */
   isOvertaken({ endpoint, sentAt }) {
     const laterSentAt = this.#newestAnsweredSentAt;
+    if (laterSentAt >= sentAt + LOST_AFTER_MS) return true;
     const answeredAt = this.#answeredAt.get(endpoint) ?? -Infinity;
     return laterSentAt >= sentAt + COPY_AFTER_SILENCE_MS && answeredAt < laterSentAt;
   }

@@ -189,7 +189,7 @@ class Nodes {
     const ended = new AbortController();
     const patienceMs = Math.max(SAME_NODE_AFTER_SILENCE_MS_MIN, this.timeoutMs / 2);
     const post = { ledger, silenceMs: waitMs + 2 * patienceMs, signal: ended.signal };
-    const rotation = new Rotation(this.#order, this.#budget, waitMs > 0);
+    const rotation = new Rotation(this.#order, this.#budget, waitMs + patienceMs, waitMs > 0);
     /** @type {[Request, SortedReply][]} */
     const arrived = [];
     let until = deadline();
@@ -199,15 +199,8 @@ class Nodes {
     const send = async (request) => {
       const copy = copies ? { ...fields, repeat: copies.sent > 0 } : fields;
       if (copies) copies.sent += 1;
-      // The connection may be dead, so the call tries another. But the cluster may only be slow, so
-      // this request stays open.
-      const timer = setTimeout(() => {
-        rotation.retry(request, false);
-        wake();
-      }, waitMs + patienceMs);
       const sentAt = now();
       const reply = await this.#transport.post(`${request.endpoint}/v1/${route}`, copy, post);
-      clearTimeout(timer);
       const kind = kindOf(reply, ledger);
       const isTurnedAway = reply.isUnsent || kind === "denied" || reply.status === 421;
       if (copies && (isTurnedAway || reply.isFull)) copies.notApplied += 1;

@@ -14,8 +14,9 @@ const BACK_OFF_MS_MAX = 2000;
 
 class Rotation {
   #budget;
-  /** The nodes without an open request, in the order in which the call asks them. */
-  #idle;
+  #sameNodeAfterMs;
+  /** All nodes, in the order in which the call asks them. */
+  #queue;
   /** @type {Set<Request>} */
   #open = new Set();
   /** The first request, and one more for each copy that the budget has paid. */
@@ -30,25 +31,27 @@ class Rotation {
   /**
    * @param {string[]} endpoints
    * @param {CopyBudget} budget
+   * @param {number} sameNodeAfterMs When a silent node may get a copy on another connection.
    * @param {boolean} waitsAtNode Silence is then normal, so copies must not empty the budget. The
    *   nodes limit such requests themselves.
    */
-  constructor(endpoints, budget, waitsAtNode) {
+  constructor(endpoints, budget, sameNodeAfterMs, waitsAtNode) {
     this.#budget = budget;
-    this.#idle = endpoints.map((endpoint) => ({ endpoint, notBefore: 0 }));
-    this.#openMax = waitsAtNode ? endpoints.length : 1;
+    this.#sameNodeAfterMs = sameNodeAfterMs;
+    this.#queue = endpoints.map((endpoint) => ({ endpoint, notBefore: 0 }));
+    this.#openMax = waitsAtNode ? Infinity : 1;
   }
 
   /** When the next request may leave. An answer to another call can bring that forward. */
   get nextAt() {
-    const at = Math.max(this.#sendAt, this.#idle[0]?.notBefore ?? Infinity);
+    const at = Math.max(this.#sendAt, this.#queue[0]?.notBefore ?? Infinity);
     return this.#needsBudget() ? Math.max(at, this.#budget.nextCopyAt) : at;
   }
 
   /** Returns the request to send now, if one is due. */
   next() {
     const sentAt = performance.now();
-    const node = sentAt >= this.nextAt && this.#idle.shift();
+    const node = sentAt >= this.nextAt && this.#queue[0];
     if (!node) return undefined;
     if (this.#needsBudget()) {
       this.#budget.spend();
@@ -56,22 +59,31 @@ class Rotation {
     }
     const request = { endpoint: node.endpoint, sentAt };
     this.#open.add(request);
+    this.#postpone(node.endpoint, this.#sameNodeAfterMs);
     this.#sendAt = sentAt + COPY_AFTER_SILENCE_MS;
     return request;
   }
 
   /**
-   * Replaces a request that has failed. A second report of the same request changes nothing.
+   * Replaces a request that has failed.
    * @param {Request} request
    * @param {boolean} isFull The node has said so.
    */
   retry(request, isFull) {
-    if (!this.#open.delete(request)) return;
+    this.#open.delete(request);
     const { endpoint } = request;
-    const pauseMs = isFull ? this.#backOff(endpoint) : SAME_NODE_AFTER_FAILURE_MS;
-    this.#idle.push({ endpoint, notBefore: performance.now() + pauseMs });
-    this.#idle.sort((one, other) => one.notBefore - other.notBefore);
+    this.#postpone(endpoint, isFull ? this.#backOff(endpoint) : SAME_NODE_AFTER_FAILURE_MS);
     this.#sendAt = Math.min(this.#sendAt, performance.now() + NEXT_NODE_AFTER_FAILURE_MS);
+  }
+
+  /**
+   * @param {string} endpoint
+   * @param {number} pauseMs
+   */
+  #postpone(endpoint, pauseMs) {
+    this.#queue = this.#queue.filter((node) => node.endpoint !== endpoint);
+    this.#queue.push({ endpoint, notBefore: performance.now() + pauseMs });
+    this.#queue.sort((one, other) => one.notBefore - other.notBefore);
   }
 
   /**

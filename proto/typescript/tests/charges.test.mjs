@@ -113,8 +113,9 @@ test("the result says when to call again, and whether a person is needed", async
     undefined,
     false,
   ]);
-  await client.reportPayment("advice-1", Charged("a second payment"));
-  assert.deepEqual(advice(await charge("advice-1")), [undefined, true]);
+  // The customer has now paid more than the total.
+  const lowered = await charge("advice-1", { totalMinor: 100, version: 2 });
+  assert.deepEqual([lowered.isPaid, ...advice(lowered)], [true, undefined, true]);
   await client.cancelOwnInvoice("advice-2");
   assert.deepEqual(advice(await charge("advice-2")), [undefined, false]);
 

@@ -67,8 +67,8 @@ function mockClock(t) {
 }
 
 /** @param {CopyBudget} budget */
-function openCalls(budget) {
-  const calls = Array.from({ length: LANE }, () => new Rotation(["a", "b", "c"], budget, false));
+function openCalls(budget, nodes = ["a", "b", "c"]) {
+  const calls = Array.from({ length: LANE }, () => new Rotation(nodes, budget, 5000, false));
   return () => calls.flatMap((call) => call.next() ?? []);
 }
 
@@ -106,12 +106,26 @@ test("copies are free once a node is overtaken, also if it has answered before i
   assert.equal(send().length, LANE - 10);
 });
 
+test("a single node gets copies within the budget, and all once its connections seem dead", (t) => {
+  const pass = mockClock(t);
+  const budget = new CopyBudget();
+  const send = openCalls(budget, ["a"]);
+  send();
+  pass(4999);
+  assert.equal(send().length, 0);
+  pass(1);
+  const copies = send();
+  assert.equal(copies.length, 10);
+  budget.recordAnswer(copies[0] ?? assert.fail());
+  assert.equal(send().length, LANE - 10);
+});
+
 test("a call backs off from a full node, and not from one that has failed", (t) => {
   const pass = mockClock(t);
   t.mock.method(Math, "random", () => 1);
   /** @param {boolean} isFull */
   const pauses = (isFull) => {
-    const call = new Rotation(["a"], new CopyBudget(), false);
+    const call = new Rotation(["a"], new CopyBudget(), 5000, false);
     return Array.from({ length: 8 }, () => {
       call.retry(call.next() ?? assert.fail(), isFull);
       const pauseMs = call.nextAt - performance.now();
@@ -127,7 +141,7 @@ test("a node that is down makes no copy free", (t) => {
   const pass = mockClock(t);
   const budget = new CopyBudget();
   for (let copies = 0; copies < 10; copies += 1) budget.spend();
-  const call = new Rotation(["down", "slow", "c"], budget, false);
+  const call = new Rotation(["down", "slow", "c"], budget, 5000, false);
   call.retry(call.next() ?? assert.fail(), false);
   pass(50);
   assert.equal(call.next()?.endpoint, "slow");

@@ -53,11 +53,15 @@ async function chargeOnce(invoiceId, totalMinor, version) {
         headers: { "content-type": "application/json" },
         body: JSON.stringify({ invoice_id: invoiceId, amount_minor: amountMinor, reference }),
       });
-      return isDeclined ? billingd.Declined(body.code, SOON) : statusOf(body);
+      if (!isDeclined) return statusOf(body);
+      if (body.payment_id) return billingd.Failed(body.payment_id, body.code, SOON);
+      return billingd.Declined(body.code, SOON);
     },
     async lookUp({ reference }) {
       const { body } = await callProvider(`/payments?reference=${reference}`);
-      return body.payments.length === 0 ? billingd.NoPayment() : statusOf(body.payments[0]);
+      const first = (status) => body.payments.find((payment) => payment.status === status);
+      const payment = first("succeeded") ?? first("pending") ?? body.payments[0];
+      return payment ? statusOf(payment) : billingd.NoPayment();
     },
   });
   return result.state.reason;
