@@ -3,11 +3,12 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    error::Error,
     time::Duration,
 };
 
 use billing_env::within;
-use billing_proto::status::{LEDGER, never_connected, not_applied};
+use billing_proto::status::{LEDGER, not_applied};
 use billing_proto::v1;
 use futures::{StreamExt, stream::FuturesUnordered};
 use tonic::Status;
@@ -17,6 +18,8 @@ use crate::{access::denies, client::Client, same_cluster::Target, unary};
 /// How long a silent endpoint has to say that it is of another ledger. A short call waits for half
 /// of its time.
 const OBJECT_WITHIN_MAX: Duration = Duration::from_secs(5);
+/// A connection that fails later than this has timed out. Its node may only be slow.
+const DOWN_WITHIN: Duration = Duration::from_millis(500);
 
 /// The ledger that each endpoint has named during one call. An endpoint that has objected still
 /// counts after it has gone down.
@@ -58,8 +61,6 @@ enum Vote {
     Unnamed,
     /// The node has refused our credentials. It objects, because its cluster may be the right one.
     Denied(Status),
-    /// The connection has ended without an answer.
-    Lost,
 }
 
 impl Client {
@@ -99,7 +100,6 @@ impl Client {
                     Vote::Named(name) => drop(votes.0.insert(endpoint.clone(), name)),
                     Vote::Unnamed => unnamed += 1,
                     Vote::Denied(status) => denial = Some(status),
-                    Vote::Lost => {}
                 }
                 if votes.majority(endpoints.len()).is_some() {
                     break;
@@ -123,23 +123,28 @@ impl Client {
         }
     }
 
-    /// Each response names the ledger. GetIdentity needs no role and no leader, and an overloaded
-    /// node serves it.
+    /// Never completes while the endpoint is silent. Each response names the ledger. GetIdentity
+    /// needs no role and no leader, and an overloaded node serves it.
     async fn vote_of(&self, endpoint: &str) -> Vote {
+        let clock = &*self.inner.env.clock;
         let mut channel = self.inner.nodes.at(endpoint);
         // The client must not take a stray node's folder for that of its cluster.
         channel.target = Target::UncheckedMember;
-        let response = unary::call(channel, &v1::GetIdentityRequest {}).await;
-        let metadata = match &response {
-            Ok(response) => response.metadata(),
-            Err(status) if never_connected(status) => return Vote::Unnamed,
-            Err(status) if denies(status.code()) => return Vote::Denied(status.clone()),
-            Err(status) if std::error::Error::source(status).is_some() => return Vote::Lost,
-            Err(status) => status.metadata(),
-        };
-        match metadata.get(LEDGER).map(|name| name.to_str()) {
-            Some(Ok(name)) => Vote::Named(name.to_owned()),
-            Some(Err(_)) | None => Vote::Unnamed,
+        loop {
+            let asked_at = clock.monotonic();
+            let response = unary::call(channel.clone(), &v1::GetIdentityRequest {}).await;
+            let is_late = clock.monotonic().since(asked_at) > DOWN_WITHIN;
+            let metadata = match &response {
+                Ok(response) => response.metadata(),
+                Err(status) if denies(status.code()) => return Vote::Denied(status.clone()),
+                // Only an error of the connection has a source.
+                Err(status) if is_late && status.source().is_some() => continue,
+                Err(status) => status.metadata(),
+            };
+            return match metadata.get(LEDGER).map(|name| name.to_str()) {
+                Some(Ok(name)) => Vote::Named(name.to_owned()),
+                Some(Err(_)) | None => Vote::Unnamed,
+            };
         }
     }
 
