@@ -51,6 +51,9 @@ _Answer = TypeVar("_Answer")
 _RENEWALS_PER_TTL = 3
 # The shortest pause between two renewals, also after a failed one.
 _RENEWAL_PAUSE_S_MIN = 0.1
+# How long a permission keeps its place in the lane until its task takes it. A busy event loop then
+# collects few permissions, whose send windows would run out. A blocked one stops no other caller.
+_AWAIT_TASK_S_MAX = 1
 # How often Begin is asked under a new id because its lease had ended before the answer came.
 _REISSUES_MAX = 3
 # For how long the client tries to take back a Begin without an answer: the default TTL.
@@ -112,6 +115,7 @@ class Charge:
         self._nodes = request.nodes
         self._pid = os.getpid()
         self._turn = Turn(self._nodes.lanes.begins, now() + request.timeout)
+        self._is_awaited = False
         self._request_id = b""
         self._copies_sent = 0
         # A copy of the request may have got a permission that has not reached this process.
@@ -162,12 +166,14 @@ class Charge:
         return self._result()
 
     async def run_async(self, send: Callable[[Permission], object]) -> ChargeResult:
+        self._is_awaited = True
         try:
             try:
                 self._start()
                 await self._turn.wait_async(self._request.running.is_ending)
                 self._check_turn()
                 await self._answered.wait_async()
+                self._turn.leave()
                 answer = self._checked_answer()
                 if isinstance(answer, _Refusal):
                     self.look_up_ticket = answer.look_up_ticket
@@ -334,6 +340,7 @@ class Charge:
                     try:
                         self._renew_until_left(answer.token)
                     finally:
+                        self._turn.leave()
                         self._left.wait()
                         if os.getpid() == self._pid:
                             self._reported = self._report(answer, self._returned)
@@ -362,7 +369,8 @@ class Charge:
                 reissues += 1
                 until = now() + self._request.timeout
         finally:
-            self._turn.leave()
+            if not (self._is_awaited and self._permission):
+                self._turn.leave()
 
     def _begin_once(self, until: float) -> Permission | _Refusal:
         try:
@@ -451,7 +459,7 @@ class Charge:
         invoice_id = self._request.begin.invoice_id
         while os.getpid() == self._pid:
             pause = max((self._lease_until - now()) / _RENEWALS_PER_TTL, _RENEWAL_PAUSE_S_MIN)
-            if self._left.wait(pause):
+            if self._wait_until_left(pause):
                 return
             until = now() + self._request.timeout
             try:
@@ -465,6 +473,13 @@ class Charge:
                 if refused.reason not in DENIALS:
                     self._lease_until = -math.inf
                     return
+
+    def _wait_until_left(self, seconds: float) -> bool:
+        """Returns whether the function has ended in this time. Frees the place meanwhile."""
+        until = now() + seconds
+        self._left.wait(min(seconds, _AWAIT_TASK_S_MAX))
+        self._turn.leave()
+        return self._left.wait(until - now())
 
     def _end_callers_lease(self) -> None:
         lease = self._request.lease

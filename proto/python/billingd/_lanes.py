@@ -92,7 +92,7 @@ class Turn:
 
     @property
     def until(self) -> float:
-        """The call's deadline. During the wait, each answer of the cluster restarts the time-out."""
+        """The call's deadline. During the wait, each answer restarts the time-out."""
         if self._is_admitted:
             return self._until
         return max(self._until, self._lane.answered_at() + self._timeout)

@@ -1,4 +1,4 @@
-"""More callers make a run slower, and never make it fail: the lanes, the copies and the back-off."""
+"""More callers make a run slower, and never make it fail: lanes, copies and back-off."""
 
 import asyncio
 import os
@@ -151,6 +151,21 @@ class Lanes(Bursts):
         threads = threading.active_count()
         self.assertTrue(all(result.is_paid for result in asyncio.run(main())))
         self.assertEqual(len(self.provider.payments), 200)
+
+    def test_a_blocked_event_loop_collects_few_permissions_and_stops_no_other_caller(self) -> None:
+        async def main() -> list[billingd.ChargeResult]:
+            charge, send = self.other.charge_once_async, self.provider.charge_async
+            charges = [charge(f"{self.name}-{n}", **DEBT, send=send) for n in range(CROWD)]
+            results = asyncio.gather(*charges)
+            started = time.monotonic()
+            await asyncio.sleep(0)
+            self.assertTrue(self.other.charge_once(self.name, **DEBT, send=blocking).is_paid)
+            # Each of the three rounds before it has kept its places for a second.
+            self.assertGreaterEqual(time.monotonic() - started, 3)
+            return await results
+
+        blocking = self.provider.charge
+        self.assertTrue(all(result.is_paid for result in asyncio.run(main())))
 
     def test_a_report_and_a_renewal_do_not_wait_behind_begins(self) -> None:
         def send(_: Permission) -> Outcome:
