@@ -15,7 +15,9 @@ import java.util.Set;
  *
  * <p>A frozen node must not hold calls up, so a copy is free if the silent request is overtaken:
  * another node has answered a request that left at least {@link #SILENCE} later, and the silent
- * node has answered nothing since that one left.
+ * node has answered nothing since that one left. A slow answer counts only after a further {@link
+ * #SILENCE}, because a slow cluster commits old and new requests in one batch, and their answers
+ * then arrive in any order.
  */
 final class CopyBudget {
     /** For how long a node may be silent before the next one gets a copy. */
@@ -33,8 +35,39 @@ final class CopyBudget {
         final Set<Runnable> wakers = new HashSet<>();
 
         Deadline answeredAt = Deadline.now();
-        /** When the newest of the requests left that this node has answered. */
-        Deadline newestAnswerSentAt = answeredAt;
+        /** When the newest request left that has overtaken this node. Null: none has. */
+        Deadline overtakerSentAt;
+        /** From when that counts. */
+        Deadline overtakenFrom;
+
+        void noteOwnAnswer() {
+            answeredAt = Deadline.now();
+            overtakerSentAt = null;
+            overtakenFrom = null;
+        }
+
+        void noteOtherAnswer(Deadline sentAt) {
+            if (!answeredAt.isBefore(sentAt)) {
+                return;
+            }
+            if (overtakerSentAt == null || overtakerSentAt.isBefore(sentAt)) {
+                overtakerSentAt = sentAt;
+            }
+            boolean wasSlow = sentAt.plus(SILENCE).hasPassed();
+            if (!wasSlow) {
+                overtakenFrom = Deadline.now();
+            } else if (overtakenFrom == null) {
+                overtakenFrom = Deadline.after(SILENCE);
+            }
+            wakers.forEach(Runnable::run);
+            wakers.clear();
+        }
+
+        boolean isOvertaken(Deadline sentAt) {
+            return overtakerSentAt != null
+                    && sentAt.plus(SILENCE).isBefore(overtakerSentAt)
+                    && overtakenFrom.hasPassed();
+        }
     }
 
     private final Map<URI, NodeState> nodes = new HashMap<>();
@@ -71,17 +104,13 @@ final class CopyBudget {
 
     synchronized void noteAnswer(Reply answer) {
         addTokens(TOKENS_PER_ANSWER);
-        NodeState answering = nodes.get(answer.node());
-        answering.answeredAt = Deadline.now();
-        if (answering.newestAnswerSentAt.isBefore(answer.sentAt())) {
-            answering.newestAnswerSentAt = answer.sentAt();
-        }
-        for (NodeState node : nodes.values()) {
-            if (!node.wakers.isEmpty() && node.answeredAt.isBefore(answer.sentAt())) {
-                node.wakers.forEach(Runnable::run);
-                node.wakers.clear();
+        nodes.forEach((node, state) -> {
+            if (node.equals(answer.node())) {
+                state.noteOwnAnswer();
+            } else {
+                state.noteOtherAnswer(answer.sentAt());
             }
-        }
+        });
     }
 
     synchronized void forget(Runnable waker) {
@@ -89,11 +118,7 @@ final class CopyBudget {
     }
 
     private boolean isOvertaken(OpenRequest request) {
-        Deadline silentSince = nodes.get(request.node()).answeredAt;
-        return nodes.values().stream()
-                .map(node -> node.newestAnswerSentAt)
-                .filter(silentSince::isBefore)
-                .anyMatch(request.sentAt().plus(SILENCE)::isBefore);
+        return nodes.get(request.node()).isOvertaken(request.sentAt());
     }
 
     private void addTokens(double gained) {

@@ -205,9 +205,27 @@ class CrowdTest {
         budget.noteAnswer(answer(healthy, sentAt.plus(Duration.ofMillis(199))));
         assertTrue(copiesOfHundred.getAsLong() < 100);
         assertEquals(0, wakeUps.get());
-        budget.noteAnswer(answer(healthy, sentAt.plus(Duration.ofMillis(201))));
+        budget.noteAnswer(answer(healthy, sentAt.plus(PATIENCE)));
         assertEquals(1, wakeUps.get());
         assertEquals(100, copiesOfHundred.getAsLong());
+        budget.noteAnswer(answer(frozen, sentAt));
+        assertTrue(copiesOfHundred.getAsLong() < 100);
+    }
+
+    @Test
+    void aSlowAnswerOvertakesOnlyANodeThatStaysSilent() throws Exception {
+        URI follower = URI.create("http://127.0.0.1:1");
+        URI leader = URI.create("http://127.0.0.1:2");
+        CopyBudget budget = new CopyBudget(List.of(follower, leader));
+        Deadline sentAt = Deadline.now();
+        var open = List.of(new OpenRequest(follower, sentAt));
+        Deadline copySentAt = sentAt.plus(Duration.ofMillis(201));
+        Programs.waitUntil(copySentAt.plus(CopyBudget.SILENCE)::hasPassed);
+        Deadline earliest = Deadline.after(CopyBudget.SILENCE);
+        budget.noteAnswer(answer(leader, copySentAt));
+        Programs.waitUntil(() ->
+                IntStream.range(0, 100).allMatch(copy -> budget.tryCopy(open, false, () -> {})));
+        assertTrue(earliest.hasPassed());
     }
 
     private static Reply answer(URI node, Deadline sentAt) {
@@ -215,17 +233,20 @@ class CrowdTest {
     }
 
     @Test
-    void aFullNodeIsAskedLessAndLessOften() throws Exception {
-        first.isFull = true;
-        try (Client client = clientOf(first)) {
-            var call = new FutureTask<>(() -> charge(client));
-            startWaiter(call);
-            Programs.waitUntil(() -> first.requests("begin").size() >= 4);
-            var requests = first.requests("begin");
-            Deadline earliest = requests.get(2).arrivedAt().plus(Duration.ofMillis(800));
-            assertTrue(earliest.isBefore(requests.get(3).arrivedAt()));
-            first.isFull = false;
+    void aCallBacksOffFromAFullNodeAndOutlastsItsTimeOutWhileOthersAreServed() throws Exception {
+        first.fullFor = "late";
+        Duration timeout = WithNode.SHORT_TIMEOUT;
+        try (Client client = Client.builder(first.url()).timeout(timeout).build()) {
+            ChargeRequest late = WithNode.invoice("late").build();
+            var call = Threads.POOL.submit(() -> client.charge(late, permission -> new Charged()));
+            Deadline until = Deadline.after(timeout.plusMillis(500));
+            Programs.waitUntil(() -> charge(client).isPaid() && until.hasPassed());
+            int refusals = first.requests(MockNode.TURNED_AWAY).size();
+            first.fullFor = null;
             assertTrue(resultOf(call).isPaid());
+            // The shortest pauses are 0.2, 0.4 and 0.8 seconds, and then one second each.
+            double seconds = timeout.toSeconds() + (System.nanoTime() - until.nanos()) / 1e9;
+            assertTrue(refusals > 0 && refusals <= seconds + 4, refusals + " in " + seconds + " s");
         }
     }
 

@@ -4,6 +4,7 @@ import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetSocketAddress;
+import java.nio.charset.StandardCharsets;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Semaphore;
@@ -11,19 +12,20 @@ import java.util.concurrent.Semaphore;
 /** A node whose timing a test controls. It refuses each Begin because the invoice is paid. */
 final class MockNode implements AutoCloseable {
     static final String LEDGER = "mock";
+    /** Stands for the route of a request that has found the node full. */
+    static final String TURNED_AWAY = "turned away";
 
     private static final String PAID = """
             {"code": "no_permission", "state": {"reason": "paid"}}""";
-
-    record Request(String route, Deadline arrivedAt) {}
 
     /** Each request of {@link #heldRoute} takes one permit before its response. */
     final Semaphore permits = new Semaphore(0);
 
     volatile String heldRoute = "";
-    volatile boolean isFull;
+    /** The node says that it is full to each request for this invoice. */
+    volatile String fullFor;
 
-    private final List<Request> requests = new CopyOnWriteArrayList<>();
+    private final List<String> requests = new CopyOnWriteArrayList<>();
     private final HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 500);
 
     MockNode() throws IOException {
@@ -36,8 +38,8 @@ final class MockNode implements AutoCloseable {
         return "http://127.0.0.1:" + server.getAddress().getPort();
     }
 
-    List<Request> requests(String route) {
-        return requests.stream().filter(request -> request.route().equals(route)).toList();
+    List<String> requests(String route) {
+        return requests.stream().filter(route::equals).toList();
     }
 
     /** Answers the held requests, and holds no more. */
@@ -56,15 +58,17 @@ final class MockNode implements AutoCloseable {
         try (exchange) {
             String path = exchange.getRequestURI().getPath();
             String route = path.substring(path.lastIndexOf('/') + 1);
-            exchange.getRequestBody().readAllBytes();
-            requests.add(new Request(route, Deadline.now()));
+            byte[] body = exchange.getRequestBody().readAllBytes();
+            String id = Json.parse(new String(body, StandardCharsets.UTF_8)).text("invoice_id");
+            boolean isFull = id.equals(fullFor);
+            requests.add(isFull ? TURNED_AWAY : route);
             if (route.equals(heldRoute)) {
                 permits.acquireUninterruptibly();
             }
             exchange.getResponseHeaders().add(Transport.LEDGER_HEADER, LEDGER);
             if (isFull) {
                 exchange.getResponseHeaders().add("Retry-After", "1");
-                Provider.respond(exchange, 503, "{\"code\": \"unavailable\", \"detail\": \"full\"}");
+                Provider.respond(exchange, 503, "{\"code\": \"unavailable\"}");
             } else if (route.equals("begin")) {
                 Provider.respond(exchange, 409, PAID);
             } else {
