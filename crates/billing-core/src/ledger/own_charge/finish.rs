@@ -5,7 +5,9 @@ use billing_leases::{Attempt, Decline, Proof};
 use super::holders::forget_newest_holder;
 use super::tracked::{Report, Source};
 use crate::audit::AuditEvent;
-use crate::command::{Finality, FinishOwnCharge, OwnOutcome, OwnRetry, Resolution, ResolveCharge};
+use crate::command::{
+    Finality, FinishOwnCharge, OwnOutcome, OwnRetry, PaymentStatus, Resolution, ResolveCharge,
+};
 use crate::digest::{Tag, digest};
 use crate::ids::{
     DeclineCode, Detail, Evidence, FencingToken, IdempotencyKey, Reference, RetryInMs,
@@ -123,7 +125,8 @@ impl Ledger {
             } => self.record_look_up(invoice, finish, stopped_holder, evidence),
             OwnOutcome::Pending(pending) => {
                 let report = invoice.report_of(finish, &pending.id)?;
-                self.record_pending(invoice, report, pending.expected_in_ms)
+                let expected_in_ms = pending.expected_in_ms;
+                self.record_status(invoice, report, &PaymentStatus::Pending { expected_in_ms })
             }
         }
     }

@@ -2,9 +2,11 @@
 
 use billing_leases::{Attempt, Proof};
 
-use super::tracked::{Report, Source};
+use super::tracked::{Report, Source, succeeded};
 use crate::audit::AuditEvent;
-use crate::command::{AnswerLookUp, BeginOwnCharge, LookUpAnswer, OwnCaller, ResolveByExport};
+use crate::command::{
+    AnswerLookUp, BeginOwnCharge, LookUpAnswer, OwnCaller, PaymentStatus, ResolveByExport,
+};
 use crate::digest::{Tag, digest};
 use crate::ids::{ClusterTime, Detail, FencingToken, RetryInMs, WallTime};
 use crate::ledger::Ledger;
@@ -114,7 +116,11 @@ impl Ledger {
                 Some(id) if !is_current && invoice.has_charge(&invoice.entry_of(id)) => {}
                 Some(id) => {
                     let report = report(invoice, id);
-                    self.record_success(invoice, report, payment.amount, payment.currency)?;
+                    self.record_status(
+                        invoice,
+                        report,
+                        &succeeded(payment.amount, payment.currency),
+                    )?;
                 }
                 None if !is_current && attempt.has_had_payment() => {}
                 None => {
@@ -126,7 +132,8 @@ impl Ledger {
                 if is_current || invoice.tracked(&pending.id).is_none() =>
             {
                 let report = report(invoice, &pending.id);
-                self.record_pending(invoice, report, pending.expected_in_ms)?;
+                let expected_in_ms = pending.expected_in_ms;
+                self.record_status(invoice, report, &PaymentStatus::Pending { expected_in_ms })?;
             }
             LookUpAnswer::Pending(_) => {}
             LookUpAnswer::Failed { .. } | LookUpAnswer::NoPayment if !is_current => {}
@@ -137,7 +144,7 @@ impl Ledger {
                     invoice.attempt_of(payment),
                     Source::LookUp(asked_at),
                 );
-                self.record_failure(invoice, report, failure)?;
+                self.record_status(invoice, report, &PaymentStatus::Failed(failure.clone()))?;
             }
             LookUpAnswer::Failed { .. } if !rule!(OtherFailureIsNoPayment) => {
                 if invoice.is_unresolved(Some(number)) {

@@ -16,6 +16,7 @@
 //!
 //! These files follow a payment after its request. See docs/internals/own-payments.md.
 //!
+//! - `life_cycle.rs` is the table of a payment's states and reports. Begin there.
 //! - `news.rs` finds the attempt that news belongs to.
 //! - `look_up.rs` asks for a look-up, and decides what its answer proves.
 //! - `pending.rs` records pending and failed payments, and `success.rs` the money that has moved.
@@ -31,6 +32,7 @@ mod begin;
 mod changes;
 mod finish;
 mod holders;
+mod life_cycle;
 mod look_up;
 mod news;
 mod next_call;

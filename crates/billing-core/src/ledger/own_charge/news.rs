@@ -6,7 +6,6 @@ use billing_leases::Attempt;
 use super::tracked::{Report, Source};
 use crate::audit::AuditEvent;
 use crate::command::{Charged, PaymentStatus, QuestionPayment, ReportPayment, Resolution};
-use crate::entry::EntryKind;
 use crate::ids::{AttemptNumber, Detail, Evidence, FencingToken, IdempotencyKey};
 use crate::ledger::Ledger;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -79,25 +78,7 @@ impl Ledger {
             .filter(|_| is_new && !matches!(news.status, PaymentStatus::Pending { .. }))
             .find_map(|attempt| invoice.unnamed_payment_of(Some(attempt.number)));
         let next_record = self.audit.last_index() + 1;
-        match &news.status {
-            PaymentStatus::Succeeded { amount, currency } => {
-                self.record_success(invoice, report, *amount, *currency)?;
-            }
-            PaymentStatus::Pending { expected_in_ms } => {
-                self.record_pending(invoice, report, *expected_in_ms)?;
-            }
-            PaymentStatus::Failed(failure) => {
-                self.record_failure(invoice, report, failure)?;
-            }
-            PaymentStatus::Returned(back) => {
-                let kind = |payment| EntryKind::Dispute { payment };
-                self.record_money_back(invoice, report, back, kind)?;
-            }
-            PaymentStatus::Refunded(back) => {
-                let kind = |payment| EntryKind::Refund { payment };
-                self.record_money_back(invoice, report, back, kind)?;
-            }
-        }
+        self.record_status(invoice, report, &news.status)?;
         // News may come before the invoice's first Begin.
         if is_new && !invoice.has_own_charges() && invoice.has_charge(payment) {
             invoice.give_to_application();

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use billing_leases::{Attempt, Proof};
 
-use super::tracked::{Report, Source, usable_id};
+use super::tracked::{Report, Source, succeeded, usable_id};
 use crate::command::{Charged, FinishOwnCharge, OwnPayment, RecordEntry};
 use crate::entry::EntryKind;
 use crate::ids::{
@@ -45,7 +45,11 @@ impl Ledger {
             && let Ok(report) = invoice.report_of(finish, &id)
             && invoice.has_history(&report)
         {
-            return self.record_success(invoice, report, payment.amount, payment.currency);
+            return self.record_status(
+                invoice,
+                report,
+                &succeeded(payment.amount, payment.currency),
+            );
         }
         let keyed = ReportedAttempt {
             number,

@@ -13,7 +13,7 @@ use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::OTHER_PAYMENT_AWAITED_MS;
-use crate::own_payment::{Pending, TrackedPayment};
+use crate::own_payment::Pending;
 use crate::rejection::Rejection;
 use crate::rule;
 
@@ -23,62 +23,28 @@ impl Ledger {
         attempt.own().is_some() && self.has(Addition::OwnPayments)
     }
 
-    /// Records that a payment is pending, unless the ledger knows a later status.
-    pub(super) fn record_pending(
+    /// Records that a payment is pending from now on. `after_end` is set if the payment has ended
+    /// before, and says where the report stands against that end.
+    pub(super) fn start_pending(
         &mut self,
         invoice: &mut InvoiceHandle,
         report: Report<'_>,
         expected_in_ms: Option<u64>,
+        after_end: Option<Order>,
     ) -> Result<(), Rejection> {
-        let id = report.payment;
-        let entry = invoice.entry_of(id);
-        let is_lost = invoice.loss_of(id).is_some();
-        let has_ended = is_lost
-            || invoice
-                .tracked(id)
-                .is_some_and(TrackedPayment::has_ended_before);
-        let order = invoice.order_of_pending(&report);
-        if !is_lost && invoice.holds(&entry) {
-            // An operator may yet strike an entry that is in question, and then retry.
-            let is_asked = invoice.account().question_about(&entry).is_some();
-            if !(has_ended && is_asked) || order == Order::Earlier {
-                // The success has overtaken this report, and may have lacked its attempt.
-                return self.record_success(invoice, report, None, None);
-            }
-        } else if invoice.unnamed_payment_of(report.attempt).is_some() {
-            return Ok(());
-        }
-        if has_ended && !invoice.is_pending(id) && order == Order::Earlier {
-            return self.record_late_pending(invoice, report);
-        }
         let wall = self.wall_earliest();
         let expected_at = expected_in_ms.map(|ms| wall.plus(ms));
-        let payment = invoice.change().track(id)?;
+        let is_again = after_end.is_some();
+        let payment = invoice.change().track(report.payment)?;
         payment.attempt = report.attempt.or(payment.attempt);
-        if let Some(pending) = &mut payment.pending {
-            pending.expected_at = pending.expected_at.or(expected_at);
-            if pending.is_unclear && order == Order::Later && report.source != Source::News {
-                pending.is_unclear = false;
-                // Its date may be that of the first presentation, whose failure would look later.
-                let is_outdated = pending.is_again && rule!(ConfirmedDebitHasNoDate);
-                payment.dated.take_if(|_| is_outdated);
-            }
-            if report.source == Source::News && (report.at.is_none() || report.at > payment.dated) {
-                pending.heard_at = Some(self.scalars.now);
-            }
-            if !pending.is_again || payment.dated.is_some() {
-                payment.dated = payment.dated.max(report.at);
-            }
-            return Ok(());
-        }
         payment.date_new_status(report.at);
         payment.pending = Some(Pending {
             since: wall,
-            heard_at: (has_ended || report.source == Source::News).then_some(self.scalars.now),
+            heard_at: (is_again || report.source == Source::News).then_some(self.scalars.now),
             in_flight_ms: 0,
             expected_at,
-            is_again: has_ended,
-            is_unclear: report.is_foreign || (has_ended && order == Order::Unclear),
+            is_again,
+            is_unclear: report.is_foreign || after_end == Some(Order::Unclear),
         });
         invoice.give_to_application();
         if invoice.is_unresolved(report.attempt) {
@@ -95,9 +61,41 @@ impl Ledger {
         Ok(())
     }
 
+    /// Takes a further "pending" of a pending payment. That of a look-up or a person makes an
+    /// unclear payment clear.
+    pub(super) fn confirm_pending(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        report: Report<'_>,
+        expected_in_ms: Option<u64>,
+        order: Order,
+    ) -> Result<(), Rejection> {
+        let expected_at = expected_in_ms.map(|ms| self.wall_earliest().plus(ms));
+        let payment = invoice.change().track(report.payment)?;
+        payment.attempt = report.attempt.or(payment.attempt);
+        let Some(pending) = &mut payment.pending else {
+            return Ok(());
+        };
+        pending.expected_at = pending.expected_at.or(expected_at);
+        if pending.is_unclear && order == Order::Later && report.source != Source::News {
+            pending.is_unclear = false;
+            // The stored date may be that of the first presentation. A late webhook with the first
+            // failure would then seem newer, and would end the running debit.
+            let is_outdated = pending.is_again && rule!(ConfirmedDebitHasNoDate);
+            payment.dated.take_if(|_| is_outdated);
+        }
+        if report.source == Source::News && (report.at.is_none() || report.at > payment.dated) {
+            pending.heard_at = Some(self.scalars.now);
+        }
+        if !pending.is_again || payment.dated.is_some() {
+            payment.dated = payment.dated.max(report.at);
+        }
+        Ok(())
+    }
+
     /// Takes a "pending" that the payment's failure has overtaken. The result is that of the other
     /// order: the failure is the decline of the attempt.
-    fn record_late_pending(
+    pub(super) fn record_late_pending(
         &mut self,
         invoice: &mut InvoiceHandle,
         report: Report<'_>,
@@ -113,59 +111,55 @@ impl Ledger {
         Ok(())
     }
 
-    /// Records that a payment has failed. That ends it if it is pending, and is a question if the
-    /// ledger has its money. Any other failure is remembered for a "pending" that it has overtaken.
-    pub(super) fn record_failure(
+    /// Ends a pending payment as failed, which is a decline.
+    pub(super) fn end_pending_as_failed(
         &mut self,
         invoice: &mut InvoiceHandle,
         report: Report<'_>,
         failure: &PaymentFailure,
     ) -> Result<(), Rejection> {
         let id = report.payment;
-        let order = invoice.order_of(&report);
-        let known = invoice.tracked(id);
-        let pending = known.and_then(|payment| payment.pending);
-        let has_failed_before = known.is_some_and(|payment| payment.failure.is_some());
-        let may_be_old = match (order, report.source) {
-            (Order::Later, _) => false,
-            (Order::Earlier, _) => pending.is_some() || has_failed_before,
-            (Order::Unclear, Source::News) => pending.is_some() && has_failed_before,
-            (Order::Unclear, _) => pending.is_some(),
-        };
-        if may_be_old && rule!(OldFailureEndsNothing) {
-            // It may be the failure of an earlier presentation, so the payment stays pending.
-            if report.source == Source::News {
-                let payment = invoice.change().track(id)?;
-                payment.failure.get_or_insert_with(|| failure.clone());
-                if let Some(pending) = &mut payment.pending {
-                    pending.is_again = true;
-                    pending.is_unclear |= order == Order::Unclear;
-                }
-            }
-            return Ok(());
-        }
         let payment = invoice.change().track(id)?;
+        let pending = payment.pending.take();
         payment.attempt = report.attempt.or(payment.attempt);
-        if pending.is_some() || !has_failed_before {
-            payment.pending = None;
+        payment.failure = Some(failure.clone());
+        payment.date_new_status(report.at);
+        if invoice.is_unresolved(report.attempt) {
+            self.decline_attempt(invoice, id, failure);
+        } else if pending.is_some_and(|pending| invoice.is_new_decline(&report, &pending, failure))
+        {
+            self.decline_without_attempt(invoice, id, failure);
+        }
+        let entry = invoice.entry_of(id);
+        if invoice.holds(&entry) && rule!(FailureOfPaidIsQuestion) {
+            self.question_payment(invoice, entry);
+        }
+        Ok(())
+    }
+
+    /// Remembers the failure of a payment that is not pending, for a "pending" that it has
+    /// overtaken. It is a question if the ledger has money of that payment, or of its attempt: a
+    /// provider may have two ids for one payment.
+    pub(super) fn remember_failure(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        report: Report<'_>,
+        failure: &PaymentFailure,
+        order: Order,
+    ) -> Result<(), Rejection> {
+        let id = report.payment;
+        let payment = invoice.change().track(id)?;
+        let is_first = payment.failure.is_none();
+        payment.attempt = report.attempt.or(payment.attempt);
+        if is_first {
             payment.failure = Some(failure.clone());
             payment.date_new_status(report.at);
         } else {
             payment.dated = payment.dated.max(report.at);
         }
-        match pending {
-            Some(_) if invoice.is_unresolved(report.attempt) => {
-                self.decline_attempt(invoice, id, failure);
-            }
-            Some(pending) if invoice.is_new_decline(&report, &pending, failure) => {
-                self.decline_without_attempt(invoice, id, failure);
-            }
-            Some(_) | None => {}
-        }
-        // A provider may have two ids for one payment, unless both were pending.
         let of_attempt = report
             .attempt
-            .filter(|_| pending.is_none() && !has_failed_before)
+            .filter(|_| is_first)
             .and_then(|number| invoice.payment_of_attempt(number).cloned());
         let entry = Some(invoice.entry_of(id)).filter(|entry| invoice.holds(entry));
         if entry.is_some() && order == Order::Earlier {
@@ -268,19 +262,27 @@ impl Ledger {
     }
 }
 
-impl Invoice {
-    /// Like [`Invoice::order_of`]. A holder sees the first status of its payment, unless its request
-    /// has presented an earlier attempt's payment again. A look-up may lag, and its attempt stays
-    /// blocked anyway.
-    fn order_of_pending(&self, report: &Report<'_>) -> Order {
-        let earlier = self.attempt_of(report.payment);
-        match report.source {
-            Source::Holder if earlier.is_none() || earlier == report.attempt => Order::Earlier,
-            Source::LookUp(_) if !self.is_pending(report.payment) => Order::Earlier,
-            _ => self.order_of(report),
+impl InvoiceHandle {
+    /// Notes a failure that may be older than the payment's "pending", which therefore stands.
+    pub(super) fn note_old_failure(
+        &mut self,
+        report: Report<'_>,
+        failure: &PaymentFailure,
+        order: Order,
+    ) -> Result<(), Rejection> {
+        if report.source == Source::News {
+            let payment = self.change().track(report.payment)?;
+            payment.failure.get_or_insert_with(|| failure.clone());
+            if let Some(pending) = &mut payment.pending {
+                pending.is_again = true;
+                pending.is_unclear |= order == Order::Unclear;
+            }
         }
+        Ok(())
     }
+}
 
+impl Invoice {
     /// Whether the failure of this pending payment must delay the next attempt, although it ends
     /// none. That of an unclear one may be a repeat, and a holder may have reported the decline.
     /// A final failure always stops the attempts.

@@ -2,7 +2,7 @@
 
 use billing_leases::Attempt;
 
-use super::tracked::{Order, Report, Source, repeated_id};
+use super::tracked::{Order, Report, Source, repeated_id, succeeded};
 use crate::audit::AuditEvent;
 use crate::command::{Charged, MoneyBack, OwnPayment, RecordEntry};
 use crate::currency::Currency;
@@ -19,42 +19,19 @@ use crate::rejection::{Rejection, invalid};
 use crate::rule;
 
 impl Ledger {
-    /// Records that a payment has succeeded. It is a question if the payment has failed, was
-    /// returned or was struck, unless the provider has presented it again since.
+    /// Records the first success of a payment. `is_doubted`: news has said that it has failed.
     pub(super) fn record_success(
         &mut self,
         invoice: &mut InvoiceHandle,
         report: Report<'_>,
         amount: Option<AmountMinor>,
         currency: Option<Currency>,
+        is_doubted: bool,
     ) -> Result<(), Rejection> {
         let id = report.payment;
-        if let Some(lost) = invoice.loss_of(id) {
-            return self.record_success_after_loss(invoice, report, lost, amount, currency);
-        }
-        let entry = invoice.entry_of(id);
-        let known = invoice.tracked(id);
         let is_pending = invoice.is_pending(id);
-        let is_later = invoice.order_of(&report) == Order::Later;
-        if invoice.holds(&entry) {
-            // After a failure or a return, this may be one more late copy of the first success.
-            if known.is_some_and(|payment| !payment.has_ended_before() || is_later) && is_pending {
-                invoice.change().end_pending(id, report.at);
-            } else if report.at.is_some() && !is_pending {
-                invoice.change().note_date(id, report.at);
-            }
-            let charged = Charged {
-                reference: entry,
-                amount,
-                currency,
-            };
-            return self.repeat_success(invoice, report, &charged);
-        }
-        let is_resubmitted = report.source == Source::Person || (is_pending && is_later);
-        let has_failed = known.is_some_and(|payment| payment.failure.is_some());
-        let is_doubted = report.is_foreign
-            || invoice.has_former_payer(report.attempt)
-            || (has_failed && !is_resubmitted);
+        let is_doubted =
+            is_doubted || report.is_foreign || invoice.has_former_payer(report.attempt);
         let doubt = is_doubted.then_some(Doubt::AttemptNotOpen);
         // A payment that was pending after the end of its attempt contradicts nothing.
         let has_outlived = is_pending && !invoice.is_unresolved(report.attempt);
@@ -95,12 +72,27 @@ impl Ledger {
 
     /// Takes the success of a payment that counts already. It can bring the payment's attempt, or
     /// contradict its sum.
-    fn repeat_success(
+    pub(super) fn repeat_success(
         &mut self,
         invoice: &mut InvoiceHandle,
         report: Report<'_>,
-        charged: &Charged,
+        amount: Option<AmountMinor>,
+        currency: Option<Currency>,
     ) -> Result<(), Rejection> {
+        let id = report.payment;
+        let charged = &Charged {
+            reference: invoice.entry_of(id),
+            amount,
+            currency,
+        };
+        if !invoice.is_pending(id) {
+            if report.at.is_some() {
+                invoice.change().note_date(id, report.at);
+            }
+        } else if !invoice.has_ended_before(id) || invoice.order_of(&report) == Order::Later {
+            // After a failure or a return, an older success is one more late copy of the first.
+            invoice.change().end_pending(id, report.at);
+        }
         let is_first_entry = charged.reference == *report.payment;
         if let Some(number) = report.attempt
             && invoice.is_unresolved(report.attempt)
@@ -141,7 +133,7 @@ impl Ledger {
     ///
     /// For example, the bank returns `pay_7` of 80, and news says that it has succeeded. The invoice
     /// gets the entry `pay_7#2` of 80, and goes to REVIEW.
-    fn record_success_after_loss(
+    pub(super) fn record_success_after_loss(
         &mut self,
         invoice: &mut InvoiceHandle,
         report: Report<'_>,
@@ -151,7 +143,7 @@ impl Ledger {
     ) -> Result<(), Rejection> {
         let id = report.payment;
         let order = invoice.order_of(&report);
-        if order == Order::Earlier || !rule!(SuccessAfterReturnIsQuestion) {
+        if !rule!(SuccessAfterReturnIsQuestion) {
             return Ok(());
         }
         // A provider's search may show a returned payment as paid.
@@ -213,7 +205,7 @@ impl Ledger {
         // A further return of a payment that is all lost belongs to a second presentation.
         let brings_success = line.is_none() || (is_return && is_all_lost);
         if brings_success {
-            self.record_success(invoice, report, None, None)?;
+            self.record_status(invoice, report, &succeeded(None, None))?;
             entry = invoice.entry_of(id);
         }
         if is_return && !is_struck {
@@ -303,7 +295,11 @@ impl Ledger {
         }
         let attempt = invoice.attempt_of(&id).or(Some(number).filter(|_| is_own));
         let report = Report::new(&id, attempt, Source::Person);
-        self.record_success(invoice, report, charged.amount, charged.currency)?;
+        self.record_status(
+            invoice,
+            report,
+            &succeeded(charged.amount, charged.currency),
+        )?;
         self.review_if_unanswered(invoice);
         Ok(true)
     }

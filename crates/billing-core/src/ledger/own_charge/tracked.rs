@@ -3,6 +3,8 @@
 
 use billing_leases::{Attempt, Proof};
 
+use crate::command::PaymentStatus;
+use crate::currency::Currency;
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, Reference, WallTime};
 use crate::ledger::money::account::Question;
@@ -315,6 +317,11 @@ impl Invoice {
         let attempt = self.unresolved_attempt();
         attempt.is_some_and(|attempt| Some(attempt.number) == number)
     }
+}
+
+/// Builds the status of a payment that has succeeded.
+pub(super) fn succeeded(amount: Option<AmountMinor>, currency: Option<Currency>) -> PaymentStatus {
+    PaymentStatus::Succeeded { amount, currency }
 }
 
 /// Returns the entry id of a payment that is recorded again: `pay_7#2` for the first repeat.
