@@ -3,7 +3,7 @@
 pub use billing_types::reply::*;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{FencingToken, InvoiceId};
+use crate::ids::{AttemptNumber, FencingToken, InvoiceId};
 use crate::rejection::Rejection;
 
 /// The result of one `apply`.
@@ -45,6 +45,8 @@ pub enum AttemptViolation {
     MoreThanDue { amount_minor: u64, due_minor: u64 },
     #[error("its attempt was begun with token {token}, which does not hold the lease")]
     NotLeaseHolder { token: FencingToken },
+    #[error("its attempt {number} has ended without sufficient proof, and may have charged")]
+    EndedWithoutProof { number: AttemptNumber },
 }
 
 /// The record of an invoice that left the memory.

@@ -15,7 +15,7 @@ mod slot;
 pub mod storage;
 mod waiters;
 
-pub use attempt::{Attempt, Decline, Proof};
+pub use attempt::{Attempt, Decline, HostFields, Proof};
 pub use expiry::{expire, prune_ended_sessions};
 pub use host::{Counters, Host, Settings};
 pub use leases::{Claim, LeaseEnd, acquire, claim, end_lease, release, renew, serve_waiters};

@@ -1,6 +1,8 @@
 //! The lease and the attempts of one invoice. The fields are private, and no method lends a
-//! `&mut Lease` or a `&mut Attempt`, so this file has every change of them. The host edits only an
-//! attempt's extension.
+//! `&mut Lease` or a `&mut Attempt`, so this file and `slot/holders.rs` have every change of them.
+//! The host edits only an attempt's [`HostFields`].
+
+mod holders;
 
 use std::sync::Arc;
 
@@ -12,7 +14,7 @@ use billing_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::attempt::{Attempt, Decline, Proof};
+use crate::attempt::{Attempt, Decline, HostFields, Proof};
 use crate::storage::cow::CowMap;
 
 /// An invoice's lease, its queue, and its attempts. The stored layout must not change.
@@ -253,7 +255,8 @@ impl Slot {
         assert!(attempt.is_unresolved(), "only a proof ends an attempt");
     }
 
-    /// Opens an ended attempt again for the lease holder. The host must know that it was not sent.
+    /// Opens an ended attempt again for the lease holder, and forgets its earlier holders. The host
+    /// must know that it was not sent.
     ///
     /// # Panics
     /// If `number` is unknown or has charged.
@@ -273,6 +276,10 @@ impl Slot {
             .get_or_insert(attempt.opened_by);
         attempt.opened_by = token;
         attempt.token = token;
+        if let Some(own) = &mut attempt.extension.own {
+            own.holders.clear();
+            attempt.extension.running_holders = Some(Vec::new());
+        }
         Ok(())
     }
 
@@ -423,21 +430,33 @@ fn end_with(attempt: &mut Attempt, proof: Proof) {
 
 /// Bookkeeping, which opens and ends no attempt.
 impl Slot {
-    /// Lends the fields of an attempt that the host keeps, such as its amount and its running
-    /// holders.
-    pub fn extension_mut(&mut self, number: AttemptNumber) -> Option<&mut AttemptExtension> {
-        Some(&mut self.attempt_mut(number)?.extension)
+    /// Lends the fields of an attempt that the host keeps, such as its amount.
+    pub fn extension_mut(&mut self, number: AttemptNumber) -> Option<HostFields<'_>> {
+        Some(HostFields::of(&mut self.attempt_mut(number)?.extension))
     }
 
     /// Like [`Slot::extension_mut`], for each attempt that is `wanted`.
     pub fn extensions_mut(
         &mut self,
         wanted: impl Fn(&Attempt) -> bool,
-    ) -> impl Iterator<Item = &mut AttemptExtension> {
+    ) -> impl Iterator<Item = HostFields<'_>> {
         self.attempts
             .iter_mut()
             .filter(move |attempt| wanted(attempt))
-            .map(|attempt| &mut attempt.extension)
+            .map(|attempt| HostFields::of(&mut attempt.extension))
+    }
+
+    /// Gives an attempt of a slot that was just deserialized its stored extension. Returns false
+    /// and changes nothing if the attempt is unknown, or has an extension already.
+    #[must_use]
+    pub fn load_extension(&mut self, number: AttemptNumber, stored: AttemptExtension) -> bool {
+        match self.attempt_mut(number) {
+            Some(attempt) if attempt.extension == AttemptExtension::default() => {
+                attempt.extension = stored;
+                true
+            }
+            Some(_) | None => false,
+        }
     }
 
     /// Keeps later attempts from getting this number or a lower one.

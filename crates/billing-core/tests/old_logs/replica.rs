@@ -25,6 +25,7 @@ impl Replica {
 
     pub fn apply(&mut self, stamp: Stamp, batch: &[(Actor, Command)]) -> Applied {
         let applied = self.ledger.apply(stamp, batch);
+        assert_eq!(applied.failed_self_checks, []);
         for archived in &applied.archived {
             self.archive
                 .insert(archived.number, archived.record.clone());

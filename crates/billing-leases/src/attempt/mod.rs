@@ -2,6 +2,7 @@
 //!
 //! A *gate* is the library with which a worker calls the payment provider.
 
+mod host_fields;
 mod own;
 mod proof;
 
@@ -13,6 +14,7 @@ use billing_types::{
 };
 use serde::{Deserialize, Serialize};
 
+pub use host_fields::HostFields;
 pub use proof::Proof;
 
 /// One try to charge an invoice. Its number is part of its idempotency key. Only its
@@ -35,7 +37,8 @@ pub struct Attempt {
     pub decline: Option<Decline>,
     /// Why the attempt has ended. None while it is unresolved.
     pub proof: Option<Proof>,
-    /// Not serialized with the slot: the host must save and restore these fields.
+    /// Not serialized with the slot: the host must save these fields, and give them back with
+    /// [`crate::Slot::load_extension`].
     #[serde(skip)]
     pub extension: AttemptExtension,
 }

@@ -67,8 +67,7 @@ impl Attempt {
             Finality::SoleSend => {
                 self.state != AttemptState::Closing
                     && self.opened_by == token
-                    && !self.taken_over
-                    && self.own().is_none_or(|own| !own.was_unknown)
+                    && self.has_one_known_request()
             }
             // The object can be confirmed again by the next attempt, or by a request that is still
             // in flight. For a withdrawn invoice only its cancellation ends that.
@@ -78,8 +77,17 @@ impl Attempt {
         }
     }
 
+    /// Whether one holder has had the attempt, and has not reported an unknown outcome.
+    fn has_one_known_request(&self) -> bool {
+        !self.taken_over && self.own().is_none_or(|own| !own.was_unknown)
+    }
+
     /// Whether the attempt is unresolved and has no proof, or has ended with a sufficient one.
-    pub(crate) fn fits_its_proof(&self) -> bool {
+    ///
+    /// Every build withholds an invoice's further attempts if this is false. So it may read only
+    /// facts that no later event turns against a proof, and must hold for every release's records.
+    /// For example, the end of a key's life may be removed after `PaymentFailed` has relied on it.
+    pub fn fits_its_proof(&self) -> bool {
         let Some(proof) = &self.proof else {
             return self.is_unresolved() && self.terms.is_some();
         };
@@ -87,7 +95,7 @@ impl Attempt {
             Proof::Declined { finality, object } => match finality {
                 Finality::None => false,
                 Finality::Sticky => self.keeps_declines(),
-                Finality::SoleSend => !self.taken_over,
+                Finality::SoleSend => self.has_one_known_request(),
                 Finality::Object => object.is_some(),
                 Finality::NoObject => object.is_none(),
             },

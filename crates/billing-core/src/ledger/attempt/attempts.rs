@@ -287,7 +287,7 @@ impl Ledger {
             .submission
             .as_ref()
             .map(|submission| submission.amount);
-        invoice.attempt_extension().amount =
+        *invoice.attempt_extension().amount =
             Some(amount).filter(|amount| Some(*amount) != submitted);
         note_mode(&mut self.extension, &begin.terms);
         let changed = invoice.change();

@@ -61,6 +61,7 @@ impl Beginning<'_> {
 impl Ledger {
     /// Checks the attempt that `command` has just begun or continued. It must be the invoice's only
     /// unresolved attempt, open, for no more than is due, and the lease holder's or the customer's.
+    /// Each of the invoice's other attempts must have ended with a sufficient proof.
     ///
     /// Returns the violation, or None if the attempt may be charged. Also returns None if the
     /// command begins no attempt, or has not run because its invoice is archived.
@@ -87,7 +88,7 @@ impl Ledger {
 }
 
 /// The invoice must have one open attempt, for no more than is due, and by the lease's holder
-/// unless it is the customer's.
+/// unless it is the customer's. Its ended attempts must fit their proofs.
 fn check_attempt(invoice: &Invoice, beginning: &Beginning<'_>) -> Result<(), AttemptViolation> {
     let unresolved = invoice
         .slot
@@ -122,6 +123,13 @@ fn check_attempt(invoice: &Invoice, beginning: &Beginning<'_>) -> Result<(), Att
         let token = beginning.token.unwrap_or(attempt.token);
         return Err(AttemptViolation::NotLeaseHolder { token });
     }
+
+    for ended in invoice.slot.attempts() {
+        if !ended.is_unresolved() && !ended.fits_its_proof() {
+            let number = ended.number;
+            return Err(AttemptViolation::EndedWithoutProof { number });
+        }
+    }
     Ok(())
 }
 
@@ -129,9 +137,15 @@ fn check_attempt(invoice: &Invoice, beginning: &Beginning<'_>) -> Result<(), Att
 mod tests {
     use std::sync::Arc;
 
+    use billing_leases::{Attempt, Proof};
+
     use super::*;
-    use crate::command::{BeginCharge, BeginPayment, OpenCustomerAttempt, Terms, WithRecords};
+    use crate::command::{
+        BeginCharge, BeginPayment, Finality, OpenCustomerAttempt, Terms, WithRecords,
+    };
+    use crate::ids::{AttemptNumber, RequestId};
     use crate::ledger::tests::{busy, damage::in_slot, text};
+    use crate::own_charge::{OwnAttempt, RunningHolder};
 
     /// The invoice `charging` of 500, whose lease holder has begun an attempt.
     fn charging() -> (Ledger, BeginCharge) {
@@ -222,5 +236,102 @@ mod tests {
         });
         assert_eq!(check(&customers, by_customer), None);
         assert_eq!(check(&customers, Command::BeginCharge), no_holder);
+    }
+
+    /// Checks attempt 2, after `end` has ended the own attempt 1, whose only holder has ended.
+    fn check_after(end: impl Fn(&mut Attempt)) -> Option<AttemptViolation> {
+        let two_attempts = in_slot(|slot| {
+            let mut first = slot.attempts[0].clone();
+            first.extension.own = Some(Box::new(OwnAttempt::new(RequestId::new([1; 16]))));
+            first.extension.running_holders = Some(Vec::new());
+            end(&mut first);
+            slot.attempts[0].number = AttemptNumber::new(2).unwrap();
+            slot.attempts.insert(0, first);
+        });
+        check(two_attempts, Command::BeginCharge)
+    }
+
+    /// The proof of `end` passes, and fails after each of the damages.
+    fn passes_until(end: fn(&mut Attempt), damages: &[fn(&mut Attempt)]) {
+        assert_eq!(check_after(end), None);
+        let number = AttemptNumber::new(1).unwrap();
+        for (index, damage) in damages.iter().enumerate() {
+            let violation = check_after(|attempt| {
+                end(attempt);
+                damage(attempt);
+            });
+            let unproven = Some(AttemptViolation::EndedWithoutProof { number });
+            assert_eq!(violation, unproven, "damage {index}");
+        }
+    }
+
+    fn send_later(attempt: &mut Attempt) {
+        attempt.not_after = attempt.not_after.plus(1);
+    }
+
+    #[test]
+    fn a_decline_proves_nothing_after_a_second_holder_or_an_unknown_outcome() {
+        let decline = |attempt: &mut Attempt| {
+            attempt.state = AttemptState::Declined;
+            attempt.proof = Some(Proof::Declined {
+                finality: Finality::SoleSend,
+                object: None,
+            });
+        };
+        passes_until(
+            decline,
+            &[
+                |attempt| attempt.taken_over = true,
+                |attempt| attempt.extension.own.as_mut().unwrap().was_unknown = true,
+                |attempt| attempt.state = AttemptState::Cancelled,
+                |attempt| attempt.proof = None,
+            ],
+        );
+    }
+
+    #[test]
+    fn a_look_up_proves_nothing_while_a_holder_or_its_request_may_run() {
+        let look_up = |attempt: &mut Attempt| {
+            let asked_at = attempt.in_flight_until();
+            attempt.state = AttemptState::Cancelled;
+            attempt.proof = Some(Proof::NoPayment { asked_at });
+        };
+        let keep_running = |attempt: &mut Attempt| {
+            attempt.extension.running_holders = Some(vec![RunningHolder {
+                token: attempt.token,
+                name: text("ana"),
+                request: RequestId::new([1; 16]),
+            }]);
+        };
+        let lose_holders = |attempt: &mut Attempt| attempt.extension.running_holders = None;
+        passes_until(look_up, &[send_later, keep_running, lose_holders]);
+    }
+
+    #[test]
+    fn a_persons_word_proves_nothing_while_a_request_may_run() {
+        let resolve = |attempt: &mut Attempt| {
+            attempt.state = AttemptState::Cancelled;
+            attempt.proof = Some(Proof::Person {
+                at: attempt.in_flight_until(),
+                evidence: text("the provider has no payment"),
+            });
+        };
+        passes_until(resolve, &[send_later]);
+    }
+
+    #[test]
+    fn loading_does_not_replace_the_holders_of_an_attempt() {
+        let (ledger, begin) = charging();
+        let mut slot = ledger.invoice(&begin.invoice).unwrap().slot.clone();
+        let number = slot.attempts()[0].number;
+        let without_holders = slot.attempts()[0].extension.clone();
+        let holder = RunningHolder {
+            token: begin.token,
+            name: text("ana"),
+            request: RequestId::new([1; 16]),
+        };
+        slot.add_holder(holder, None, true);
+        assert!(!slot.load_extension(number, without_holders));
+        assert_eq!(slot.attempts()[0].is_running(begin.token), Some(true));
     }
 }

@@ -9,7 +9,6 @@ use crate::command::{
     AttemptOutcome, Charged, Finality, NotCharged, Resolution, ResolveCharge, Retry, SettleCharge,
 };
 use crate::digest::{Tag, digest};
-use crate::extension::AttemptExtension;
 use crate::ids::{
     AttemptNumber, FencingToken, IdempotencyKey, InvoiceId, ObjectId, Reference, RetryInMs,
 };
@@ -206,10 +205,10 @@ impl Ledger {
                 };
                 self.append_audit(what, Some(id), settle.token, Some(number));
                 if invoice.has_customer_attempt() {
-                    invoice.attempt_extension().debit_running = Some(());
+                    *invoice.attempt_extension().debit_running = Some(());
                 }
                 if self.has(Addition::LateDeclines) {
-                    invoice.attempt_extension().was_pending = Some(());
+                    *invoice.attempt_extension().was_pending = Some(());
                 }
                 // A date in the past says nothing, so the attempt is in doubt.
                 invoice.change().waiting_until = (wait_ms > 0).then(|| now.plus(wait_ms));
@@ -325,7 +324,7 @@ impl Ledger {
         self.append_audit(what, Some(id), settle.token, Some(settle.key.number));
         let is_kept = is_declined && self.keeps_late_decline(invoice);
         if is_kept {
-            let wait = &mut invoice.attempt_extension().wait_after_decline;
+            let wait = invoice.attempt_extension().wait_after_decline;
             if wait.replace(retry_in).is_none() {
                 self.note_decline(invoice, ended, retry_in, counted);
             }
@@ -620,8 +619,7 @@ impl Invoice {
 
 /// Stores the wait after a decline. It also holds if a look-up ends the attempt, or its amount
 /// has changed. No later decline shortens it.
-pub(crate) fn keep_wait(extension: &mut AttemptExtension, retry_in: Option<RetryInMs>) {
-    let wait = &mut extension.wait_after_decline;
+pub(crate) fn keep_wait(wait: &mut Option<Option<RetryInMs>>, retry_in: Option<RetryInMs>) {
     let both = wait.unwrap_or(retry_in).zip(retry_in);
     *wait = Some(both.map(|(earlier, new)| earlier.max(new)));
 }

@@ -186,7 +186,7 @@ impl Ledger {
             };
             attempt.extension.cause = cause.or(attempt.extension.cause);
             if let Some(stored) = slot.extension_mut(key.number) {
-                stored.cause = attempt.extension.cause;
+                *stored.cause = attempt.extension.cause;
             }
             // An attempt stores only a decline that uses up a retry.
             if let Some(unpaid) = &mut invoice.change().extension.unpaid {

@@ -58,7 +58,7 @@ impl Ledger {
                 return Err(Rejection::AttemptOpen { invoice, number });
             }
             // The caller looks at the object next. A debit may have failed.
-            invoice.attempt_extension().debit_running = None;
+            *invoice.attempt_extension().debit_running = None;
             let changed = invoice.change();
             changed.waiting_until = changed.waiting_until.max(Some(until));
             changed.next_try = now;
@@ -89,7 +89,7 @@ impl Ledger {
             terms: open.terms.clone(),
         };
         let number = self.add_open_attempt(invoice, &begin, due)?;
-        invoice.attempt_extension().by_customer = Some(());
+        *invoice.attempt_extension().by_customer = Some(());
         let changed = invoice.change();
         changed.extension.before_customer = Some(BeforeCustomer {
             was_failed: changed.phase == Phase::Failed,

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use billing_leases::{Attempt, Host};
 
-use super::holders::add_running_holder;
 use super::versions::Standing;
 use crate::command::{
     AcquireLease, BeginCharge, BeginOwnCharge, OwnCaller, OwnLease, OwnTimes, Requester, StateDebt,
@@ -18,7 +17,7 @@ use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
-use crate::own_charge::{OwnAttempt, OwnChargeState, OwnPermission, RunningHolder};
+use crate::own_charge::{OwnChargeState, OwnPermission, RunningHolder};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::{AttemptState, InvoiceStatus, Reply, ReviewReason};
 use crate::rule;
@@ -237,30 +236,20 @@ impl Ledger {
             invoice.give_to_application();
             if self.has(Addition::OwnPayments) {
                 let extension = invoice.attempt_extension();
-                extension.running_holders = Some(Vec::new());
-                extension.sends_reference = caller.sends_reference.then_some(());
-                extension.has_look_up = caller.has_look_up.then_some(());
-                extension.began_at = Some(self.wall_earliest());
+                *extension.sends_reference = caller.sends_reference.then_some(());
+                *extension.has_look_up = caller.has_look_up.then_some(());
+                *extension.began_at = Some(self.wall_earliest());
             }
         }
         let holder = RunningHolder {
             token: lease.token,
-            name: lease.holder.clone(),
+            name: lease.holder,
             request: begin.request,
         };
-        let extension = invoice.attempt_extension();
-        add_running_holder(extension, holder);
-        let own = extension.own.get_or_insert_with(|| {
-            Box::new(OwnAttempt {
-                continued_until: self.continued_until(&begin.times),
-                ..OwnAttempt::new(begin.request)
-            })
-        });
-        own.request = begin.request;
-        let is_new = !own.holders.is_empty() && !own.holders.contains(&lease.holder);
-        own.holders.retain(|earlier| *earlier != lease.holder);
-        own.holders.push(lease.holder);
-        extension.has_new_holder = (is_new && self.has(Addition::OwnPayments)).then_some(());
+        let continued_until = self.continued_until(&begin.times);
+        let follows_holders = self.has(Addition::OwnPayments);
+        let slot = &mut invoice.change().slot;
+        slot.add_holder(holder, continued_until, follows_holders);
         let permission = self.own_permission(invoice);
         permission
             .map(|permission| Reply::Permitted(Box::new(permission)))

@@ -2,7 +2,6 @@
 
 use billing_leases::{Attempt, Decline, Proof};
 
-use super::holders::forget_newest_holder;
 use super::tracked::{Report, Source};
 use crate::audit::AuditEvent;
 use crate::command::{
@@ -181,13 +180,12 @@ impl Ledger {
             Some(_) => Finality::None,
             None => Finality::SoleSend,
         };
-        let is_newest_holder = attempt.token == token;
         let proof = record_decline(invoice, token, finality, decline);
-        let extension = invoice.attempt_extension();
         if next.counted {
-            keep_wait(extension, next.retry_in);
-        } else if is_newest_holder {
-            forget_newest_holder(extension);
+            let wait = invoice.attempt_extension().wait_after_decline;
+            keep_wait(wait, next.retry_in);
+        } else {
+            invoice.change().slot.note_not_sent(token);
         }
         if reason.is_some() || invoice.notes.is_some() {
             invoice.change().notes_mut().reason = reason.clone();
@@ -224,16 +222,8 @@ impl Ledger {
             return Ok(());
         }
         if attempt.is_unresolved() {
-            let is_newest_holder = attempt.token == finish.token;
-            invoice
-                .change()
-                .slot
-                .note_holder_ran_until(self.scalars.now);
-            let extension = invoice.attempt_extension();
-            extension.has_new_holder.take_if(|()| is_newest_holder);
-            if let Some(own) = &mut extension.own {
-                own.was_unknown = true;
-            }
+            let slot = &mut invoice.change().slot;
+            slot.note_unknown(finish.token, self.scalars.now);
         }
         let what = AuditEvent::Unknown { detail };
         self.append_audit(what, Some(&invoice.id), finish.token, Some(number));

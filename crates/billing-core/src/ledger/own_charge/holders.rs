@@ -2,13 +2,11 @@
 //! reached its caller.
 
 use crate::command::{FinishOwnCharge, GiveBack, OwnOutcome};
-use crate::extension::AttemptExtension;
 use crate::ids::{AttemptNumber, Detail, FencingToken, RequestId, RetryInMs};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::limits::{OWN_HOLDERS_MAX, RETRY_IN_MS_MIN};
-use crate::own_charge::RunningHolder;
+use crate::limits::RETRY_IN_MS_MIN;
 use crate::rejection::Rejection;
 use crate::reply::Reply;
 use crate::rule;
@@ -56,39 +54,9 @@ impl Ledger {
             .and_then(|attempt| attempt.is_running(token))
             == Some(true)
             && rule!(EndedHolderNeedsNoPerson)
-            && let Some(extension) = invoice.change().slot.extension_mut(number)
-            && let Some(running) = &mut extension.running_holders
         {
-            running.retain(|holder| holder.token != token);
-            running.shrink_to_fit();
-            if invoice.is_unresolved(Some(number)) {
-                invoice
-                    .change()
-                    .slot
-                    .note_holder_ran_until(self.scalars.now);
-            }
+            let slot = &mut invoice.change().slot;
+            slot.note_holder_ended(number, token, self.scalars.now);
         }
-    }
-}
-
-/// Notes a further holder. With too many that run, the ledger stops to follow them, and only a
-/// person can then say that all have stopped.
-pub(super) fn add_running_holder(extension: &mut AttemptExtension, holder: RunningHolder) {
-    let running = &mut extension.running_holders;
-    running.take_if(|running| running.len() >= OWN_HOLDERS_MAX);
-    if let Some(running) = running {
-        running.reserve_exact(1);
-        running.push(holder);
-    }
-    extension.was_looked_up = None;
-}
-
-/// Forgets the name of the newest holder, which has sent nothing. It then does not count
-/// towards the limit on holders.
-pub(super) fn forget_newest_holder(extension: &mut AttemptExtension) {
-    if extension.has_new_holder.take().is_some()
-        && let Some(own) = &mut extension.own
-    {
-        own.holders.pop();
     }
 }

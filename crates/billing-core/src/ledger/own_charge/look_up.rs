@@ -43,7 +43,7 @@ impl Ledger {
         }
         let changed = invoice.change();
         if brings_look_up && let Some(extension) = changed.slot.extension_mut(number) {
-            extension.has_look_up = Some(());
+            *extension.has_look_up = Some(());
         }
         if is_longer && changed.is_unresolved(Some(number)) {
             changed.slot.raise_in_flight(begin.times.in_flight);
@@ -180,7 +180,7 @@ impl Ledger {
         let is_free = invoice.phase == Phase::Ready && !invoice.is_leased();
         let needs_person = is_late_enough && is_free && !self.may_continue(attempt);
         if attempt.extension.was_looked_up.is_none() {
-            invoice.attempt_extension().was_looked_up = Some(());
+            *invoice.attempt_extension().was_looked_up = Some(());
             let what = AuditEvent::LookedUpNone { counts: false };
             self.append_audit(what, Some(&invoice.id), FencingToken::NONE, number);
         }

@@ -8,9 +8,7 @@ use billing_leases::{Attempt, Proof};
 use super::tracked::{Report, Source, succeeded, usable_id};
 use crate::command::{Charged, FinishOwnCharge, OwnPayment, RecordEntry};
 use crate::entry::EntryKind;
-use crate::ids::{
-    AttemptNumber, Evidence, FencingToken, IdempotencyKey, Reference, RequestId, WallTime,
-};
+use crate::ids::{AttemptNumber, Evidence, FencingToken, IdempotencyKey, Reference, WallTime};
 use crate::journal::{Doubt, FactKind};
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
@@ -18,7 +16,7 @@ use crate::ledger::legacy::Addition;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Charge, Invoice};
-use crate::own_charge::{OwnAttempt, PaymentAlias};
+use crate::own_charge::PaymentAlias;
 use crate::rejection::Rejection;
 use crate::reply::AttemptState;
 
@@ -112,7 +110,7 @@ impl Ledger {
         self.record_doubted_money_in(invoice, self.posting(&record), Some(keyed), doubt)?;
         let contradicted = match before {
             None => {
-                invoice.change().adopt_lost_attempt(number);
+                invoice.change().slot.adopt_lost_attempt(number);
                 None
             }
             // Its only holder has said that it has not charged.
@@ -183,12 +181,11 @@ impl Ledger {
         if first != derived || own.alias.is_some() {
             return reported;
         }
-        if let Some(own) = invoice.change().own_attempt_mut(number) {
-            own.alias = Some(PaymentAlias {
-                recorded_id: derived,
-                provider_id: reported,
-            });
-        }
+        let alias = PaymentAlias {
+            recorded_id: derived,
+            provider_id: reported,
+        };
+        invoice.change().slot.set_alias(number, alias);
         self.audit_named_payment(invoice, &first);
         first
     }
@@ -285,14 +282,6 @@ impl Invoice {
             };
             references.find(|counted| *counted == reference)
         })
-    }
-
-    /// Makes an own attempt of one that only its payment has shown, because a restore has lost it.
-    /// Further reports with its key then join that payment.
-    fn adopt_lost_attempt(&mut self, number: AttemptNumber) {
-        if let Some(extension) = self.slot.extension_mut(number) {
-            extension.own = Some(Box::new(OwnAttempt::new(RequestId::new([0; 16]))));
-        }
     }
 
     /// Returns the derived id of the payment that a later report has named by this id of the

@@ -49,11 +49,9 @@ impl Ledger {
         invoice.give_to_application();
         if invoice.is_unresolved(report.attempt) {
             invoice.change().extension.unpaid = None;
-        } else if let Some(number) = report.attempt
-            && let Some(own) = invoice.change().own_attempt_mut(number)
-        {
+        } else if let Some(number) = report.attempt {
             // A request that was reported as not sent has arrived, so its key is not kept.
-            own.continued_until = None;
+            invoice.change().slot.forbid_further_holders(number);
         }
         let expected_by = expected_at.unwrap_or(wall.plus(OTHER_PAYMENT_AWAITED_MS));
         let what = AuditEvent::Pending { expected_by };
@@ -189,8 +187,8 @@ impl Ledger {
         };
         record_decline(invoice, FencingToken::NONE, Finality::None, Some(decline));
         let extension = invoice.attempt_extension();
-        keep_wait(extension, next.retry_in);
-        extension.cause = Some(UnpaidCause::Declined);
+        keep_wait(extension.wait_after_decline, next.retry_in);
+        *extension.cause = Some(UnpaidCause::Declined);
         let is_final = invoice
             .unresolved_attempt()
             .is_some_and(|attempt| self.is_only_payment(attempt))

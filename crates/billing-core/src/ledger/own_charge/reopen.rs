@@ -24,9 +24,7 @@ impl Ledger {
             attempt.state == AttemptState::Cancelled && !is_returned
         };
         if invoice.attempt(number).is_some_and(is_ended_by_person) {
-            if let Some(own) = invoice.change().own_attempt_mut(number) {
-                own.is_contradicted = true;
-            }
+            invoice.change().slot.note_contradicted(number);
             self.reopen_contradicted_attempt(invoice);
         }
     }
@@ -46,10 +44,8 @@ impl Ledger {
         let Some(number) = contradicted.map(|attempt| attempt.number) else {
             return;
         };
-        if invoice.unresolved_attempt().is_some() {
-            if let Some(newer) = &mut invoice.attempt_extension().own {
-                newer.continued_until = None;
-            }
+        if let Some(newer) = invoice.unresolved_attempt().map(|attempt| attempt.number) {
+            invoice.change().slot.forbid_further_holders(newer);
             return;
         }
         // The answer must not shorten a wait, or permit a charge that only an operator could start.
@@ -61,15 +57,8 @@ impl Ledger {
         let changed = invoice.change();
         // The journal lets the invoice return to PAID or CANCELLED after the answer.
         changed.open_journal();
-        changed.slot.reopen(number, AttemptState::Open);
-        changed.slot.note_holder_ran_until(self.scalars.now);
-        let extension = invoice.attempt_extension();
-        extension.wait_after_decline = wait;
-        if let Some(own) = &mut extension.own {
-            own.continued_until = None;
-            own.was_unknown = true;
-            own.is_contradicted = false;
-        }
+        changed.slot.reopen_contradicted(number, self.scalars.now);
+        *invoice.attempt_extension().wait_after_decline = wait;
         if !matches!(invoice.phase, Phase::Review(_)) {
             self.put_in_review(invoice, ReviewReason::Unanswered);
         }

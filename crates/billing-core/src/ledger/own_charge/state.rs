@@ -11,7 +11,7 @@ use crate::ledger::attempt::attempts::MANUAL;
 use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
-use crate::own_charge::{OwnAttempt, OwnChargeState};
+use crate::own_charge::OwnChargeState;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::{AttemptState, Reply, ReviewReason};
 
@@ -203,11 +203,6 @@ impl Invoice {
         let amount = self.amount_of_attempt(attempt).map(|amount| amount.get());
         attempt.state != AttemptState::Open
             || (amount == Some(self.balance().due) && !self.needs_review())
-    }
-
-    /// Returns the fields of the own attempt `number` for a change.
-    pub(super) fn own_attempt_mut(&mut self, number: AttemptNumber) -> Option<&mut OwnAttempt> {
-        self.slot.extension_mut(number)?.own.as_deref_mut()
     }
 
     /// Names the first payment, by the provider's id if a later report has brought that.

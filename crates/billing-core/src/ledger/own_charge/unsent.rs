@@ -62,11 +62,6 @@ impl Ledger {
         let changed = invoice.change();
         changed.extension.suspended = None;
         changed.slot.resume(&changed.id, number, token)?;
-        let extension = invoice.attempt_extension();
-        extension.running_holders = Some(Vec::new());
-        if let Some(own) = &mut extension.own {
-            own.holders.clear();
-        }
         self.append_audit(AuditEvent::Begun, Some(&invoice.id), token, Some(number));
         Ok(())
     }
@@ -124,15 +119,10 @@ impl Ledger {
         state: AttemptState,
         in_flight_ms: u64,
     ) {
-        let slot = &mut invoice.change().slot;
-        slot.reopen(number, state);
         // The day for the look-up starts now at the earliest.
-        let sent_by = self.scalars.now.0.saturating_sub(in_flight_ms);
-        slot.note_holder_ran_until(ClusterTime(sent_by));
-        let extension = invoice.attempt_extension();
-        // Its holders count as ended, because their "not sent" alone would have allowed a new key.
-        extension.running_holders = Some(Vec::new());
-        extension.has_look_up = Some(());
+        let sent_by = ClusterTime(self.scalars.now.0.saturating_sub(in_flight_ms));
+        invoice.change().slot.reopen_unsent(number, state, sent_by);
+        *invoice.attempt_extension().has_look_up = Some(());
         let detail = Detail::new("a request that was reported as not sent may have arrived").ok();
         let what = AuditEvent::Unknown { detail };
         self.append_audit(what, Some(&invoice.id), FencingToken::NONE, Some(number));
@@ -146,7 +136,7 @@ impl Ledger {
         }
         let has_ended = |attempt: &Attempt| attempt.own().is_some() && !attempt.is_unresolved();
         for extension in invoice.change().slot.extensions_mut(has_ended) {
-            extension.has_former_payer = Some(());
+            *extension.has_former_payer = Some(());
         }
     }
 }

@@ -9,7 +9,8 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use super::state::{Invoice, Phase};
-use crate::extension::AttemptExtension;
+use billing_leases::HostFields;
+
 use crate::ids::InvoiceId;
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
@@ -43,11 +44,11 @@ impl InvoiceHandle {
         Arc::make_mut(&mut self.invoice)
     }
 
-    /// Returns the extension of the unresolved attempt for a change.
+    /// Returns the ledger's fields of the unresolved attempt for a change.
     ///
     /// # Panics
     /// If there is none. The rule must have checked that.
-    pub(crate) fn attempt_extension(&mut self) -> &mut AttemptExtension {
+    pub(crate) fn attempt_extension(&mut self) -> HostFields<'_> {
         let slot = &mut self.change().slot;
         let number = slot.unresolved_attempt().map(|attempt| attempt.number);
         number

@@ -275,8 +275,8 @@ impl Invoice {
         self.extension = stored.invoice;
         let mut numbers = Vec::new();
         for (number, stored) in stored.attempts {
-            if let Some(extension) = self.slot.extension_mut(number) {
-                *extension = stored;
+            if !self.slot.load_extension(number, stored) {
+                return false;
             }
             numbers.push(number);
         }

@@ -25,7 +25,11 @@ pub(crate) fn in_slot(change: impl Fn(&mut SlotFields)) -> impl Fn(&mut Invoice)
         change(&mut fields);
         invoice.slot = postcard::from_bytes(&postcard::to_allocvec(&fields).unwrap()).unwrap();
         for attempt in fields.attempts {
-            *invoice.slot.extension_mut(attempt.number).unwrap() = attempt.extension;
+            assert!(
+                invoice
+                    .slot
+                    .load_extension(attempt.number, attempt.extension)
+            );
         }
     }
 }
