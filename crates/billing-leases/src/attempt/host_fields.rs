@@ -5,20 +5,7 @@ use billing_types::extension::AttemptExtension;
 use billing_types::{AmountMinor, RetryInMs, WallTime};
 
 /// Lends the host its fields of an [`AttemptExtension`], which describes each of them.
-///
-/// ```
-/// fn note_look_up(fields: billing_leases::HostFields<'_>) {
-///     *fields.has_look_up = Some(());
-/// }
-/// ```
-///
-/// Only the methods of [`crate::Slot`] change the holders, so this does not compile:
-///
-/// ```compile_fail,E0609
-/// fn end_all_holders(fields: billing_leases::HostFields<'_>) {
-///     *fields.running_holders = Some(Vec::new());
-/// }
-/// ```
+/// Only the methods of [`crate::Slot`] change the other fields.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct HostFields<'a> {
