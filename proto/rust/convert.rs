@@ -97,6 +97,7 @@ wire_enums! {
         Question OpenDispute RepeatDiffers MoneyReturned Failed NoMethod UnknownCustomer MethodBlocked
         AccountRefused OtherAccount Held Stalled NoWorker ChargesPaused ApplicationSilent
         ReconcileFinding RefundFailed PendingPayment InvoiceChanged NoPaymentFound LateReturn
+        UnrecordedNews
     }
     UnpaidCause = v1::UnpaidCause {
         Declined LackOfFunds AuthenticationNeeded MethodCondemned AmountRefused RequestRefused
@@ -125,7 +126,7 @@ wire_enums! {
         Unanswered SecondCharge OtherSum AttemptNotOpen WasCancelled NotSubmitted RowRaised VoidRow
         LostChange
     }
-    VoidReason = v1::VoidReason { Struck Undone Reversed OtherCustomer }
+    VoidReason = v1::VoidReason { Struck Undone Reversed OtherCustomer SecondId SamePayment }
     ActionKind = v1::ActionKind {
         Transfer MarkPaid CreditNote Refund Dispute Split Strike Keep Cancellation Correction Answer
         Rise VoidRow StillOwed

@@ -3,9 +3,9 @@
 
 use billing_types::{
     AcceptedAmount, Act, Action, CancelDebt, CancelInvoice, Command, CorrectEntry, Currency,
-    CustomerId, Day, Deferral, DisputeStage, EntryDate, Evidence, InvoiceId, InvoiceMovements,
-    JournalView, LostChange, LostChangeKind, LowerDispute, MovementFilter, OpenDispute,
-    OutOfBounds, PaymentNews, Period, Reference, ReportDisputeStage, ReportLostChange,
+    CustomerId, Day, Deferral, DisputeStage, EntryAnswer, EntryDate, Evidence, InvoiceId,
+    InvoiceMovements, JournalView, LostChange, LostChangeKind, LowerDispute, MovementFilter,
+    OpenDispute, OutOfBounds, PaymentNews, Period, Reference, ReportDisputeStage, ReportLostChange,
     ReportOnPayment, Rise, RuleChange, SplitPayment, UndoAction, UndoableAction, VoidRowAnswer,
     WallTime,
 };
@@ -278,10 +278,47 @@ impl TryFrom<act_request::Action> for Action {
             Wire::CheckLateReturn(check) => Action::CheckLateReturn {
                 invoice: InvoiceId::new(&check.invoice_id)?,
             },
+            Wire::AnswerEntry(answer) => Action::AnswerEntry {
+                invoice: InvoiceId::new(&answer.invoice_id)?,
+                entry: entry_id(&answer.entry_id)?,
+                answer: entry_answer(&answer)?,
+            },
+            Wire::ResolveOn(dated) => Action::ResolveOn {
+                date: entry_date(dated.at, &dated.day)?.ok_or(OutOfBounds::new("at", "set"))?,
+                resolve: dated
+                    .resolve
+                    .ok_or(OutOfBounds::new("resolve", "set"))?
+                    .try_into()?,
+            },
             Wire::AcceptRepeats(accept) => Action::AcceptRepeats {
                 invoice: InvoiceId::new(&accept.invoice_id)?,
             },
         })
+    }
+}
+
+fn entry_answer(action: &v1::AnswerEntryAction) -> Result<EntryAnswer, OutOfBounds> {
+    match action.answer() {
+        v1::EntryAnswer::SamePayment => Reference::new(&action.same_as_entry_id)
+            .map(EntryAnswer::SameAs)
+            .map_err(in_field("same_as_entry_id")),
+        v1::EntryAnswer::Stands => Ok(EntryAnswer::Stands),
+        v1::EntryAnswer::Reversed => Ok(EntryAnswer::Reversed),
+        v1::EntryAnswer::NewsChecked => Ok(EntryAnswer::NewsChecked),
+        v1::EntryAnswer::Unspecified => Err(OutOfBounds::new("answer", "set")),
+    }
+}
+
+impl v1::AnswerEntryAction {
+    /// Creates the answer about this entry. For `SamePayment`, also set `same_as_entry_id`.
+    #[must_use]
+    pub fn new(invoice_id: &str, entry_id: &str, answer: v1::EntryAnswer) -> Self {
+        Self {
+            invoice_id: invoice_id.to_owned(),
+            entry_id: entry_id.to_owned(),
+            answer: answer.into(),
+            same_as_entry_id: String::new(),
+        }
     }
 }
 

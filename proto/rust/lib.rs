@@ -19,7 +19,7 @@ pub mod note;
 mod order;
 pub mod own_charge;
 mod own_invoice;
-mod own_payment;
+pub mod own_payment;
 mod rejection;
 pub mod request;
 pub mod restore;

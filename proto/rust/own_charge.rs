@@ -7,11 +7,11 @@ use billing_types::limits::{
     OWN_SEND_WINDOW_MS, PENDING_MS_MAX, TEXT_BYTES_MAX,
 };
 use billing_types::{
-    BeginOwnAttempt, BeginOwnCharge, Command, Currency, CustomerId, DeclineCode, Detail, Evidence,
-    FencingToken, FinishOwnCharge, HolderId, IdempotencyKey, InFlightMs, InvoiceId, OutOfBounds,
-    OwnCaller, OwnChargeState, OwnChargeView, OwnLease, OwnOutcome, OwnPayment, OwnPending,
-    OwnPermission, OwnRetry, OwnTimes, Reference, RequestId, RetryInMs, TtlMs, ValidForMs,
-    fit_line,
+    BeginOwnAttempt, BeginOwnCharge, Command, Currency, CustomerId, DeclineCode, Detail, Doubt,
+    Evidence, FencingToken, FinishOwnCharge, HolderId, IdempotencyKey, InFlightMs, InvoiceId,
+    OutOfBounds, OwnCaller, OwnChargeState, OwnChargeView, OwnLease, OwnOutcome, OwnPayment,
+    OwnPending, OwnPermission, OwnRetry, OwnTimes, PaymentStatus, Reference, RequestId, RetryInMs,
+    TtlMs, UnrecordedNews, ValidForMs, fit_line,
 };
 
 use crate::convert::{
@@ -327,6 +327,20 @@ impl From<&OwnChargeView> for v1::OwnCharge {
             payment_id: doubted.payment.to_string(),
             other_invoice_id: text_or_empty(doubted.other_invoice.as_ref()),
         });
+        let questions = view
+            .questions
+            .iter()
+            .map(|(entry, doubt)| v1::EntryQuestion {
+                entry_id: entry.to_string(),
+                doubt: entry_doubt(*doubt).into(),
+            });
+        let joined = view
+            .joined
+            .iter()
+            .map(|(entry, same_as)| v1::JoinedPayment {
+                entry_id: entry.to_string(),
+                same_as_entry_id: same_as.to_string(),
+            });
         Self {
             holder: view.holder.clone(),
             has_keys: view.has_keys,
@@ -343,12 +357,53 @@ impl From<&OwnChargeView> for v1::OwnCharge {
             pending: pending.collect(),
             doubted: doubted.collect(),
             lost: lost.collect(),
+            questions: questions.collect(),
+            joined: joined.collect(),
+            unrecorded: view.unrecorded.iter().map(unrecorded).collect(),
             next_debt: view.next_debt.as_ref().map(|debt| v1::NextDebt {
                 customer_id: debt.customer.to_string(),
                 total_minor: amount_to_wire(debt.total),
                 currency: debt.currency.to_string(),
             }),
         }
+    }
+}
+
+fn entry_doubt(doubt: Doubt) -> v1::EntryDoubt {
+    match doubt {
+        Doubt::AttemptNotOpen => v1::EntryDoubt::AttemptNotOpen,
+        Doubt::SharedId => v1::EntryDoubt::SharedId,
+        Doubt::AlsoFailed => v1::EntryDoubt::AlsoFailed,
+        Doubt::SucceededAgain => v1::EntryDoubt::SucceededAgain,
+        Doubt::ForeignReference => v1::EntryDoubt::ForeignReference,
+        Doubt::FormerPayer => v1::EntryDoubt::FormerPayer,
+        Doubt::OtherReportedSum => v1::EntryDoubt::OtherReportedSum,
+        Doubt::MayHaveOtherId => v1::EntryDoubt::MayHaveOtherId,
+        Doubt::SecondId => v1::EntryDoubt::SecondId,
+        Doubt::UnclearReversal => v1::EntryDoubt::UnclearReversal,
+        Doubt::OfStruckPayment => v1::EntryDoubt::OfStruckPayment,
+        Doubt::MayRepeatNews => v1::EntryDoubt::MayRepeatNews,
+        Doubt::OtherSum => v1::EntryDoubt::OtherSum,
+        Doubt::NotSubmitted
+        | Doubt::OtherDebt
+        | Doubt::Unexpected
+        | Doubt::UnexplainedAmount
+        | Doubt::Uncounted
+        | Doubt::MaybeSubtracted => v1::EntryDoubt::Unspecified,
+    }
+}
+
+fn unrecorded(news: &UnrecordedNews) -> v1::UnrecordedNews {
+    let (kind, amount_minor) = match &news.status {
+        PaymentStatus::Returned(back) => (v1::EntryKind::Dispute, amount_to_wire(back.amount)),
+        PaymentStatus::Refunded(back) => (v1::EntryKind::Refund, amount_to_wire(back.amount)),
+        _ => (v1::EntryKind::Unspecified, 0),
+    };
+    v1::UnrecordedNews {
+        payment_id: news.payment.to_string(),
+        id: text_or_empty(news.id()),
+        kind: kind.into(),
+        amount_minor,
     }
 }
 

@@ -1,20 +1,56 @@
 //! Translates the messages of `OwnPaymentService` to and from the types of the ledger.
 
-use billing_types::limits::{EVIDENCE_BYTES_MAX, OWN_FAILURE_WAIT_MS};
+use billing_types::limits::{DAY_MS, EVIDENCE_BYTES_MAX, OWN_FAILURE_WAIT_MS};
 use billing_types::{
-    AnswerLookUp, Currency, Evidence, GiveBack, InvoiceId, LookUpAnswer, MoneyBack, OutOfBounds,
-    OwnChargeState, OwnRetry, PaymentFailure, PaymentStatus, Reference, ReportPayment, RequestId,
-    ResolveByExport, RetryInMs, WallTime, fit_line,
+    AnswerLookUp, Command, Currency, Evidence, GiveBack, InvoiceId, LookUpAnswer, MoneyBack,
+    OutOfBounds, OwnChargeState, OwnRetry, PaymentFailure, PaymentStatus, Reference, ReportPayment,
+    ReportPaymentOfDay, RequestId, ResolveByExport, RetryInMs, TimeRange, WallTime, fit_line,
 };
 
 use crate::convert::{amount_from_wire, in_field, value_or_none};
 use crate::own_charge::{decline_code, detail, expected_in_ms, key, or_default, payment, pending};
 use crate::v1;
 use crate::v1::answer_look_up_request::Answer;
-use crate::v1::report_payment_request::{self, Status};
+use crate::v1::report_payment_request::Status;
 
 /// The first moment of the year 2000. A lower number is a time in seconds.
 const UNIX_MS_MIN: i64 = 946_684_800_000;
+
+/// Returns the command of a piece of news.
+pub fn news_command(request: &v1::ReportPaymentRequest) -> Result<Command, OutOfBounds> {
+    let news = ReportPayment::try_from(request)?;
+    let (Some(day), Some(at)) = (&request.day, news.at) else {
+        return Ok(Command::ReportPayment(Box::new(news)));
+    };
+    let day = TimeRange {
+        first: wall_time(day.first_unix_ms, "first_unix_ms")?,
+        last: wall_time(day.last_unix_ms, "last_unix_ms")?,
+    };
+    if !(day.first..=day.last).contains(&at) || day.first.ms_until(day.last) > 2 * DAY_MS {
+        return Err(OutOfBounds::new("day", "the day of at_unix_ms"));
+    }
+    let report = ReportPaymentOfDay { news, day };
+    Ok(Command::ReportPaymentOfDay(Box::new(report)))
+}
+
+/// Returns the command of a look-up's answer. A return or a refund is true whenever the look-up has
+/// begun, so it is news with the attempt's key.
+pub fn look_up_command(request: &v1::AnswerLookUpRequest) -> Result<Command, OutOfBounds> {
+    let (back, status): (_, fn(_) -> _) = match &request.answer {
+        Some(Answer::Returned(back)) => (back, PaymentStatus::Returned),
+        Some(Answer::Refunded(back)) => (back, PaymentStatus::Refunded),
+        _ => return Ok(Command::AnswerLookUp(Box::new(request.try_into()?))),
+    };
+    Ok(Command::ReportPayment(Box::new(ReportPayment {
+        invoice: key(&request.key)?.invoice,
+        payment: id(&back.payment_id, "payment_id")?,
+        reference: detail(&request.key),
+        at: None,
+        is_checked: false,
+        evidence: None,
+        status: status(money_back(&back.id, back.amount_minor)?),
+    })))
+}
 
 impl TryFrom<&v1::ReportPaymentRequest> for ReportPayment {
     type Error = OutOfBounds;
@@ -31,19 +67,35 @@ impl TryFrom<&v1::ReportPaymentRequest> for ReportPayment {
             Some(Status::Failed(failed)) => {
                 PaymentStatus::Failed(failure(&failed.code, failed.retry_in_ms, failed.never)?)
             }
-            Some(Status::Returned(back)) => PaymentStatus::Returned(money_back(back, &payment)?),
-            Some(Status::Refunded(back)) => PaymentStatus::Refunded(money_back(back, &payment)?),
+            Some(Status::Returned(back)) => {
+                PaymentStatus::Returned(money_back(&back.id, back.amount_minor)?)
+            }
+            Some(Status::Refunded(back)) => {
+                PaymentStatus::Refunded(money_back(&back.id, back.amount_minor)?)
+            }
+            Some(Status::Reversed(reversed)) => PaymentStatus::Reversed(id(&reversed.id, "id")?),
             None => {
-                let bound = "succeeded, pending, failed, returned or refunded";
+                let bound = "succeeded, pending, failed, returned, refunded or reversed";
                 return Err(OutOfBounds::new("status", bound));
             }
         };
-        let at = (request.at_unix_ms != 0).then(|| wall_time(request.at_unix_ms, "at_unix_ms"));
+        let at = match (wall_time(request.at_unix_ms, "at_unix_ms"), &status) {
+            (Ok(at), _) => Some(at),
+            _ if request.at_unix_ms == 0 => None,
+            // No look-up would bring this news again, so a wrong date must not lose it.
+            (
+                Err(_),
+                PaymentStatus::Returned(_)
+                | PaymentStatus::Refunded(_)
+                | PaymentStatus::Reversed(_),
+            ) => None,
+            (Err(refused), _) => return Err(refused),
+        };
         Ok(Self {
             invoice: InvoiceId::new(&request.invoice_id)?,
             payment,
             reference: detail(request.reference.trim()),
-            at: at.transpose()?,
+            at,
             is_checked: request.checked,
             evidence: Evidence::new(&fit_line(&request.evidence, EVIDENCE_BYTES_MAX)).ok(),
             status,
@@ -78,18 +130,10 @@ fn failure(code: &str, retry_in_ms: u64, never: bool) -> Result<PaymentFailure, 
     })
 }
 
-fn money_back(
-    back: &report_payment_request::MoneyBack,
-    payment: &Reference,
-) -> Result<MoneyBack, OutOfBounds> {
-    let id = id(&back.id, "id")?;
-    if id == *payment {
-        let bound = "that of the return or the refund, and not that of its payment";
-        return Err(OutOfBounds::new("id", bound));
-    }
+fn money_back(back_id: &str, amount_minor: i64) -> Result<MoneyBack, OutOfBounds> {
     Ok(MoneyBack {
-        id,
-        amount: amount_from_wire(back.amount_minor)?,
+        id: id(back_id, "id")?,
+        amount: amount_from_wire(amount_minor)?,
     })
 }
 
@@ -108,8 +152,9 @@ impl TryFrom<&v1::AnswerLookUpRequest> for AnswerLookUp {
                 Err(_) => LookUpAnswer::NoPayment,
             },
             Some(Answer::NoPayment(_)) => LookUpAnswer::NoPayment,
-            None => {
-                let bound = "charged, pending, failed or no_payment";
+            // `look_up_command` takes these two.
+            Some(Answer::Returned(_) | Answer::Refunded(_)) | None => {
+                let bound = "charged, pending, failed, returned, refunded or no_payment";
                 return Err(OutOfBounds::new("answer", bound));
             }
         };
@@ -163,6 +208,7 @@ impl From<OwnChargeState> for v1::GiveBackResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::v1::report_payment_request;
 
     fn news(at_unix_ms: i64, status: Status) -> Result<ReportPayment, OutOfBounds> {
         ReportPayment::try_from(&v1::ReportPaymentRequest {
@@ -195,14 +241,25 @@ mod tests {
     }
 
     #[test]
-    fn a_return_needs_an_id_of_its_own_and_an_amount() {
+    fn a_return_with_a_time_in_seconds_has_no_date() {
+        let id = "RT1".to_owned();
+        let back = report_payment_request::MoneyBack {
+            id,
+            amount_minor: 80,
+        };
+        let returned = news(1_798_000_000, Status::Returned(back));
+        assert_eq!(returned.unwrap().at, None);
+    }
+
+    #[test]
+    fn a_return_needs_an_id_and_an_amount() {
         let returned = |id: &str, amount_minor| {
             let id = id.to_owned();
             let back = report_payment_request::MoneyBack { id, amount_minor };
             news(0, Status::Returned(back)).map_err(|refused| refused.field)
         };
         assert_eq!(returned("", 80), Err("id".into()));
-        assert_eq!(returned("PM1", 80), Err("id".into()));
+        assert!(returned("PM1", 80).is_ok());
         assert_eq!(returned("RT1", 0), Err("amount_minor".into()));
         assert!(returned("RT1", 80).is_ok());
     }

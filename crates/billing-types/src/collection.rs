@@ -84,10 +84,12 @@ pub enum PersonReason {
     NoPaymentFound,
     /// A payment that the merchant has kept at a cancellation has gone back since.
     LateReturn,
+    /// The ledger could not record a return, a refund or a reversal.
+    UnrecordedNews,
 }
 
 impl PersonReason {
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::Question,
         Self::OpenDispute,
         Self::RepeatDiffers,
@@ -109,6 +111,7 @@ impl PersonReason {
         Self::InvoiceChanged,
         Self::NoPaymentFound,
         Self::LateReturn,
+        Self::UnrecordedNews,
     ];
 
     /// Returns the reason's name in the audit log, JSON, flags and metrics. It never changes.
@@ -136,6 +139,7 @@ impl PersonReason {
             Self::InvoiceChanged => "invoice_changed",
             Self::NoPaymentFound => "no_payment_found",
             Self::LateReturn => "late_return",
+            Self::UnrecordedNews => "unrecorded_news",
         }
     }
 

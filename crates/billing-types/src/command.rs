@@ -44,8 +44,8 @@ pub use own_charge::{
 };
 pub use own_invoice::{ChangeOwnInvoice, OwnChange, OwnEntry};
 pub use own_payment::{
-    AnswerLookUp, GiveBack, LookUpAnswer, MoneyBack, PaymentFailure, PaymentStatus,
-    QuestionPayment, ReportPayment, ResolveByExport,
+    AnswerLookUp, EntryAnswer, GiveBack, LookUpAnswer, MoneyBack, PaymentFailure, PaymentStatus,
+    QuestionPayment, ReportPayment, ReportPaymentOfDay, ResolveByExport,
 };
 pub use replacement::RestoredCluster;
 pub use rows::{ReportReading, ReportReadingWithLines, ReportRise, ReportVoidRow};
@@ -170,6 +170,8 @@ pub enum Command {
     /// Like [`Command::RegisterSource`], for a source that has the query `payments`.
     RegisterSourceWithPayments(RegisterSource),
     ReportReadingWithLines(Box<ReportReadingWithLines>),
+    // From here on: release 8.
+    ReportPaymentOfDay(Box<ReportPaymentOfDay>),
 }
 
 /// A command that names archived invoices. Their records are put back into memory first.

@@ -189,4 +189,9 @@ pub enum VoidReason {
     /// The payment is by another customer than the invoice's. It is in question until an operator
     /// confirms or strikes it, and it is no loss.
     OtherCustomer,
+    /// Its attempt has another payment. It is in question until an operator says whether both are
+    /// one, and it is no loss.
+    SecondId,
+    /// An operator has said that it is another entry's payment under a second id.
+    SamePayment,
 }

@@ -30,7 +30,9 @@ use crate::order::{
 };
 use crate::own_charge::{OwnAttempt, RunningHolder};
 use crate::own_invoice::OwnVersion;
-use crate::own_payment::{TrackedPayment, UncheckedPayments};
+use crate::own_payment::{
+    EarlyNews, ReturnDates, TrackedPayment, UncheckedPayments, UnrecordedNews,
+};
 use crate::row_question::{AwaitedVoidRow, Rise};
 
 /// Declares a struct of optional fields. A line is `name: Type = tag, since release;`.
@@ -193,6 +195,12 @@ extension! {
         /// What the merchant had kept of the cancelled invoice before money went back, in minor
         /// units. Set until a person has checked that loss.
         kept_before_return: u64 = 50, since 7;
+        /// The dates of the returns and refunds that news has named.
+        return_dates: Vec<ReturnDates> = 51, since 8;
+        /// The news that has come before the debt was stated, the oldest first.
+        early_news: Vec<EarlyNews> = 52, since 8;
+        /// The news about returned or refunded money that the ledger could not record.
+        unrecorded_news: Vec<UnrecordedNews> = 53, since 8;
     }
 }
 

@@ -159,6 +159,16 @@ pub enum FactKind {
     Chargeback(Box<OpenDispute>),
     /// The payments since the cancellation were owed, and the rest is cancelled from here on.
     PartWasOwed,
+    /// The payment is the one with the entry `same_as`, which gets its refunds and disputes.
+    SamePayment {
+        entry: Reference,
+        same_as: Reference,
+    },
+    /// The question about this entry is answered, and the entry stays as it is. Unlike `Confirmed`,
+    /// it also ends a doubt that [needs its own answer](Doubt::needs_own_answer).
+    Answered { entry: Reference },
+    /// The entry has this date in place of one that the ledger has assumed.
+    Dated { entry: Reference, date: EntryDate },
 }
 
 /// An entry as it was first recorded.
@@ -229,4 +239,40 @@ pub enum Doubt {
     /// It came from outside after a job had lowered the debt, or is older than a file's open amount.
     /// That amount may have it subtracted.
     MaybeSubtracted,
+    // From here on: the doubts about own payments in release 8. Release 7 has `AttemptNotOpen` for
+    // most of them.
+    /// Another invoice has a payment with the same id.
+    SharedId,
+    /// The provider has reported both its success and its failure.
+    AlsoFailed,
+    /// Its success was reported after it was returned or struck.
+    SucceededAgain,
+    /// It has a reference that no attempt of the invoice can have.
+    ForeignReference,
+    /// Its attempt was for another customer or currency than the invoice has now.
+    FormerPayer,
+    /// Another report has named another amount or currency for it.
+    OtherReportedSum,
+    /// News under another id may be about this payment.
+    MayHaveOtherId,
+    /// Its attempt has a payment already. It does not count until a person has answered.
+    SecondId,
+    /// The dates do not tell whether the return or the refund is reversed.
+    UnclearReversal,
+    /// The return or the refund is of a payment that a person has struck.
+    OfStruckPayment,
+    /// A person has typed the return or the refund, and the provider shows one of the same amount.
+    MayRepeatNews,
+}
+
+impl Doubt {
+    /// Whether only an answer about this very entry ends the doubt. A confirmation of the whole
+    /// invoice would count money twice, or drop a return.
+    #[must_use]
+    pub fn needs_own_answer(self) -> bool {
+        matches!(
+            self,
+            Self::SecondId | Self::UnclearReversal | Self::OfStruckPayment | Self::MayRepeatNews
+        )
+    }
 }

@@ -57,7 +57,7 @@ pub use debt::{
 };
 pub use entry::{Balance, EntryKind, EntryView, PayingCustomer, VoidReason};
 pub use ids::*;
-pub use journal::{DisputeStage, EntryDate, OpenDispute};
+pub use journal::{DisputeStage, Doubt, EntryDate, OpenDispute};
 pub use journal_view::{
     AcceptedAmount, ActionKind, JournalView, Movement, RuleChange, UndoWarning, UndoableAction,
 };
@@ -69,6 +69,7 @@ pub use own_charge::{
     OwnChargeView, OwnDebt, OwnPermission, PendingPaymentView,
 };
 pub use own_invoice::OwnInvoiceView;
+pub use own_payment::{TimeRange, UnrecordedNews};
 pub use query::{InvoiceMovements, MovementFilter, PeekWork, Period, Workload};
 pub use refusal::{RefusalKind, refusal_kind};
 pub use rejection::{Bound, MembershipReason, Rejection};

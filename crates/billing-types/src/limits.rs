@@ -76,6 +76,10 @@ pub const LOST_ATTEMPTS_MAX: u32 = 3;
 pub const OWN_RETRIES_MAX: usize = 64;
 /// Payments that an invoice tracks beside its journal. The oldest failure is forgotten.
 pub const TRACKED_PAYMENTS_MAX: usize = 32;
+/// The different pieces of news that wait for an invoice's first Begin. Further ones are refused.
+pub const EARLY_NEWS_MAX: usize = 32;
+/// The pieces of news that an invoice remembers as not recorded.
+pub const UNRECORDED_NEWS_MAX: usize = 16;
 /// How far below and above an invoice's newest attempt the ledger looks for the reference of news.
 pub const REFERENCES_TRIED: u64 = 32;
 /// The length of an attempt's reference. Authorize.net takes no longer one.

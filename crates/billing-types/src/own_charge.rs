@@ -10,6 +10,8 @@ use crate::ids::{
     AmountMinor, ClusterTime, CustomerId, FencingToken, HolderId, IdempotencyKey, InvoiceId,
     OutOfBounds, Reference, RequestId, WallTime,
 };
+use crate::journal::Doubt;
+use crate::own_payment::UnrecordedNews;
 use crate::rejection::Rejection;
 use crate::status::InvoiceStatus;
 
@@ -258,6 +260,12 @@ pub struct OwnChargeView {
     pub doubted: Vec<DoubtedPaymentView>,
     /// The debt of the highest version, as long as it differs from the recorded one.
     pub next_debt: Option<OwnDebt>,
+    /// Each entry in question, with the cause.
+    pub questions: Vec<(Reference, Doubt)>,
+    /// Each second id, with the entry of its payment.
+    pub joined: Vec<(Reference, Reference)>,
+    /// The news that is not recorded, and that no person has checked.
+    pub unrecorded: Vec<UnrecordedNews>,
 }
 
 impl OwnChargeView {
@@ -279,6 +287,9 @@ impl OwnChargeView {
             lost: Vec::new(),
             doubted: Vec::new(),
             next_debt: None,
+            questions: Vec::new(),
+            joined: Vec::new(),
+            unrecorded: Vec::new(),
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::PaymentFailure;
+use crate::command::{PaymentFailure, PaymentStatus, ReportPayment};
 use crate::ids::{AttemptNumber, ClusterTime, InvoiceId, Reference, WallTime};
 
 /// A payment of which the ledger knows more than its journal entry, if it has one.
@@ -74,6 +74,90 @@ impl TrackedPayment {
     /// Notes the provider's date of a new status. The date of an older status must not stand for it.
     pub fn date_new_status(&mut self, at: Option<WallTime>) {
         self.dated = at.and(at.max(self.dated));
+    }
+}
+
+/// The earliest and the latest time at which something can have happened, both included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimeRange {
+    pub first: WallTime,
+    pub last: WallTime,
+}
+
+impl TimeRange {
+    /// The range of news without a date.
+    pub const UNKNOWN: Self = Self {
+        first: WallTime(0),
+        last: WallTime(u64::MAX),
+    };
+
+    /// Returns the range of an exact time.
+    #[must_use]
+    pub fn at(at: WallTime) -> Self {
+        Self {
+            first: at,
+            last: at,
+        }
+    }
+
+    /// Returns the time under which the books have the event. A range without an end has its start.
+    #[must_use]
+    pub fn middle(self) -> WallTime {
+        if self.last == Self::UNKNOWN.last {
+            self.first
+        } else {
+            self.first.plus(self.first.ms_until(self.last) / 2)
+        }
+    }
+
+    /// Returns the range of the newer one of two events.
+    #[must_use]
+    pub fn newer(self, other: Option<Self>) -> Self {
+        let other = other.unwrap_or(self);
+        Self {
+            first: self.first.max(other.first),
+            last: self.last.max(other.last),
+        }
+    }
+}
+
+/// When a return or a refund has last taken money, and when it was last reversed. The newer of the
+/// two decides whether it counts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReturnDates {
+    pub id: Reference,
+    pub taken: Option<TimeRange>,
+    pub reversed: Option<TimeRange>,
+}
+
+/// News that waits for its invoice's first Begin.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EarlyNews {
+    pub news: ReportPayment,
+    /// Set if the provider has shown only a day.
+    pub day: Option<TimeRange>,
+}
+
+/// A return, a refund or a reversal that the ledger could not record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnrecordedNews {
+    pub payment: Reference,
+    pub status: PaymentStatus,
+    /// A person has dealt with it, so its repeat asks no more.
+    pub is_checked: bool,
+}
+
+impl UnrecordedNews {
+    /// Returns the id of the return or the refund. None: the news is about neither.
+    #[must_use]
+    pub fn id(&self) -> Option<&Reference> {
+        match &self.status {
+            PaymentStatus::Returned(back) | PaymentStatus::Refunded(back) => Some(&back.id),
+            PaymentStatus::Reversed(id) => Some(id),
+            PaymentStatus::Succeeded { .. }
+            | PaymentStatus::Pending { .. }
+            | PaymentStatus::Failed(_) => None,
+        }
     }
 }
 

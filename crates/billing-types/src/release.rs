@@ -53,7 +53,7 @@ const RELEASES: &[Formats] = &[
         log_entry: 10,
         ledger: 11,
     },
-    // 8: version 0.8. A decline can name its payment, and each state says when to call again.
+    // 8: version 0.8. Reversals, second ids, news before its invoice, and the time of the next call.
     Formats {
         log_entry: 11,
         ledger: 12,
@@ -90,6 +90,9 @@ pub const UNNAMED_PAYMENTS: u32 = 8;
 
 /// The first release in which a decline can name its payment, and a state says when to call again.
 pub const NEXT_CALLS: u32 = 8;
+
+/// The first release with reversals, second ids, and news that comes before its invoice.
+pub const LATER_NEWS: u32 = 8;
 
 /// The newest release that this program understands.
 pub const RELEASE: u32 = RELEASES.len() as u32;

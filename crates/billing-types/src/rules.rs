@@ -134,6 +134,24 @@ mod switch {
         SuccessAfterReturnIsQuestion,
         /// Returned money is charged again only after a retry.
         ReturnWaitsForRetry,
+        /// A return or a refund that is reversed no longer counts.
+        ReversalCounts,
+        /// Of a return and its reversal, the one with the later date decides.
+        DatesOrderReversals,
+        /// A further id of an attempt's payment is a question.
+        SecondIdIsQuestion,
+        /// News under a second id counts for the payment that a person has joined it to.
+        JoinedIdsAreOnePayment,
+        /// Money that goes back under a struck id is a question.
+        ReturnOfStruckPaymentIsQuestion,
+        /// A typed return or refund and the provider's news of the same amount are a question.
+        TypedTwinIsQuestion,
+        /// The first Begin sees the news that has come before it.
+        EarlyNewsCounts,
+        /// A return or a refund that the ledger cannot record lists its invoice.
+        UnrecordedNewsIsListed,
+        /// A failure that forbids further attempts does so also if only a look-up or news has it.
+        NeverIsKept,
         /// Only a caller that sends the same text continues an attempt or looks it up.
         SameSettingContinues,
         /// With honoured keys, the next permission after "not sent" has the same key.

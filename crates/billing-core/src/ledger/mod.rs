@@ -217,6 +217,8 @@ struct ApplyContext {
 #[derive(Clone, Default)]
 struct ActContext {
     confirmed: bool,
+    /// The date of an entry that names none.
+    at: Option<WallTime>,
     day: Option<Day>,
     even_if_paid: bool,
 }
@@ -470,7 +472,10 @@ impl Ledger {
             Command::BeginOwnAttempt(own) => self.begin_own_charge(&own.begin, own.caller),
             Command::FinishOwnCharge(finish) => self.finish_own_charge(finish, false),
             Command::EndOwnFunction(finish) => self.finish_own_charge(finish, true),
-            Command::ReportPayment(news) => self.report_payment(news),
+            Command::ReportPayment(news) => self.report_payment(news, None),
+            Command::ReportPaymentOfDay(report) => {
+                self.report_payment(&report.news, Some(report.day))
+            }
             Command::AnswerLookUp(found) => self.answer_look_up(found),
             Command::GiveBack(back) => self.take_permission_back(back),
             Command::ResolveByExport(export) => self.resolve_by_export(export),

@@ -117,6 +117,8 @@ fn action(action: &Action) -> String {
         Action::Defer { .. } => "defer".to_owned(),
         Action::CheckFailedRefunds { .. } => "check failed refunds".to_owned(),
         Action::CheckLookUp { .. } => "check look-up".to_owned(),
+        Action::AnswerEntry { entry, .. } => format!("answer about {entry}"),
+        Action::ResolveOn { .. } => "resolve with a date".to_owned(),
         Action::CheckLateReturn { .. } => "check late return".to_owned(),
         Action::StateTotal { total, other, .. } => format!("state {total} with {other}"),
     };

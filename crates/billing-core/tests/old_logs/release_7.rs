@@ -50,6 +50,8 @@ fn required_commands() -> Vec<String> {
             RecordCustomerPayment ReportFinding EndFinding ReportLostChange ReportReading
             ClaimRows StateOpenAmount ReportMissingMethod LowerDispute ReportDisputeStage
             RegisterSourceWithPayments ReportReadingWithLines
+            // Release 8 has added it.
+            ReportPaymentOfDay
         }
     );
     let actions = required!("Act", Action {
@@ -59,6 +61,8 @@ fn required_commands() -> Vec<String> {
             // These answer questions that only a worker's reports or an upgrade raise.
             AcceptRise DecideVoidRow AcceptNewRules AcceptRepeats ConfirmDue StateTotal
             CheckFailedRefunds
+            // Release 8 has added them.
+            AnswerEntry ResolveOn
         }
     );
     let changes = required!("ChangeOwnInvoice", OwnChange { Cancel Retry Transfer CreditNote });
@@ -85,13 +89,16 @@ fn required_reports() -> Vec<String> {
     for news in ["dated news", "undated news"] {
         required.extend(required!(news, PaymentStatus {
             Succeeded Pending Failed Returned Refunded
+        } exempt {
+            // Release 8 has added it.
+            Reversed
         }));
     }
     required.extend(required!("checked news", PaymentStatus {
         Succeeded Pending Failed
     } exempt {
         // Money that has gone back is never unclear.
-        Returned Refunded
+        Returned Refunded Reversed
     }));
     required.extend(required!("AnswerLookUp", LookUpAnswer { Charged Pending Failed NoPayment }));
     required

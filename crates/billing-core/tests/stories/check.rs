@@ -178,6 +178,9 @@ impl Play {
             ["next", "call", "of", id, ..] => {
                 assert_eq!(self.next_call(id), split(command).1, "{command}");
             }
+            ["questions", "of", id, ..] => {
+                assert_eq!(self.questions(id), split(command).1, "{command}");
+            }
             ["needs", "of", id, ..] => assert_eq!(self.needs(id), split(command).1, "{command}"),
             [
                 "look" | "time" | "ticks" | "events" | "balance" | "entries" | "objects" | "mode"

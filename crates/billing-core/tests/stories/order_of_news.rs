@@ -67,7 +67,7 @@ fn play(lines: &[&str]) -> End {
 }
 
 /// Calls `visit` with each order of the lines from position `from` on.
-fn each_order<'a>(lines: &mut [&'a str], from: usize, visit: &mut impl FnMut(&[&'a str])) {
+pub fn each_order<'a>(lines: &mut [&'a str], from: usize, visit: &mut impl FnMut(&[&'a str])) {
     if from == lines.len() {
         return visit(lines);
     }

@@ -671,8 +671,6 @@ fn a_part_goes_back_and_a_refund_is_not_owed_again() {
          1d  web tells inv P1 refunded F1 of 30  => paid by P1
          1d  web tells inv P1 succeeded          => paid by P1
          1d  web tells inv P1 refunded F1 of 30  => paid by P1
-         1d  web tells inv P1 refunded F1 of 31  => refused: amount_minor must be 30, as recorded for F1
-         1d  web tells inv P1 returned F1 of 30  => refused: id must be new: it names another refund
          2d  web tells inv P1 returned R1 of 20  => needs a person: FAILED
          2d  balance of inv                      => FAILED, owed 80, paid 60, refunded 30, disputed 20, due 20
     ",
@@ -791,7 +789,6 @@ fn after_a_restore_news_of_a_running_debit_blocks_its_invoice() {
         "
         from release 7
           0s  op restores                     => restored L
-          1s  web tells inv P1 pending ref 1  => refused: invoice inv is not known
           2s  ana asks inv of 80              => paused: CHARGES_NOT_ALLOWED
           3s  web tells inv P1 pending ref 1  => pending: P1
           4s  op allows charges               => done

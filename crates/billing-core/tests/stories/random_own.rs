@@ -24,6 +24,8 @@ const LINES: &[&str] = &[
     "ben finishes inv/N charged|charged_id_P1|none_stopped_ana|none_stopped_ben",
     "web tells inv P1|P2|P3 pending|failed|failed_never|succeeded |ref_N|ref_N|ref_999 |DATE",
     "web tells inv P1|P1|P2 returned|returned|refunded R1|R2|R3 of 80|80|30 |ref_N |DATE",
+    "web tells inv P1|P1|P2 reversed R1|R1|R2|T1 |ref_N |DATE|DATE|day_0s",
+    "clerk judges P1|P2|R1|R1|R2 on inv is P1|P2|T1|standing|standing|reversed|checked",
     "op tells inv P1|P2|P3 pending|failed|succeeded |ref_N checked",
     "ana|ben answers inv/N none|none|charged|charged_id_P1|pending_id_P2|failed_id_P1|failed_id_P2",
     "ana|ben gives inv back",

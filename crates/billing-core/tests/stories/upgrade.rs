@@ -166,3 +166,18 @@ fn old_logs_replay_to_the_state_of_their_release() {
         assert_eq!(replayed.concat(), hash, "{story}");
     }
 }
+
+/// Release 8 keeps the first, and lists the invoice for the other two.
+#[test]
+fn release_7_refuses_early_news_and_a_refund_that_it_cannot_record() {
+    check(
+        "from release 7 until 7
+         0s  web tells inv P1 pending ref 1      => refused: invoice inv is not known
+         0s  ana asks inv of 80                  => L.1.inv of 80 within 60000 ms, token 1
+         0s  ana finishes inv/1 charged id P1 token 1 => paid by P1
+         1d  web tells inv P1 refunded F1 of 30  => paid by P1
+         1d  web tells inv P1 refunded F1 of 31  => refused: amount_minor must be 30, as recorded for F1
+         1d  web tells inv P1 returned F1 of 30  => refused: id must be new: it names another refund
+    ",
+    );
+}

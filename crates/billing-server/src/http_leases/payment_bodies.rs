@@ -52,15 +52,16 @@ pub struct ReportPaymentRequest {
     retry_in_ms: Option<f64>,
     /// With `failed`: no further attempt follows, and the invoice needs a person.
     never: Option<bool>,
-    /// Required with `returned` and `refunded`: the provider's id of the return or the refund, which
-    /// differs from that of the payment.
+    /// Required with `returned`, `refunded` and `reversed`: the provider's id of the return or the
+    /// refund.
     #[schema(value_type = Option<String>)]
     id: Option<Value>,
 }
 
 /// `failed`: for good. While the provider may retry the payment, it is `pending`. `returned`: the
 /// bank has taken money back, which is owed again. `refunded`: you have given money back, which is
-/// not owed again.
+/// not owed again. `reversed`: a return or a refund is undone, because the dispute is won or the
+/// refund has failed. Give it and what it reverses their dates, or a person is asked.
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum Status {
@@ -69,6 +70,7 @@ enum Status {
     Failed,
     Returned,
     Refunded,
+    Reversed,
 }
 
 /// What the provider shows of an attempt. If it shows several payments, name one that has succeeded
@@ -82,11 +84,11 @@ pub struct AnswerLookUpRequest {
     ticket: String,
     #[schema(inline)]
     answer: Answer,
-    /// The provider's id of the payment. Required with `pending` and `failed`, and refused with
-    /// `no_payment`.
+    /// The provider's id of the payment. Only `charged` may lack it, and `no_payment` must.
     #[schema(value_type = Option<String>)]
     payment_id: Option<Value>,
-    /// With `charged`: the amount that the provider took. Default: the amount of the permission.
+    /// With `charged`: the amount that the provider took, by default that of the permission.
+    /// Required with `returned` and `refunded`: the amount that has gone back.
     #[schema(minimum = 1)]
     #[serde(default, deserialize_with = "numbers::whole")]
     amount_minor: Option<i64>,
@@ -103,10 +105,14 @@ pub struct AnswerLookUpRequest {
     retry_in_ms: Option<f64>,
     /// With `failed`: no further attempt follows, and the invoice needs a person.
     never: Option<bool>,
+    /// Required with `returned` and `refunded`: the provider's id of the return or the refund.
+    #[schema(value_type = Option<String>)]
+    id: Option<Value>,
 }
 
 /// `failed`: the provider shows only a payment that has failed. Unless that is the pending one, it
 /// counts as `no_payment`. `no_payment`: the provider has answered, and shows no payment.
+/// `returned`, `refunded`: the payment has succeeded, and money has gone back.
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum Answer {
@@ -114,6 +120,8 @@ enum Answer {
     Pending,
     Failed,
     NoPayment,
+    Returned,
+    Refunded,
 }
 
 /// The news or the answer is taken.
@@ -194,6 +202,11 @@ impl TryFrom<ReportPaymentRequest> for v1::ReportPaymentRequest {
                 let back = money_back(request.id, request.amount_minor)?;
                 report_payment_request::Status::Refunded(back)
             }
+            Status::Reversed => {
+                let mut reversed = report_payment_request::Reversed::default();
+                reversed.id = required_id("id", request.id)?;
+                report_payment_request::Status::Reversed(reversed)
+            }
         };
         let mut news = v1::ReportPaymentRequest::default();
         news.invoice_id = request.invoice_id;
@@ -231,6 +244,18 @@ impl TryFrom<AnswerLookUpRequest> for v1::AnswerLookUpRequest {
                 failed.retry_in_ms = wait_ms(request.retry_in_ms);
                 failed.never = request.never.unwrap_or(false);
                 answer_look_up_request::Answer::Failed(failed)
+            }
+            Answer::Returned | Answer::Refunded => {
+                let back = money_back(request.id, request.amount_minor)?;
+                let mut found = answer_look_up_request::MoneyBack::default();
+                found.payment_id = required_id("payment_id", request.payment_id)?;
+                found.id = back.id;
+                found.amount_minor = back.amount_minor;
+                if matches!(request.answer, Answer::Returned) {
+                    answer_look_up_request::Answer::Returned(found)
+                } else {
+                    answer_look_up_request::Answer::Refunded(found)
+                }
             }
             Answer::NoPayment if request.payment_id.is_some() => {
                 let why = "no_payment has no payment_id: answer charged, pending or failed";

@@ -6,14 +6,14 @@
 use billing_core::finding::{EndFinding, Finding};
 use billing_core::limits::ALL_PROVIDERS;
 use billing_core::{
-    Act, AllowCharges, AnswerLookUp, AttachProviderObject, BeginCharge, BeginPayment, CancelDebt,
-    CancelInvoice, ClaimInvoices, CloseSession, Command, Evidence, ForceRelease, ForgetObject,
-    GiveBack, HoldInvoice, InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt,
-    OutOfBounds, OwnChargeState, PauseProvider, PostponeInvoice, ReleaseLease, RenewLease, Reply,
-    ReportLostChange, ReportPayment, ReportRepeat, ReportUnpaid, RequeueInvoice, ResolveByExport,
-    ResolveCharge, RetryInvoice, RetryWithNewMethod, SettleCharge, SplitPayment, StrikePayment,
+    Act, AllowCharges, AttachProviderObject, BeginCharge, BeginPayment, CancelDebt, CancelInvoice,
+    ClaimInvoices, CloseSession, Command, Evidence, ForceRelease, ForgetObject, GiveBack,
+    HoldInvoice, InvoiceStatus, KeepAlive, MarkInvoicePaid, OpenCustomerAttempt, OutOfBounds,
+    OwnChargeState, PauseProvider, PostponeInvoice, ReleaseLease, RenewLease, Reply,
+    ReportLostChange, ReportRepeat, ReportUnpaid, RequeueInvoice, ResolveByExport, ResolveCharge,
+    RetryInvoice, RetryWithNewMethod, SettleCharge, SplitPayment, StrikePayment,
 };
-use billing_proto::{debt, own_charge, request, status, v1};
+use billing_proto::{debt, own_charge, own_payment, request, status, v1};
 use futures::future::BoxFuture;
 use tonic::{Response, Status};
 
@@ -205,11 +205,11 @@ ledger_requests! {
         Reply::OwnChargeState(state) => (*state).into();
 
     ReportPaymentRequest => ChargeStateResponse, |request| if request.checked { OPERATOR } else { CLIENT },
-        |request, _| ReportPayment::try_from(&request).map(|news| Command::ReportPayment(Box::new(news))),
+        |request, _| own_payment::news_command(&request),
         Reply::OwnChargeState(state) => (*state).into();
 
     AnswerLookUpRequest => ChargeStateResponse, |_| CLIENT,
-        |request, _| AnswerLookUp::try_from(&request).map(|found| Command::AnswerLookUp(Box::new(found))),
+        |request, _| own_payment::look_up_command(&request),
         Reply::OwnChargeState(state) => (*state).into();
 
     ResolveByExportRequest => ChargeStateResponse, |_| OPERATOR,

@@ -3,14 +3,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{CancelDebt, RecordMoney, ResolveCharge, SplitPayment, StrikePayment};
+use super::{CancelDebt, EntryAnswer, RecordMoney, ResolveCharge, SplitPayment, StrikePayment};
 use crate::day::Day;
 use crate::deferral::Deferral;
 use crate::entry::PayingCustomer;
 use crate::ids::*;
 use crate::journal::{DisputeStage, EntryDate};
 use crate::lost_change::LostChange;
-use crate::release::{JOURNAL, OWN_PAYMENTS, TOTALS};
+use crate::release::{JOURNAL, LATER_NEWS, OWN_PAYMENTS, TOTALS};
 use crate::row_question::VoidRowAnswer;
 
 /// An operator's action on an invoice's money. A repeat changes nothing, or is refused for its
@@ -106,6 +106,17 @@ pub enum Action {
     CheckLateReturn {
         invoice: InvoiceId,
     },
+    /// Answers a question about an entry of an own invoice, or about news that is not recorded.
+    AnswerEntry {
+        invoice: InvoiceId,
+        entry: Reference,
+        answer: EntryAnswer,
+    },
+    /// Like `Resolve`, with the date of the payment.
+    ResolveOn {
+        resolve: ResolveCharge,
+        date: EntryDate,
+    },
 }
 
 impl Action {
@@ -113,6 +124,7 @@ impl Action {
     #[must_use]
     pub fn min_release(&self) -> u32 {
         match self {
+            Self::AnswerEntry { .. } | Self::ResolveOn { .. } => LATER_NEWS,
             Self::CheckLookUp { .. } | Self::CheckLateReturn { .. } => OWN_PAYMENTS,
             Self::StateTotal { .. } | Self::Defer { .. } | Self::CheckFailedRefunds { .. } => {
                 TOTALS
@@ -128,7 +140,7 @@ impl Action {
             Self::Record { money, .. } => &money.record.invoice,
             Self::Strike(strike) => &strike.invoice,
             Self::Cancel(debt) => &debt.cancel.invoice,
-            Self::Resolve(resolve) => &resolve.invoice,
+            Self::Resolve(resolve) | Self::ResolveOn { resolve, .. } => &resolve.invoice,
             Self::Split { split, .. } => &split.invoice,
             Self::Correct(correct) => &correct.invoice,
             Self::AcceptRise { invoice, .. } | Self::DecideVoidRow { invoice, .. } => invoice,
@@ -136,7 +148,7 @@ impl Action {
             Self::ExplainRefund { invoice, .. } | Self::AcceptNewRules { invoice } => invoice,
             Self::AcceptRepeats { invoice } | Self::ConfirmDue { invoice, .. } => invoice,
             Self::StateTotal { invoice, .. } | Self::Defer { invoice, .. } => invoice,
-            Self::CheckFailedRefunds { invoice } => invoice,
+            Self::CheckFailedRefunds { invoice } | Self::AnswerEntry { invoice, .. } => invoice,
             Self::CheckLookUp { invoice } | Self::CheckLateReturn { invoice } => invoice,
         }
     }

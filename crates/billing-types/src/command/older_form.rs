@@ -76,6 +76,7 @@ impl Command {
             Self::BootstrapNamed(named) => Self::BootstrapWithin(named.within),
             Self::RegisterSourceWithPayments(register) => Self::RegisterSource(register),
             Self::ReportReadingWithLines(with) => Self::ReportReading(Box::new(with.report)),
+            Self::ReportPaymentOfDay(report) => Self::ReportPayment(Box::new(report.news)),
             // The reply says that nothing was given back. The client then repeats its Begin.
             Self::GiveBack(_) => Self::Tick,
             // Waiting is safe for every command.

@@ -10,6 +10,8 @@ use crate::ids::{
     WallTime,
 };
 use crate::own_charge::LookUpTicket;
+use crate::own_payment::TimeRange;
+use crate::release::{LATER_NEWS, OWN_PAYMENTS};
 
 /// News about a payment. Safe to repeat, in any order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +46,45 @@ pub enum PaymentStatus {
     Returned(MoneyBack),
     /// The merchant has given money back.
     Refunded(MoneyBack),
+    /// The return or the refund with this id is undone: the dispute is won, or the refund has failed.
+    Reversed(Reference),
+}
+
+impl ReportPayment {
+    /// Returns the first release that takes this news.
+    #[must_use]
+    pub fn min_release(&self) -> u32 {
+        match &self.status {
+            PaymentStatus::Reversed(_) => LATER_NEWS,
+            // Release 7 could refuse it only after it had recorded the payment.
+            PaymentStatus::Returned(back) | PaymentStatus::Refunded(back)
+                if back.id == self.payment =>
+            {
+                LATER_NEWS
+            }
+            _ => OWN_PAYMENTS,
+        }
+    }
+}
+
+/// News for which the provider shows only a day.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportPaymentOfDay {
+    pub news: ReportPayment,
+    pub day: TimeRange,
+}
+
+/// A person's answer about an entry of an own invoice. The log stores a variant by its position.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EntryAnswer {
+    /// The payment is the one with this other entry.
+    SameAs(Reference),
+    /// The provider shows the entry as money of its own, and has not reversed it.
+    Stands,
+    /// The provider has reversed the return or the refund.
+    Reversed,
+    /// The person has dealt with the news under this id, which the ledger could not record.
+    NewsChecked,
 }
 
 /// Why a payment has failed, and when the next attempt may follow.

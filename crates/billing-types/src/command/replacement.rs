@@ -44,6 +44,7 @@ impl Command {
             | Self::FinishOwnCharge(_)
             | Self::EndOwnFunction(_)
             | Self::ReportPayment(_)
+            | Self::ReportPaymentOfDay(_)
             | Self::AnswerLookUp(_)
             | Self::GiveBack(_)
             | Self::ReportOnPayment(_)

@@ -356,7 +356,7 @@ command_table! {
         token: NONE, reads: finish.key.invoice, sessions: (), creates: ForMoney,
     }
     ReportPayment(news) {
-        release: 7, work: Ongoing,
+        release: news.min_release(), work: Ongoing,
         calls: [
             "ReportPayment" => WorkerAndGate,
             "ReportPayment without checked" => WorkerAndGate,
@@ -410,5 +410,10 @@ command_table! {
         release: 7, work: if with.report.reading.open == 0 { Ongoing } else { New }, calls: [],
         token: NONE, reads: with.report.submit.invoice, sessions: (),
         creates: Invoice(&with.report.submit.invoice),
+    }
+    // The method `ReportPayment` sends it.
+    ReportPaymentOfDay(report) {
+        release: 8, work: Ongoing, calls: [],
+        token: NONE, reads: report.news.invoice, sessions: (), creates: ForMoney,
     }
 }

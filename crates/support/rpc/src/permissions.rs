@@ -123,7 +123,12 @@ pub fn stricter_name(command: &Command) -> Option<&'static str> {
             Some("ReportOnPayment of a reversal")
         }
         Command::ReportPayment(news) if news.is_checked => Some("ReportPayment with checked"),
-        Command::ReportPayment(_) => Some("ReportPayment without checked"),
+        Command::ReportPaymentOfDay(report) if report.news.is_checked => {
+            Some("ReportPayment with checked")
+        }
+        Command::ReportPayment(_) | Command::ReportPaymentOfDay(_) => {
+            Some("ReportPayment without checked")
+        }
         Command::LowerDispute(_) => Some("ReportOnPayment of a reversal"),
         _ => None,
     }

@@ -234,7 +234,13 @@ impl Invoice {
             .filter(|()| !matches!(self.phase, Phase::Review(_)));
         let failed_refunds = self.extension.failed_refunds.as_ref();
         let is_one_too_many = self.is_settled() && self.has_pending_payment();
-        self.money_matter()
+        let has_unrecorded = !self.unrecorded_news().is_empty();
+        has_unrecorded
+            .then_some(PersonReason::UnrecordedNews)
+            .or(self.money_matter())
+            .or(self
+                .has_news_of_lost_attempt()
+                .then_some(PersonReason::Question))
             .or(is_one_too_many.then_some(PersonReason::PendingPayment))
             .or(self
                 .asks_about_version()

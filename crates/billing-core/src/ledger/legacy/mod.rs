@@ -15,13 +15,14 @@ mod records;
 mod release_2;
 mod release_3;
 mod release_4;
+mod release_7;
 mod requests;
 
 use super::Ledger;
 use crate::command::Command;
 use crate::rejection::Rejection;
 use crate::release::{
-    BALANCES, DEBTS, JOURNAL, NEXT_CALLS, OWN_PAYMENTS, TOTALS, UNNAMED_PAYMENTS,
+    BALANCES, DEBTS, JOURNAL, LATER_NEWS, NEXT_CALLS, OWN_PAYMENTS, TOTALS, UNNAMED_PAYMENTS,
 };
 use crate::reply::Reply;
 
@@ -61,6 +62,9 @@ pub(super) enum Addition {
     LateDeclines,
     /// A cancelled invoice needs a person if a payment that it has kept goes back.
     LateReturns,
+    /// The ledger takes reversals, second ids and news before its invoice, names the cause of each
+    /// question about an own payment, and loses no news.
+    LaterNews,
     /// After a decline, a job may lower the debt that its request has stated.
     LowerRequests,
     /// An application's invoice that lacks a payment method needs a person before its first attempt.
@@ -130,6 +134,7 @@ impl Ledger {
             Addition::ChangedDebtsWait | Addition::DeferredQuestions => OWN_PAYMENTS,
             Addition::LateReturns | Addition::OwnPayments => OWN_PAYMENTS,
             Addition::KeptPayments | Addition::LateDeclines | Addition::StoredOwners => DEBTS,
+            Addition::LaterNews => LATER_NEWS,
             Addition::NextCalls => NEXT_CALLS,
             Addition::GuessedAmounts | Addition::UnnamedPayments => UNNAMED_PAYMENTS,
         };

@@ -28,8 +28,9 @@ pub(crate) enum Question {
     OtherDebt,
     /// Whether it pays the invoice, although the attempt asked for another amount or currency.
     OtherSum,
-    /// Whether it pays the invoice, although its attempt had ended without a charge.
-    AttemptNotOpen,
+    /// Whether it pays the invoice, although its attempt's end or another report contradicts it.
+    /// The entry's [`Doubt`] says which.
+    Contradicted,
     /// Whether the row's amount counts it.
     Uncounted,
     /// Why we charged less than is due. A restore has lost a transfer or a credit note, or the debt
@@ -46,6 +47,10 @@ pub(crate) enum Question {
     MaybeSubtracted,
     /// Whether it pays the invoice, although another customer has made it.
     OtherCustomer,
+    /// Whether it is its attempt's payment under a second id, or a further payment.
+    SecondId,
+    /// Whether the return or the refund has taken money of its own from this invoice.
+    MoneyBack,
 }
 
 /// Everything that follows from an invoice's journal.
@@ -141,7 +146,11 @@ impl Account {
         let is_debt_unsure = |(_, question): &(Reference, Question)| {
             matches!(
                 question,
-                Question::OtherDebt | Question::AboveDebt | Question::MaybeSubtracted
+                Question::OtherDebt
+                    | Question::AboveDebt
+                    | Question::MaybeSubtracted
+                    | Question::SecondId
+                    | Question::MoneyBack
             )
         };
         if questions.iter().any(is_debt_unsure) || !reading.book.open_disputes.is_empty() {
@@ -202,7 +211,8 @@ impl Account {
             _ if is_overpaid && self.is_given_up() => Some(ReviewReason::WasCancelled),
             _ if is_overpaid && self.received().count() > 1 => Some(ReviewReason::SecondCharge),
             Some(Question::NotSubmitted | Question::OtherDebt) => Some(ReviewReason::NotSubmitted),
-            Some(Question::AttemptNotOpen) => Some(ReviewReason::AttemptNotOpen),
+            Some(Question::Contradicted) => Some(ReviewReason::AttemptNotOpen),
+            Some(Question::SecondId) => Some(ReviewReason::SecondCharge),
             Some(_) => Some(ReviewReason::OtherSum),
             None => (is_overpaid || self.rule_change.is_some()).then_some(ReviewReason::OtherSum),
         }
@@ -304,6 +314,7 @@ impl Account {
         let is_dispute = |id: &Reference| self.book.line(id).is_some_and(Line::is_dispute);
         !self.questions.is_empty()
             && self.questions.iter().all(|(id, _)| is_dispute(id))
+            && self.asked(Question::MoneyBack).next().is_none()
             && self.sums.balance.to_refund == 0
             && self.rule_change.is_none()
     }
@@ -333,7 +344,12 @@ fn is_loss(line: &Line) -> bool {
     match line.void.map(|void| void.reason) {
         Some(VoidReason::Struck) => true,
         Some(VoidReason::Reversed) => line.kind().is_money_in(),
-        Some(VoidReason::Undone | VoidReason::OtherCustomer) => false,
+        Some(
+            VoidReason::Undone
+            | VoidReason::OtherCustomer
+            | VoidReason::SecondId
+            | VoidReason::SamePayment,
+        ) => false,
         None => line.is_dispute() && line.counts,
     }
 }
@@ -446,11 +462,35 @@ fn entry_questions(
             .or(is_unclear.then_some(Question::Uncounted))
             .or(is_late_for_cancellation.then_some(Question::PaidBeforeCancellation))
     };
+    let any_question = |line: &Line| match line.doubt {
+        Some((doubt, _)) if doubt.needs_own_answer() => own_question(book, line, doubt),
+        _ if line.counts && !line.is_all_lost() => question(line),
+        _ => None,
+    };
     book.lines
         .iter()
-        .filter(|line| line.counts && !line.is_all_lost())
-        .filter_map(|line| Some((line.id().clone(), question(line)?)))
+        .filter_map(|line| Some((line.id().clone(), any_question(line)?)))
         .collect()
+}
+
+/// Returns the question for a doubt that needs its own answer. Such an entry may not count yet.
+fn own_question(book: &Book, line: &Line, doubt: Doubt) -> Option<Question> {
+    let void = line.void.map(|void| void.reason);
+    let is_asked = match doubt {
+        Doubt::SecondId => {
+            return (void == Some(VoidReason::SecondId)).then_some(Question::SecondId);
+        }
+        // A strike answers it too, unless the news has come after that strike.
+        Doubt::UnclearReversal => line.void.is_none_or(|void| {
+            void.reason == VoidReason::Reversed
+                || line
+                    .doubt
+                    .is_some_and(|(_, raised_at)| void.position < raised_at)
+        }),
+        Doubt::OfStruckPayment => void.is_none() && book.is_of_struck_payment(line),
+        _ => line.counts,
+    };
+    is_asked.then_some(Question::MoneyBack)
 }
 
 fn doubt_that_matters(
@@ -486,7 +526,19 @@ fn doubt_that_matters(
         Doubt::Unexpected | Doubt::Uncounted => None,
         _ if is_given_back => None,
         Doubt::NotSubmitted => (!is_listed).then_some(Question::NotSubmitted),
-        Doubt::AttemptNotOpen => (!is_listed).then_some(Question::AttemptNotOpen),
+        Doubt::AttemptNotOpen
+        | Doubt::SharedId
+        | Doubt::AlsoFailed
+        | Doubt::SucceededAgain
+        | Doubt::ForeignReference
+        | Doubt::FormerPayer
+        | Doubt::OtherReportedSum
+        | Doubt::MayHaveOtherId => (!is_listed).then_some(Question::Contradicted),
+        // `own_question` has these.
+        Doubt::SecondId
+        | Doubt::UnclearReversal
+        | Doubt::OfStruckPayment
+        | Doubt::MayRepeatNews => None,
         Doubt::OtherDebt => Some(Question::OtherDebt),
         Doubt::OtherSum => Some(Question::OtherSum),
         Doubt::MaybeSubtracted => {

@@ -115,13 +115,14 @@ impl Ledger {
     }
 
     /// Ends the invoice's wait for its debt, which has just been stated. If entries have arrived
-    /// before, the balance decides the status. Does nothing if the invoice did not wait.
+    /// before, the balance decides the status. Then records the news that has waited for the debt.
     pub(crate) fn admit_early_entries(&mut self, invoice: &mut InvoiceHandle) {
         match (invoice.extension.awaited.is_some(), invoice.has_balance()) {
             (true, true) => self.change_money(invoice, MoneyChangeCause::Answer, |_, _| {}),
             (true, false) => invoice.change().extension.awaited = None,
             (false, _) => {}
         }
+        self.record_early_news(invoice);
     }
 
     /// Compares the entries that arrived early with the debt that is now stated. Gives an amount to

@@ -241,6 +241,7 @@ impl Book {
             book.read_payer_fact(*position, fact);
         }
         book.void_other_customers_payments();
+        book.void_second_ids(facts);
         book.add_up_returns();
         for (position, fact) in facts {
             book.read_decision(*position, fact);
@@ -275,7 +276,13 @@ impl Book {
             FactKind::Doubted { entry, doubt } => {
                 self.change(entry, |line| line.doubt = Some((*doubt, position)));
             }
-            FactKind::Confirmed { entry } => self.change(entry, |line| line.doubt = None),
+            FactKind::Confirmed { entry } => self.change(entry, |line| {
+                line.doubt.take_if(|(doubt, _)| !doubt.needs_own_answer());
+            }),
+            FactKind::Answered { entry } => self.change(entry, |line| line.doubt = None),
+            FactKind::Dated { entry, date } => {
+                self.change(entry, |line| line.posting.date = Some(*date));
+            }
             FactKind::RefundExplained { refund, returned } => {
                 self.change(refund, |line| line.explained = Some(*returned));
             }
@@ -321,6 +328,7 @@ impl Book {
             | FactKind::Total(_)
             | FactKind::Inquiry { .. }
             | FactKind::Chargeback(_)
+            | FactKind::SamePayment { .. }
             | FactKind::Undone { .. } => {}
         }
     }
@@ -367,6 +375,32 @@ impl Book {
                     line.is_payer_asked = true;
                 }
                 Some(_) | None => {}
+            }
+        }
+    }
+
+    /// Voids each second id of a payment: while it is in question, and once an operator has joined it
+    /// to that payment. The payment then gets its refunds and disputes.
+    fn void_second_ids(&mut self, facts: &[Numbered<'_>]) {
+        for line in &mut self.lines {
+            if let Some((Doubt::SecondId, position)) = line.doubt {
+                let reason = VoidReason::SecondId;
+                line.void.get_or_insert(Void { reason, position });
+            }
+        }
+        for (position, fact) in facts {
+            let FactKind::SamePayment { entry, same_as } = &fact.kind else {
+                continue;
+            };
+            self.void(*position, entry, VoidReason::SamePayment);
+            for line in &mut self.lines {
+                if let EntryKind::Refund { payment } | EntryKind::Dispute { payment } =
+                    &mut line.posting.kind
+                    && payment == entry
+                    && rule!(JoinedIdsAreOnePayment)
+                {
+                    payment.clone_from(same_as);
+                }
             }
         }
     }
@@ -501,7 +535,9 @@ impl Book {
         }
         if self.confirms_entries(fact) {
             for line in &mut self.lines {
-                line.doubt.take_if(|(_, raised_at)| *raised_at < position);
+                line.doubt.take_if(|(doubt, raised_at)| {
+                    *raised_at < position && !doubt.needs_own_answer()
+                });
             }
         }
         match fact.kind {
@@ -686,6 +722,12 @@ impl Book {
         let payment = line.kind().payment().unwrap_or(line.id());
         self.void_of(payment)
             .is_some_and(|void| void.reason == VoidReason::OtherCustomer)
+    }
+
+    /// Whether the entry is a refund or a dispute of a payment that an operator has struck.
+    pub fn is_of_struck_payment(&self, line: &Line) -> bool {
+        let void = line.kind().payment().and_then(|id| self.void_of(id));
+        void.is_some_and(|void| void.reason == VoidReason::Struck)
     }
 
     /// The invoice's total as it was last stated.

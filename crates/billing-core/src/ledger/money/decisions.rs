@@ -6,7 +6,7 @@ use billing_leases::Host;
 use super::account::{Account, Question};
 use super::status::MoneyChangeCause;
 use crate::audit::AuditEvent;
-use crate::command::{CancelDebt, Charged, RequeueInvoice, ResolveCharge};
+use crate::command::{CancelDebt, Charged, EntryAnswer, RequeueInvoice, ResolveCharge};
 use crate::debt::{Owner, StopReason};
 use crate::entry::{Closing, VoidReason};
 use crate::ids::{AttemptNumber, ClusterTime, FencingToken, Reference};
@@ -244,6 +244,7 @@ impl Ledger {
 
     fn check_requeue(invoice: &Invoice, is_about_disputes: bool) -> Result<(), Rejection> {
         invoice.check_nothing_pending()?;
+        invoice.check_news_recorded()?;
         if invoice.asks_about_look_up() {
             let bound = "that of an invoice whose look-ups are not in question: search the provider \
                          for its payments, and run `billingctl invoice answer --look-up-checked`";
@@ -308,6 +309,9 @@ impl Ledger {
             (Some(line), Some(void)) if void.reason == VoidReason::OtherCustomer => {
                 self.accept_other_customer(invoice, line)?;
                 audited = None;
+            }
+            (_, Some(void)) if void.reason == VoidReason::SecondId => {
+                self.answer_entry(invoice, id, &EntryAnswer::Stands)?;
             }
             (_, Some(_)) => {
                 return Err(invalid(
@@ -435,6 +439,8 @@ impl Ledger {
             || is_asked(Question::MaybeSubtracted)
             || is_asked(Question::OtherCustomer)
             || is_asked(Question::RefundPurpose)
+            || is_asked(Question::SecondId)
+            || is_asked(Question::MoneyBack)
             || account.rule_change.is_some_and(|change| change.old_due > 0)
         {
             return invoice.status_reply();

@@ -147,7 +147,10 @@ impl Ledger {
             amount: record.amount,
             currency: record.currency,
             date: Some(EntryDate {
-                at: record.at.unwrap_or(self.wall_earliest()),
+                at: record
+                    .at
+                    .or(self.context.act.at)
+                    .unwrap_or(self.wall_earliest()),
                 day: self.context.act.day,
             }),
             test: record.test,
@@ -222,6 +225,10 @@ impl Ledger {
             return self.repeat_money_in(invoice, &account, &payment, keyed, made_by);
         }
         invoice.check_entry_limit(&account)?;
+        if let Some(keyed) = keyed.filter(|keyed| self.asks_about_second_id(invoice, keyed.number))
+        {
+            return self.record_second_id(invoice, payment, keyed.number);
+        }
         let unresolved = invoice.unresolved_attempt().map(|attempt| attempt.number);
         let ended = keyed
             .map(|keyed| keyed.number)
@@ -331,7 +338,13 @@ impl Ledger {
             Some(VoidReason::Undone) => {
                 line.is_typed_transfer() && self.context.origin == Origin::Program
             }
-            Some(VoidReason::Struck | VoidReason::OtherCustomer) | None => false,
+            Some(
+                VoidReason::Struck
+                | VoidReason::OtherCustomer
+                | VoidReason::SecondId
+                | VoidReason::SamePayment,
+            )
+            | None => false,
         };
         if let Some(void) = line.filter(is_proven).filter(|_| is_same_currency) {
             let proven = Posting {

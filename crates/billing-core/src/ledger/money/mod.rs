@@ -24,7 +24,7 @@
 pub(super) mod account;
 mod awaited;
 mod balance;
-pub(super) mod book;
+pub(crate) mod book;
 mod debts;
 mod decisions;
 mod entries;

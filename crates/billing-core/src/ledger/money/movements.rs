@@ -16,7 +16,7 @@ use super::book::{Book, Line, standing_facts};
 use crate::currency::Currency;
 use crate::entry::EntryKind;
 use crate::ids::{Reference, WallTime};
-use crate::journal::{EntryDate, Fact, FactKind, OpenDispute, Origin};
+use crate::journal::{Doubt, EntryDate, Fact, FactKind, OpenDispute, Origin};
 use crate::journal_view::Movement;
 
 /// A person's change counts as a slip for this long.
@@ -73,6 +73,7 @@ pub(crate) fn is_correction(fact: &Fact) -> bool {
                 | FactKind::Struck { .. }
                 | FactKind::Retracted { .. }
                 | FactKind::Undone { .. }
+                | FactKind::SamePayment { .. }
         )
 }
 
@@ -250,11 +251,23 @@ fn steps(journal: &[Fact]) -> Vec<usize> {
 
 /// Whether the ledger has followed a debt or a payment's customer with a conclusion: the amount of
 /// an entry that came before the debt, or that a payment counts. The two facts are one step,
-/// because that entry was never for the whole debt, and that payment was never void.
+/// because that entry was never for the whole debt, and that payment was never void. A second id
+/// and its question are one step too, because that entry has never counted.
 fn is_one_step(fact: &Fact, next: &Fact) -> bool {
-    (matches!(fact.kind, FactKind::Debt { .. }) || is_about_payer(fact))
+    let is_concluded = (matches!(fact.kind, FactKind::Debt { .. }) || is_about_payer(fact))
         && (matches!(next.kind, FactKind::Corrected { .. }) || is_about_payer(next))
-        && next.origin == Origin::Ledger
+        && next.origin == Origin::Ledger;
+    is_concluded || asks_about_second_id(next)
+}
+
+fn asks_about_second_id(fact: &Fact) -> bool {
+    matches!(
+        fact.kind,
+        FactKind::Doubted {
+            doubt: Doubt::SecondId,
+            ..
+        }
+    )
 }
 
 fn is_about_payer(fact: &Fact) -> bool {
@@ -284,7 +297,11 @@ fn can_move_money(fact: &Fact) -> bool {
             | FactKind::Reversed { .. }
             | FactKind::Chargeback(_)
             | FactKind::Undone { .. }
+            | FactKind::SamePayment { .. }
+            | FactKind::Answered { .. }
+            | FactKind::Dated { .. }
     ) || is_about_payer(fact)
+        || asks_about_second_id(fact)
 }
 
 /// The movement of an entry on its own date. None: it moves no money, or does not count.

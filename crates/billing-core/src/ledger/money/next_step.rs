@@ -107,8 +107,12 @@ fn step_about_entry(account: &Account) -> Option<InvoiceNextStep> {
         let is_moot = *question == Question::PaidBeforeCancellation && lacks_sum;
         Some((account.book.line(id).filter(|_| !is_moot)?, *question))
     });
-    // Payments come first. The answer about a dispute is a requeue, so it comes last.
-    let (line, question) = asked.min_by_key(|(line, _)| (line.is_dispute(), line.is_refund()))?;
+    // No other answer is taken before those about a second id and about money that has gone back.
+    // Then payments come first. The answer about a row's dispute is a requeue, so it comes last.
+    let (line, question) = asked.min_by_key(|(line, question)| {
+        let waits = !matches!(question, Question::SecondId | Question::MoneyBack);
+        (waits, line.is_dispute(), line.is_refund())
+    })?;
     let to_refund = account.balance.to_refund;
     let is_void = account
         .row()
@@ -135,8 +139,10 @@ fn step_about_entry(account: &Account) -> Option<InvoiceNextStep> {
         }
         Question::NotSubmitted
         | Question::OtherSum
-        | Question::AttemptNotOpen
+        | Question::Contradicted
         | Question::OtherCustomer
+        | Question::SecondId
+        | Question::MoneyBack
         | Question::OtherDebt => (NextStepKind::ConfirmOrStrike, line.amount),
     };
     Some(step(kind, Some(line.id()), amount))

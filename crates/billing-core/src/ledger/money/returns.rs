@@ -89,6 +89,7 @@ impl Ledger {
                 fact.status = InvoiceStatus::Review;
             }
             invoice.change().open_journal().push(fact);
+            ledger.doubt_money_back(invoice, &record.id);
             if is_dispute && counts {
                 let taken = currency.map_or(amount.to_string(), |currency| {
                     Money::new(amount.get(), currency).to_string()
@@ -110,7 +111,7 @@ impl Ledger {
     ///
     /// A transfer with another amount raises a question instead, once. It may be a slip, or the
     /// operator has typed one payment in parts on several invoices.
-    pub(super) fn verify(
+    pub(crate) fn verify(
         &mut self,
         invoice: &mut InvoiceHandle,
         account: &Account,
@@ -157,7 +158,7 @@ impl Ledger {
     }
 
     /// Lets an entry count as the provider shows it, even if it was void.
-    pub(super) fn count_again(&mut self, invoice: &mut InvoiceHandle, shown: &Posting) {
+    pub(crate) fn count_again(&mut self, invoice: &mut InvoiceHandle, shown: &Posting) {
         let entry = shown.id.clone();
         if let Some(amount) = shown.amount {
             let corrected = FactKind::Corrected {
@@ -323,7 +324,7 @@ impl Ledger {
 
     /// Records that the provider has taken an entry back, even if the ledger has not heard of that
     /// entry yet.
-    fn reverse(
+    pub(crate) fn reverse(
         &mut self,
         invoice: &mut InvoiceHandle,
         account: &Account,

@@ -377,7 +377,7 @@ impl Ledger {
             self.suspend_schedule(invoice);
         }
         if let Some(reason) = review {
-            self.review_money(invoice, reason, cause);
+            self.review_money(invoice, account, reason, cause);
         } else if invoice.awaits_debt() && !is_cancelled {
             self.move_to(invoice, Phase::Ready, AuditEvent::Requeued { reason: None });
         } else if is_due && !invoice.awaits_debt() {
@@ -499,6 +499,7 @@ impl Ledger {
     fn review_money(
         &mut self,
         invoice: &mut InvoiceHandle,
+        account: &Account,
         reason: ReviewReason,
         cause: MoneyChangeCause,
     ) {
@@ -515,8 +516,10 @@ impl Ledger {
             && let Some(charge) = invoice.charges.last()
             && !invoice.asks_only_about_others()
         {
-            self.raise_alarm(&invoice.id, &charge.reference, reason);
-            if invoice.has_money_in_excess() {
+            // A second id counts for nothing yet, and may still be a second payment.
+            let second_id = account.asked(Question::SecondId).last();
+            self.raise_alarm(&invoice.id, second_id.unwrap_or(&charge.reference), reason);
+            if second_id.is_some() || invoice.has_money_in_excess() {
                 self.count_excess_alarm();
             }
         }

@@ -48,6 +48,12 @@ impl Ledger {
             Action::Strike(strike) => self.strike(strike),
             Action::Cancel(debt) => self.cancel_debt(debt),
             Action::Resolve(resolve) => self.resolve(resolve),
+            Action::ResolveOn { resolve, date } => self.resolve_on(resolve, *date),
+            Action::AnswerEntry { entry, answer, .. } => {
+                self.on_invoice(id, &(), |ledger, invoice, ()| {
+                    ledger.answer_entry(invoice, entry, answer)
+                })
+            }
             Action::Split {
                 split,
                 even_if_unknown,
@@ -197,7 +203,7 @@ impl Ledger {
         let id = &strike.reference;
         match account.book.line(id) {
             Some(line) if line.is_payer_asked => self.disown_payment(invoice, strike)?,
-            _ if account.book.is_void(id) => {}
+            _ if account.book.is_void(id) && account.question_about(id).is_none() => {}
             // Clients of earlier releases strike a payment that the bank has taken back.
             Some(line) if line.is_all_lost() => {}
             // The ledger would copy the dispute to the share again.
@@ -211,6 +217,7 @@ impl Ledger {
                     let entry = id.clone();
                     ledger.append_fact(invoice, FactKind::Struck { entry });
                     ledger.audit_void(invoice, line, strike.evidence.clone());
+                    ledger.doubt_money_back(invoice, id);
                 });
             }
             None => {
@@ -510,7 +517,10 @@ fn action_of<'a>(
             let returned = amount_of(refund).saturating_sub(*gift);
             Some((ActionKind::Answer, Some(refund), returned))
         }
-        FactKind::Confirmed { entry } | FactKind::OtherCustomerAccepted { payment: entry }
+        FactKind::Confirmed { entry }
+        | FactKind::Answered { entry }
+        | FactKind::SamePayment { entry, .. }
+        | FactKind::OtherCustomerAccepted { payment: entry }
             if fact.origin == Origin::Operator =>
         {
             Some((ActionKind::Answer, Some(entry), amount_of(entry)))

@@ -94,9 +94,10 @@ impl Ledger {
             );
             return Err(invalid("invoice_id", bound));
         }
-        // The look-up may have missed payments, or an operator may be correcting a mistake.
-        let is_for_operator =
-            invoice.asks_about_look_up() || invoice.extension.grace_until > Some(self.scalars.now);
+        // The ledger may lack payments or a won dispute, or an operator may be correcting a mistake.
+        let is_for_operator = invoice.asks_about_look_up()
+            || invoice.check_news_recorded().is_err()
+            || invoice.extension.grace_until > Some(self.scalars.now);
         let is_open = matches!(invoice.phase, Phase::Ready | Phase::Failed);
         if is_open && !invoice.may_be_charged() && !is_for_operator {
             let retry = RetryInvoice {
@@ -144,7 +145,9 @@ impl Ledger {
     ) -> Result<OwnInvoiceView, Rejection> {
         let archived = archived.and_then(unpack).map(Cow::Owned);
         let known = archived.or_else(|| self.invoices.peek(id));
-        let Some(invoice) = known.filter(|invoice| !invoice.is_lease_only()) else {
+        let Some(invoice) =
+            known.filter(|invoice| !invoice.is_lease_only() || invoice.has_own_charges())
+        else {
             let invoice = id.clone();
             return Err(Rejection::NotFound { invoice });
         };

@@ -11,6 +11,7 @@ use crate::digest::{Tag, digest};
 use crate::ids::{
     DeclineCode, Detail, Evidence, FencingToken, IdempotencyKey, Reference, RetryInMs,
 };
+use crate::journal::Doubt;
 use crate::ledger::Ledger;
 use crate::ledger::attempt::settle::{NextAttempt, keep_wait, record_decline};
 use crate::ledger::legacy::Addition;
@@ -105,7 +106,7 @@ impl Ledger {
                 // News without a reference has said that this payment has succeeded.
                 let entry = invoice.entry_of(payment);
                 if invoice.holds(&entry) {
-                    self.question_payment(invoice, entry);
+                    self.question_payment(invoice, entry, Doubt::AlsoFailed);
                 }
                 Ok(())
             }
@@ -168,7 +169,7 @@ impl Ledger {
             if attempt.decline_is_final(Finality::SoleSend, token, false)
                 && let Some(payment) = invoice.payment_of_attempt(attempt.number).cloned()
             {
-                self.question_payment(invoice, payment);
+                self.question_payment(invoice, payment, Doubt::AttemptNotOpen);
             }
             return Ok(());
         }
@@ -245,7 +246,7 @@ impl Ledger {
             if self.has(Addition::OwnPayments)
                 && let Some(payment) = invoice.payment_of_attempt(attempt.number).cloned()
             {
-                self.question_payment(invoice, payment);
+                self.question_payment(invoice, payment, Doubt::AttemptNotOpen);
             }
             return Ok(());
         }

@@ -1,10 +1,11 @@
 //! The life cycle of an own payment: its state, and what each report does in each state. The table
 //! in docs/internals/own-payments.md has the same rows.
 
+use super::money_back::BackKind;
 use super::tracked::{Order, Report, Source};
 use crate::command::PaymentStatus;
-use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, Reference};
+use crate::journal::Doubt;
 use crate::ledger::Ledger;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
@@ -22,6 +23,8 @@ enum PaymentState {
     Ended(End),
     /// It has ended, and is pending again, or may be.
     PresentedAgain(End),
+    /// Its attempt has another payment, and a person must say whether both are one.
+    SecondId,
 }
 
 /// How a payment has ended.
@@ -43,7 +46,7 @@ impl Ledger {
     ) -> Result<(), Rejection> {
         use End::{Failed, Lost, Succeeded};
         use Order::{Earlier, Later, Unclear};
-        use PaymentState::{Ended, New, Pending, PresentedAgain};
+        use PaymentState::{Ended, New, Pending, PresentedAgain, SecondId};
         use PaymentStatus as News;
 
         let id = report.payment;
@@ -74,11 +77,11 @@ impl Ledger {
 
             (New | Pending, News::Succeeded { amount, currency }, _)
             | (PresentedAgain(Failed), News::Succeeded { amount, currency }, Later) => {
-                self.record_success(invoice, report, *amount, *currency, false)
+                self.record_success(invoice, report, *amount, *currency, None)
             }
             (Ended(Failed) | PresentedAgain(Failed), News::Succeeded { amount, currency }, _) => {
-                let is_doubted = report.source != Source::Person;
-                self.record_success(invoice, report, *amount, *currency, is_doubted)
+                let doubt = (report.source != Source::Person).then_some(Doubt::AlsoFailed);
+                self.record_success(invoice, report, *amount, *currency, doubt)
             }
             (
                 Ended(Succeeded) | PresentedAgain(Succeeded),
@@ -102,25 +105,29 @@ impl Ledger {
                 self.end_pending_as_failed(invoice, report, failure)
             }
             (Ended(_), News::Failed(_), Earlier) if invoice.has_failed_before(id) => Ok(()),
-            (New | Ended(_), News::Failed(failure), _) => {
+            (New | Ended(_) | SecondId, News::Failed(failure), _) => {
                 self.remember_failure(invoice, report, failure, order)
             }
 
+            (SecondId, News::Pending { .. } | News::Succeeded { .. }, _) => Ok(()),
+
             // Money that has gone back counts in every state.
             (_, News::Returned(back), _) => {
-                let kind = |payment| EntryKind::Dispute { payment };
-                self.record_money_back(invoice, report, back, kind)
+                self.record_money_back(invoice, report, back, BackKind::Return)
             }
             (_, News::Refunded(back), _) => {
-                let kind = |payment| EntryKind::Refund { payment };
-                self.record_money_back(invoice, report, back, kind)
+                self.record_money_back(invoice, report, back, BackKind::Refund)
             }
+            (_, News::Reversed(back), _) => self.record_reversal(invoice, report, back),
         }
     }
 }
 
 impl Invoice {
     fn payment_state(&self, id: &Reference) -> PaymentState {
+        if self.is_second_id_in_question(id) {
+            return PaymentState::SecondId;
+        }
         let end = match self.loss_of(id) {
             Some(lost) => Some(End::Lost(lost)),
             None if self.holds(&self.entry_of(id)) => Some(End::Succeeded),

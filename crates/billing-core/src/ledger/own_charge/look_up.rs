@@ -103,6 +103,7 @@ impl Ledger {
     ) -> Result<Reply, Rejection> {
         let attempt = invoice.own_attempt(&found.key)?;
         let number = attempt.number;
+        let has_had_payment = attempt.has_had_payment();
         let asked_at = found.ticket.asked_at;
         let is_current = (invoice.ticket(attempt, asked_at) == found.ticket
             && asked_at <= self.scalars.now)
@@ -111,6 +112,12 @@ impl Ledger {
             let attempt = invoice.attempt_of(payment).or(Some(number));
             Report::new(payment, attempt, Source::LookUp(asked_at))
         };
+        if let LookUpAnswer::Failed { payment, failure } = &found.answer
+            && !invoice.is_pending(payment)
+        {
+            let report = report(invoice, payment);
+            self.keep_final_failure(invoice, report, failure);
+        }
         match &found.answer {
             LookUpAnswer::Charged(payment) => match &invoice.id_of(number, payment) {
                 Some(id) if !is_current && invoice.has_charge(&invoice.entry_of(id)) => {}
@@ -122,7 +129,7 @@ impl Ledger {
                         &succeeded(payment.amount, payment.currency),
                     )?;
                 }
-                None if !is_current && attempt.has_had_payment() => {}
+                None if !is_current && has_had_payment => {}
                 None => {
                     let keyed = ReportedAttempt::resolved(number);
                     self.record_attempts_payment(invoice, keyed, payment, None, None)?;

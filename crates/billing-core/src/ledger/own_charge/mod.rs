@@ -17,9 +17,13 @@
 //! These files follow a payment after its request. See docs/internals/own-payments.md.
 //!
 //! - `life_cycle.rs` is the table of a payment's states and reports. Begin there.
-//! - `news.rs` finds the attempt that news belongs to.
+//! - `news.rs` finds the attempt that news belongs to, and `early_news.rs` keeps what has no invoice.
 //! - `look_up.rs` asks for a look-up, and decides what its answer proves.
-//! - `pending.rs` records pending and failed payments, and `success.rs` the money that has moved.
+//! - `pending.rs` records pending and failed payments, and `success.rs` those that have succeeded.
+//! - `money_back.rs` records returns and refunds, and `reversals.rs` decides whether they stand.
+//! - `second_ids.rs` asks about a further id of a payment, and joins the two.
+//! - `dates.rs` replaces the dates that the ledger has assumed.
+//! - `answers.rs` takes a person's answers about entries and about unrecorded news.
 //! - `tracked.rs` keeps the payments that the journal does not have.
 //! - `shared_ids.rs` lets the leader find one payment id on two invoices.
 //!
@@ -28,17 +32,23 @@
 //! - `versions.rs` corrects the debt to the highest version that a Begin has stated.
 //! - `changes.rs` reads, cancels and retries the invoice, and records transfers and credit notes.
 
+mod answers;
 mod begin;
 mod changes;
+mod dates;
+mod early_news;
 mod finish;
 mod holders;
 mod life_cycle;
 mod look_up;
+mod money_back;
 mod news;
 mod next_call;
 mod payment;
 mod pending;
 mod reopen;
+mod reversals;
+mod second_ids;
 mod shared_ids;
 mod state;
 mod success;
@@ -46,3 +56,5 @@ mod tracked;
 mod unsent;
 mod versions;
 mod view;
+
+pub(super) use money_back::BackKind;

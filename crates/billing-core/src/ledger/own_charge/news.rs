@@ -7,10 +7,13 @@ use super::tracked::{Report, Source};
 use crate::audit::AuditEvent;
 use crate::command::{Charged, PaymentStatus, QuestionPayment, ReportPayment, Resolution};
 use crate::ids::{AttemptNumber, Detail, Evidence, FencingToken, IdempotencyKey};
+use crate::journal::Doubt;
 use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::limits::{DAY_MS, REFERENCES_TRIED};
+use crate::own_payment::{TimeRange, UnrecordedNews};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
 use crate::rule;
@@ -18,9 +21,13 @@ use crate::rule;
 impl Ledger {
     /// Records news about a payment, and replies with what Begin would answer now.
     ///
-    /// A success is recorded even for an unknown invoice, so that no attempt follows it. Refuses
-    /// other news for such an invoice, and all news for one that workers charge.
-    pub(crate) fn report_payment(&mut self, news: &ReportPayment) -> Result<Reply, Rejection> {
+    /// News for an unknown invoice is kept for its first Begin. Refuses all news for an invoice that
+    /// workers charge. `day` is set if the provider shows only a day.
+    pub(crate) fn report_payment(
+        &mut self,
+        news: &ReportPayment,
+        day: Option<TimeRange>,
+    ) -> Result<Reply, Rejection> {
         let is_success = matches!(news.status, PaymentStatus::Succeeded { .. });
         let known = self.invoice(&news.invoice);
         if let Some(invoice) = known {
@@ -31,23 +38,57 @@ impl Ledger {
                 return Err(invalid("invoice_id", bound));
             }
         }
-        if !is_success && known.is_none_or(|invoice| invoice.submission.is_none()) {
+        let is_early = known.is_none_or(|invoice| invoice.submission.is_none());
+        if is_early && !is_success && !self.has(Addition::LaterNews) {
             let invoice = news.invoice.clone();
             return Err(Rejection::NotFound { invoice });
         }
-        self.on_invoice_or_new(&news.invoice, news, Self::record_news)
+        self.on_invoice_or_new(&news.invoice, news, |ledger, invoice, news| {
+            let waits = is_early && ledger.has(Addition::LaterNews);
+            match waits.then(|| ledger.named_attempt(invoice, news)) {
+                // The success of an attempt that a restore has lost is money to show at once.
+                Some(named) if named.is_none() || !is_success => {
+                    ledger.keep_early_news(invoice, news, day, named)?;
+                }
+                Some(_) | None => ledger.record_news(invoice, news, day)?,
+            }
+            Ok(ledger.own_reply(invoice))
+        })
     }
 
-    fn record_news(
+    /// Records the news. If that is about money that has gone back, and the ledger cannot record it,
+    /// lists the invoice instead: each repeat of the webhook would fail alike.
+    pub(super) fn record_news(
         &mut self,
         invoice: &mut InvoiceHandle,
         news: &ReportPayment,
-    ) -> Result<Reply, Rejection> {
-        let payment = &news.payment;
-        let named = news
-            .reference
-            .as_ref()
-            .and_then(|text| self.number_of(invoice, text));
+        day: Option<TimeRange>,
+    ) -> Result<(), Rejection> {
+        let Err(why) = self.try_news(invoice, news, day) else {
+            return Ok(());
+        };
+        let unrecorded = UnrecordedNews {
+            payment: news.payment.clone(),
+            status: news.status.clone(),
+            is_checked: false,
+        };
+        if unrecorded.id().is_none() || !self.has(Addition::LaterNews) {
+            return Err(why);
+        }
+        if rule!(UnrecordedNewsIsListed) {
+            self.note_unrecorded_news(invoice, unrecorded, &why);
+        }
+        Ok(())
+    }
+
+    fn try_news(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        news: &ReportPayment,
+        day: Option<TimeRange>,
+    ) -> Result<(), Rejection> {
+        let payment = &invoice.first_id_of(&news.payment).clone();
+        let named = self.named_attempt(invoice, news);
         let is_own =
             |number: &AttemptNumber| invoice.attempt(*number).and_then(Attempt::own).is_some();
         let mut attempt = invoice.attempt_of(payment).or(named.filter(is_own));
@@ -67,6 +108,8 @@ impl Ledger {
             },
             // A date far ahead is a mistake, and would make all further news look late.
             at: news.at.filter(|at| *at <= self.wall_latest().plus(DAY_MS)),
+            day,
+            is_implied: false,
             is_foreign: news.reference.is_some() && named.is_none() && attempt.is_none(),
         };
         // The news may be about a payment that was reported without its id, or about another one.
@@ -79,13 +122,21 @@ impl Ledger {
             .find_map(|attempt| invoice.unnamed_payment_of(Some(attempt.number)));
         let next_record = self.audit.last_index() + 1;
         self.record_status(invoice, report, &news.status)?;
+        // After a second presentation, a success may have the date of either.
+        let is_first = invoice
+            .tracked(payment)
+            .is_none_or(|known| known.repeats == 0);
+        if is_first && matches!(news.status, PaymentStatus::Succeeded { .. }) {
+            let entry = invoice.entry_of(payment);
+            self.replace_assumed_date(invoice, &entry, &report);
+        }
         // News may come before the invoice's first Begin.
         if is_new && !invoice.has_own_charges() && invoice.has_charge(payment) {
             invoice.give_to_application();
             self.note_unchecked_from(next_record);
         }
         if let Some(entry) = unnamed {
-            self.question_payment(invoice, entry);
+            self.question_payment(invoice, entry, Doubt::MayHaveOtherId);
         }
         if let Some(evidence) = news.evidence.as_ref().filter(|_| news.is_checked) {
             self.audit_check(invoice, news, evidence, attempt);
@@ -94,7 +145,7 @@ impl Ledger {
         if let Some(number) = named.filter(|number| number.get() > invoice.slot.number_last()) {
             invoice.change().slot.use_up_number(number);
         }
-        Ok(self.own_reply(invoice))
+        Ok(())
     }
 
     /// Audits where a person has seen the payment's status. Older workers cannot read a new kind of
@@ -126,14 +177,17 @@ impl Ledger {
                 return self.audit_decision(&invoice.id, &words);
             }
             // Their entries have the person's name.
-            PaymentStatus::Returned(_) | PaymentStatus::Refunded(_) => return,
+            PaymentStatus::Returned(_)
+            | PaymentStatus::Refunded(_)
+            | PaymentStatus::Reversed(_) => return,
         };
         self.append_audit(what, Some(&invoice.id), FencingToken::NONE, attempt);
     }
 
-    /// Returns the number of the attempt with this reference or key. It may be one that the invoice
-    /// has dropped, or that a restore has lost.
-    fn number_of(&self, invoice: &Invoice, text: &Detail) -> Option<AttemptNumber> {
+    /// Returns the number of the attempt whose reference or key the news has. It may be one that the
+    /// invoice has dropped, or that a restore has lost.
+    fn named_attempt(&self, invoice: &Invoice, news: &ReportPayment) -> Option<AttemptNumber> {
+        let text = news.reference.as_ref()?;
         let last = u64::from(invoice.slot.number_last());
         let earlier = (last.saturating_sub(REFERENCES_TRIED)..=last).rev();
         let key = IdempotencyKey::parse(text.as_str()).ok();
@@ -165,7 +219,7 @@ impl Ledger {
             changed.track(id)?.other_invoice = Some(other.clone());
             let why = format!("invoice {other} has a payment with the same id {id}");
             changed.notes_mut().reason = Detail::new(&why).ok();
-            self.question_payment(invoice, entry);
+            self.question_payment(invoice, entry, Doubt::SharedId);
         }
         invoice.status_reply()
     }

@@ -100,7 +100,7 @@ impl Ledger {
         record.currency = payment.currency;
         record.at = at;
         let is_of_other = invoice.has_former_payer(Some(number));
-        let doubt = doubt.or(is_of_other.then_some(Doubt::AttemptNotOpen));
+        let doubt = doubt.or(is_of_other.then_some(self.stored_doubt(Doubt::FormerPayer)));
         let before = invoice.attempt(number).map(|attempt| attempt.state);
         let may_repeat_news = self.has(Addition::OwnPayments)
             && payment.id.is_none()
@@ -114,12 +114,21 @@ impl Ledger {
                 None
             }
             // Its only holder has said that it has not charged.
-            Some(AttemptState::Declined) => invoice.payment_of_attempt(number).cloned(),
-            Some(_) if may_repeat_news => invoice.unnamed_payment_of(Some(number)),
+            Some(AttemptState::Declined) => invoice
+                .payment_of_attempt(number)
+                .cloned()
+                .zip(Some(Doubt::AttemptNotOpen)),
+            Some(_) if may_repeat_news => invoice
+                .unnamed_payment_of(Some(number))
+                .zip(Some(Doubt::MayHaveOtherId)),
             Some(_) => None,
         };
-        if let Some(payment) = contradicted.or(invoice.payment_contradicted_by(number, &charged)) {
-            self.question_payment(invoice, payment);
+        if invoice.is_second_id_in_question(&charged.reference) {
+            // That question covers any other difference between the two reports.
+        } else if let Some((payment, doubt)) =
+            contradicted.or(invoice.payment_contradicted_by(number, &charged))
+        {
+            self.question_payment(invoice, payment, doubt);
         } else if invoice
             .attempt(number)
             .is_some_and(|own| own.was_permitted_to(keyed.token))
@@ -190,10 +199,25 @@ impl Ledger {
         first
     }
 
-    /// Puts the invoice into REVIEW, until an operator has confirmed or struck this payment.
-    pub(super) fn question_payment(&mut self, invoice: &mut InvoiceHandle, entry: Reference) {
+    /// Returns the doubt as the release in use stores it. Release 7 has one for all causes.
+    pub(super) fn stored_doubt(&self, doubt: Doubt) -> Doubt {
+        if self.has(Addition::LaterNews) {
+            doubt
+        } else {
+            Doubt::AttemptNotOpen
+        }
+    }
+
+    /// Puts the invoice into REVIEW until an operator has answered about this entry, unless the
+    /// ledger asks about it already.
+    pub(super) fn question_payment(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        entry: Reference,
+        doubt: Doubt,
+    ) {
         if invoice.account().question_about(&entry).is_none() {
-            let doubt = Doubt::AttemptNotOpen;
+            let doubt = self.stored_doubt(doubt);
             self.change_money(
                 invoice,
                 MoneyChangeCause::Contradiction,
@@ -246,7 +270,9 @@ impl Invoice {
             let entry = self.entry_of(report.payment);
             report.source == Source::Holder && self.account().book.is_void(&entry)
         };
-        self.tracked(report.payment).is_some() || (is_lost && !is_against_strike())
+        self.tracked(report.payment).is_some()
+            || (is_lost && !is_against_strike())
+            || self.is_second_id_in_question(report.payment)
     }
 
     /// Returns the entry of the attempt's payment, if no report has named the provider's id.
@@ -284,16 +310,17 @@ impl Invoice {
         })
     }
 
-    /// Returns the derived id of the payment that a later report has named by this id of the
-    /// provider.
+    /// Returns the entry of the payment that has this further id: a later report has named a payment
+    /// with a derived id, or a person has joined two ids.
     pub(super) fn recorded_id_of(&self, named: &Reference) -> Option<&Reference> {
         let mut aliases = self
             .slot
             .attempts()
             .iter()
             .filter_map(|attempt| attempt.own()?.alias.as_ref());
-        let alias = aliases.find(|alias| alias.provider_id == *named)?;
-        Some(&alias.recorded_id)
+        let alias = aliases.find(|alias| alias.provider_id == *named);
+        let recorded = alias.map(|alias| &alias.recorded_id);
+        self.joined_to(recorded.unwrap_or(named)).or(recorded)
     }
 
     /// Ends the own attempt whose only payment is about to be struck, also if that payment has
@@ -347,13 +374,24 @@ impl Invoice {
             && self.payment_of_attempt(number).is_some()
     }
 
+    /// Whether this is an own attempt whose payment a bank has returned.
+    pub(super) fn has_returned_payment(&self, number: AttemptNumber) -> bool {
+        let attempt = self
+            .attempt(number)
+            .filter(|attempt| attempt.own().is_some());
+        matches!(
+            attempt.and_then(|attempt| attempt.proof.as_ref()),
+            Some(Proof::Struck { reference, .. }) if self.is_returned(reference)
+        )
+    }
+
     /// Returns the recorded payment that this report of attempt `number` does not fit: the payment
     /// has another sum, or belongs to another attempt although this one has ended without a charge.
     fn payment_contradicted_by(
         &self,
         number: AttemptNumber,
         report: &Charged,
-    ) -> Option<Reference> {
+    ) -> Option<(Reference, Doubt)> {
         let named = self
             .recorded_id_of(&report.reference)
             .unwrap_or(&report.reference);
@@ -374,7 +412,10 @@ impl Invoice {
                 AttemptState::Declined | AttemptState::Cancelled
             )
         });
-        (is_other_sum || is_other_attempt).then(|| recorded.reference.clone())
+        let doubt = is_other_sum
+            .then_some(Doubt::OtherReportedSum)
+            .or(is_other_attempt.then_some(Doubt::AttemptNotOpen))?;
+        Some((recorded.reference.clone(), doubt))
     }
 }
 

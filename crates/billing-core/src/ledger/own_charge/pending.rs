@@ -7,6 +7,7 @@ use crate::audit::AuditEvent;
 use crate::collection::{Unpaid, UnpaidCause};
 use crate::command::{Finality, OwnRetry, PaymentFailure};
 use crate::ids::{Detail, FencingToken, Reference};
+use crate::journal::Doubt;
 use crate::ledger::Ledger;
 use crate::ledger::attempt::settle::{NextAttempt, keep_wait, record_decline};
 use crate::ledger::legacy::Addition;
@@ -130,7 +131,7 @@ impl Ledger {
         }
         let entry = invoice.entry_of(id);
         if invoice.holds(&entry) && rule!(FailureOfPaidIsQuestion) {
-            self.question_payment(invoice, entry);
+            self.question_payment(invoice, entry, Doubt::AlsoFailed);
         }
         Ok(())
     }
@@ -155,6 +156,7 @@ impl Ledger {
         } else {
             payment.dated = payment.dated.max(report.at);
         }
+        self.keep_final_failure(invoice, report, failure);
         let of_attempt = report
             .attempt
             .filter(|_| is_first)
@@ -167,9 +169,45 @@ impl Ledger {
         if let Some(entry) = entry.or(of_attempt)
             && rule!(FailureOfPaidIsQuestion)
         {
-            self.question_payment(invoice, entry);
+            self.question_payment(invoice, entry, Doubt::AlsoFailed);
         }
         Ok(())
+    }
+
+    /// Lets a failure that forbids further attempts hold for the unresolved attempt, although it does
+    /// not end that attempt. When the attempt ends, that is a final decline.
+    pub(super) fn keep_final_failure(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        report: Report<'_>,
+        failure: &PaymentFailure,
+    ) {
+        let is_final = failure.retry == OwnRetry::Never && rule!(NeverIsKept);
+        let attempt = invoice.unresolved_attempt();
+        let is_kept = attempt.is_some_and(|open| open.extension.wait_after_decline == Some(None));
+        if !self.has(Addition::LaterNews)
+            || !is_final
+            || is_kept
+            || !invoice.is_unresolved(report.attempt)
+        {
+            return;
+        }
+        // A holder that still runs must be able to end the attempt with its own decline.
+        if !invoice.is_leased() {
+            let decline = Decline {
+                code: failure.code.clone(),
+                retryable: false,
+            };
+            record_decline(invoice, FencingToken::NONE, Finality::None, Some(decline));
+        }
+        let extension = invoice.attempt_extension();
+        keep_wait(extension.wait_after_decline, None);
+        *extension.cause = Some(UnpaidCause::Declined);
+        let next = NextAttempt {
+            retry_in: None,
+            counted: true,
+        };
+        self.note_failure(invoice, report.payment, failure, next, false);
     }
 
     /// Makes the failure of a pending payment the decline of the unresolved attempt, and ends the
@@ -239,7 +277,13 @@ impl Ledger {
         next: NextAttempt,
         proven: bool,
     ) {
-        let reason = Detail::new(&format!("the pending payment {payment} has failed")).ok();
+        // Before release 8, only the failure of a pending payment came here.
+        let which = if self.has(Addition::LaterNews) {
+            "the"
+        } else {
+            "the pending"
+        };
+        let reason = Detail::new(&format!("{which} payment {payment} has failed")).ok();
         let number = invoice.attempt_of(payment);
         let changed = invoice.change();
         changed.notes_mut().reason = reason.clone();

@@ -104,6 +104,7 @@ impl Invoice {
             .filter(|attempt| attempt.extension.began_at.is_some())
             .filter_map(|attempt| attempt.own()?.alias.as_ref())
             .map(|alias| &alias.provider_id)
+            .chain(self.joined_payments().into_iter().map(|(second, _)| second))
     }
 
     /// Returns the payments that count and have an id of the provider. Transfers and the shares of a

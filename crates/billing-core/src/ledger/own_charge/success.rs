@@ -1,10 +1,10 @@
-//! Records the money of news and look-ups: a payment that has succeeded, a return and a refund.
+//! Records that an own payment has succeeded, as news, a look-up or a person reports it.
 
 use billing_leases::Attempt;
 
 use super::tracked::{Order, Report, Source, repeated_id, succeeded};
 use crate::audit::AuditEvent;
-use crate::command::{Charged, MoneyBack, OwnPayment, RecordEntry};
+use crate::command::{Charged, OwnPayment, RecordEntry};
 use crate::currency::Currency;
 use crate::entry::EntryKind;
 use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
@@ -12,29 +12,36 @@ use crate::journal::Doubt;
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
 use crate::ledger::legacy::Addition;
+use crate::ledger::money::account::Question;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::{Invoice, Phase};
+use crate::ledger::record::state::Invoice;
 use crate::rejection::{Rejection, invalid};
 use crate::rule;
 
 impl Ledger {
-    /// Records the first success of a payment. `is_doubted`: news has said that it has failed.
+    /// Records the first success of a payment. `doubt`: what its earlier news contradicts.
     pub(super) fn record_success(
         &mut self,
         invoice: &mut InvoiceHandle,
         report: Report<'_>,
         amount: Option<AmountMinor>,
         currency: Option<Currency>,
-        is_doubted: bool,
+        doubt: Option<Doubt>,
     ) -> Result<(), Rejection> {
         let id = report.payment;
         let is_pending = invoice.is_pending(id);
-        let is_doubted =
-            is_doubted || report.is_foreign || invoice.has_former_payer(report.attempt);
-        let doubt = is_doubted.then_some(Doubt::AttemptNotOpen);
+        let has_former_payer = invoice.has_former_payer(report.attempt);
+        let doubt = doubt
+            .or(report.is_foreign.then_some(Doubt::ForeignReference))
+            .or(has_former_payer.then_some(Doubt::FormerPayer))
+            .map(|doubt| self.stored_doubt(doubt));
         // A payment that was pending after the end of its attempt contradicts nothing.
-        let has_outlived = is_pending && !invoice.is_unresolved(report.attempt);
+        let is_second = |number| self.asks_about_second_id(invoice, number);
+        let has_outlived = is_pending
+            && !invoice.is_unresolved(report.attempt)
+            && !(report.attempt.is_some_and(is_second)
+                && invoice.unnamed_payment_of(report.attempt).is_none());
         if let Some(number) = report.attempt.filter(|_| !has_outlived) {
             let payment = OwnPayment {
                 id: Some(id.clone()),
@@ -57,13 +64,19 @@ impl Ledger {
                 let is_overpaid = implied.is_some() && invoice.balance().due == 0;
                 doubt.or(guess.filter(|_| !is_overpaid))
             };
-            self.record_doubted_money_in(invoice, self.posting(&record), None, doubt)?;
+            let mut posting = self.posting(&record);
+            // The payment is from before billingd, and must not count in the month of its refund.
+            let is_old = report.is_implied && !invoice.has_had_own_attempt();
+            posting
+                .date
+                .take_if(|_| is_old && self.has(Addition::LaterNews));
+            self.record_doubted_money_in(invoice, posting, None, doubt)?;
             // This payment may be the one that the attempt's holder has reported without an id, so
             // that 80 would count as 160.
             if self.has(Addition::UnnamedPayments)
                 && let Some(unnamed) = invoice.unnamed_payment_of(report.attempt)
             {
-                self.question_payment(invoice, unnamed);
+                self.question_payment(invoice, unnamed, Doubt::MayHaveOtherId);
             }
         }
         invoice.change().end_pending(id, report.at);
@@ -104,7 +117,7 @@ impl Ledger {
             }
         }
         if is_first_entry && invoice.has_other_sum(&charged.reference, charged) {
-            self.question_payment(invoice, charged.reference.clone());
+            self.question_payment(invoice, charged.reference.clone(), Doubt::OtherReportedSum);
         }
         Ok(())
     }
@@ -170,68 +183,12 @@ impl Ledger {
         record.amount = amount;
         record.currency = currency;
         record.at = report.at;
-        let doubt = (!is_sure).then_some(Doubt::AttemptNotOpen);
+        let doubt = (!is_sure).then_some(self.stored_doubt(Doubt::SucceededAgain));
         self.record_doubted_money_in(invoice, self.posting(&record), keyed, doubt)?;
         let changed = invoice.change();
         changed.track(id)?.repeats = repeats;
         if is_sure {
             changed.end_pending(id, report.at);
-        }
-        Ok(())
-    }
-
-    /// Records a return or a refund. It proves that its payment has succeeded, so it may come first.
-    /// `kind` builds its kind from the id of the payment's entry.
-    pub(super) fn record_money_back(
-        &mut self,
-        invoice: &mut InvoiceHandle,
-        report: Report<'_>,
-        back: &MoneyBack,
-        kind: fn(Reference) -> EntryKind,
-    ) -> Result<(), Rejection> {
-        let id = report.payment;
-        if invoice.has_money_back(id, back, kind)? {
-            return Ok(());
-        }
-        // The date of a payment that has lost money already is that of its other return.
-        let is_overtaken = invoice.order_of(&report) == Order::Earlier
-            && (invoice.is_pending(id) || invoice.loss_of(id).is_none());
-        let is_return = matches!(kind(id.clone()), EntryKind::Dispute { .. });
-        let account = invoice.account();
-        let mut entry = invoice.entry_to_take_from(id, back.amount, is_return);
-        let line = account.book.line(&entry);
-        let is_struck = line.is_some_and(|line| line.void.is_some());
-        let is_all_lost = !is_struck && line.is_some_and(|line| line.is_all_lost());
-        // A further return of a payment that is all lost belongs to a second presentation.
-        let brings_success = line.is_none() || (is_return && is_all_lost);
-        if brings_success {
-            self.record_status(invoice, report, &succeeded(None, None))?;
-            entry = invoice.entry_of(id);
-        }
-        if is_return && !is_struck {
-            let ends_pending = brings_success && invoice.holds(&entry);
-            let changed = invoice.change();
-            let payment = changed.track(id)?;
-            payment.attempt = report.attempt;
-            payment.date_new_status(report.at);
-            if is_overtaken {
-                payment.assume_pending(self.scalars.now, self.wall_earliest());
-            } else if ends_pending {
-                payment.pending = None;
-            }
-            if rule!(ReturnWaitsForRetry) {
-                changed.extension.awaits_retry = Some(());
-            }
-        }
-        let mut record = RecordEntry::new(&invoice.id, &back.id, kind(entry.clone()));
-        record.amount = Some(back.amount);
-        record.at = report.at;
-        self.record_return(invoice, &record, false)?;
-        // The provider may have two ids for one payment, whose money is then gone.
-        if line.is_none()
-            && let Some(other) = invoice.own_payment_beside(&entry)
-        {
-            self.question_payment(invoice, other);
         }
         Ok(())
     }
@@ -242,14 +199,6 @@ impl Ledger {
             && invoice.has_own_charges()
             && invoice.is_own_excess_unsure()
             && rule!(NoRefundOfPaymentInQuestion)
-    }
-
-    /// Makes an open invoice FAILED if a bank has returned money since its last retry. The balance
-    /// does that only for an invoice that was closed at the time of the return.
-    pub(crate) fn stop_after_return(&mut self, invoice: &mut InvoiceHandle) {
-        if invoice.extension.awaits_retry.is_some() && invoice.phase == Phase::Ready {
-            self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
-        }
     }
 
     /// Applies an operator's "charged" to what only own charges have: a payment that is pending,
@@ -264,6 +213,19 @@ impl Ledger {
             return Ok(false);
         }
         let entry = &charged.reference;
+        let is_second_id = invoice.is_second_id_in_question(entry);
+        if !is_second_id
+            && invoice.has_charge(entry)
+            && invoice
+                .account()
+                .asked(Question::MoneyBack)
+                .next()
+                .is_some()
+        {
+            // After a won dispute, this word would record the payment a second time.
+            let bound = "that of an invoice without a question about a return or a refund: answer that first";
+            return Err(invalid("invoice_id", bound));
+        }
         if invoice.holds(entry) {
             invoice.accept_version();
         }
@@ -333,69 +295,9 @@ impl Invoice {
         (newest, is_guess)
     }
 
-    /// Returns the entry of the payment from which a return or a refund takes `amount`: the newest one
-    /// that has so much left, or else the one with the most. A payment that was recorded again has
-    /// several, and an operator may have struck the newest.
-    fn entry_to_take_from(
-        &self,
-        id: &Reference,
-        amount: AmountMinor,
-        is_return: bool,
-    ) -> Reference {
-        let account = self.account();
-        let taken = |entry: &Reference| {
-            let line = account.book.line(entry).filter(|line| line.counts);
-            let left = line.map_or(0, |line| {
-                let gone = if is_return { line.lost } else { line.refunded };
-                line.amount.saturating_sub(gone)
-            });
-            left.min(amount.get())
-        };
-        // Of equal entries, this returns the last.
-        let best = self.entries_of(id).max_by_key(taken);
-        best.unwrap_or_else(|| id.clone())
-    }
-
-    /// Returns a payment that an own attempt has made, other than this entry.
-    fn own_payment_beside(&self, entry: &Reference) -> Option<Reference> {
-        self.slot
-            .attempts()
-            .iter()
-            .filter(|attempt| attempt.own().is_some())
-            .filter_map(|attempt| self.payment_of_attempt(attempt.number))
-            .find(|payment| *payment != entry)
-            .cloned()
-    }
-
-    /// Whether the journal has this return or refund of the payment. Refuses the id of any other
-    /// entry, and another amount than the recorded one.
-    fn has_money_back(
-        &self,
-        payment: &Reference,
-        back: &MoneyBack,
-        kind: fn(Reference) -> EntryKind,
-    ) -> Result<bool, Rejection> {
-        let account = self.account();
-        let Some(known) = account.book.line(&back.id) else {
-            return Ok(false);
-        };
-        let of = known
-            .kind()
-            .payment()
-            .and_then(|entry| account.book.line(entry));
-        let is_same = |entry: &Reference| {
-            *known.kind() == kind(entry.clone())
-                && (entry == payment || self.provider_id_of(entry) == payment)
-        };
-        let Some(of) = of.filter(|of| is_same(of.id())) else {
-            let bound = format!("new: it names another {}", known.kind().word());
-            return Err(invalid("id", bound));
-        };
-        let recorded = known.posting.amount.map_or(0, AmountMinor::get);
-        if back.amount.get().min(of.amount) != recorded {
-            let bound = format!("{recorded}, as recorded for {}", back.id);
-            return Err(invalid("amount_minor", bound));
-        }
-        Ok(true)
+    /// Whether a Begin has ever got a permission for the invoice.
+    fn has_had_own_attempt(&self) -> bool {
+        let mut attempts = self.slot.attempts().iter();
+        attempts.any(|attempt| attempt.own().is_some())
     }
 }

@@ -10,7 +10,7 @@ use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, Reference, WallTime};
 use crate::ledger::money::account::Question;
 use crate::ledger::record::state::Invoice;
 use crate::limits::TRACKED_PAYMENTS_MAX;
-use crate::own_payment::{Pending, TrackedPayment};
+use crate::own_payment::{Pending, TimeRange, TrackedPayment};
 use crate::rejection::{Bound, Rejection, invalid};
 use crate::rule;
 
@@ -23,8 +23,12 @@ pub(super) struct Report<'a> {
     pub source: Source,
     /// The provider's date of the status.
     pub at: Option<WallTime>,
+    /// Set if the provider shows only the day of `at`.
+    pub day: Option<TimeRange>,
     /// It has a reference that no attempt of the invoice can have.
     pub is_foreign: bool,
+    /// It is about a return or a refund, and only proves that the payment has succeeded before.
+    pub is_implied: bool,
 }
 
 /// Who has seen the status of a payment.
@@ -56,8 +60,16 @@ impl<'a> Report<'a> {
             attempt,
             source,
             at: None,
+            day: None,
             is_foreign: false,
+            is_implied: false,
         }
+    }
+
+    /// Returns when the payment can have got the status.
+    pub fn time_range(&self) -> TimeRange {
+        let exact = self.at.map(|at| self.day.unwrap_or(TimeRange::at(at)));
+        exact.unwrap_or(TimeRange::UNKNOWN)
     }
 }
 
@@ -178,7 +190,7 @@ impl Invoice {
     }
 
     /// Returns the provider's id of the payment that has this journal entry.
-    pub(super) fn provider_id_of<'a>(&'a self, entry: &'a Reference) -> &'a Reference {
+    pub(crate) fn provider_id_of<'a>(&'a self, entry: &'a Reference) -> &'a Reference {
         let mut attempts = self.slot.attempts().iter().filter_map(Attempt::own);
         let named = attempts.find_map(|own| own.provider_id_of(entry));
         named.unwrap_or_else(|| self.repeated_payment(entry))
@@ -195,7 +207,9 @@ impl Invoice {
 
     /// Whether an excess of own payments may not exist, so an operator must not refund it yet.
     pub(crate) fn is_own_excess_unsure(&self) -> bool {
-        self.may_count_payment_twice() || self.may_have_guessed_amount()
+        self.may_count_payment_twice()
+            || self.may_have_guessed_amount()
+            || !self.unrecorded_news().is_empty()
     }
 
     /// Whether an operator must still confirm the amount of a payment that belongs to no attempt.
@@ -245,7 +259,13 @@ impl Invoice {
                 Some(VoidReason::Struck) => line.amount,
                 // The provider's word lets an undone transfer count again: see `repeat_money_in`.
                 Some(VoidReason::Undone) if *line.kind() == EntryKind::Payment => line.amount,
-                Some(VoidReason::Undone | VoidReason::Reversed | VoidReason::OtherCustomer) => 0,
+                Some(
+                    VoidReason::Undone
+                    | VoidReason::Reversed
+                    | VoidReason::OtherCustomer
+                    | VoidReason::SecondId
+                    | VoidReason::SamePayment,
+                ) => 0,
                 None => line.lost,
             };
             whole.get_or_insert(line.amount);

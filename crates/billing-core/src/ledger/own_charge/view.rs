@@ -3,6 +3,7 @@
 use billing_leases::Attempt;
 
 use crate::ids::Reference;
+use crate::journal::Doubt;
 use crate::ledger::Ledger;
 use crate::ledger::record::state::Invoice;
 use crate::own_charge::{
@@ -44,6 +45,12 @@ impl Ledger {
         view.lost = self.lost_views(invoice);
         view.doubted = invoice.doubted_views();
         view.next_debt = invoice.next_debt().cloned();
+        view.questions = invoice.question_views();
+        let joined = invoice.joined_payments().into_iter();
+        view.joined = joined
+            .map(|(second, kept)| (second.clone(), kept.clone()))
+            .collect();
+        view.unrecorded = invoice.unrecorded_news();
         Some(view)
     }
 
@@ -99,6 +106,19 @@ impl Ledger {
 }
 
 impl Invoice {
+    /// Returns each entry that is in question for a doubt.
+    fn question_views(&self) -> Vec<(Reference, Doubt)> {
+        if self.is_settled() {
+            return Vec::new();
+        }
+        let account = self.account();
+        let with_doubt = |(entry, _): &(Reference, _)| {
+            let (doubt, _) = account.book.line(entry)?.doubt?;
+            Some((entry.clone(), doubt))
+        };
+        account.questions.iter().filter_map(with_doubt).collect()
+    }
+
     fn doubted_views(&self) -> Vec<DoubtedPaymentView> {
         self.tracked_payments()
             .iter()

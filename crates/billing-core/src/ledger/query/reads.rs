@@ -415,7 +415,14 @@ impl Ledger {
     pub fn counts(&self) -> [(InvoiceStatus, u64); InvoiceStatus::ALL.len()] {
         let archived = &self.archive.totals.counts;
         InvoiceStatus::ALL.map(|status| {
-            let count = self.index.count(status) + archived[status as usize];
+            // An archived record with another status only keeps early news.
+            let is_settled = matches!(status, InvoiceStatus::Paid | InvoiceStatus::Cancelled);
+            let archived = if is_settled {
+                archived[status as usize]
+            } else {
+                0
+            };
+            let count = self.index.count(status) + archived;
             (status, count)
         })
     }

@@ -258,7 +258,12 @@ impl Invoice {
         // A version and all retry ids together are smaller than an attempt.
         let changes = self.extension.version.is_some() || self.extension.retry_ids.is_some();
         let payments = self.tracked_payments().len() / PAYMENTS_PER_ATTEMPT;
-        let own = continued + running + payments + usize::from(changes);
+        let extension = &self.extension;
+        let dates = extension.return_dates.as_ref().map_or(0, Vec::len) / PAYMENTS_PER_ATTEMPT;
+        let unrecorded = extension.unrecorded_news.as_ref().map_or(0, Vec::len);
+        // Early news can have a long reference and long evidence.
+        let news = 2 * extension.early_news.as_ref().map_or(0, Vec::len) + unrecorded + dates;
+        let own = continued + running + payments + news + usize::from(changes);
         self.slot.attempts().len() + own + declines + facts / FACTS_PER_ATTEMPT <= ARCHIVED_ATTEMPTS_MAX
             && facts <= ARCHIVED_FACTS_MAX
             && entries + counted + raised + listed + payers + kept <= ARCHIVED_ATTEMPTS_MAX
@@ -317,11 +322,15 @@ impl Invoice {
         let status = self.status();
         let mut entries = IndexEntries {
             status: Some(status).filter(|_| !self.is_hidden()),
-            lasting: !self.is_lease_only() || self.slot.number_last() > 0,
+            lasting: !self.is_lease_only() || self.has_memory(),
             closing: self.object_to_close().is_some(),
             ..IndexEntries::default()
         };
         match status {
+            // Most such invoices are never asked for, so they must not fill the memory.
+            InvoiceStatus::Pending if self.extension.early_news.is_some() && self.is_hidden() => {
+                entries.settled = self.fits_archive().then_some(self.slot.token_last());
+            }
             InvoiceStatus::Pending => {
                 if self.chargeable_from() > now {
                     entries.deadline = Some(self.chargeable_from());

@@ -378,16 +378,21 @@ impl Invoice {
             && self.extension.awaited.is_none()
     }
 
-    /// Whether the record can be removed: it has no debt, money, lease or waiter, and never had an
-    /// attempt.
+    /// Whether the record can be removed: it has no debt, money, news, lease or waiter, and never had
+    /// an attempt.
     pub(crate) fn is_unneeded(&self) -> bool {
-        self.is_vacant() && self.slot.number_last() == 0
+        self.is_vacant() && !self.has_memory()
     }
 
-    /// Whether the record only keeps the attempt number of a removed debt: see `take_debt_back`. No
-    /// read shows such a record.
+    /// Whether the record only keeps early news, or the attempt number of a removed debt: see
+    /// `take_debt_back`. No list or count shows such a record.
     pub(crate) fn is_hidden(&self) -> bool {
-        self.slot.number_last() > 0 && self.is_vacant()
+        self.has_memory() && self.is_vacant()
+    }
+
+    /// Whether the record has something that a later debt with its id must know.
+    pub(super) fn has_memory(&self) -> bool {
+        self.slot.number_last() > 0 || self.extension.early_news.is_some()
     }
 
     fn is_vacant(&self) -> bool {

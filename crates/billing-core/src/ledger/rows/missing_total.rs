@@ -59,6 +59,9 @@ fn is_plain(journal: &[Fact], account: &Account) -> bool {
         | FactKind::RowReturned
         | FactKind::DisputeOpened(_)
         | FactKind::Inquiry { .. }
+        | FactKind::SamePayment { .. }
+        | FactKind::Answered { .. }
+        | FactKind::Dated { .. }
         | FactKind::Chargeback(_)
         | FactKind::Debit { .. }
         | FactKind::Claimed { .. }

@@ -14,7 +14,8 @@ impl Play {
     /// `accepts due of 50 on inv-7`, `accepts total 80 other 30 on inv-7`, and
     /// `decides refund on inv-7`. The other decisions are
     /// `archived` and `move to inv-8`. Also reads `accepts failures on inv-7`, `defers until 5d on
-    /// inv-7`, and `defers nothing on inv-7`.
+    /// inv-7`, and `defers nothing on inv-7`. `judges ch_1 on inv-7 is pi_1` joins two ids, and the
+    /// other answers are `standing`, `reversed` and `checked`.
     pub(super) fn action(&self, words: &[&str]) -> Action {
         let id = after(words, "on").expect("on inv-7");
         let invoice = invoice(id);
@@ -35,6 +36,16 @@ impl Play {
                 date: dated(words).map(|at| EntryDate { at, day: None }),
                 reason: None,
             }),
+            "judges" => Action::AnswerEntry {
+                invoice,
+                entry: Reference::new(words[1]).unwrap(),
+                answer: match after(words, "is").unwrap() {
+                    "standing" => EntryAnswer::Stands,
+                    "reversed" => EntryAnswer::Reversed,
+                    "checked" => EntryAnswer::NewsChecked,
+                    other => EntryAnswer::SameAs(Reference::new(other).unwrap()),
+                },
+            },
             "explains" => Action::ExplainRefund {
                 invoice,
                 refund: Reference::new(words[1]).unwrap(),

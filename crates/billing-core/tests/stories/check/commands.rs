@@ -37,7 +37,7 @@ impl Play {
             only_waiting: line.ends_with("if it waits"),
         };
         let command = match rest.first().copied().unwrap_or(who) {
-            "undoes" | "amends" | "explains" | "accepts" | "decides" | "defers" => {
+            "undoes" | "amends" | "explains" | "accepts" | "decides" | "defers" | "judges" => {
                 actions::act(self.action(rest), rest)
             }
             "reads" => self.reading(rest),

@@ -40,6 +40,24 @@ impl Play {
         })
     }
 
+    /// Returns the entries in question, each with its cause.
+    pub fn questions(&self, id: &str) -> String {
+        let collection = self.view(id).and_then(|view| view.collection);
+        let own = collection
+            .and_then(|collection| collection.own_charge)
+            .unwrap();
+        let words = own
+            .questions
+            .iter()
+            .map(|(entry, doubt)| format!("{entry} {doubt:?}"));
+        let words: Vec<String> = words.collect();
+        if words.is_empty() {
+            "none".into()
+        } else {
+            words.join(", ")
+        }
+    }
+
     pub fn has_ticket(&self, who: &str) -> bool {
         self.tickets.contains_key(who)
     }
@@ -67,8 +85,8 @@ fn ticket_of(state: &OwnChargeState) -> Option<LookUpTicket> {
 }
 
 /// Reads `tells inv-7 pay_1` with `succeeded of 80`, `pending expected 3d`, `failed wait 1h`,
-/// `returned rt_1 of 80` or `refunded re_1 of 80`. The endings are `ref 1` for the reference of
-/// attempt 1, `key 1`, `dated 5s` and `checked`.
+/// `returned rt_1 of 80`, `refunded re_1 of 80` or `reversed rt_1`. The endings are `ref 1` for the
+/// reference of attempt 1, `key 1`, `dated 5s`, `day 2d` for the day that begins then, and `checked`.
 pub(super) fn news(words: &[&str]) -> Command {
     let back = || MoneyBack {
         id: Reference::new(words[4]).unwrap(),
@@ -85,20 +103,31 @@ pub(super) fn news(words: &[&str]) -> Command {
         "failed" => PaymentStatus::Failed(failure(words)),
         "returned" => PaymentStatus::Returned(back()),
         "refunded" => PaymentStatus::Refunded(back()),
+        "reversed" => PaymentStatus::Reversed(Reference::new(words[4]).unwrap()),
         other => panic!("unknown news: {other}"),
     };
     let key_of = |word| after(words, word).map(|n| key(&format!("{}/{n}", words[1]), "L"));
     let reference = key_of("ref").map(|key| key.reference());
     let reference = reference.or(key_of("key").map(|key| key.to_string()));
-    Command::ReportPayment(Box::new(ReportPayment {
+    let day = after(words, "day").map(wall).map(|first| TimeRange {
+        first,
+        last: first.plus(limits::DAY_MS - 1),
+    });
+    let news = ReportPayment {
         invoice: invoice(words[1]),
         payment: Reference::new(words[2]).unwrap(),
         reference: reference.map(|text| Detail::new(&text).unwrap()),
-        at: after(words, "dated").map(wall),
+        at: after(words, "dated")
+            .map(wall)
+            .or(day.map(TimeRange::middle)),
         is_checked: words.contains(&"checked"),
         evidence: None,
         status,
-    }))
+    };
+    match day {
+        Some(day) => Command::ReportPaymentOfDay(Box::new(ReportPaymentOfDay { news, day })),
+        None => Command::ReportPayment(Box::new(news)),
+    }
 }
 
 /// Reads `exports inv-7/1 from 0s to 9d`, and the ending `stopped`.

@@ -84,15 +84,17 @@ impl Play {
         format!("[{}]", each.join("; "))
     }
 
-    /// The sum of each day's movements of an invoice in memory. The story begins on day 0.
-    pub(super) fn movements(&self, id: &str) -> String {
+    /// The sum of each day's dated movements of an invoice in memory. The story begins on day 0.
+    pub fn movements(&self, id: &str) -> String {
         const DAY_MS: u64 = 86_400_000;
         let listed = self
             .ledger
             .movements_of(&MovementFilter::default(), &invoice(id));
         let mut days = BTreeMap::<u64, i64>::new();
         for movement in listed.expect("an invoice with money").movements {
-            let at = movement.date.expect("a date").at;
+            let Some(EntryDate { at, .. }) = movement.date else {
+                continue;
+            };
             *days.entry((at.0 - WALL_START_MS) / DAY_MS).or_default() += movement.amount;
         }
         let each: Vec<String> = days

@@ -1,0 +1,98 @@
+//! Gives an entry the provider's date in place of one that the ledger has only assumed, so that its
+//! money counts in the right month.
+
+use super::tracked::Report;
+use crate::command::{Resolution, ResolveCharge};
+use crate::ids::Reference;
+use crate::journal::{EntryDate, FactKind};
+use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
+use crate::ledger::money::account::Account;
+use crate::ledger::money::book::Line;
+use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::Invoice;
+use crate::own_payment::TimeRange;
+use crate::rejection::Rejection;
+use crate::reply::Reply;
+
+/// In every time zone, a day begins with a quarter of an hour in UTC.
+const QUARTER_HOUR_MS: u64 = 900_000;
+
+impl Ledger {
+    /// Resolves a charge with the date that a person has found for its payment.
+    pub(crate) fn resolve_on(
+        &mut self,
+        resolve: &ResolveCharge,
+        date: EntryDate,
+    ) -> Result<Reply, Rejection> {
+        self.context.act.at = Some(date.at);
+        self.context.act.day = date.day;
+        let reply = self.resolve(resolve)?;
+        let Resolution::Charged(charged) = &resolve.verdict else {
+            return Ok(reply);
+        };
+        self.on_record(&resolve.invoice, &(), |ledger, invoice, ()| {
+            let entry = invoice.entry_of(&charged.reference);
+            ledger.replace_date(invoice, &entry, date, TimeRange::at(date.at));
+            invoice.status_reply()
+        })
+    }
+
+    /// Gives the entry the date of this news, if that has one and the entry's own is assumed.
+    pub(super) fn replace_assumed_date(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        entry: &Reference,
+        report: &Report<'_>,
+    ) {
+        if let Some(at) = report.at.filter(|_| self.has(Addition::LaterNews)) {
+            let date = EntryDate { at, day: None };
+            self.replace_date(invoice, entry, date, report.time_range());
+        }
+    }
+
+    /// Keeps an assumed date that is on the same day in every time zone. Most payments get a webhook
+    /// a second after their report, and need no further fact for it.
+    fn replace_date(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        entry: &Reference,
+        date: EntryDate,
+        range: TimeRange,
+    ) {
+        let account = invoice.account();
+        let Some(line) = account.book.line(entry) else {
+            return;
+        };
+        let quarters = range.first.0 / QUARTER_HOUR_MS..=range.last.0 / QUARTER_HOUR_MS;
+        let is_near = line
+            .at()
+            .is_some_and(|at| quarters.contains(&(at.0 / QUARTER_HOUR_MS)));
+        if !is_near && invoice.has_assumed_date(&account, line) && invoice.check_room().is_ok() {
+            self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+                let entry = entry.clone();
+                ledger.append_fact(invoice, FactKind::Dated { entry, date });
+            });
+        }
+    }
+}
+
+impl Invoice {
+    /// Whether the entry has no date of its own. It then has none, the time of its report, or the
+    /// date of the return or the refund that has named it first.
+    pub(super) fn has_assumed_date(&self, account: &Account, line: &Line) -> bool {
+        let Some(date) = line.posting.date else {
+            return true;
+        };
+        let journal = self.journal();
+        let recorded_at = journal[line.position].recorded_at;
+        let is_implied_by = |back: &Line| {
+            back.kind().payment() == Some(line.id())
+                && back.at() == Some(date.at)
+                && journal[back.position].recorded_at == recorded_at
+        };
+        date.day.is_none()
+            && (recorded_at == Some(date.at) || account.book.lines.iter().any(is_implied_by))
+    }
+}

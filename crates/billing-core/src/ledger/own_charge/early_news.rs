@@ -1,0 +1,73 @@
+//! Keeps the news that comes before its invoice, and records it when the debt is stated.
+//!
+//! Such news is about a payment at the checkout, or about an invoice from before billingd. Most of
+//! these invoices are never asked for, so their record is hidden and moves to the archive. It draws
+//! no conclusion until then, because it knows neither the total nor the currency.
+
+use crate::command::ReportPayment;
+use crate::debt::{Awaited, Owner};
+use crate::ids::AttemptNumber;
+use crate::ledger::Ledger;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::Invoice;
+use crate::limits::EARLY_NEWS_MAX;
+use crate::own_payment::{EarlyNews, TimeRange};
+use crate::rejection::{Bound, Rejection};
+use crate::rule;
+
+impl Ledger {
+    /// Keeps the news, unless it is kept already. `lost_attempt` is set if it has the reference of
+    /// this invoice's attempt, which a restore must have lost. The invoice then needs a person.
+    pub(super) fn keep_early_news(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        news: &ReportPayment,
+        day: Option<TimeRange>,
+        lost_attempt: Option<AttemptNumber>,
+    ) -> Result<(), Rejection> {
+        let news = news.clone();
+        let early = EarlyNews { news, day };
+        let kept = invoice.extension.early_news.as_deref().unwrap_or_default();
+        if kept.contains(&early) {
+            return Ok(());
+        }
+        Bound::ChargesPerInvoice.check(kept.len(), EARLY_NEWS_MAX)?;
+        let words = format!(
+            "news about payment {} waits for the invoice",
+            early.news.payment
+        );
+        self.audit_decision(&invoice.id, &words);
+        invoice.give_to_application();
+        let changed = invoice.change();
+        let kept = changed.extension.early_news.get_or_insert_default();
+        kept.reserve_exact(1);
+        kept.push(early);
+        if let Some(number) = lost_attempt {
+            changed.slot.use_up_number(number);
+            changed.await_debt(&Awaited {
+                owner: Some(Owner::Api),
+                ..Awaited::default()
+            });
+        }
+        Ok(())
+    }
+
+    /// Records the kept news in its order of arrival, once the debt is stated.
+    pub(crate) fn record_early_news(&mut self, invoice: &mut InvoiceHandle) {
+        if invoice.extension.early_news.is_none() || invoice.submission.is_none() {
+            return;
+        }
+        let kept = invoice.change().extension.early_news.take();
+        for early in kept.iter().flatten().filter(|_| rule!(EarlyNewsCounts)) {
+            // The limit on early news is below those of an invoice, so none of it is refused.
+            let _ = self.record_news(invoice, &early.news, early.day);
+        }
+    }
+}
+
+impl Invoice {
+    /// Whether early news has named an attempt that this ledger does not have.
+    pub(crate) fn has_news_of_lost_attempt(&self) -> bool {
+        self.extension.early_news.is_some() && self.slot.number_last() > 0
+    }
+}

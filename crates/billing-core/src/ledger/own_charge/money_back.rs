@@ -1,0 +1,283 @@
+//! Records the returns and refunds of own payments. `reversals.rs` decides whether one still counts.
+
+use super::reversals::Direction;
+use super::tracked::{Order, Report, succeeded};
+use crate::audit::AuditEvent;
+use crate::command::{MoneyBack, RecordEntry};
+use crate::entry::EntryKind;
+use crate::ids::{AmountMinor, Reference};
+use crate::journal::{Doubt, FactKind, Origin};
+use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
+use crate::ledger::money::account::Account;
+use crate::ledger::money::book::Line;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::{Invoice, Phase};
+use crate::rejection::{Rejection, invalid};
+use crate::rule;
+
+/// Who has moved money back to the customer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BackKind {
+    /// The bank. The money is owed again.
+    Return,
+    /// The merchant.
+    Refund,
+}
+
+impl BackKind {
+    /// Returns the kind of such an entry for this payment.
+    pub fn of(self, payment: &Reference) -> EntryKind {
+        let payment = payment.clone();
+        match self {
+            Self::Return => EntryKind::Dispute { payment },
+            Self::Refund => EntryKind::Refund { payment },
+        }
+    }
+
+    /// Returns the kind of this entry, or None if it takes no money back.
+    pub(super) fn of_line(line: &Line) -> Option<Self> {
+        match line.kind() {
+            EntryKind::Dispute { .. } => Some(Self::Return),
+            EntryKind::Refund { .. } => Some(Self::Refund),
+            EntryKind::Payment | EntryKind::Transfer | EntryKind::CreditNote => None,
+        }
+    }
+}
+
+impl Ledger {
+    /// Records a return or a refund. Refuses the id of any other entry, and a repeat with another
+    /// amount.
+    pub(super) fn record_money_back(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        report: Report<'_>,
+        back: &MoneyBack,
+        kind: BackKind,
+    ) -> Result<(), Rejection> {
+        if !self.has(Addition::LaterNews) {
+            if invoice.has_money_back(report.payment, back, kind)? {
+                return Ok(());
+            }
+            return self.add_money_back(invoice, report, back, kind);
+        }
+        let account = invoice.account();
+        let known = account.book.line(&back.id);
+        let is_same = |line| invoice.kind_of_money_back(line, report.payment) == Some(kind);
+        if back.id == *report.payment || !known.is_none_or(is_same) {
+            return Err(invalid("id", "new: it names another entry"));
+        }
+        let is_newer = self.note_date_of_return(invoice, &back.id, Direction::Taken, &report)?;
+        match known {
+            Some(line) => self.verify(invoice, &account, line, Some(back.amount)),
+            None => self.add_money_back(invoice, report, back, kind)?,
+        }
+        if is_newer || known.is_none() {
+            self.follow_return_dates(invoice, &back.id, Some(back.amount), report.at)?;
+        }
+        self.replace_assumed_date(invoice, &back.id, &report);
+        if invoice.has_money_back_of(report.payment, back, kind) {
+            Ok(())
+        } else {
+            Err(invalid("amount_minor", "as it is recorded"))
+        }
+    }
+
+    /// Records the entry of a new return or refund. It proves that its payment has succeeded, so it
+    /// may come first.
+    fn add_money_back(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        report: Report<'_>,
+        back: &MoneyBack,
+        kind: BackKind,
+    ) -> Result<(), Rejection> {
+        let id = report.payment;
+        // The date of a payment that has lost money already is that of its other return.
+        let is_overtaken = invoice.order_of(&report) == Order::Earlier
+            && (invoice.is_pending(id) || invoice.loss_of(id).is_none());
+        let is_reversed = invoice.direction_of(&back.id) == Some(Direction::Reversed);
+        let is_return = kind == BackKind::Return;
+        let account = invoice.account();
+        let mut entry = invoice.entry_to_take_from(id, back.amount, is_return);
+        let line = account.book.line(&entry);
+        let is_void = line.is_some_and(|line| line.void.is_some());
+        let is_all_lost = !is_void && line.is_some_and(|line| line.is_all_lost());
+        // A further return of a payment that is all lost belongs to a second presentation, unless it
+        // is the one that a person has typed.
+        let may_be_typed = self.has(Addition::LaterNews)
+            && twins(&account, kind, back.amount).any(|twin| twin.is_typed(&account));
+        let is_presented_again = is_return && is_all_lost && !may_be_typed && !is_reversed;
+        let brings_success = line.is_none() || is_presented_again;
+        if brings_success {
+            self.record_implied_success(invoice, report)?;
+            entry = invoice.entry_of(id);
+        }
+        if is_reversed {
+            self.reverse_money_back(invoice, &back.id, &kind.of(&entry))?;
+        } else if is_return && !is_void && !invoice.is_second_id_in_question(id) {
+            let ends_pending = brings_success && invoice.holds(&entry);
+            let payment = invoice.change().track(id)?;
+            payment.attempt = report.attempt;
+            payment.date_new_status(report.at);
+            if is_overtaken {
+                payment.assume_pending(self.scalars.now, self.wall_earliest());
+            } else if ends_pending {
+                payment.pending = None;
+            }
+            invoice.await_retry();
+        }
+        let mut record = RecordEntry::new(&invoice.id, &back.id, kind.of(&entry));
+        record.amount = Some(back.amount);
+        record.at = report.at;
+        self.record_return(invoice, &record, false)?;
+        // The provider may have two ids for one payment, whose money is then gone.
+        if line.is_none()
+            && !invoice.is_second_id_in_question(id)
+            && let Some(other) = invoice.own_payment_beside(&entry)
+        {
+            self.question_payment(invoice, other, Doubt::MayHaveOtherId);
+        }
+        Ok(())
+    }
+
+    /// Records the payment that news about its return or its refund has named first.
+    pub(super) fn record_implied_success(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        report: Report<'_>,
+    ) -> Result<(), Rejection> {
+        let implied = Report {
+            is_implied: true,
+            ..report
+        };
+        self.record_status(invoice, implied, &succeeded(None, None))
+    }
+
+    /// Raises the questions that follow when this entry of an own invoice is recorded or struck. The
+    /// caller must be inside of [`Ledger::change_money`].
+    ///
+    /// - Money that has gone back under a struck id would otherwise be dropped. That id may be a
+    ///   second one of a payment that counts.
+    /// - A typed return or refund and the provider's news of the same amount may be one.
+    pub(crate) fn doubt_money_back(&mut self, invoice: &mut InvoiceHandle, id: &Reference) {
+        if !self.has(Addition::LaterNews) || !invoice.has_own_charges() {
+            return;
+        }
+        let account = invoice.account();
+        let book = &account.book;
+        let of_struck = book
+            .lines
+            .iter()
+            .filter(|line| line.id() == id || line.kind().payment() == Some(id))
+            .filter(|line| line.void.is_none() && book.is_of_struck_payment(line))
+            .filter(|_| rule!(ReturnOfStruckPaymentIsQuestion))
+            .map(|line| (line, Doubt::OfStruckPayment));
+        let typed = book
+            .line(id)
+            .and_then(|line| typed_twin(&account, line))
+            .filter(|_| rule!(TypedTwinIsQuestion))
+            .map(|line| (line, Doubt::MayRepeatNews));
+        for (line, doubt) in of_struck.chain(typed) {
+            let entry = line.id().clone();
+            self.append_from(Origin::Ledger, invoice, FactKind::Doubted { entry, doubt });
+        }
+    }
+
+    /// Makes an open invoice FAILED if a bank has returned money since its last retry. The balance
+    /// does that only for an invoice that was closed at the time of the return.
+    pub(crate) fn stop_after_return(&mut self, invoice: &mut InvoiceHandle) {
+        if invoice.extension.awaits_retry.is_some() && invoice.phase == Phase::Ready {
+            self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
+        }
+    }
+}
+
+/// Returns the entries of this kind and amount that count.
+fn twins(account: &Account, kind: BackKind, amount: AmountMinor) -> impl Iterator<Item = &Line> {
+    account.book.lines.iter().filter(move |line| {
+        line.counts && BackKind::of_line(line) == Some(kind) && line.posting.amount == Some(amount)
+    })
+}
+
+/// Returns the typed one of this entry and an equal one, if the other is the provider's.
+fn typed_twin<'a>(account: &'a Account, line: &'a Line) -> Option<&'a Line> {
+    let kind = BackKind::of_line(line).filter(|_| line.counts)?;
+    let is_typed = line.is_typed(account);
+    let twin = twins(account, kind, line.posting.amount?)
+        .filter(|twin| twin.is_typed(account) != is_typed)
+        // Each of two typed refunds may have its own news.
+        .min_by_key(|twin| account.question_about(twin.id()).is_some())?;
+    Some(if is_typed { line } else { twin })
+}
+
+impl InvoiceHandle {
+    /// Lets no attempt begin before a retry, because a bank has returned money.
+    pub(super) fn await_retry(&mut self) {
+        if rule!(ReturnWaitsForRetry) {
+            self.change().extension.awaits_retry = Some(());
+        }
+    }
+}
+
+impl Invoice {
+    /// Returns the kind of this entry, if it is a return or a refund of that payment.
+    pub(super) fn kind_of_money_back(&self, line: &Line, payment: &Reference) -> Option<BackKind> {
+        let from = line.kind().payment()?;
+        let is_of_payment = self.entries_of(payment).any(|entry| entry == *from);
+        BackKind::of_line(line).filter(|_| is_of_payment)
+    }
+
+    /// Whether the journal has this return or refund of the payment. One that counts must have this
+    /// amount.
+    pub(super) fn has_money_back_of(
+        &self,
+        payment: &Reference,
+        back: &MoneyBack,
+        kind: BackKind,
+    ) -> bool {
+        let account = self.account();
+        let book = &account.book;
+        book.line(&back.id).is_some_and(|line| {
+            let from = line.kind().payment().and_then(|entry| book.line(entry));
+            let amount = back.amount.get().min(from.map_or(0, |from| from.amount));
+            let recorded = line.posting.amount.map_or(0, AmountMinor::get);
+            self.kind_of_money_back(line, payment) == Some(kind)
+                && (line.void.is_some() || recorded == amount || recorded == back.amount.get())
+        })
+    }
+
+    /// Returns the entry of the payment from which a return or a refund takes `amount`: the newest one
+    /// that has so much left, or else the one with the most. A payment that was recorded again has
+    /// several, and an operator may have struck the newest.
+    fn entry_to_take_from(
+        &self,
+        id: &Reference,
+        amount: AmountMinor,
+        is_return: bool,
+    ) -> Reference {
+        let account = self.account();
+        let taken = |entry: &Reference| {
+            let line = account.book.line(entry).filter(|line| line.counts);
+            let left = line.map_or(0, |line| {
+                let gone = if is_return { line.lost } else { line.refunded };
+                line.amount.saturating_sub(gone)
+            });
+            left.min(amount.get())
+        };
+        // Of equal entries, this returns the last.
+        let best = self.entries_of(id).max_by_key(taken);
+        best.unwrap_or_else(|| id.clone())
+    }
+
+    /// Returns a payment that an own attempt has made, other than this entry.
+    fn own_payment_beside(&self, entry: &Reference) -> Option<Reference> {
+        self.slot
+            .attempts()
+            .iter()
+            .filter(|attempt| attempt.own().is_some())
+            .filter_map(|attempt| self.payment_of_attempt(attempt.number))
+            .find(|payment| *payment != entry)
+            .cloned()
+    }
+}

@@ -1,0 +1,288 @@
+//! Decides whether a return or a refund still counts. A provider reverses one when a dispute is won
+//! or a refund fails, and the same id may take the money again later.
+//!
+//! The news with the newest date decides, so its order of arrival does not matter. If the dates
+//! cannot tell, a person is asked.
+
+use super::money_back::BackKind;
+use super::tracked::{Report, Source};
+use crate::command::{PaymentNews, ReportOnPayment};
+use crate::entry::{EntryKind, VoidReason};
+use crate::ids::{AmountMinor, Reference, WallTime};
+use crate::journal::{Doubt, EntryDate, FactKind, Origin, Posting};
+use crate::ledger::Ledger;
+use crate::ledger::money::book::Line;
+use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::Invoice;
+use crate::limits::{DAY_MS, ENTRIES_MAX, FACTS_MAX};
+use crate::own_payment::{ReturnDates, TimeRange};
+use crate::rejection::{Bound, Rejection, invalid};
+use crate::rule;
+
+/// The most facts that one piece of news about a return adds to the journal.
+const FACTS_PER_NEWS_MAX: usize = 4;
+
+/// Which way the money of a return or a refund has moved.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Direction {
+    /// To the customer.
+    Taken,
+    /// To the merchant again.
+    Reversed,
+}
+
+impl Ledger {
+    /// Records that the return or the refund `id` was reversed. That proves that its payment has
+    /// succeeded, so it may come first. Refuses the id of any other entry.
+    pub(super) fn record_reversal(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        report: Report<'_>,
+        id: &Reference,
+    ) -> Result<(), Rejection> {
+        let account = invoice.account();
+        let known = account.book.line(id);
+        let is_of_payment = |line| invoice.kind_of_money_back(line, report.payment).is_some();
+        if id == report.payment || !known.is_none_or(is_of_payment) {
+            return Err(invalid(
+                "id",
+                "that of a return or a refund of this payment",
+            ));
+        }
+        if !rule!(ReversalCounts)
+            || !self.note_date_of_return(invoice, id, Direction::Reversed, &report)?
+        {
+            return Ok(());
+        }
+        if known.is_some() {
+            return self.follow_return_dates(invoice, id, None, report.at);
+        }
+        let words = format!("the provider has reversed {id}, which is not recorded yet");
+        self.audit_decision(&invoice.id, &words);
+        if account
+            .book
+            .line(&invoice.entry_of(report.payment))
+            .is_none()
+        {
+            self.record_implied_success(invoice, report)?;
+        }
+        // The ledger may have the reversed money under another id, as when a person has typed it.
+        let mut standing = account.book.lines.iter().filter(|line| line.counts);
+        let other = standing.rfind(|line| {
+            let is_typed = line.is_typed(&account) && BackKind::of_line(line).is_some();
+            is_typed || invoice.kind_of_money_back(line, report.payment).is_some()
+        });
+        if let Some(other) = other {
+            self.ask_about_reversal(invoice, other);
+        }
+        Ok(())
+    }
+
+    /// Notes when the money of a return or a refund has moved, and returns whether that tells
+    /// something new. A person has just seen it at the provider, so that word is the newest.
+    pub(super) fn note_date_of_return(
+        &self,
+        invoice: &mut InvoiceHandle,
+        id: &Reference,
+        direction: Direction,
+        report: &Report<'_>,
+    ) -> Result<bool, Rejection> {
+        let before = invoice.return_dates(id);
+        let mut dates = before.clone();
+        let (own, opposite) = match direction {
+            Direction::Taken => (&mut dates.taken, &mut dates.reversed),
+            Direction::Reversed => (&mut dates.reversed, &mut dates.taken),
+        };
+        if report.source == Source::Person || !rule!(DatesOrderReversals) {
+            let now = self.wall_earliest();
+            if let Some(undated) = opposite
+                .as_mut()
+                .filter(|range| range.last == TimeRange::UNKNOWN.last)
+            {
+                undated.last = undated.first.max(now);
+            }
+            let after = opposite.map_or(now, |range| range.last.plus(1));
+            *own = Some(TimeRange::at(after.max(now)));
+        } else {
+            *own = Some(report.time_range().newer(*own));
+        }
+        if dates == before {
+            return Ok(false);
+        }
+        let room = FACTS_MAX - FACTS_PER_NEWS_MAX;
+        Bound::ChargesPerInvoice.check(invoice.journal().len(), room)?;
+        let all = invoice
+            .extension
+            .return_dates
+            .as_deref()
+            .unwrap_or_default();
+        let others = all.iter().filter(|known| known.id != *id).count();
+        Bound::ChargesPerInvoice.check(others, ENTRIES_MAX)?;
+        let all = invoice
+            .change()
+            .extension
+            .return_dates
+            .get_or_insert_default();
+        all.retain(|known| known.id != *id);
+        all.reserve_exact(1);
+        all.push(dates);
+        Ok(true)
+    }
+
+    /// Lets the recorded return or refund count, or not, as its dates say. `amount` and `at` are
+    /// those of the news, for the case that it takes the money again.
+    pub(super) fn follow_return_dates(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        id: &Reference,
+        amount: Option<AmountMinor>,
+        at: Option<WallTime>,
+    ) -> Result<(), Rejection> {
+        let account = invoice.account();
+        let Some(line) = account.book.line(id) else {
+            return Ok(());
+        };
+        match (invoice.direction_of(id), line.void) {
+            (None, _) => {
+                self.ask_about_reversal(invoice, line);
+                return Ok(());
+            }
+            (Some(Direction::Reversed), None) => {
+                self.reverse_money_back(invoice, id, line.kind())?
+            }
+            (Some(Direction::Taken), Some(_)) => self.take_money_again(invoice, line, amount, at),
+            (Some(Direction::Reversed), Some(_)) | (Some(Direction::Taken), None) => {}
+        }
+        if matches!(line.doubt, Some((Doubt::UnclearReversal, _))) {
+            self.change_money(invoice, MoneyChangeCause::Answer, |ledger, invoice| {
+                // An undo would not take the dates back, so this is no operator's action.
+                let entry = id.clone();
+                ledger.append_from(Origin::Ledger, invoice, FactKind::Answered { entry });
+            });
+        }
+        Ok(())
+    }
+
+    /// Voids the return or the refund, even before its entry is recorded. A failed refund needs a
+    /// person, because the customer lacks that money.
+    pub(super) fn reverse_money_back(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        id: &Reference,
+        kind: &EntryKind,
+    ) -> Result<(), Rejection> {
+        let (payment, news) = match kind {
+            EntryKind::Dispute { payment } => (payment, PaymentNews::DisputeWon { id: id.clone() }),
+            EntryKind::Refund { payment } => {
+                (payment, PaymentNews::RefundFailed { id: id.clone() })
+            }
+            EntryKind::Payment | EntryKind::Transfer | EntryKind::CreditNote => return Ok(()),
+        };
+        let account = invoice.account();
+        let mut standing = account.book.lines.iter().filter(|line| line.counts);
+        if !standing.any(|line| line.is_dispute() && line.id() != id) {
+            invoice.change().extension.awaits_retry = None;
+        }
+        let reversed = invoice.return_dates(id).reversed;
+        let report = ReportOnPayment {
+            invoice: invoice.id.clone(),
+            payment: payment.clone(),
+            news,
+            at: reversed.map(TimeRange::middle),
+        };
+        self.reverse(invoice, &account, &report)?;
+        // The win may have been reported as a second success of the payment too.
+        let newest = invoice.entry_of(invoice.provider_id_of(payment));
+        if matches!(kind, EntryKind::Dispute { .. }) && newest != *payment && invoice.holds(&newest)
+        {
+            self.question_payment(invoice, newest, Doubt::SucceededAgain);
+        }
+        Ok(())
+    }
+
+    /// Lets a return or a refund count again, after its reversal or its strike.
+    fn take_money_again(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        line: &Line,
+        amount: Option<AmountMinor>,
+        at: Option<WallTime>,
+    ) {
+        let again = Posting {
+            amount: amount.or(line.posting.amount),
+            date: Some(EntryDate {
+                at: at.unwrap_or(self.wall_earliest()),
+                day: None,
+            }),
+            ..line.posting.clone()
+        };
+        if let EntryKind::Dispute { payment } = line.kind() {
+            let payment = invoice.provider_id_of(payment).clone();
+            invoice.change().note_date(&payment, at);
+            invoice.await_retry();
+        }
+        let failed = &mut invoice.change().extension.failed_refunds;
+        failed
+            .iter_mut()
+            .for_each(|ids| ids.retain(|id| id != line.id()));
+        failed.take_if(|ids| ids.is_empty());
+        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+            ledger.count_again(invoice, &again);
+            ledger.doubt_money_back(invoice, line.id());
+        });
+    }
+
+    fn ask_about_reversal(&mut self, invoice: &mut InvoiceHandle, line: &Line) {
+        self.question_payment(invoice, line.id().clone(), Doubt::UnclearReversal);
+    }
+}
+
+impl Invoice {
+    /// Returns which way the money of this return or refund has last moved. None: the dates are
+    /// missing, are equal, or lie in one day for which the provider shows no time.
+    pub(super) fn direction_of(&self, id: &Reference) -> Option<Direction> {
+        let dates = self.return_dates(id);
+        match (dates.taken, dates.reversed) {
+            (_, None) => Some(Direction::Taken),
+            (None, Some(_)) => Some(Direction::Reversed),
+            (Some(taken), Some(reversed)) if reversed.last < taken.first => Some(Direction::Taken),
+            (Some(taken), Some(reversed)) if taken.last < reversed.first => {
+                Some(Direction::Reversed)
+            }
+            (Some(_), Some(_)) => None,
+        }
+    }
+
+    /// Returns the dates that news has brought, and those that only the journal has: of an entry
+    /// that a person has typed or release 7 has recorded, and of a strike, which counts as a reversal.
+    fn return_dates(&self, id: &Reference) -> ReturnDates {
+        let mut all = self.extension.return_dates.iter().flatten();
+        let mut dates = all
+            .find(|dates| dates.id == *id)
+            .cloned()
+            .unwrap_or(ReturnDates {
+                id: id.clone(),
+                taken: None,
+                reversed: None,
+            });
+        let account = self.account();
+        let Some(line) = account.book.line(id) else {
+            return dates;
+        };
+        dates.taken.get_or_insert(match line.posting.date {
+            Some(date) if date.day.is_some() => TimeRange {
+                first: WallTime(date.at.0.saturating_sub(DAY_MS / 2)),
+                last: date.at.plus(DAY_MS / 2),
+            },
+            Some(date) if !self.has_assumed_date(&account, line) => TimeRange::at(date.at),
+            Some(_) | None => TimeRange::UNKNOWN,
+        });
+        if let Some(void) = line.void.filter(|void| void.reason == VoidReason::Struck) {
+            let struck_at = self.journal()[void.position].recorded_at;
+            let struck = struck_at.map_or(TimeRange::UNKNOWN, TimeRange::at);
+            dates.reversed = Some(struck.newer(dates.reversed));
+        }
+        dates
+    }
+}

@@ -1,0 +1,167 @@
+//! Asks about a further id of an attempt's payment, and joins two ids once a person has said that
+//! they name one payment. Stripe, for example, has a `pi_` and a `ch_` id for each.
+//!
+//! The ledger never joins two ids by itself, because a library may have sent the request twice.
+
+use crate::entry::{EntryKind, VoidReason};
+use crate::ids::{AttemptNumber, Evidence, Reference};
+use crate::journal::{Doubt, FactKind, Posting};
+use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
+use crate::ledger::money::book::{Line, standing_facts};
+use crate::ledger::money::status::MoneyChangeCause;
+use crate::ledger::record::invoice_handle::InvoiceHandle;
+use crate::ledger::record::state::Invoice;
+use crate::rejection::{Rejection, invalid};
+use crate::reply::Reply;
+use crate::rule;
+
+impl Ledger {
+    /// Whether a new payment id of this attempt is a second one: the attempt is an own one, and has
+    /// made a payment, even one that a bank has returned.
+    pub(crate) fn asks_about_second_id(&self, invoice: &Invoice, number: AttemptNumber) -> bool {
+        self.has(Addition::LaterNews)
+            && (invoice.has_own_payment(number) || invoice.has_returned_payment(number))
+    }
+
+    /// Records a payment under a second id of attempt `number`. It is in question, and counts only
+    /// once a person has said that it is a further payment.
+    pub(crate) fn record_second_id(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        mut payment: Posting,
+        number: AttemptNumber,
+    ) -> Result<Reply, Rejection> {
+        if !rule!(SecondIdIsQuestion) {
+            return invoice.status_reply();
+        }
+        let attempt = invoice.attempt(number);
+        let asked = attempt.and_then(|attempt| invoice.amount_of_attempt(attempt));
+        payment.amount = payment.amount.or(asked);
+        payment.number = Some(number);
+        payment.own = true;
+        let entry = payment.id.clone();
+        let words = format!("the payment of attempt {number} has the second id {entry}");
+        self.audit_decision(&invoice.id, &words);
+        self.change_money(
+            invoice,
+            MoneyChangeCause::Contradiction,
+            |ledger, invoice| {
+                let doubt = Doubt::SecondId;
+                ledger.append_fact(invoice, FactKind::Entry(Box::new(payment)));
+                ledger.append_fact(invoice, FactKind::Doubted { entry, doubt });
+            },
+        );
+        invoice.status_reply()
+    }
+
+    /// Makes one payment of two entries, with the returns and refunds of both. Later news under
+    /// either id is about that payment. A repeat changes nothing.
+    ///
+    /// Refuses unless one of the two counts, and the other is a payment without shares.
+    pub(super) fn join_payments(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        one: &Reference,
+        other: &Reference,
+    ) -> Result<(), Rejection> {
+        let account = invoice.account();
+        let line_of = |id, field| {
+            let line = account.book.line(invoice.recorded_id_of(id).unwrap_or(id));
+            line.filter(|line| line.kind().is_money_in())
+                .ok_or_else(|| invalid(field, "that of a payment of this invoice"))
+        };
+        let mut lines = [
+            line_of(one, "entry_id")?,
+            line_of(other, "same_as_entry_id")?,
+        ];
+        if lines[0].id() == lines[1].id() {
+            return if one == other {
+                Err(invalid("same_as_entry_id", "that of another entry"))
+            } else {
+                Ok(())
+            };
+        }
+        // The entry that an attempt has made stays, so that the attempt keeps its proof.
+        lines.sort_by_key(|line| (line.void.is_none(), line.posting.own, line.moved > 0));
+        let [second, kept] = lines;
+        let currency = |line: &Line| line.posting.currency.or(invoice.currency());
+        let has_shares = second.moved > 0 || second.posting.share_of.is_some();
+        if kept.void.is_some() || has_shares || currency(second) != currency(kept) {
+            let bound = "that of a payment which counts, has the same currency, and is not split";
+            return Err(invalid("same_as_entry_id", bound));
+        }
+        invoice.check_room()?;
+        let words = format!("{} is the same payment as {}", second.id(), kept.id());
+        self.audit_decision(&invoice.id, &words);
+        self.context.evidence = Evidence::new(&words).ok();
+        let is_return = |line: &&Line| {
+            line.void.is_none()
+                && *line.kind()
+                    == EntryKind::Dispute {
+                        payment: second.id().clone(),
+                    }
+        };
+        for returned in account.book.lines.iter().filter(is_return) {
+            // A late copy of the payment's success must look older than this return.
+            let payment = invoice.provider_id_of(kept.id()).clone();
+            invoice.change().note_date(&payment, returned.at());
+            invoice.await_retry();
+        }
+        self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
+            let entry = second.id().clone();
+            let same_as = kept.id().clone();
+            ledger.append_fact(invoice, FactKind::SamePayment { entry, same_as });
+            // The ledger has asked whether the other entry is this payment.
+            if matches!(kept.doubt, Some((Doubt::MayHaveOtherId, _))) {
+                let entry = kept.id().clone();
+                ledger.append_fact(invoice, FactKind::Confirmed { entry });
+            }
+        });
+        Ok(())
+    }
+}
+
+impl Invoice {
+    /// Returns each second id that a person has joined, with the entry of its payment.
+    pub(crate) fn joined_payments(&self) -> Vec<(&Reference, &Reference)> {
+        let journal = self.extension.journal.as_deref().unwrap_or_default();
+        let is_join = |kind: &FactKind| matches!(kind, FactKind::SamePayment { .. });
+        if !journal.iter().any(|fact| is_join(&fact.kind)) {
+            return Vec::new();
+        }
+        let mut joined: Vec<(&Reference, &Reference)> = Vec::new();
+        for (_, fact) in standing_facts(journal, |_| true) {
+            if let FactKind::SamePayment { entry, same_as } = &fact.kind {
+                for (_, kept) in joined.iter_mut().filter(|(_, kept)| *kept == entry) {
+                    *kept = same_as;
+                }
+                joined.push((entry, same_as));
+            }
+        }
+        joined
+    }
+
+    /// Returns the entry of the payment that a person has joined this id to.
+    pub(super) fn joined_to(&self, id: &Reference) -> Option<&Reference> {
+        let mut joined = self.joined_payments().into_iter();
+        let (_, kept) = joined.find(|(second, _)| *second == id)?;
+        Some(kept).filter(|_| rule!(JoinedIdsAreOnePayment))
+    }
+
+    /// Returns the id under which the ledger follows this payment: its own, unless it is a second one.
+    pub(super) fn first_id_of<'a>(&'a self, id: &'a Reference) -> &'a Reference {
+        self.joined_to(id)
+            .map_or(id, |kept| self.provider_id_of(kept))
+    }
+
+    pub(super) fn is_second_id_in_question(&self, id: &Reference) -> bool {
+        // A payment that does not count is among the struck ones, and most invoices have none.
+        self.struck(id)
+            && self
+                .account()
+                .book
+                .void_of(id)
+                .is_some_and(|void| void.reason == VoidReason::SecondId)
+    }
+}

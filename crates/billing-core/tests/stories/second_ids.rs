@@ -1,0 +1,128 @@
+//! Two ids of one payment, as Stripe's `pi_` and `ch_`, and the cause of each question.
+
+use crate::order_of_news::each_order;
+use crate::reversals::{DAY_MS, end, is_charged_again, paid, tell};
+
+const SECOND: &str = "web tells inv C1 succeeded of 80 ref 1 dated 0s";
+const RETURNED: &str = "web tells inv C1 returned R1 of 80 ref 1 dated 2d";
+const JOIN: &str = "clerk judges C1 on inv is P1";
+const PAID: &str = "PAID, owed 80, paid 80; finished";
+const ASKED: &str = "REVIEW, owed 80, paid 80; question";
+const LOST: &str = "FAILED, owed 80, disputed 80, due 80; money_returned";
+
+#[test]
+fn a_second_id_adds_no_money_until_a_person_says_that_it_is_another_payment() {
+    for answer in [
+        "clerk judges C1 on inv is standing",
+        "op resolves inv/1 charged C1",
+    ] {
+        let mut play = paid();
+        tell(&mut play, &[SECOND, SECOND, "op resolves inv/1 charged P1"]);
+        assert_eq!(end(&play), ASKED);
+        assert_eq!(play.questions("inv"), "C1 SecondId");
+        assert_eq!(play.movements("inv"), "day 0: 80");
+        tell(&mut play, &[answer, SECOND]);
+        let overpaid = "REVIEW, owed 80, paid 160, to refund 80; question";
+        assert_eq!(end(&play), overpaid);
+        assert_eq!(play.movements("inv"), "day 0: 160");
+    }
+}
+
+#[test]
+fn joined_ids_have_the_returns_of_both_whenever_those_come() {
+    for first in [SECOND, RETURNED] {
+        each_order(&mut [SECOND, RETURNED, JOIN], 0, &mut |order| {
+            let mut play = paid();
+            tell(&mut play, &[first]);
+            tell(&mut play, order);
+            tell(
+                &mut play,
+                &[SECOND, "web tells inv P1 returned R1 of 80 dated 2d"],
+            );
+            assert_eq!(end(&play), LOST, "{order:#?}");
+            tell(&mut play, &["web tells inv C1 reversed R1 dated 3d"]);
+            assert_eq!(end(&play), PAID, "{order:#?}");
+        });
+    }
+}
+
+#[test]
+fn ids_without_a_reference_can_be_joined_in_either_direction() {
+    for join in [JOIN, "clerk judges P1 on inv is C1"] {
+        let mut play = paid();
+        tell(&mut play, &["web tells inv C1 returned R1 of 80 dated 2d"]);
+        assert_eq!(play.questions("inv"), "P1 MayHaveOtherId");
+        tell(&mut play, &[join, join]);
+        assert_eq!(end(&play), LOST);
+        assert!(is_charged_again(&mut play));
+    }
+}
+
+#[test]
+fn an_undone_join_asks_again() {
+    let mut play = paid();
+    tell(&mut play, &[SECOND, JOIN]);
+    assert_eq!(end(&play), PAID);
+    let journal = play.view("inv").unwrap().journal.unwrap();
+    let number = journal.undoable.last().unwrap().number;
+    tell(&mut play, &[&format!("clerk undoes {number} on inv")]);
+    assert_eq!(end(&play), ASKED);
+    assert_eq!(play.questions("inv"), "C1 SecondId");
+}
+
+#[test]
+fn money_that_goes_back_under_a_struck_id_is_a_question() {
+    let strike = "clerk strikes C1 of inv";
+    each_order(&mut [strike, RETURNED], 0, &mut |order| {
+        for (answer, expected) in [(JOIN, LOST), ("clerk strikes R1 of inv", PAID)] {
+            let mut play = paid();
+            tell(&mut play, &[SECOND]);
+            tell(&mut play, order);
+            assert_eq!(end(&play), ASKED, "{order:#?}");
+            assert_eq!(play.questions("inv"), "R1 OfStruckPayment");
+            tell(&mut play, &[answer, RETURNED]);
+            assert_eq!(end(&play), expected, "{order:#?}");
+        }
+    });
+}
+
+#[test]
+fn a_new_id_of_a_returned_payment_does_not_pay_the_invoice() {
+    let mut play = paid();
+    tell(
+        &mut play,
+        &["web tells inv P1 returned R1 of 80 dated 2d", SECOND],
+    );
+    assert_eq!(play.questions("inv"), "C1 SecondId");
+    assert!(!is_charged_again(&mut play));
+    tell(&mut play, &[JOIN, SECOND]);
+    assert_eq!(end(&play), LOST);
+}
+
+#[test]
+fn each_question_has_its_own_cause() {
+    let returned = "web tells inv P1 returned R1 of 80 dated 2d";
+    for (lines, question) in [
+        (&["web tells inv P1 failed"][..], "P1 AlsoFailed"),
+        (&["leader questions inv P1 beside other"], "P1 SharedId"),
+        (&["web tells inv P1 succeeded of 70"], "P1 OtherReportedSum"),
+        (
+            &["web tells inv P2 succeeded ref 999"],
+            "P2 ForeignReference",
+        ),
+        (
+            &["ana finishes inv/1 declined token 1"],
+            "P1 AttemptNotOpen",
+        ),
+        (
+            &[returned, "web tells inv P1 succeeded"],
+            "P1#2 SucceededAgain",
+        ),
+    ] {
+        let mut play = paid();
+        for line in lines {
+            play.ask(10 * DAY_MS, line);
+        }
+        assert_eq!(play.questions("inv"), question);
+    }
+}
