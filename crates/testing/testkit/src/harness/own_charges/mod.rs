@@ -206,7 +206,8 @@ impl OwnChargeRun {
         let fault = self.options.faults.remove(&id);
         self.injected.extend(fault.map(|fault| (fault, id)));
         let payment = self.books.charge(charge, false);
-        let answer = || drop(call.answer.send((200, json!({"id": payment}))));
+        let body = json!({"id": payment, "status": "succeeded"});
+        let answer = || drop(call.answer.send((200, body)));
         match fault {
             None => answer(),
             Some(Fault::LoseReply) => {}
