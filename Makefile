@@ -90,7 +90,7 @@ RUN_OPTIMIZED_TESTS = $(CARGO) $(TEST_RUNNER) --locked --no-fail-fast $(if $(NEX
 	test-programs test-stalls test-journal test-switches test-release test-stripe-types test-upgrade test-faults \
 	test-install sim-one sim-twice sim-events sim-canary sim-binary model bench bench-cost bench-pace bench-peers bench-crowd \
 	bench-failover bench-join bench-python bench-binary peers profiled deb dist wheel npm jar client-versions image image-files release-check \
-	checksums test-clients test-typescript test-java test-java-21 test-kotlin
+	checksums test-clients test-typescript test-runtimes test-java test-java-21 test-kotlin
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
@@ -202,13 +202,16 @@ test-money: test-packages debug ## the part of test-rest that CI always runs: re
 test-clients: debug-product target/tools/python/installed target/clients/java/Adapter.class ## one table of cases for all five clients, on three nodes (ARGS='--client java kill' chooses)
 	$(CARGO) test --locked --workspace --test clients -- $(ARGS)
 
-test-typescript test-java test-java-21 test-kotlin: export BILLINGD_PROGRAM := $(CURDIR)/target/debug/billingd
+test-typescript test-runtimes test-java test-java-21 test-kotlin: export BILLINGD_PROGRAM := $(CURDIR)/target/debug/billingd
 test-typescript: debug-product proto/typescript/node_modules/.package-lock.json ## the TypeScript package: types, linter, its own tests, and its installation
 	cd proto/typescript && npm run lint && npm test
 	cd tests/releases && modules=../../proto/typescript/node_modules && \
 	$$modules/.bin/biome check --error-on-warnings --indent-style=space --line-width=100 typescript_api.cjs && \
 	$$modules/.bin/tsc --allowJs --checkJs --strict --noEmit --skipLibCheck --target es2023 --module node16 \
 	--baseUrl $$modules --typeRoots $$modules/@types --types node typescript_api.cjs
+
+test-runtimes: debug-product proto/typescript/node_modules/.package-lock.json ## the TypeScript client refuses Deno and Bun; installs both from npm
+	cd proto/typescript && npm run test:runtimes
 
 test-java: debug-product ## the Java package: the compiler's warnings, its own tests, and its installation
 	$(MAVEN) test
