@@ -13,7 +13,7 @@ from ._errors import ClientStopped, Error, HeldByOther, LeaseLost, NotReported, 
 from ._invoices import OwnInvoice
 from ._lease import Lease, OpenAttempt
 from ._look_up import LookUp, LookUpOutcome, NoPayment
-from ._news import Failed, PaymentNews, PaymentStatus, Refunded, Returned
+from ._news import Failed, PaymentNews, PaymentStatus, Refunded, Returned, Reversed
 from ._outcomes import (
     Charged,
     ChargeReason,
@@ -57,6 +57,7 @@ __all__ = [
     "Refunded",
     "Refused",
     "Returned",
+    "Reversed",
     "Unavailable",
     "Unknown",
 ]

@@ -11,12 +11,13 @@ from typing import Any, Self
 from ._channels import Channels
 from ._charge import ChargeRequest, finish, finish_reports
 from ._context import LeaseContext, is_async, is_generator
+from ._errors import Refused
 from ._invoices import OwnInvoice, checked_version, entry_to_wire, invoice_from_wire
 from ._lease import Lease, Request, default_holder, finish_releases
 from ._look_up import LookUp, LookUpOutcome, charge, charge_async
 from ._messages import CLASSES
-from ._news import Failed, PaymentNews, news_to_wire, required_id
-from ._nodes import Nodes
+from ._news import Failed, PaymentNews, Refunded, Returned, Reversed, news_to_wire, required_id
+from ._nodes import Nodes, needs_upgrade
 from ._outcomes import (
     Charged,
     ChargeResult,
@@ -142,7 +143,7 @@ class Client:
         keys_honoured: float | None = None,
         lease: Lease | None = None,
         report_for: float = 300,
-        look_up: Callable[[LookUp], LookUpOutcome] | None = None,
+        look_up: Callable[[LookUp], LookUpOutcome | Returned | Refunded] | None = None,
         sends_reference: bool = False,
         version: int | None = None,
     ) -> ChargeResult:
@@ -172,9 +173,9 @@ class Client:
         lease: a lease on the invoice that you hold already. The report of the outcome ends it.
         report_for: for how many seconds the report is repeated while no node takes it.
         look_up: asks the provider about an earlier attempt that is pending or unknown, and returns
-            `Charged`, `Pending`, `Failed` or `NoPayment`. Any other value changes nothing, and so
-            does an exception, which propagates. It is called at most once. If its answer frees the
-            invoice, this call goes on to `send`.
+            `Charged`, `Pending`, `Failed`, `Returned`, `Refunded` or `NoPayment`. Any other value
+            changes nothing, and so does an exception, which propagates. It is called at most once.
+            If its answer frees the invoice, this call goes on to `send`.
         sends_reference: `send` gives the provider `Permission.reference`, and not the key. Only a
             caller with the same setting continues the attempt or looks it up.
         version: a number that you raise with each change of the invoice. A higher one corrects the
@@ -225,7 +226,7 @@ class Client:
         keys_honoured: float | None = None,
         lease: Lease | None = None,
         report_for: float = 300,
-        look_up: Callable[[LookUp], Awaitable[LookUpOutcome]] | None = None,
+        look_up: Callable[[LookUp], Awaitable[LookUpOutcome | Returned | Refunded]] | None = None,
         sends_reference: bool = False,
         version: int | None = None,
     ) -> ChargeResult:
@@ -258,30 +259,38 @@ class Client:
     def report_payment(
         self,
         invoice_id: str,
-        news: PaymentNews,
+        news: PaymentNews | Reversed,
         *,
         reference: str | None = None,
         at: datetime | None = None,
     ) -> ChargeState:
         """Records news about a payment, as a webhook brings it, and returns the invoice's new state.
-        Any process may send it, twice, late and in any order. After an exception, let the provider
-        repeat its webhook.
+        Any process may send it, twice, late and in any order, also before the invoice's first
+        charge. After an exception, let the provider repeat its webhook.
 
-        news: `Charged` if the payment has succeeded, `Pending`, `Failed`, `Returned` or `Refunded`.
+        news: `Charged` if the payment has succeeded, `Pending`, `Failed`, `Returned`, `Refunded`
+            or `Reversed`.
         reference: the reference or the key that the provider shows with the payment. With it, news
             also settles an attempt whose outcome is unknown.
         at: when the payment got this status by the provider's clock, with a time zone. It tells
-            late news from a debit that is presented again. Without it, a person may be asked.
+            late news from a debit that is presented again, and orders a return and its reversal.
+            Without it, a person may be asked.
         """
         fields = news_to_wire(invoice_id, news, reference, at)
         prepare_green_threads()
-        response = self._nodes.call("ReportPayment", now() + self._timeout, **fields)
+        try:
+            response = self._nodes.call("ReportPayment", now() + self._timeout, **fields)
+        except Refused as refused:
+            # A node of version 0.7 finds no status in a reversal, and lists those that it knows.
+            if isinstance(news, Reversed) and "returned or refunded" in str(refused):
+                raise needs_upgrade("Reversed") from refused
+            raise
         return state_from_wire(response.state)
 
     async def report_payment_async(
         self,
         invoice_id: str,
-        news: PaymentNews,
+        news: PaymentNews | Reversed,
         *,
         reference: str | None = None,
         at: datetime | None = None,

@@ -8,9 +8,10 @@ import inspect
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Any, NamedTuple
 
 from ._charge import Charge, ChargeRequest, drop_later_work
-from ._news import Failed, failure_to_wire
+from ._news import Failed, Refunded, Returned, failure_to_wire, news_to_wire
 from ._outcomes import (
     Charged,
     ChargeReason,
@@ -62,7 +63,15 @@ class NoPayment:
     """The provider has answered, and shows no payment for the attempt."""
 
 
+# Programs match this exhaustively, so it lacks the newer answers `Returned` and `Refunded`.
 LookUpOutcome = Charged | Pending | Failed | NoPayment
+
+
+class _Report(NamedTuple):
+    """The call that tells the cluster what a look-up has found."""
+
+    method: str
+    fields: dict[str, Any]
 
 
 def charge(
@@ -75,10 +84,11 @@ def charge(
     result = first.run(send)
     if look_up is None or not first.look_up_ticket:
         return result
-    answer = _answer_of(request, look_up(_question(request, result.state)), result.state)
-    if answer is None:
+    found = look_up(_question(request, result.state))
+    report = _report_of(request, found, result.state.key, first.look_up_ticket)
+    if report is None:
         return result
-    state = _report(request, result.state.key, first.look_up_ticket, answer)
+    state = _send(request, report)
     return Charge(request).run(send) if _may_be_free(request, state) else ChargeResult(None, state)
 
 
@@ -94,11 +104,10 @@ async def charge_async(
         return result
     found = look_up(_question(request, result.state))
     found = await found if inspect.isawaitable(found) else found
-    answer = _answer_of(request, found, result.state)
-    if answer is None:
+    report = _report_of(request, found, result.state.key, first.look_up_ticket)
+    if report is None:
         return result
-    key = result.state.key
-    state = await asyncio.to_thread(_report, request, key, first.look_up_ticket, answer)
+    state = await asyncio.to_thread(_send, request, report)
     if _may_be_free(request, state):
         return await Charge(request).run_async(send)
     return ChargeResult(None, state)
@@ -110,9 +119,18 @@ def _question(request: ChargeRequest, state: ChargeState) -> LookUp:
     return LookUp(name, is_reference, state.payment_id or None)
 
 
-def _answer_of(
-    request: ChargeRequest, found: object, asked: ChargeState
-) -> dict[str, object] | None:
+def _report_of(request: ChargeRequest, found: object, key: str, ticket: str) -> _Report | None:
+    """`None`: the look-up has returned no answer."""
+    if isinstance(found, Returned | Refunded):
+        # Money that has gone back needs no ticket, and every release takes it as news.
+        return _Report("ReportPayment", news_to_wire(request.begin.invoice_id, found, key, None))
+    answer = _answer_of(request, found, key)
+    if answer is None:
+        return None
+    return _Report("AnswerLookUp", {"key": key, "ticket": ticket, **answer})
+
+
+def _answer_of(request: ChargeRequest, found: object, key: str) -> dict[str, object] | None:
     """The answer in an `AnswerLookUpRequest`. `None`: the look-up has returned no answer."""
     asked_minor = request.begin.amount_minor or request.begin.total_minor
     match found:
@@ -128,15 +146,12 @@ def _answer_of(
             drop_later_work(found)
             # Only the class's name, because a provider's response can contain a secret.
             message = "the look-up of attempt %s has returned no usable answer, but %s"
-            _log.warning(message, asked.key, type(found).__name__)
+            _log.warning(message, key, type(found).__name__)
             return None
 
 
-def _report(
-    request: ChargeRequest, key: str, ticket: str, answer: dict[str, object]
-) -> ChargeState:
-    until = now() + request.timeout
-    response = request.nodes.call("AnswerLookUp", until, None, key=key, ticket=ticket, **answer)
+def _send(request: ChargeRequest, report: _Report) -> ChargeState:
+    response = request.nodes.call(report.method, now() + request.timeout, **report.fields)
     return state_from_wire(response.state)
 
 

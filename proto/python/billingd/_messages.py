@@ -141,10 +141,12 @@ _MESSAGES: dict[str, dict[str, tuple[int, Any]]] = {
         "failed": (7, "Declined"),
         "returned": (8, "MoneyBack"),
         "refunded": (9, "MoneyBack"),
+        "reversed": (12, "Reversed"),
     },
     "Succeeded": {"amount_minor": (1, _INT64)},
     "StillPending": {"expected_in_ms": (1, _UINT64)},
     "MoneyBack": {"id": (1, _STRING), "amount_minor": (2, _INT64)},
+    "Reversed": {"id": (1, _STRING)},
     "ReportPaymentResponse": {"state": (1, "ChargeState")},
     "AnswerLookUpRequest": {
         "key": (1, _STRING),

@@ -35,7 +35,7 @@ class Returned:
     payment_id: str
     _: KW_ONLY
     return_id: str
-    """The provider's id of the return, which differs from the payment's."""
+    """The provider's id of the return. If it is the payment's, a person is asked."""
     amount_minor: int
     """What has gone back."""
 
@@ -47,13 +47,23 @@ class Refunded:
     payment_id: str
     _: KW_ONLY
     refund_id: str
-    """The provider's id of the refund, which differs from the payment's."""
+    """The provider's id of the refund. If it is the payment's, a person is asked."""
     amount_minor: int
     """What has gone back."""
 
 
+@dataclass(frozen=True)
+class Reversed:
+    """A return or a refund is undone: the dispute is won, or the refund has failed."""
+
+    payment_id: str
+    reversed_id: str
+    """The `return_id` or the `refund_id`."""
+
+
 # What `send`, a look-up and `Client.report_payment` all accept.
 PaymentStatus = Charged | Pending | Failed
+# Programs match this exhaustively, so it lacks the newer `Reversed`.
 PaymentNews = Charged | Pending | Failed | Returned | Refunded
 
 
@@ -65,7 +75,7 @@ def as_decline(failed: Failed) -> Declined:
 
 
 def news_to_wire(
-    invoice_id: str, news: PaymentNews, reference: str | None, at: datetime | None
+    invoice_id: str, news: PaymentNews | Reversed, reference: str | None, at: datetime | None
 ) -> dict[str, Any]:
     """The fields of a `ReportPaymentRequest`. Raises `TypeError` or `ValueError` for a wrong one."""
     status = _status_to_wire(news)
@@ -103,8 +113,10 @@ def _status_to_wire(news: object) -> dict[str, object]:
             return {"returned": _money_back("return_id", news.return_id, news.amount_minor)}
         case Refunded():
             return {"refunded": _money_back("refund_id", news.refund_id, news.amount_minor)}
+        case Reversed():
+            return {"reversed": {"id": required_id("reversed_id", news.reversed_id)}}
         case _:
-            kinds = "Charged, Pending, Failed, Returned or Refunded"
+            kinds = "Charged, Pending, Failed, Returned, Refunded or Reversed"
             raise TypeError(f"news must be {kinds}, and not {type(news).__name__}")
 
 

@@ -5,11 +5,12 @@ use std::error::Error;
 use std::future::Future;
 use std::time::Duration;
 
+use billing_proto::Failure;
 use billing_proto::v1::answer_look_up_request::{Answer as Found, Failed, NoPayment};
 use billing_proto::v1::{self, ChargeReason};
 
 use super::begin::Answer;
-use super::news::PaymentFailure;
+use super::news::{PaymentFailure, PaymentNews};
 use super::types::{
     ChargeError, ChargeOutcome, ChargeResult, OwnCharge, Permission, charged_to_wire,
     pending_to_wire, wait_ms,
@@ -47,8 +48,8 @@ impl LookUp {
     }
 }
 
-/// What the provider shows of an attempt. If it shows several payments, name one that has succeeded
-/// or is pending.
+/// What the provider shows of an attempt. Read all payments with its name, on all pages. If one of
+/// them has succeeded or is pending, answer with that one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LookUpOutcome {
@@ -66,7 +67,8 @@ pub enum LookUpOutcome {
         /// The time until its expected end.
         expected_in: Option<Duration>,
     },
-    /// The payment has failed for good. Unless it is the pending one, that counts as `NoPayment`.
+    /// The payment has failed for good. Unless it is the pending one, that counts as `NoPayment`,
+    /// but [`PaymentFailure::never`] holds.
     Failed {
         /// The provider's id of the payment.
         payment_id: String,
@@ -75,6 +77,24 @@ pub enum LookUpOutcome {
     },
     /// The provider has answered, and shows no payment.
     NoPayment,
+    /// The payment has succeeded, and the bank has taken money back. The invoice needs a person.
+    Returned {
+        /// The provider's id of the payment.
+        payment_id: String,
+        /// The provider's id of the return, as in [`PaymentNews::returned`].
+        return_id: String,
+        /// What has gone back.
+        amount_minor: i64,
+    },
+    /// The payment has succeeded, and you have given money back. It is not owed again.
+    Refunded {
+        /// The provider's id of the payment.
+        payment_id: String,
+        /// The provider's id of the refund, as in [`PaymentNews::refunded`].
+        refund_id: String,
+        /// What has gone back.
+        amount_minor: i64,
+    },
 }
 
 impl LookUpOutcome {
@@ -105,28 +125,23 @@ impl LookUpOutcome {
         }
     }
 
-    fn into_wire(self) -> Found {
-        match self {
-            Self::Charged {
-                payment_id,
-                amount_minor,
-            } => Found::Charged(charged_to_wire(&payment_id, amount_minor)),
-            Self::Pending {
-                payment_id,
-                expected_in,
-            } => Found::Pending(pending_to_wire(&payment_id, expected_in)),
-            Self::Failed {
-                payment_id,
-                failure,
-            } => {
-                let mut failed = Failed::default();
-                failed.payment_id = payment_id;
-                failed.code = failure.code;
-                failed.retry_in_ms = wait_ms(failure.retry_in);
-                failed.never = failure.never;
-                Found::Failed(failed)
-            }
-            Self::NoPayment => Found::NoPayment(NoPayment::default()),
+    /// The payment has succeeded, and the bank has taken this amount back.
+    #[must_use]
+    pub fn returned(payment_id: &str, return_id: &str, amount_minor: i64) -> Self {
+        Self::Returned {
+            payment_id: payment_id.to_owned(),
+            return_id: return_id.to_owned(),
+            amount_minor,
+        }
+    }
+
+    /// The payment has succeeded, and you have given this amount back.
+    #[must_use]
+    pub fn refunded(payment_id: &str, refund_id: &str, amount_minor: i64) -> Self {
+        Self::Refunded {
+            payment_id: payment_id.to_owned(),
+            refund_id: refund_id.to_owned(),
+            amount_minor,
         }
     }
 }
@@ -159,17 +174,14 @@ impl Client {
         };
         let answer = match begin().await? {
             Answer::Refused(asked) if !asked.look_up_ticket.is_empty() => {
-                let mut request = v1::AnswerLookUpRequest::default();
-                request.key = asked.key.clone();
-                request.ticket = asked.look_up_ticket.clone();
                 let attempt = LookUp {
-                    state: asked,
+                    state: asked.clone(),
                     sends_reference: charge.request.sends_reference,
                 };
                 let found = look_up(attempt).await;
                 let found = found.map_err(|error| ChargeError::LookUpFailed(error.to_string()))?;
-                request.answer = Some(found.into_wire());
-                let state = self.state_after(request).await;
+                let invoice_id = &charge.request.invoice_id;
+                let state = self.report_look_up(invoice_id, &asked, found).await;
                 let state = state.map_err(ChargeError::NotBegun)?;
                 let is_free = state.reason() == ChargeReason::NotBefore && state.wait_ms == 0;
                 // The answer does not know that the lease is this caller's.
@@ -184,5 +196,58 @@ impl Client {
             answer => answer,
         };
         self.send_if_permitted(&charge, answer, send).await
+    }
+
+    /// Reports the answer to the look-up that `asked` has asked for, and returns the new state.
+    async fn report_look_up(
+        &self,
+        invoice_id: &str,
+        asked: &v1::ChargeState,
+        found: LookUpOutcome,
+    ) -> Result<v1::ChargeState, Failure> {
+        let answer = match found {
+            LookUpOutcome::Charged {
+                payment_id,
+                amount_minor,
+            } => Found::Charged(charged_to_wire(&payment_id, amount_minor)),
+            LookUpOutcome::Pending {
+                payment_id,
+                expected_in,
+            } => Found::Pending(pending_to_wire(&payment_id, expected_in)),
+            LookUpOutcome::Failed {
+                payment_id,
+                failure,
+            } => {
+                let mut failed = Failed::default();
+                failed.payment_id = payment_id;
+                failed.code = failure.code;
+                failed.retry_in_ms = wait_ms(failure.retry_in);
+                failed.never = failure.never;
+                Found::Failed(failed)
+            }
+            LookUpOutcome::NoPayment => Found::NoPayment(NoPayment::default()),
+            // Money that has gone back needs no ticket, and every release takes it as news.
+            LookUpOutcome::Returned {
+                payment_id,
+                return_id,
+                amount_minor,
+            } => {
+                let news = PaymentNews::returned(invoice_id, &payment_id, &return_id, amount_minor);
+                return self.report_payment(news.reference(&asked.key)).await;
+            }
+            LookUpOutcome::Refunded {
+                payment_id,
+                refund_id,
+                amount_minor,
+            } => {
+                let news = PaymentNews::refunded(invoice_id, &payment_id, &refund_id, amount_minor);
+                return self.report_payment(news.reference(&asked.key)).await;
+            }
+        };
+        let mut request = v1::AnswerLookUpRequest::default();
+        request.key = asked.key.clone();
+        request.ticket = asked.look_up_ticket.clone();
+        request.answer = Some(answer);
+        self.state_after(request).await
     }
 }

@@ -2,8 +2,11 @@
 
 use std::time::{Duration, SystemTime};
 
-use billing_proto::v1::report_payment_request::{Failed, MoneyBack, Pending, Status, Succeeded};
+use billing_proto::v1::report_payment_request::{
+    Day, Failed, MoneyBack, Pending, Reversed, Status, Succeeded,
+};
 use billing_proto::{Failure, v1};
+use billing_types::Rejection;
 
 use super::status::PaymentStatus;
 use super::types::wait_ms;
@@ -110,8 +113,8 @@ impl PaymentNews {
         Self::new(invoice_id, payment_id, Status::Failed(failed))
     }
 
-    /// The bank has taken money back. The invoice is unpaid and needs a person. `return_id` must
-    /// differ from the payment's id.
+    /// The bank has taken money back. The invoice is unpaid and needs a person. If `return_id`
+    /// is the payment's id, that person must record the return.
     pub fn returned(
         invoice_id: &str,
         payment_id: &str,
@@ -133,6 +136,15 @@ impl PaymentNews {
         Self::new(invoice_id, payment_id, Status::Refunded(back))
     }
 
+    /// A return or a refund is undone: the dispute is won, or the refund has failed. `reversed_id`
+    /// is the id of that return or refund. Give both a date with [`PaymentNews::at`], or a person
+    /// must say which is newer.
+    pub fn reversed(invoice_id: &str, payment_id: &str, reversed_id: &str) -> Self {
+        let mut reversed = Reversed::default();
+        reversed.id = reversed_id.to_owned();
+        Self::new(invoice_id, payment_id, Status::Reversed(reversed))
+    }
+
     /// Names the reference or the key that the provider shows with the payment. With it, news also
     /// settles an attempt whose outcome is unknown.
     pub fn reference(mut self, reference: &str) -> Self {
@@ -144,6 +156,16 @@ impl PaymentNews {
     /// debit that is presented again. Without it, the cluster may have to ask a person.
     pub fn at(mut self, at: SystemTime) -> Self {
         self.0.at_unix_ms = unix_ms(at);
+        self
+    }
+
+    /// States that the provider shows only a day, from its `first` to its `last` millisecond. Other
+    /// news of that day may then be earlier or later. [`PaymentNews::at`] must lie in that day.
+    pub fn day(mut self, first: SystemTime, last: SystemTime) -> Self {
+        let mut day = Day::default();
+        day.first_unix_ms = unix_ms(first);
+        day.last_unix_ms = unix_ms(last);
+        self.0.day = Some(day);
         self
     }
 
@@ -183,9 +205,19 @@ fn money_back(id: &str, amount_minor: i64) -> MoneyBack {
 
 impl Client {
     /// Records news about a payment, and returns the invoice's new state. Any process may send it,
-    /// twice, late and in any order. After a failure, let the provider repeat its webhook.
+    /// twice, late and in any order, also before the invoice's first charge. After a failure, let
+    /// the provider repeat its webhook.
     pub async fn report_payment(&self, news: PaymentNews) -> Result<v1::ChargeState, Failure> {
-        self.state_after(news.0).await
+        let is_reversal = matches!(news.0.status, Some(Status::Reversed(_)));
+        match self.state_after(news.0).await {
+            // A node of version 0.7 finds no status in a reversal.
+            Err(Failure::Rejected(Rejection::InvalidArgument { field, .. }))
+                if is_reversal && field == "status" =>
+            {
+                Err(needs_upgrade("a reversal"))
+            }
+            state => state,
+        }
     }
 
     /// Ends an attempt that a complete export of the provider's payments lacks, and returns the
