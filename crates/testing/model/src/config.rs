@@ -216,6 +216,34 @@ pub enum Rule {
     /// If news can lack dates, the operator looks at the provider before retrying after a return.
     RetryLooksFirst,
 
+    // The rules of `reversal`, beside `SecondIdIsQuestion`.
+    /// A return no longer counts once it is reversed.
+    ReversalCounts,
+    /// The ledger keeps a reversal that comes before its return.
+    ReversalMayComeFirst,
+    /// Dates decide between a return and its reversal, and not the order of arrival.
+    DatesOrderReversals,
+    /// A person is asked if the dates cannot decide.
+    UnclearOrderAsks,
+    /// News that has only a day may be from any moment of that day.
+    DayIsRange,
+    /// News without a date may be from any moment.
+    UndatedIsUnknown,
+    /// The ledger keeps news under a second id.
+    SecondIdIsKept,
+    /// Once two ids are joined, the returns of both count for the payment.
+    JoinBringsReturns,
+    /// Later news under a joined id is about the payment.
+    JoinedIdNamesPayment,
+    /// A return under a struck id is a question.
+    ReturnOfStruckIdAsks,
+    /// The ledger keeps news that comes before the invoice's first Begin.
+    EarlyNewsIsKept,
+    /// That also holds for a return.
+    EarlyReturnIsKept,
+    /// A reversal is recorded with its payment, even if no other news has come.
+    ReversalProvesSuccess,
+
     // The rules of `give_back`.
     /// GiveBack ends only the permission of the request that it names.
     GiveBackNamesRequest,
@@ -326,11 +354,25 @@ pub struct NewsSettings {
     pub warning_needed: Warning,
 }
 
+/// The assumptions of a search in [`crate::reversal`].
+#[derive(Clone, Copy, Debug)]
+pub struct ReversalSettings {
+    /// All news has its exact date. Otherwise each copy may have only a day, or no date.
+    pub exact_dates: bool,
+    /// All news has the attempt's reference, and another id than the holder has reported.
+    pub second_id: bool,
+    /// The payment is from the checkout, and the first Begin follows any news of it.
+    pub early: bool,
+    /// A new payment is one too many even before the news that the first one has the money.
+    pub before_news: bool,
+}
+
 /// A model of what follows an application's own call to its provider.
 #[derive(Clone, Copy, Debug)]
 pub enum PaymentModel {
     LookUp(LookUpSettings),
     News(NewsSettings),
+    Reversal(ReversalSettings),
     GiveBack,
 }
 

@@ -5,8 +5,8 @@
 //!
 //! `config` holds what a search assumes and which rules it leaves out, `catalogue` lists the
 //! searches, `search` runs one. `balance` is a second model, of amounts and of the customer.
-//! `own_charge` is a third, of applications that call their provider themselves. `look_up`, `news`
-//! and `give_back` are small models of what follows such a call.
+//! `own_charge` is a third, of applications that call their provider themselves. `look_up`, `news`,
+//! `reversal` and `give_back` are small models of what follows such a call.
 //! Results: docs/internals/model.md.
 
 pub mod balance;
@@ -23,5 +23,6 @@ mod normalize;
 mod operators;
 pub mod own_charge;
 mod provider;
+pub mod reversal;
 pub mod search;
 pub mod state;

@@ -16,8 +16,9 @@ use clap::{Parser, Subcommand};
 ///
 /// In the searches named `own`, three instances of an application call their provider between Begin
 /// and Finish. Leases end at any moment, instances crash or stall, and replies are lost. `look-up`,
-/// `news` and `give-back` add payments that take time, come back or get lost. The other searches
-/// are of the Stripe worker, and `balance` adds its amounts and the customer.
+/// `news`, `reversal`, `second-id`, `early-news` and `give-back` add payments that take time, come
+/// back or get lost. The other searches are of the Stripe worker, and `balance` adds its amounts and
+/// the customer.
 ///
 /// A search with all rules in place must find no double charge. A search with a rule missing must
 /// find one, unless the catalogue says that the rule protects something else.

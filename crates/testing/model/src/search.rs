@@ -14,6 +14,7 @@ use crate::look_up::LookUpModel;
 use crate::model::{InvoiceModel, ONE_CHARGE, ONE_OPEN_ATTEMPT};
 use crate::news::NewsModel;
 use crate::own_charge::OwnChargeModel;
+use crate::reversal::ReversalModel;
 
 /// The result, with one line for each step of the shortest way there. An error: another property
 /// failed, or a state that must be reachable is not, so the model itself has a bug.
@@ -83,6 +84,9 @@ fn search_own_payment(model: PaymentModel, config: &SearchConfig) -> SearchOutco
         }
         PaymentModel::News(settings) => {
             search_for(NewsModel { settings, missing }, property, failed)
+        }
+        PaymentModel::Reversal(settings) => {
+            search_for(ReversalModel { settings, missing }, property, failed)
         }
         PaymentModel::GiveBack => search_for(GiveBackModel { missing }, property, failed),
     }

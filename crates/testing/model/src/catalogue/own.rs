@@ -2,8 +2,8 @@
 
 use super::{BASE, double, safe, without};
 use crate::config::{
-    LookUpSettings, NewsSettings, OwnChargeSettings, PaymentModel, Rule, SearchConfig,
-    SearchResult, Stall, Warning,
+    LookUpSettings, NewsSettings, OwnChargeSettings, PaymentModel, ReversalSettings, Rule,
+    SearchConfig, SearchResult, Stall, Warning,
 };
 
 const OWN_SETTINGS: OwnChargeSettings = OwnChargeSettings {
@@ -37,6 +37,35 @@ const LATE_FAILURE: SearchConfig = look_up(true, Stall::AfterLateFailure);
 const NEWS: SearchConfig = news(true, Warning::Clear);
 const NEWS_UNDATED: SearchConfig = news(false, Warning::Clear);
 const GIVE_BACK: SearchConfig = own_payment(PaymentModel::GiveBack);
+
+const REVERSAL_SETTINGS: ReversalSettings = ReversalSettings {
+    exact_dates: true,
+    second_id: false,
+    early: false,
+    before_news: false,
+};
+
+const UNDATED_SETTINGS: ReversalSettings = ReversalSettings {
+    exact_dates: false,
+    ..REVERSAL_SETTINGS
+};
+
+const REVERSAL: SearchConfig = reversal(REVERSAL_SETTINGS);
+const REVERSAL_UNDATED: SearchConfig = reversal(UNDATED_SETTINGS);
+
+const SECOND_ID: SearchConfig = reversal(ReversalSettings {
+    second_id: true,
+    ..UNDATED_SETTINGS
+});
+
+const EARLY_NEWS: SearchConfig = reversal(ReversalSettings {
+    early: true,
+    ..UNDATED_SETTINGS
+});
+
+const fn reversal(settings: ReversalSettings) -> SearchConfig {
+    own_payment(PaymentModel::Reversal(settings))
+}
 
 const fn look_up(keys: bool, stall: Stall) -> SearchConfig {
     own_payment(PaymentModel::LookUp(LookUpSettings { keys, stall }))
@@ -402,6 +431,104 @@ pub(super) const SEARCHES: &[SearchConfig] = &[
         "news-undated/overtaken",
         "limit: undated news of a second presentation overtakes the failure",
         news(false, Warning::LikeRepeat),
+    ),
+    safe(
+        "reversal",
+        "a bank returns a payment, gives it back and takes it again; all news has exact dates",
+        REVERSAL,
+    ),
+    double(
+        "reversal/ignored",
+        "a won dispute changes nothing",
+        without(REVERSAL, Rule::ReversalCounts),
+    ),
+    double(
+        "reversal/overtaking-dropped",
+        "a reversal before its return is dropped",
+        without(REVERSAL, Rule::ReversalMayComeFirst),
+    ),
+    double(
+        "reversal/by-arrival",
+        "the news that has come last decides",
+        without(REVERSAL, Rule::DatesOrderReversals),
+    ),
+    double(
+        "reversal/unannounced",
+        "limit: the invoice is collected again before the news of a won dispute",
+        reversal(ReversalSettings {
+            before_news: true,
+            ..REVERSAL_SETTINGS
+        }),
+    ),
+    safe(
+        "reversal-undated",
+        "the same, but any news may have only a day or no date, and a person answers",
+        REVERSAL_UNDATED,
+    ),
+    double(
+        "reversal-undated/by-arrival",
+        "if the dates cannot tell, the news that has come last decides",
+        without(REVERSAL_UNDATED, Rule::UnclearOrderAsks),
+    ),
+    double(
+        "reversal-undated/day-as-moment",
+        "a day counts as its first moment",
+        without(REVERSAL_UNDATED, Rule::DayIsRange),
+    ),
+    double(
+        "reversal-undated/undated-as-oldest",
+        "news without a date counts as the oldest",
+        without(REVERSAL_UNDATED, Rule::UndatedIsUnknown),
+    ),
+    safe(
+        "second-id",
+        "all news has a second id of the payment, which a person joins or strikes",
+        SECOND_ID,
+    ),
+    misleading(
+        "second-id/counted",
+        "a second id is a further payment",
+        without(SECOND_ID, Rule::SecondIdIsQuestion),
+    ),
+    misleading(
+        "second-id/dropped",
+        "news under a second id is dropped",
+        without(SECOND_ID, Rule::SecondIdIsKept),
+    ),
+    misleading(
+        "second-id/returns-stay",
+        "a join leaves the returns with the second id",
+        without(SECOND_ID, Rule::JoinBringsReturns),
+    ),
+    double(
+        "second-id/later-news-dropped",
+        "news under a joined id is dropped",
+        without(SECOND_ID, Rule::JoinedIdNamesPayment),
+    ),
+    misleading(
+        "second-id/struck",
+        "a return under a struck id raises no question",
+        without(SECOND_ID, Rule::ReturnOfStruckIdAsks),
+    ),
+    safe(
+        "early-news",
+        "the payment is from the checkout, and any of its news comes before the first Begin",
+        EARLY_NEWS,
+    ),
+    double(
+        "early-news/dropped",
+        "news for an unknown invoice is dropped",
+        without(EARLY_NEWS, Rule::EarlyNewsIsKept),
+    ),
+    misleading(
+        "early-news/return-dropped",
+        "a return for an unknown invoice is dropped",
+        without(EARLY_NEWS, Rule::EarlyReturnIsKept),
+    ),
+    double(
+        "early-news/reversal-alone",
+        "a reversal does not prove its payment",
+        without(EARLY_NEWS, Rule::ReversalProvesSuccess),
     ),
     safe(
         "give-back",

@@ -80,6 +80,22 @@ fn news_in_any_order_gives_the_right_money_or_a_question() {
 }
 
 #[test]
+fn the_newest_of_a_return_and_its_reversal_counts_or_a_person_is_asked() {
+    check("reversal");
+    check("reversal-undated");
+}
+
+#[test]
+fn a_second_id_adds_no_money_and_loses_no_return() {
+    check("second-id");
+}
+
+#[test]
+fn the_first_begin_sees_all_earlier_news() {
+    check("early-news");
+}
+
+#[test]
 fn a_permission_that_never_arrived_needs_no_person() {
     check("give-back");
 }
