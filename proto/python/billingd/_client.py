@@ -281,8 +281,8 @@ class Client:
         try:
             response = self._nodes.call("ReportPayment", now() + self._timeout, **fields)
         except Refused as refused:
-            # A node of version 0.7 finds no status in a reversal, and lists those that it knows.
-            if isinstance(news, Reversed) and "returned or refunded" in str(refused):
+            # A node of version 0.7 finds no status in a reversal.
+            if isinstance(news, Reversed) and "status must be" in str(refused):
                 raise needs_upgrade("Reversed") from refused
             raise
         return state_from_wire(response.state)

@@ -166,9 +166,8 @@ class News(Payments):
                     self.assertRaises((TypeError, ValueError), self.report, **arguments)
         self.assertFalse(reports)
 
-    def test_the_cluster_refuses_news_without_an_id_or_an_invoice(self) -> None:
+    def test_the_cluster_refuses_news_without_an_id(self) -> None:
         self.assertRaisesRegex(billingd.Refused, "payment_id", self.report, Charged(""))
-        self.assertRaisesRegex(billingd.Refused, "NOT_FOUND", self.report, Pending("PM"))
 
     def test_the_cluster_refuses_seconds_that_were_taken_for_milliseconds(self) -> None:
         self.begin(Pending("PM-1970"))
@@ -427,6 +426,8 @@ class Guide(unittest.TestCase):
             {"status": "failed", "id": "PM-other", "code": "funds"},
             {"status": "failed", "id": "PM-awaited", "code": "funds"},
             {"status": "pending", "id": "PM-running"},
+            {"status": "returned", "id": "PM-returned", "return": {"id": "RT", "amount": 4900}},
+            {"status": "refunded", "id": "PM-refunded", "refund": {"id": "RF", "amount": 900}},
             {"status": "succeeded", "id": "PM-paid", "amount": 4900},
         ]
         self.program["search"] = lambda _: found
@@ -443,16 +444,35 @@ class Guide(unittest.TestCase):
         wait_until(lambda: self.has_charged(invoices))
         self.assertCountEqual([payment["invoice_id"] for payment in self.books.values()], invoices)
 
-    def test_the_webhook_handler_reports_a_refund_and_a_return(self) -> None:
-        wait_until(lambda: self.has_charged(["hooked"]))
+    def send_webhook(self, kind: str, minutes_ago: int, details: dict[str, Any]) -> None:
+        """Sends an event about the only payment."""
         ((reference, payment),) = self.books.items()
-        event = payment | {"reference": reference, "changed_at": datetime.now(UTC).isoformat()}
-        refund = {"status": "refunded", "refund": {"id": "RF", "amount": 900}}
-        self.program["on_webhook"](event | refund)
-        self.assertFalse(is_listed("hooked"))
-        back = {"status": "returned", "return": {"id": "RT", "amount": 4000}}
-        self.program["on_webhook"](event | back)
-        self.assertTrue(is_listed("hooked"))
+        at = datetime.now(UTC) - timedelta(minutes=minutes_ago)
+        event = {"type": kind, "payment": payment | {"reference": reference}}
+        self.program["on_webhook"](event | details | {"happened_at": at.isoformat()})
+
+    def test_the_webhook_handler_reports_a_refund_and_its_failure(self) -> None:
+        wait_until(lambda: self.has_charged(["refunded"]))
+        refund = {"refund": {"id": "RF", "amount": 900}}
+        self.send_webhook("payment_changed", 3, {})
+        for kind, minutes_ago, refunded in ("refund", 2, 900), ("refund_failed", 1, 0):
+            self.send_webhook(kind, minutes_ago, refund)
+            invoice = self.program["client"].get_own_invoice("refunded")
+            self.assertEqual(invoice.refunded_minor, refunded)
+            self.assertEqual(is_listed("refunded"), kind == "refund_failed")
+
+    def test_the_webhook_handler_reports_a_chargeback_and_its_win(self) -> None:
+        wait_until(lambda: self.has_charged(["disputed"]))
+        client = self.program["client"]
+        chargeback = {"return": {"id": "RT", "amount": 4900}}
+        for kind, minutes_ago, lost in ("chargeback", 2, 4900), ("chargeback_won", 1, 0):
+            self.send_webhook(kind, minutes_ago, chargeback)
+            invoice = client.get_own_invoice("disputed")
+            self.assertEqual((invoice.returned_minor, invoice.due_minor), (lost, lost))
+            self.assertEqual(is_listed("disputed"), kind == "chargeback")
+        client.retry_own_invoice("disputed", retry_id="card_2")
+        self.assertIsNone(self.collect("disputed"))
+        self.assertEqual(len(self.books), 1)
 
     def test_a_failed_debit_that_the_provider_will_retry_is_pending(self) -> None:
         payment = {"id": "PM-retried", "status": "failed", "code": "funds", "will_retry": True}
