@@ -90,7 +90,7 @@ RUN_OPTIMIZED_TESTS = $(CARGO) $(TEST_RUNNER) --locked --no-fail-fast $(if $(NEX
 	test-programs test-stalls test-journal test-switches test-release test-stripe-types test-upgrade test-faults \
 	test-install sim-one sim-twice sim-events sim-canary sim-binary model bench bench-cost bench-pace bench-peers bench-crowd \
 	bench-failover bench-join bench-python bench-binary peers profiled deb dist wheel npm jar client-versions image image-files release-check \
-	checksums test-clients test-typescript test-runtimes test-java test-java-21 test-kotlin
+	checksums test-clients test-recipes test-typescript test-runtimes test-java test-java-21 test-kotlin
 # Prerequisites run in their order. Cargo uses all cores by itself.
 .NOTPARALLEL:
 
@@ -141,7 +141,7 @@ check: ## format and clippy; with their tools also licences, Python, shell scrip
 	@if command -v actionlint >/dev/null; then actionlint .github/workflows/*.yml; \
 	else echo "actionlint is not installed: workflows not checked (conda-forge has it)"; fi
 
-test-all: test-packages test test-stripe test-rest test-clients test-typescript test-java ## also the full sizes, all databases, the browser and all clients; first names a missing program
+test-all: test-packages test test-stripe test-rest test-clients test-recipes test-typescript test-java ## also the full sizes, all databases, the browser and all clients; first names a missing program
 
 sim: sim-binary ## simulate own charges and leases on clusters with faults (SEEDS=40 FIRST_SEED=1 SCENARIO=own_charges; RESUME=FILE continues a sweep)
 	@target/$(SIM_PROFILE)/billing-sim sweep --scenario '$(SCENARIO)' $(if $(SEEDS),--seeds '$(SEEDS)') --first-seed '$(FIRST_SEED)' $(if $(RESUME),--resume '$(RESUME)')
@@ -202,7 +202,10 @@ test-money: test-packages debug ## the part of test-rest that CI always runs: re
 test-clients: debug-product target/tools/python/installed target/clients/java/Adapter.class ## one table of cases for all five clients, on three nodes (ARGS='--client java kill' chooses)
 	$(CARGO) test --locked --workspace --test clients -- $(ARGS)
 
-test-typescript test-runtimes test-java test-java-21 test-kotlin: export BILLINGD_PROGRAM := $(CURDIR)/target/debug/billingd
+test-recipes: debug-product target/tools/python/installed ## the Python recipes, with their providers' libraries and mocks (ARGS='-k Mollie' chooses)
+	target/tools/python/bin/python -B -m pytest --quiet --disable-plugin-autoload -p no:cacheprovider proto/python/recipes $(ARGS)
+
+test-recipes test-typescript test-runtimes test-java test-java-21 test-kotlin: export BILLINGD_PROGRAM := $(CURDIR)/target/debug/billingd
 test-typescript: debug-product proto/typescript/node_modules/.package-lock.json ## the TypeScript package: types, linter, its own tests, and its installation
 	cd proto/typescript && npm run lint && npm test
 	cd tests/releases && modules=../../proto/typescript/node_modules && \
@@ -253,7 +256,7 @@ test-programs:
 	{ printf '%s\n' '`make test-all` needs these programs, each after its Debian package.' "$$missing" >&2; exit 1; }
 
 # The tests import our own client from its folder. It is installed to show that it installs.
-target/tools/python/installed: tests/requirements.txt crates/stripe/sandbox/examples/requirements.txt proto/python/pyproject.toml
+target/tools/python/installed: tests/requirements.txt crates/stripe/sandbox/examples/requirements.txt proto/python/recipes/requirements.txt proto/python/pyproject.toml
 	python3 -m venv $(@D)
 	$(@D)/bin/pip install --quiet --disable-pip-version-check --requirement tests/requirements.txt ./proto/python
 	@touch $@

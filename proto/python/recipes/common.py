@@ -1,0 +1,57 @@
+"""What the recipes share: the client, your invoice, and the choice among a look-up's payments."""
+
+import os
+from dataclasses import dataclass
+from datetime import datetime
+
+from billingd import (
+    Charged,
+    Client,
+    Failed,
+    LookUp,
+    NoPayment,
+    Pending,
+    Refunded,
+    Returned,
+    Reversed,
+)
+
+# All four providers count these in hundredths, as ISO 4217 does. Check before you add one: Stripe
+# would take 100 times too much in MGA, and Adyen in IDR.
+CURRENCIES = {"AUD", "CAD", "CHF", "DKK", "EUR", "GBP", "NOK", "NZD", "PLN", "SEK", "USD"}
+
+Status = Charged | Pending | Returned | Failed
+News = Status | Refunded | Reversed
+
+billing = Client(os.environ["BILLINGD_ENDPOINTS"])
+
+
+@dataclass(frozen=True, kw_only=True)
+class Invoice:
+    """A row of your database. Read it again before each `collect`."""
+
+    id: str
+    version: int
+    total_minor: int
+    currency: str
+    customer_id: str
+    """The customer's id at the provider."""
+    method_id: str
+    """The provider's id of the stored card or the mandate."""
+    created_at: datetime
+    """When you have stored the row, with a time zone. A look-up reads payments back to this time,
+    so it must never change."""
+
+    def __post_init__(self) -> None:
+        if self.currency not in CURRENCIES:
+            raise ValueError(f"check the provider's unit of {self.currency}, and add it")
+
+
+def winner(attempt: LookUp, found: list[Status]) -> Status | NoPayment:
+    """Chooses a look-up's answer. After a restore, a reference can name several payments."""
+    awaited_first = sorted(found, key=lambda status: status.payment_id != attempt.payment_id)
+    for kind in Charged, Pending, Returned, Failed:
+        for status in awaited_first:
+            if isinstance(status, kind):
+                return status
+    return NoPayment()

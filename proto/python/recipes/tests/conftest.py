@@ -1,0 +1,123 @@
+"""Gives each test a recipe and its mock, and lets the libraries connect to nothing else."""
+
+import importlib
+import socket
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any
+
+import billingd
+import billingd.testing
+import pytest
+
+from .mock import SECRET, Mock, Payment, new_id
+
+TOTAL = 4905
+
+SETTINGS = {
+    "STRIPE_API_KEY": "sk_test",
+    "STRIPE_WEBHOOK_SECRET": SECRET,
+    "ADYEN_API_KEY": "key",
+    "ADYEN_MERCHANT_ACCOUNT": "Shop",
+    "ADYEN_HMAC_KEY": SECRET,
+    "MOLLIE_API_KEY": "test_key",
+    "MOLLIE_WEBHOOK_URL": "http://127.0.0.1/webhook",
+    "GOCARDLESS_ACCESS_TOKEN": "token",
+    "GOCARDLESS_WEBHOOK_SECRET": SECRET,
+    "no_proxy": "*",
+}
+
+
+@dataclass
+class Shop:
+    """An application with one recipe and one invoice."""
+
+    recipe: Any
+    mock: Any
+    invoice: Any
+    refused: list[object]
+    """Other addresses than the mock's that a library has tried. Each fails the test."""
+
+    def collect(self) -> billingd.ChargeResult:
+        result: billingd.ChargeResult = self.recipe.collect(self.invoice)
+        return result
+
+    def collect_when_due(self) -> billingd.ChargeResult:
+        """billingd lets a request with the same key wait a second."""
+        while (result := self.collect()).state.reason is billingd.ChargeReason.NOT_BEFORE:
+            assert result.state.wait < 2
+            time.sleep(result.state.wait)
+        return result
+
+    def deliver(self, is_shuffled: bool = False) -> None:
+        """Delivers the waiting webhooks. Shuffled, they come backwards, and then once more."""
+        waiting, self.mock.webhooks = self.mock.webhooks, []
+        for arguments in waiting[::-1] + waiting if is_shuffled else waiting:
+            self.recipe.on_webhook(*arguments)
+
+    def pay(self) -> Payment:
+        self.collect()
+        self.deliver()
+        assert self.booked.paid_minor == self.mock.held == TOTAL
+        payment: Payment = self.mock.payments[-1]
+        return payment
+
+    def lose_reply(self) -> Payment:
+        self.mock.loses_next_reply = True
+        with pytest.raises(Exception, match="Connection aborted"):
+            self.collect()
+        payment: Payment = self.mock.payments[-1]
+        return payment
+
+    def retry(self) -> billingd.ChargeResult:
+        """The customer has entered a new card."""
+        self.recipe.billing.retry_own_invoice(self.invoice.id, retry_id=new_id("card"))
+        return self.collect()
+
+    @property
+    def booked(self) -> billingd.OwnInvoice:
+        invoice: billingd.OwnInvoice = self.recipe.billing.get_own_invoice(self.invoice.id)
+        return invoice
+
+
+@pytest.fixture(scope="session")
+def common() -> Iterator[Any]:
+    """The recipes' shared module, with a client of a new node."""
+    with billingd.testing.start_node() as node, pytest.MonkeyPatch.context() as patch:
+        for name, value in {**SETTINGS, "BILLINGD_ENDPOINTS": node.endpoint}.items():
+            patch.setenv(name, value)
+        module = importlib.import_module("recipes.common")
+        with module.billing:
+            yield module
+
+
+@pytest.fixture
+def shop(provider: type[Mock], common: Any, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
+    mock = provider()
+    refused: list[object] = []
+    with mock.serving() as address:
+        resolve = socket.getaddrinfo
+
+        # `requests` and `urllib` resolve each address here, also a numeric one. gRPC does not.
+        def resolve_only_mock(host: str, port: int, *rest: Any, **named: Any) -> object:
+            if (host, port) != address:
+                refused.append((host, port))
+                raise PermissionError(f"{host}:{port} is not the mock")
+            return resolve(host, port, *rest, **named)
+
+        monkeypatch.setattr(socket, "getaddrinfo", resolve_only_mock)
+        recipe = importlib.import_module(f"recipes.{provider.__name__.lower()}_recipe")
+        mock.point(recipe)
+        invoice = common.Invoice(
+            id=new_id("inv'\"&=ü/"),  # It must stay text in each request.
+            version=1,
+            total_minor=TOTAL,
+            currency="EUR",
+            customer_id="customer",
+            method_id="method",
+            created_at=datetime.now(UTC),
+        )
+        yield Shop(recipe, mock, invoice, refused)
+    assert not refused, "a library has tried another address than the mock's"
