@@ -2,7 +2,9 @@
 //
 // Every node forwards to the same leader, so copies only add to the work of a slow cluster. They
 // therefore have a budget, like the retries of gRPC. But a frozen node must not hold calls up, so a
-// copy is free once another node has overtaken the silent one.
+// copy is free once another node has overtaken the silent one. A slow answer overtakes only after a
+// further silence, because a slow cluster commits old and new requests in one batch, and their
+// answers then arrive in any order.
 "use strict";
 
 /**
@@ -22,8 +24,13 @@ class CopyBudget {
   #emptyAt = -Infinity;
   /** @type {Map<string, number>} */
   #answeredAt = new Map();
-  /** When the newest of all answered requests left. */
-  #newestAnsweredSentAt = -Infinity;
+  /** When the newest request left whose answer counts. */
+  #overtakerSentAt = -Infinity;
+  /**
+   * The slow answers that do not count yet: when their newest request left, and when they will.
+   * @type {{ sentAt: number, countsAt: number } | undefined}
+   */
+  #slowAnswers;
   /**
    * The open calls, each of which checks after an answer whether it may send now.
    * @type {Set<() => void>}
@@ -48,22 +55,37 @@ class CopyBudget {
   /** @param {Request} request */
   recordAnswer({ endpoint, sentAt }) {
     this.#emptyAt -= COPIES_PER_ANSWER * ONE_COPY_EVERY_MS;
-    this.#answeredAt.set(endpoint, performance.now());
-    this.#newestAnsweredSentAt = Math.max(this.#newestAnsweredSentAt, sentAt);
+    const now = performance.now();
+    this.#answeredAt.set(endpoint, now);
+    this.#countSlowAnswersIfDue();
+    if (now - sentAt <= COPY_AFTER_SILENCE_MS) {
+      this.#overtakerSentAt = Math.max(this.#overtakerSentAt, sentAt);
+    } else {
+      this.#slowAnswers ??= { sentAt, countsAt: now + COPY_AFTER_SILENCE_MS };
+      this.#slowAnswers.sentAt = Math.max(this.#slowAnswers.sentAt, sentAt);
+    }
     for (const listener of this.listeners) listener();
   }
 
   /**
    * Whether another node has answered a later request, and this request's node has answered
-   * nothing since that one left. The nodes of a slow cluster answer in order, so none is overtaken.
-   * An answer to a far later request counts from any node, because one connection can die alone.
+   * nothing since that one left. An answer to a far later request counts from any node, because one
+   * connection can die alone.
    * @param {Request} request
    */
   isOvertaken({ endpoint, sentAt }) {
-    const laterSentAt = this.#newestAnsweredSentAt;
+    this.#countSlowAnswersIfDue();
+    const laterSentAt = this.#overtakerSentAt;
     if (laterSentAt >= sentAt + LOST_AFTER_MS) return true;
     const answeredAt = this.#answeredAt.get(endpoint) ?? -Infinity;
     return laterSentAt >= sentAt + COPY_AFTER_SILENCE_MS && answeredAt < laterSentAt;
+  }
+
+  #countSlowAnswersIfDue() {
+    if (this.#slowAnswers && performance.now() >= this.#slowAnswers.countsAt) {
+      this.#overtakerSentAt = Math.max(this.#overtakerSentAt, this.#slowAnswers.sentAt);
+      this.#slowAnswers = undefined;
+    }
   }
 }
 
