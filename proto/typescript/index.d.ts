@@ -88,19 +88,28 @@ export interface ChargeOptions {
   signal?: AbortSignal | undefined;
 }
 
-/** The options of `chargeOnce`, with a `send` that may also return `Failed`. */
-export interface ChargeRequest extends Omit<ChargeOptions, "send"> {
+/** The options of `chargeOnce`, with a `send` and a `lookUp` that have further results. */
+export interface ChargeRequest extends Omit<ChargeOptions, "send" | "lookUp"> {
   /**
    * Sends one request to the provider, with retries and redirects off. An error or any other value
    * than these means unknown. When it ends, no work that it has started may still send.
    */
   send: (permission: Permission) => Outcome | Failed | PromiseLike<Outcome | Failed>;
+  /**
+   * Asks the provider about an earlier attempt that is pending or unknown, at most once in a call.
+   * Read all its payments, from all pages: a success wins, then a running one, and then a failure.
+   * An error or any other value changes nothing. If the answer frees the invoice, `send` follows.
+   */
+  lookUp?: ((attempt: LookUp) => LookUpAnswer | PromiseLike<LookUpAnswer>) | undefined;
 }
 
 export interface NewsOptions extends CallOptions {
   /** The reference or key that the provider shows. With it, news settles an unknown outcome. */
   reference?: string | undefined;
-  /** The provider's time of this status. Without it, late news may need a person. */
+  /**
+   * The provider's time of this status. Without it, late news and reversals may need a person. A
+   * date in 1970 throws, except for a return, a refund or a reversal, which then has no date.
+   */
   at?: Date | undefined;
 }
 
@@ -140,12 +149,14 @@ export class Client {
    * `NotReported` after it, and with any error of `send` or `lookUp`.
    */
   chargeOnce(invoiceId: Id, options: ChargeRequest): Promise<ChargeResult>;
-  /** The same call, for subclasses and mocks that expect no `Failed` from `send`. */
+  /** The same call, for subclasses and mocks that expect only the results of `ChargeOptions`. */
   chargeOnce(invoiceId: Id, options: ChargeOptions): Promise<ChargeResult>;
   /**
-   * Records what a webhook says. Any process may send it, twice, late and in any order. After an
-   * error, let the provider repeat its webhook.
+   * Records what a webhook says. Any process may send it, twice, late and in any order, also before
+   * the invoice's first charge. After an error, let the provider repeat its webhook.
    */
+  reportPayment(invoiceId: Id, news: PaymentEvent, options?: NewsOptions): Promise<ChargeState>;
+  /** The same call, for subclasses and mocks that expect no `Reversed`. */
   reportPayment(invoiceId: Id, news: PaymentNews, options?: NewsOptions): Promise<ChargeState>;
   /** Records a payment that you have found at the provider for the attempt with this key. */
   reportCharged(
@@ -240,8 +251,12 @@ export type PaymentStatus = Charged | Pending | Failed;
 /** How an attempt has ended. The audit log keeps codes and details, so put no secrets in them. */
 export type Outcome = Charged | Pending | Declined | NotSent | Unknown;
 /** What `lookUp` returns. */
+export type LookUpAnswer = LookUpOutcome | Returned | Refunded;
+/** An answer of `lookUp` without money that has gone back. */
 export type LookUpOutcome = Charged | Pending | Failed | NoPayment;
 /** What a webhook says. */
+export type PaymentEvent = PaymentNews | Reversed;
+/** What a webhook says, except for a reversal. */
 export type PaymentNews = Charged | Pending | Failed | Returned | Refunded;
 
 /** The provider has taken the money. */
@@ -315,7 +330,7 @@ export function Returned(paymentId: Id, back: Pick<Returned, "returnId" | "amoun
 export interface Returned {
   readonly kind: "returned";
   readonly paymentId: Id;
-  /** The provider's id of the return, which differs from the payment's. */
+  /** The provider's id of the return. If it is the payment's, a person is asked. */
   readonly returnId: Id;
   readonly amountMinor: Amount;
 }
@@ -325,9 +340,21 @@ export function Refunded(paymentId: Id, back: Pick<Refunded, "refundId" | "amoun
 export interface Refunded {
   readonly kind: "refunded";
   readonly paymentId: Id;
-  /** The provider's id of the refund, which differs from the payment's. */
+  /** The provider's id of the refund. If it is the payment's, a person is asked. */
   readonly refundId: Id;
   readonly amountMinor: Amount;
+}
+
+/**
+ * A return or a refund is undone: the dispute is won, or the refund has failed. Report both with
+ * `at`, or a person must say which is newer. A node of version 0.7 refuses it.
+ */
+export function Reversed(paymentId: Id, reversedId: Id): Reversed;
+export interface Reversed {
+  readonly kind: "reversed";
+  readonly paymentId: Id;
+  /** The `returnId` or the `refundId`. */
+  readonly reversedId: Id;
 }
 
 export interface ChargeResult {

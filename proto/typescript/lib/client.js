@@ -8,7 +8,7 @@ const check = require("./check.js");
 const { BillingdError, ClientStopped } = require("./errors.js");
 const { Lease, acquire } = require("./lease.js");
 const { Nodes } = require("./nodes.js");
-const { newsFields } = require("./reports.js");
+const { dateCheck, newsFields } = require("./reports.js");
 const { invoiceOf, stateOf } = require("./responses.js");
 const { RunningCharges } = require("./stopping.js");
 const { Transport } = require("./transport.js");
@@ -127,11 +127,15 @@ class Client {
     return this.#running.run(() => chargeOnce(charge));
   }
 
-  /** @type {api.Client["reportPayment"]} */
+  /**
+   * @param {api.Id} invoiceId
+   * @param {api.PaymentEvent} news
+   * @param {api.NewsOptions} [options]
+   */
   async reportPayment(invoiceId, news, options) {
     const { reference, at, signal } = check.options(options, {
       reference: optional(check.text),
-      at: optional(check.unixMs),
+      at: dateCheck(news, this.#warn),
       signal: check.signal,
     });
     const fields = {

@@ -20,6 +20,7 @@ const {
   Pending,
   Refunded,
   Returned,
+  Reversed,
   Unknown,
 } = require("./outcomes.js");
 
@@ -39,6 +40,7 @@ module.exports = {
   Refunded,
   Refused,
   Returned,
+  Reversed,
   Unavailable,
   Unknown,
 };

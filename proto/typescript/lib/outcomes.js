@@ -58,6 +58,11 @@ function Refunded(paymentId, back) {
   return { ...fields(back), kind: "refunded", paymentId };
 }
 
+/** @type {typeof api.Reversed} */
+function Reversed(paymentId, reversedId) {
+  return { kind: "reversed", paymentId, reversedId };
+}
+
 module.exports = {
   Charged,
   Declined,
@@ -67,5 +72,6 @@ module.exports = {
   Pending,
   Refunded,
   Returned,
+  Reversed,
   Unknown,
 };

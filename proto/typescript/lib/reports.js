@@ -1,6 +1,7 @@
 // Translates outcomes, answers of look-ups and news into the fields of their requests.
 "use strict";
 
+const { isDate } = require("./builtins.js").types;
 const check = require("./check.js");
 const { Declined, Unknown } = require("./outcomes.js");
 
@@ -24,6 +25,7 @@ const FIELDS = {
   no_payment: {},
   returned: { paymentId: id, returnId: id, amountMinor: check.amount },
   refunded: { paymentId: id, refundId: id, amountMinor: check.amount },
+  reversed: { paymentId: id, reversedId: id },
 };
 
 /** @type {Record<string, string>} */
@@ -34,6 +36,7 @@ const WIRE_NAMES = {
   retryInMs: "retry_in_ms",
   returnId: "id",
   refundId: "id",
+  reversedId: "id",
 };
 
 /** @param {Record<string, unknown>} fields */
@@ -46,7 +49,7 @@ function renamed(fields) {
  * @template {keyof typeof FIELDS} K
  * @param {unknown} value
  * @param {K[]} kinds
- * @returns {value is Extract<api.Outcome | api.LookUpOutcome | api.PaymentNews, { kind: K }>}
+ * @returns {value is Extract<api.Outcome | api.LookUpAnswer | api.PaymentEvent, { kind: K }>}
  */
 function hasKind(value, ...kinds) {
   return kinds.includes(Object(value).kind);
@@ -121,12 +124,31 @@ function answerFields(found, askedMinor, warn) {
  * @param {unknown} news
  */
 function newsFields(news) {
-  if (!hasKind(news, "charged", "pending", "failed", "returned", "refunded")) {
-    throw check.wrongType("news", "Charged, Pending, Failed, Returned or Refunded", news);
+  if (!hasKind(news, "charged", "pending", "failed", "returned", "refunded", "reversed")) {
+    throw check.wrongType("news", "Charged, Pending, Failed, Returned, Refunded or Reversed", news);
   }
   const { kind, ...fields } = news;
   const checked = check.options(fields, { ...FIELDS[kind], paymentId: id });
   return { status: kind === "charged" ? "succeeded" : kind, ...renamed(checked) };
 }
 
-module.exports = { answerFields, hasKind, isOutcome, newsFields, reportOf };
+/**
+ * Returns the check of the date of this news. No look-up brings a return, a refund or a reversal of
+ * a paid invoice again, so an unusable `Date` is only logged and left out there.
+ * @param {unknown} news
+ * @param {Warn} warn
+ * @returns {check.Check<number | undefined>}
+ */
+function dateCheck(news, warn) {
+  return check.optional((name, value) => {
+    try {
+      return check.unixMs(name, value);
+    } catch (error) {
+      if (!isDate(value) || !hasKind(news, "returned", "refunded", "reversed")) throw error;
+      warn(`news is reported without its date: ${error}`);
+      return undefined;
+    }
+  });
+}
+
+module.exports = { answerFields, dateCheck, hasKind, isOutcome, newsFields, reportOf };

@@ -23,6 +23,10 @@ const REASONS = [
 // Nodes of version 0.7 do not say when to call again.
 const CALL_AGAIN_IN_MS_DEFAULT = 10_000;
 
+// This is how a node of version 0.7 refuses a reversal.
+const UNKNOWN_REVERSAL = "unknown variant `reversed`";
+const NEEDS_UPGRADE = "works once the upgrade of the cluster is finished: a node runs version 0.7";
+
 /** The HTTP codes for which the gRPC clients have another name. */
 const REFUSAL_REASONS = new Map([
   ["invalid_request", "INVALID_ARGUMENT"],
@@ -91,6 +95,9 @@ function invoiceOf(invoice) {
  */
 function refusalOf(route, { body = {}, summary }) {
   const { code = "refused", state } = body;
+  if (route === "charges/report-payment" && summary.startsWith(UNKNOWN_REVERSAL)) {
+    return new Refused("UNIMPLEMENTED", `Reversed ${NEEDS_UPGRADE}`);
+  }
   // This route has no code of its own for an unknown invoice.
   const isNotFound = route === "charges/get-own-invoice" && code === "refused";
   const reason = isNotFound ? "NOT_FOUND" : (REFUSAL_REASONS.get(code) ?? code.toUpperCase());

@@ -56,9 +56,10 @@ export async function readmeCharges(cwd, [program, ...flags], losesReply) {
   const provider = await serve(async (request, response) => {
     if (request.method === "GET") {
       const payments = books.filter(({ reference }) => request.url?.endsWith(`=${reference}`));
-      // A failure that comes first must not hide the payment.
+      // Other payments that come first must not hide the success.
       const failure = { id: "pay_failed", status: "failed", code: "no_funds" };
-      return response.end(JSON.stringify({ payments: [failure, ...payments] }));
+      const running = payments.map(() => ({ id: "pay_running", status: "pending" }));
+      return response.end(JSON.stringify({ payments: [failure, ...running, ...payments] }));
     }
     const payment = { ...Object(await json(request)), status: "succeeded" };
     books.push({ ...payment, id: `pay_${books.length}` });

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Charged, ClientStopped, Unavailable } from "billingd";
+import { Charged, ClientStopped, Reversed, Unavailable } from "billingd";
 import { CopyBudget } from "../lib/copies.js";
 import { Rotation } from "../lib/rotation.js";
 import { connect, DEBT, mustNotSend, serve, until } from "./support.mjs";
@@ -104,6 +104,40 @@ test("copies are free once a node is overtaken, also if it has answered before i
   pass(5);
   budget.recordAnswer(copy ?? assert.fail());
   assert.equal(send().length, LANE - 10);
+});
+
+for (const copyAfterMs of [200, 2000]) {
+  test(`a slow answer to a copy after ${copyAfterMs} ms frees no copy at once`, (t) => {
+    const pass = mockClock(t);
+    const budget = new CopyBudget();
+    const send = openCalls(budget);
+    const [first] = send();
+    pass(copyAfterMs);
+    const [copy] = send();
+    pass(250);
+    budget.recordAnswer(copy ?? assert.fail());
+    // The other answers of the same batch are on their way.
+    pass(199);
+    assert.equal(budget.isOvertaken(first ?? assert.fail()), false);
+    assert.equal(send().length, 0);
+    pass(1);
+    assert(send().length >= LANE - 10);
+  });
+}
+
+test("a node that answers in the same batch is not overtaken", (t) => {
+  const pass = mockClock(t);
+  const budget = new CopyBudget();
+  const send = openCalls(budget);
+  const [first, second] = send();
+  pass(200);
+  const [copy] = send();
+  pass(500);
+  budget.recordAnswer(copy ?? assert.fail());
+  pass(20);
+  budget.recordAnswer(first ?? assert.fail());
+  pass(1000);
+  assert.equal(budget.isOvertaken(second ?? assert.fail()), false);
 });
 
 test("a single node gets copies within the budget, and all once its connections seem dead", (t) => {
@@ -219,6 +253,18 @@ test("a signal or a stop ends the wait, and other routes do not wait behind Begi
   answer();
   for (const { outcome } of await Promise.all(open)) assert.equal(outcome?.kind, "not_sent");
   assert.deepEqual([node.count("begin"), node.count("give-back")], [LANE, 0]);
+});
+
+test("a node of version 0.7 refuses a reversal clearly", async () => {
+  const url = await serve((_, response) => {
+    const detail = "unknown variant `reversed`, expected one of `succeeded`, `pending`";
+    const refusal = { code: "invalid_request", detail };
+    response.writeHead(400, { "billing-ledger": ledger }).end(JSON.stringify(refusal));
+  });
+  await assert.rejects(connect(url, { ledger }).reportPayment(1, Reversed("p", "r")), {
+    reason: "UNIMPLEMENTED",
+    message: /upgrade/,
+  });
 });
 
 test("a node of version 0.7 gets default advice", async () => {

@@ -1,0 +1,177 @@
+// What a provider says about a payment later, or before billingd knows the invoice. The provider's
+// books judge each story.
+
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { test } from "node:test";
+import { Charged, Failed, Pending, Refunded, Returned, Reversed } from "billingd";
+import { startNode } from "billingd/testing";
+import { billingctl, connect, DEBT, proxy, until } from "./support.mjs";
+
+const node = await startNode();
+const client = connect(node.endpoint);
+const TOTAL = DEBT.totalMinor;
+const startedAt = Date.now();
+
+/** One invoice, and what the provider holds for it. */
+class Story {
+  id = randomUUID();
+  /** The id of the first payment. */
+  paymentId = `${this.id}-1`;
+  heldMinor = 0;
+  requests = 0;
+  #events = 0;
+
+  /** @param {Partial<import("billingd").ChargeRequest>} [options] */
+  charge(options, by = client) {
+    const send = (/** @type {import("billingd").Permission} */ { amountMinor }) => {
+      this.heldMinor += amountMinor;
+      this.requests += 1;
+      return Charged(`${this.id}-${this.requests}`);
+    };
+    return by.chargeOnce(this.id, { ...DEBT, send, ...options });
+  }
+
+  /**
+   * Leaves an attempt whose reply is lost.
+   * @param {number} takenMinor
+   */
+  async loseReply(takenMinor) {
+    const lost = new Error("lost");
+    const send = () => {
+      this.heldMinor += takenMinor;
+      this.requests += 1;
+      throw lost;
+    };
+    const options = { send, sendWindowMs: 1000, inFlightMs: 1000 };
+    // A busy machine can use up the send window, so that nothing is sent.
+    await until(async () => (await this.charge(options).catch((error) => error)) === lost);
+  }
+
+  /**
+   * Moves money at the provider, and returns the webhook, which has a later date than all others.
+   * @param {import("billingd").PaymentEvent} news
+   * @param {number} movedMinor
+   */
+  event(news, movedMinor) {
+    this.heldMinor += movedMinor;
+    this.#events += 1;
+    const at = new Date(startedAt + this.#events * 600_000);
+    return () => client.reportPayment(this.id, news, { at });
+  }
+
+  chargeback() {
+    return this.event(Returned(this.paymentId, { returnId: "dp_1", amountMinor: TOTAL }), -TOTAL);
+  }
+
+  win() {
+    return this.event(Reversed(this.paymentId, "dp_1"), TOTAL);
+  }
+
+  /**
+   * @param {number} heldMinor What both the provider and the ledger must have.
+   * @param {boolean} needsPerson
+   */
+  async assertEnd(heldMinor, needsPerson) {
+    const invoice = await client.getOwnInvoice(this.id);
+    assert.deepEqual(
+      [this.heldMinor, invoice.paidMinor - invoice.refundedMinor, invoice.needsPerson],
+      [heldMinor, heldMinor, needsPerson],
+    );
+  }
+}
+
+for (const order of ["in order", "late"]) {
+  test(`a won chargeback is not charged again after a retry, with webhooks ${order}`, async () => {
+    const story = new Story();
+    await story.charge();
+    const webhooks = [story.chargeback(), story.win()];
+    if (order === "late") webhooks.reverse();
+    for (const deliver of [...webhooks, ...webhooks]) await deliver();
+    await client.retryOwnInvoice(story.id, { retryId: "card_2" });
+    assert((await story.charge()).isPaid);
+    await story.assertEnd(TOTAL, false);
+  });
+}
+
+test("a second chargeback under the same id is owed again", async () => {
+  const story = new Story();
+  await story.charge();
+  for (const deliver of [story.chargeback(), story.win(), story.chargeback()]) await deliver();
+  assert.equal((await story.charge()).isPaid, false);
+  await story.assertEnd(0, true);
+  await client.retryOwnInvoice(story.id, { retryId: "card_2" });
+  await story.charge();
+  await story.assertEnd(TOTAL, false);
+});
+
+test("a failed refund lists its invoice", async () => {
+  const story = new Story();
+  await story.charge();
+  await story.event(Refunded(story.paymentId, { refundId: 7n, amountMinor: 900 }), -900)();
+  await story.assertEnd(TOTAL - 900, false);
+  await story.event(Reversed(story.paymentId, 7n), 900)();
+  await story.assertEnd(TOTAL, true);
+});
+
+test("a debit from the checkout holds the first charge back", async () => {
+  const story = new Story();
+  await story.event(Pending(story.paymentId), 0)();
+  assert.equal((await story.charge()).state.reason, "pending");
+  await story.event(Charged(story.paymentId), TOTAL)();
+  assert((await story.charge()).isPaid);
+  await story.assertEnd(TOTAL, false);
+});
+
+test("the refund of an invoice from before billingd is taken, and needs nobody", async () => {
+  const story = new Story();
+  story.heldMinor = TOTAL;
+  await story.event(Refunded(story.paymentId, { refundId: "re_1", amountMinor: 900 }), -900)();
+  const list = [`--endpoints=${node.grpcEndpoint}`, "invoice", "list", "--needs-person"];
+  assert(!(await billingctl(...list)).includes(story.id));
+  assert((await story.charge()).isPaid);
+  assert.equal(story.requests, 0);
+});
+
+test("a return with a date in seconds counts, and one under the payment's id is listed", async () => {
+  const [dated, unnamed] = [new Story(), new Story()];
+  await Promise.all([dated.charge(), unnamed.charge()]);
+  dated.heldMinor = 0;
+  const returned = Returned(dated.paymentId, { returnId: "dp_1", amountMinor: TOTAL });
+  await client.reportPayment(dated.id, returned, { at: new Date(startedAt / 1000) });
+  await dated.assertEnd(0, true);
+  const back = { returnId: unnamed.paymentId, amountMinor: TOTAL };
+  await unnamed.event(Returned(unnamed.paymentId, back), -TOTAL)();
+  assert((await unnamed.charge()).needsPerson);
+});
+
+test("a look-up's return or refund counts, and goes as news, which version 0.7 takes", async () => {
+  const routes = new Set();
+  const endpoint = await proxy(node.endpoint, (route) => routes.add(route));
+  const watched = connect(endpoint, { ledger: node.ledger });
+  const [returned, refunded] = [new Story(), new Story()];
+  await Promise.all([returned.loseReply(0), refunded.loseReply(TOTAL - 900)]);
+  /** @type {[Story, () => import("billingd").LookUpAnswer][]} */
+  const lookUps = [
+    [returned, () => Returned(returned.paymentId, { returnId: "dp_1", amountMinor: TOTAL })],
+    [refunded, () => Refunded(refunded.paymentId, { refundId: "re_1", amountMinor: 900 })],
+  ];
+  const reasons = [];
+  for (const [story, lookUp] of lookUps) {
+    reasons.push((await story.charge({ lookUp, inFlightMs: 1000 }, watched)).state.reason);
+  }
+  assert.deepEqual(reasons, ["needs_person", "paid"]);
+  assert.deepEqual([...routes], ["begin", "report-payment"]);
+  await returned.assertEnd(0, true);
+  await refunded.assertEnd(TOTAL - 900, false);
+});
+
+test("a look-up's never sends no further request to the stolen card", async () => {
+  const story = new Story();
+  await story.loseReply(0);
+  const lookUp = () => Failed(story.paymentId, "stolen_card", { never: true });
+  const reason = async () => (await story.charge({ lookUp, inFlightMs: 1000 })).state.reason;
+  await until(async () => (await reason()) !== "outcome_unknown");
+  assert.deepEqual([await reason(), story.requests], ["needs_person", 1]);
+  await story.assertEnd(0, true);
+});
