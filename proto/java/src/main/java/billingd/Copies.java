@@ -30,7 +30,7 @@ import java.util.function.Function;
 final class Copies implements AutoCloseable {
     private static final Duration NEXT_NODE_AFTER_FAILURE = Duration.ofMillis(50);
     private static final Duration SAME_NODE_AFTER_FAILURE = Duration.ofMillis(250);
-    private static final long BACK_OFF_MS_MIN = 400;
+    private static final long BACK_OFF_MS_FIRST = 50;
     private static final long BACK_OFF_MS_MAX = 2_000;
     /** Stands in the queue of replies when the budget wakes this call. */
     private static final Future<Reply> WAKE_UP = CompletableFuture.completedFuture(null);
@@ -48,7 +48,7 @@ final class Copies implements AutoCloseable {
     private final Runnable waker = () -> finished.add(WAKE_UP);
     private final Map<Future<Reply>, OpenRequest> open = new HashMap<>();
     private final Map<URI, Deadline> pausedUntil = new HashMap<>();
-    private final Map<URI, Long> backOffMs = new HashMap<>();
+    private final Map<URI, Integer> fullReplies = new HashMap<>();
     private Deadline sendAt = Deadline.now();
     /** Whether the next request replaces a failed one, so that it costs nothing. */
     private boolean isRetry;
@@ -105,9 +105,19 @@ final class Copies implements AutoCloseable {
         if (reply.kind() != Reply.Kind.FULL) {
             return SAME_NODE_AFTER_FAILURE;
         }
-        long limitMs = backOffMs.getOrDefault(reply.node(), BACK_OFF_MS_MIN);
-        backOffMs.put(reply.node(), Math.min(2 * limitMs, BACK_OFF_MS_MAX));
-        return Duration.ofMillis(ThreadLocalRandom.current().nextLong(limitMs / 2, limitMs));
+        return backOff(fullReplies.merge(reply.node(), 1, Integer::sum));
+    }
+
+    /**
+     * Returns the pause after a node has said so many times that it is full. Nodes of version 0.7
+     * say the same during an election. So the limit begins below the usual pause, and exceeds it
+     * only after the time that an election takes.
+     */
+    static Duration backOff(int fullReplies) {
+        double doubledMs = BACK_OFF_MS_FIRST * Math.pow(2, fullReplies - 1);
+        long limitMs = (long) Math.min(doubledMs, BACK_OFF_MS_MAX);
+        long pauseMs = ThreadLocalRandom.current().nextLong(limitMs / 2, limitMs);
+        return Duration.ofMillis(Math.max(pauseMs, SAME_NODE_AFTER_FAILURE.toMillis()));
     }
 
     private void sendIfAllowed() {

@@ -244,9 +244,20 @@ class CrowdTest {
             int refusals = first.requests(MockNode.TURNED_AWAY).size();
             first.fullFor = null;
             assertTrue(resultOf(call).isPaid());
-            // The shortest pauses are 0.2, 0.4 and 0.8 seconds, and then one second each.
+            // The shortest pauses are four of 0.25 seconds, 0.4, 0.8, and then one second each.
             double seconds = timeout.toSeconds() + (System.nanoTime() - until.nanos()) / 1e9;
-            assertTrue(refusals > 0 && refusals <= seconds + 4, refusals + " in " + seconds + " s");
+            assertTrue(refusals > 0 && refusals <= seconds + 6, refusals + " in " + seconds + " s");
+        }
+    }
+
+    @Test
+    void theFirstPausesStayShortBecauseOlderNodesSeemFullDuringAnElection() {
+        for (int replies = 1; replies <= 3; replies++) {
+            assertEquals(Duration.ofMillis(250), Copies.backOff(replies));
+        }
+        for (int replies : List.of(7, 64, Integer.MAX_VALUE)) {
+            long pauseMs = Copies.backOff(replies).toMillis();
+            assertTrue(pauseMs >= 1000 && pauseMs <= 2000, pauseMs + " ms");
         }
     }
 
