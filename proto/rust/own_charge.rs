@@ -6,12 +6,13 @@ use billing_types::limits::{
     EVIDENCE_BYTES_MAX, KEY_RETENTION_MS_MAX, OWN_IN_FLIGHT_MS, OWN_NOT_SENT_WAIT_MS,
     OWN_SEND_WINDOW_MS, PENDING_MS_MAX, TEXT_BYTES_MAX,
 };
+use billing_types::own_payment::ReturnDates;
 use billing_types::{
     BeginOwnAttempt, BeginOwnCharge, Command, Currency, CustomerId, DeclineCode, Detail, Doubt,
     Evidence, FencingToken, FinishOwnCharge, HolderId, IdempotencyKey, InFlightMs, InvoiceId,
     OutOfBounds, OwnCaller, OwnChargeState, OwnChargeView, OwnLease, OwnOutcome, OwnPayment,
     OwnPending, OwnPermission, OwnRetry, OwnTimes, PaymentStatus, Reference, RequestId, RetryInMs,
-    TtlMs, UnrecordedNews, ValidForMs, fit_line,
+    TimeRange, TtlMs, UnrecordedNews, ValidForMs, fit_line,
 };
 
 use crate::convert::{
@@ -341,6 +342,13 @@ impl From<&OwnChargeView> for v1::OwnCharge {
                 entry_id: entry.to_string(),
                 same_as_entry_id: same_as.to_string(),
             });
+        let assumed_dates = view
+            .assumed_dates
+            .iter()
+            .map(|(entry, at)| v1::AssumedDate {
+                entry_id: entry.to_string(),
+                status_at: at.map(timestamp),
+            });
         Self {
             holder: view.holder.clone(),
             has_keys: view.has_keys,
@@ -360,6 +368,8 @@ impl From<&OwnChargeView> for v1::OwnCharge {
             questions: questions.collect(),
             joined: joined.collect(),
             unrecorded: view.unrecorded.iter().map(unrecorded).collect(),
+            assumed_dates: assumed_dates.collect(),
+            return_dates: view.return_dates.iter().map(return_dates).collect(),
             next_debt: view.next_debt.as_ref().map(|debt| v1::NextDebt {
                 customer_id: debt.customer.to_string(),
                 total_minor: amount_to_wire(debt.total),
@@ -369,7 +379,19 @@ impl From<&OwnChargeView> for v1::OwnCharge {
     }
 }
 
-fn entry_doubt(doubt: Doubt) -> v1::EntryDoubt {
+fn return_dates(dates: &ReturnDates) -> v1::ReturnDates {
+    let range = |range: TimeRange| v1::return_dates::Range {
+        first: Some(timestamp(range.first)),
+        last: (range.last != TimeRange::UNKNOWN.last).then(|| timestamp(range.last)),
+    };
+    v1::ReturnDates {
+        id: dates.id.to_string(),
+        taken: dates.taken.map(range),
+        reversed: dates.reversed.map(range),
+    }
+}
+
+pub(crate) fn entry_doubt(doubt: Doubt) -> v1::EntryDoubt {
     match doubt {
         Doubt::AttemptNotOpen => v1::EntryDoubt::AttemptNotOpen,
         Doubt::SharedId => v1::EntryDoubt::SharedId,

@@ -3,13 +3,17 @@
 
 use billing_proto::{Failure, v1};
 
-use crate::{balances::derive_owner, client::Client};
+use crate::{
+    balances::{derive_owner, if_known},
+    client::Client,
+};
 
 crate::unary::unary! {
     ReportService {
         GetReport(GetReportRequest) -> GetReportResponse,
         ListGroup(ListGroupRequest) -> ListBalancesResponse,
         ListCustomers(ListCustomersRequest) -> ListCustomersResponse,
+        FindInvoiceIds(FindInvoiceIdsRequest) -> FindInvoiceIdsResponse,
         GetDamage(GetDamageRequest) -> GetDamageResponse,
     }
 }
@@ -48,6 +52,15 @@ impl Client {
         let mut page = self.read(request).await?;
         page.invoices.iter_mut().for_each(derive_owner);
         Ok(page)
+    }
+
+    /// Finds invoices by the ids of their payments, or by the references of their own attempts.
+    /// None: the node is older than 0.8.
+    pub async fn find_invoice_ids(
+        &self,
+        request: v1::FindInvoiceIdsRequest,
+    ) -> Result<Option<v1::FindInvoiceIdsResponse>, Failure> {
+        if_known(self.read(request).await)
     }
 
     /// Up to `max` customers whose id begins with `prefix`, in order. 0 stands for 100.

@@ -7,8 +7,8 @@ use std::cmp::Reverse;
 use std::ops::ControlFlow;
 
 use billing_core::{
-    ArchivedAudit, ArchivedInvoice, CustomerId, InvoiceId, Ledger, ListPlace, SearchKey, Sums,
-    Total,
+    ArchivedAudit, ArchivedInvoice, CustomerId, InvoiceId, Ledger, LedgerId, ListPlace, Reference,
+    SearchKey, Sums, Total,
 };
 use billing_store::{Archive, ArchiveTable, IndexEntry, IndexFields, StoreError};
 
@@ -162,6 +162,47 @@ pub fn derive(table: ArchiveTable, value: &[u8]) -> Option<IndexFields> {
         }),
         ArchiveTable::AuditFilters => Some(IndexFields::default()),
     }
+}
+
+/// The key of an own attempt's reference, or of the id of an own payment that does not count.
+fn own_name_key(name: &str) -> Vec<u8> {
+    ["o", name].concat().into_bytes()
+}
+
+/// Computes the keys of an invoice record in the second index, which needs the ledger's id.
+pub fn derive_own_names(value: &[u8], ledger: &LedgerId) -> Option<IndexFields> {
+    let (id, names) = ArchivedInvoice::own_names(value, ledger)?;
+    Some(IndexFields {
+        name: id.as_str().into(),
+        keys: names.iter().map(|name| own_name_key(name)).collect(),
+        ..IndexFields::default()
+    })
+}
+
+/// Like [`Ledger::invoices_with_name`] for each name, from the indexed records. A record may be
+/// outdated.
+pub fn invoices_with_names(
+    archive: &Archive,
+    names: &[Reference],
+    max: usize,
+) -> Result<Vec<Vec<InvoiceId>>, StoreError> {
+    let search = |key: fn(&Reference) -> Vec<u8>| {
+        let keys: Vec<_> = names.iter().map(key).collect();
+        archive.names_of_each(&keys, max)
+    };
+    let own = search(|name| own_name_key(name.as_str()))?;
+    let counted = search(|name| invoice_key(&SearchKey::Reference(name.clone())))?;
+    let id = |(name, _): &(Vec<u8>, u64)| InvoiceId::new(std::str::from_utf8(name).ok()?).ok();
+    let pages = own.iter().zip(&counted);
+    Ok(pages
+        .map(|(own, counted)| {
+            own.found
+                .iter()
+                .chain(&counted.found)
+                .filter_map(id)
+                .collect()
+        })
+        .collect())
 }
 
 /// Returns up to `max` customer ids that begin with `prefix`, in order, from the indexed invoices.

@@ -16,7 +16,7 @@ use billing_core::limits::AUDIT_CHUNK_RECORDS;
 use billing_core::release::{COMPRESSED_ARCHIVE, SORTED_RUNS};
 use billing_core::{
     Archived, ArchivedAudit, ArchivedInvoice, AuditRecord, ChainHash, CustomerId, InvoiceId,
-    Ledger, ListPlace, SearchKey, Sums,
+    Ledger, ListPlace, Reference, SearchKey, Sums,
 };
 use billing_store::{
     Archive, ArchivePosition, ArchiveRow, ArchiveTable, RepairObstacle, StoreError,
@@ -153,10 +153,19 @@ impl Archivist {
         &self.0.archive
     }
 
-    /// Lets the archive use the formats of the release that `ledger` uses. Call it after each
-    /// change of the ledger.
+    /// Lets the archive use the formats of the release that `ledger` uses, and index the references
+    /// of its attempts. Call it after each change of the ledger.
     pub fn follow_release(&self, ledger: &Ledger) {
-        follow_release(&self.0.archive, ledger);
+        let archive = &self.0.archive;
+        follow_release(archive, ledger);
+        if !archive.has_second_index()
+            && let Some(id) = ledger.ledger_id().cloned()
+        {
+            archive.start_second_index(move |value| archive_index::derive_own_names(value, &id));
+            if ledger.archive_last() > 0 {
+                self.wake();
+            }
+        }
     }
 
     /// Queues the records that one log entry has archived. Call it before the ledger is unlocked,
@@ -385,6 +394,29 @@ impl Archivist {
         self.written(self.queued()).await;
         self.reading(move |archive| archive.names(key.as_deref(), after.as_bytes(), tag, max))
             .await
+    }
+
+    /// Returns the archived invoices of each name: see [`Ledger::invoices_with_name`]. If an index
+    /// lacks records up to `needed`, runs one step of it and checks again. The outer error is the
+    /// disk's.
+    pub async fn invoices_with_names(
+        &self,
+        names: Vec<Reference>,
+        needed: u64,
+        max: usize,
+    ) -> Result<Result<Vec<Vec<InvoiceId>>, IndexLags>, StoreError> {
+        let search = move |archive: &Archive| {
+            let indexed = archive.indexed()?.invoices.min(archive.indexed_second()?);
+            if indexed < needed {
+                return Ok(Err(IndexLags { indexed, needed }));
+            }
+            archive_index::invoices_with_names(archive, &names, max).map(Ok)
+        };
+        if let Ok(found) = self.reading(search.clone()).await? {
+            return Ok(Ok(found));
+        }
+        self.index_more().await;
+        self.reading(search).await
     }
 
     /// Finds up to `max` wanted invoices behind `after`, the newest first. Reads only what `ledger`

@@ -11,7 +11,7 @@ use crate::ids::{
     OutOfBounds, Reference, RequestId, WallTime,
 };
 use crate::journal::Doubt;
-use crate::own_payment::UnrecordedNews;
+use crate::own_payment::{ReturnDates, UnrecordedNews};
 use crate::rejection::Rejection;
 use crate::status::InvoiceStatus;
 
@@ -266,6 +266,9 @@ pub struct OwnChargeView {
     pub joined: Vec<(Reference, Reference)>,
     /// The news that is not recorded, and that no person has checked.
     pub unrecorded: Vec<UnrecordedNews>,
+    /// Each payment's entry whose date is assumed, with the provider's date of its present status.
+    pub assumed_dates: Vec<(Reference, Option<WallTime>)>,
+    pub return_dates: Vec<ReturnDates>,
 }
 
 impl OwnChargeView {
@@ -290,6 +293,8 @@ impl OwnChargeView {
             questions: Vec::new(),
             joined: Vec::new(),
             unrecorded: Vec::new(),
+            assumed_dates: Vec::new(),
+            return_dates: Vec::new(),
         }
     }
 }

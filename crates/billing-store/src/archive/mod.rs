@@ -26,8 +26,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -86,6 +86,8 @@ const INDEXED: PositionTable = TableDefinition::new("indexed");
 /// 0.4 have the key 0 and the table `sums`, and 0.5 has 3 and `sums 2`. They stay, so those versions
 /// can continue their index.
 const INDEXED_INVOICES: u8 = 4;
+/// The key of the invoices in [`INDEXED`] for [`Archive::start_second_index`].
+const INDEXED_SECOND: u8 = 5;
 
 /// The three kinds of rows in the archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -198,6 +200,9 @@ impl IndexFields {
 /// Must give the same result every time.
 pub type DeriveIndexFields = fn(ArchiveTable, &[u8]) -> Option<IndexFields>;
 
+/// Like [`DeriveIndexFields`], for [`Archive::start_second_index`].
+type DeriveSecondFields = Box<dyn Fn(&[u8]) -> Option<IndexFields> + Send + Sync>;
+
 /// The number and the total of the amounts with one name, over all indexed rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ArchiveSum {
@@ -226,6 +231,8 @@ pub struct Archive {
     compresses: Arc<AtomicBool>,
     /// See [`Archive::start_writing_runs`].
     writes_runs: Arc<AtomicBool>,
+    /// See [`Archive::start_second_index`].
+    derive_second: Arc<OnceLock<DeriveSecondFields>>,
     #[cfg(feature = "sim")]
     write_delay: Option<WriteDelay>,
 }
@@ -273,6 +280,7 @@ impl Archive {
             is_stuck: Arc::default(),
             compresses: Arc::default(),
             writes_runs: Arc::default(),
+            derive_second: Arc::default(),
             #[cfg(feature = "sim")]
             write_delay: None,
         }
@@ -298,6 +306,34 @@ impl Archive {
     /// Whether [`Archive::start_writing_runs`] was called.
     pub fn writes_runs(&self) -> bool {
         self.writes_runs.load(Ordering::Relaxed)
+    }
+
+    /// Also indexes all invoices under the keys that `derive` returns, from the first row on. These
+    /// keys have their own progress, so the other keys and the sums stay usable meanwhile. Only the
+    /// first call has an effect.
+    pub fn start_second_index(
+        &self,
+        derive: impl Fn(&[u8]) -> Option<IndexFields> + Send + Sync + 'static,
+    ) {
+        self.derive_second.get_or_init(|| Box::new(derive));
+    }
+
+    /// Whether [`Archive::start_second_index`] was called.
+    pub fn has_second_index(&self) -> bool {
+        self.derive_second.get().is_some()
+    }
+
+    /// Returns the number up to which the second index has all invoices. Fails during a repair.
+    pub fn indexed_second(&self) -> Result<u64, StoreError> {
+        self.read(ArchiveStage::Whole, indexed_second_in)
+    }
+
+    fn second_index_lags(&self) -> Result<bool, StoreError> {
+        self.read(ArchiveStage::Salvaging, |transaction| {
+            Ok(self.has_second_index()
+                && self.stage() >= ArchiveStage::Indexing
+                && indexed_second_in(transaction)? < position_in(transaction)?.invoices)
+        })
     }
 
     /// A nearly full disk has no space for merges, without which the runs would pile up.
@@ -374,7 +410,9 @@ impl Archive {
     ) -> Result<bool, StoreError> {
         retry_after_damage(|| {
             let may_index = self.has_space_to_index();
-            if rows.is_empty() && !(may_index && self.index_lags()?) {
+            if rows.is_empty()
+                && !(may_index && (self.index_lags()? || self.second_index_lags()?))
+            {
                 return Ok(false);
             }
             self.write(|transaction| {
@@ -397,7 +435,13 @@ impl Archive {
                         continue;
                     }
                     let max = more + added;
-                    lags |= self.index(transaction, table, max, derive)? == max;
+                    let first = |value: &[u8]| derive(table, value);
+                    lags |= self.index(transaction, table, table.indexed_key(), max, first)? == max;
+                    if let (ArchiveTable::Invoices, Some(second)) =
+                        (table, self.derive_second.get())
+                    {
+                        lags |= self.index(transaction, table, INDEXED_SECOND, max, second)? == max;
+                    }
                 }
                 Ok(lags)
             })
@@ -514,18 +558,18 @@ impl Archive {
         NAMES_BY_KEY.remove(transaction, entries)
     }
 
-    /// Adds up to `max` further rows of the table to the index, and returns how many.
+    /// Adds up to `max` further rows of the table to the index, and returns how many. `progress` is
+    /// the key in [`INDEXED`].
     fn index(
         &self,
         transaction: &WriteTransaction,
         table: ArchiveTable,
+        progress: u8,
         max: usize,
-        derive: DeriveIndexFields,
+        derive: impl Fn(&[u8]) -> Option<IndexFields>,
     ) -> Result<usize, redb::Error> {
         let mut indexed = transaction.open_table(INDEXED)?;
-        let mut last = indexed
-            .get(table.indexed_key())?
-            .map_or(0, |last| last.value());
+        let mut last = indexed.get(progress)?.map_or(0, |last| last.value());
         let mut count = 0;
         let mut names = Vec::new();
         let mut sums: BTreeMap<Vec<u8>, ArchiveSum> = BTreeMap::new();
@@ -533,7 +577,7 @@ impl Archive {
         for row in stored.range(last + 1..)?.take(max) {
             let (number, record) = row?;
             let number = number.value();
-            let Some(derived) = derive(table, &self.unseal(table, number, record.value())?) else {
+            let Some(derived) = derive(&self.unseal(table, number, record.value())?) else {
                 if !self.is_stuck.swap(true, Ordering::Relaxed) {
                     let what = "the archive cannot be indexed: this release cannot read a record";
                     tracing::error!(?table, after = last, "{what}");
@@ -568,7 +612,7 @@ impl Archive {
             let record = codec::seal_body(self.seed, &name, KIND_ARCHIVED, &body);
             stored.insert(name.as_slice(), record.as_slice())?;
         }
-        indexed.insert(table.indexed_key(), last)?;
+        indexed.insert(progress, last)?;
         Ok(count)
     }
 
@@ -751,6 +795,13 @@ fn indexed_in(transaction: &ReadTransaction) -> Result<ArchivePosition, redb::Er
         invoices: last(ArchiveTable::Invoices)?,
         audit: last(ArchiveTable::Audit)?,
     })
+}
+
+fn indexed_second_in(transaction: &ReadTransaction) -> Result<u64, redb::Error> {
+    let Some(stored) = open(transaction, INDEXED)? else {
+        return Ok(0);
+    };
+    Ok(stored.get(INDEXED_SECOND)?.map_or(0, |last| last.value()))
 }
 
 /// Raises the position up to which the archive is complete, and returns it.

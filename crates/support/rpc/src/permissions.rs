@@ -65,6 +65,7 @@ fn roles_for(method: &str) -> Option<&'static [Role]> {
         | "GetReport"
         | "ListGroup"
         | "ListCustomers"
+        | "FindInvoiceIds"
         | "ListMovements"
         | "GetCollectionReport"
         | "ListCollection"

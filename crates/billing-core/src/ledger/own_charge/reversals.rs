@@ -256,7 +256,7 @@ impl Invoice {
 
     /// Returns the dates that news has brought, and those that only the journal has: of an entry
     /// that a person has typed or release 7 has recorded, and of a strike, which counts as a reversal.
-    fn return_dates(&self, id: &Reference) -> ReturnDates {
+    pub(super) fn return_dates(&self, id: &Reference) -> ReturnDates {
         let mut all = self.extension.return_dates.iter().flatten();
         let mut dates = all
             .find(|dates| dates.id == *id)

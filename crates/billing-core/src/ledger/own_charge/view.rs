@@ -2,9 +2,11 @@
 
 use billing_leases::Attempt;
 
+use crate::entry::EntryKind;
 use crate::ids::Reference;
 use crate::journal::Doubt;
 use crate::ledger::Ledger;
+use crate::ledger::legacy::Addition;
 use crate::ledger::record::state::Invoice;
 use crate::own_charge::{
     DoubtedPaymentView, LostPaymentView, OwnAttempt, OwnAttemptView, OwnChargeView,
@@ -51,6 +53,9 @@ impl Ledger {
             .map(|(second, kept)| (second.clone(), kept.clone()))
             .collect();
         view.unrecorded = invoice.unrecorded_news();
+        if self.has(Addition::LaterNews) {
+            invoice.show_dates(&mut view);
+        }
         Some(view)
     }
 
@@ -106,6 +111,23 @@ impl Ledger {
 }
 
 impl Invoice {
+    /// Adds the dates by which a reader can tell whether dated news would change anything.
+    fn show_dates(&self, view: &mut OwnChargeView) {
+        let account = self.account();
+        for line in &account.book.lines {
+            if line.kind().payment().is_some() {
+                view.return_dates.push(self.return_dates(line.id()));
+            } else if *line.kind() == EntryKind::Payment && self.has_assumed_date(&account, line) {
+                let tracked = self.tracked(self.provider_id_of(line.id()));
+                let status_at = tracked.and_then(|payment| payment.dated);
+                view.assumed_dates.push((line.id().clone(), status_at));
+            }
+        }
+        let reported = self.extension.return_dates.iter().flatten();
+        let unrecorded = reported.filter(|dates| account.book.line(&dates.id).is_none());
+        view.return_dates.extend(unrecorded.cloned());
+    }
+
     /// Returns each entry that is in question for a doubt.
     fn question_views(&self) -> Vec<(Reference, Doubt)> {
         if self.is_settled() {

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::own_names::{OwnNameIndex, OwnNames};
 use crate::cow::CowMap;
 use crate::currency::Currency;
 use crate::day::{Day, Month};
 use crate::entry::EntryView;
-use crate::ids::{CustomerId, InvoiceId, Reference, WallTime};
+use crate::ids::{CustomerId, InvoiceId, LedgerId, Reference, WallTime};
 use crate::journal_view::Movement;
 use crate::ledger::record::state::Invoice;
 use crate::reply::InvoiceStatus;
@@ -196,6 +197,7 @@ pub struct Listing {
     sequence: Option<u64>,
     customer: Option<CustomerId>,
     references: Vec<Reference>,
+    own_names: OwnNames,
     has_undecided_excess: bool,
     /// In the order of [`Group::ALL`]. None: the invoice was never submitted.
     amounts: Option<(Currency, [u64; Group::ALL.len()])>,
@@ -246,7 +248,13 @@ impl DayAmount {
 impl Listing {
     /// Derives the listing of an invoice.
     pub(crate) fn of(invoice: &Invoice) -> Self {
-        let references = invoice.charges.iter().map(|charge| &charge.reference);
+        let references: Vec<_> = invoice
+            .charges
+            .iter()
+            .map(|charge| &charge.reference)
+            .chain(invoice.later_payment_ids())
+            .cloned()
+            .collect();
         let sequence = invoice.submission.as_ref().map_or(0, |debt| debt.sequence);
         Self {
             sequence: (!invoice.is_lease_only()).then_some(sequence),
@@ -254,10 +262,8 @@ impl Listing {
                 .submission
                 .as_ref()
                 .map(|submission| submission.customer.clone()),
-            references: references
-                .chain(invoice.later_payment_ids())
-                .cloned()
-                .collect(),
+            own_names: OwnNames::of(invoice, &references),
+            references,
             has_undecided_excess: has_undecided_excess(invoice),
             amounts: amounts(invoice).or_else(|| awaiting(invoice)),
             due_at: invoice
@@ -455,23 +461,34 @@ pub(crate) struct Listings {
     /// Each invoice with its customer, the newest first.
     pub newest: CowMap<ListPlace, Option<CustomerId>>,
     pub sums: Sums,
+    pub(super) own_names: OwnNameIndex,
 }
 
 impl Listings {
     /// Adds the search keys and amounts of an invoice that comes into memory.
-    pub fn add(&mut self, id: &InvoiceId, listing: &Listing) {
-        self.update(id, &Listing::default(), listing);
+    pub fn add(&mut self, ledger: Option<&LedgerId>, id: &InvoiceId, listing: &Listing) {
+        self.update(ledger, id, &Listing::default(), listing);
     }
 
     /// Removes the search keys and amounts of an invoice that leaves the memory.
-    pub fn remove(&mut self, id: &InvoiceId, listing: &Listing) {
-        self.update(id, listing, &Listing::default());
+    pub fn remove(&mut self, ledger: Option<&LedgerId>, id: &InvoiceId, listing: &Listing) {
+        self.update(ledger, id, listing, &Listing::default());
     }
 
-    /// Replaces the invoice's listing `old` by `new`.
-    pub fn update(&mut self, id: &InvoiceId, old: &Listing, new: &Listing) {
+    /// Replaces the invoice's listing `old` by `new`. The references depend on the ledger's id.
+    pub fn update(
+        &mut self,
+        ledger: Option<&LedgerId>,
+        id: &InvoiceId,
+        old: &Listing,
+        new: &Listing,
+    ) {
         if old == new {
             return;
+        }
+        if let Some(ledger) = ledger.filter(|_| old.own_names != new.own_names) {
+            self.own_names
+                .update(ledger, id, &old.own_names, &new.own_names);
         }
         for key in old.keys().filter(|key| !new.has(key)) {
             let emptied = self.by_key.get_mut(&key).is_some_and(|ids| {
@@ -525,6 +542,7 @@ impl Listings {
         self.sums == other.sums
             && self.by_key.len() == other.by_key.len()
             && pairs(self).eq(pairs(other))
+            && self.own_names.is_equal(&other.own_names)
             && self.declined.iter().eq(other.declined.iter())
             && self.newest.iter().eq(other.newest.iter())
             && self.overpaid.iter().eq(other.overpaid.iter())

@@ -2,6 +2,7 @@
 //!
 //! - `reads.rs` returns single invoices, pages of invoices, counts and the audit log.
 //! - `listing.rs` keeps the search keys and the sums, and `report.rs` reads them.
+//! - `own_names.rs` finds an application's invoice by a reference or a payment's id.
 //! - `newest.rs` lists the invoices in the order of their submission, the newest first.
 //! - `period.rs` finds the movements of money in a period.
 //! - `ages.rs` says how long invoices have waited, for monitoring.
@@ -10,6 +11,7 @@
 pub(super) mod ages;
 pub(super) mod listing;
 mod newest;
+mod own_names;
 pub(super) mod period;
 pub(super) mod reads;
 mod report;

@@ -243,7 +243,8 @@ impl Ledger {
             let nothing = IndexEntries::default();
             self.index.update(&invoice.id, nothing, invoice.indexed);
             let listing = Listing::of(&invoice);
-            self.index.listings.add(&invoice.id, &listing);
+            let ledger = self.scalars.ledger_id.as_ref();
+            self.index.listings.add(ledger, &invoice.id, &listing);
             self.archive.sums_since.subtract(listing.totals());
             self.invoices.insert(Arc::new(invoice));
         }
@@ -273,7 +274,8 @@ impl Ledger {
             self.index
                 .update(&id, invoice.indexed, IndexEntries::default());
             let listing = Listing::of(&invoice);
-            self.index.listings.remove(&id, &listing);
+            let ledger = self.scalars.ledger_id.as_ref();
+            self.index.listings.remove(ledger, &id, &listing);
             self.archive.sums_since.add(listing.totals());
             self.digests = self.digests.wrapping_sub(invoice.digest);
             let before = put_back.iter().find(|(before, _)| *before == id);

@@ -49,7 +49,9 @@ impl Ledger {
                 invoice.id
             );
             wanted.update(&invoice.id, IndexEntries::default(), invoice.indexed);
-            wanted.listings.add(&invoice.id, &Listing::of(invoice));
+            wanted
+                .listings
+                .add(self.ledger_id(), &invoice.id, &Listing::of(invoice));
         }
         invariants::check_sessions(self)?;
         invariants::check_table(&self.sessions, slots())?;

@@ -171,7 +171,8 @@ impl Ledger {
             self.index.update(&invoice.id, listed, wanted);
             if let Some(before) = &taken.changed {
                 let listings = &mut self.index.listings;
-                listings.update(&invoice.id, before, &Listing::of(invoice));
+                let ledger = self.scalars.ledger_id.as_ref();
+                listings.update(ledger, &invoice.id, before, &Listing::of(invoice));
             }
             if self.has(Addition::Collection) && !invoice.is_lease_only() {
                 self.context.changed_debts.push(invoice.id.clone());

@@ -650,7 +650,11 @@ impl SnapshotLoader {
                 ..entries
             };
             ledger.index.update(&id, IndexEntries::default(), others);
-            ledger.index.listings.add(&id, &Listing::of(invoice));
+            let ledger_id = ledger.scalars.ledger_id.as_ref();
+            ledger
+                .index
+                .listings
+                .add(ledger_id, &id, &Listing::of(invoice));
             settled.extend(entries.settled.map(|token| ((token, id.clone()), ())));
             if let Some(key) = entries.due {
                 due.entry(entries.lane).or_default().push((key, id.clone()));

@@ -1,0 +1,148 @@
+//! Finds an application's invoice by what its provider shows: the reference of an attempt, or the id
+//! of a payment that does not count. [`SearchKey::Reference`] has the payments that count. Nothing
+//! here is part of the replicated state.
+
+use std::ops::RangeInclusive;
+
+use super::listing::SearchKey;
+use crate::cow::CowMap;
+use crate::ids::{AttemptNumber, IdempotencyKey, InvoiceId, LedgerId, Reference};
+use crate::journal::FactKind;
+use crate::ledger::Ledger;
+use crate::ledger::record::packed::unpack;
+use crate::ledger::record::state::Invoice;
+use crate::limits::REFERENCES_TRIED;
+use crate::reply::ArchivedInvoice;
+
+/// The names of one invoice. It has the attempts' numbers, because each change of the invoice
+/// derives it twice, and a reference costs a hash.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct OwnNames {
+    /// The highest number that is used up, also by an attempt that a restore has lost.
+    attempt_last: u64,
+    payments: Vec<Reference>,
+}
+
+impl OwnNames {
+    /// Leaves out the payments in `counted`.
+    pub fn of(invoice: &Invoice, counted: &[Reference]) -> Self {
+        if !invoice.has_own_charges() {
+            return Self::default();
+        }
+        let facts = invoice.extension.journal.iter().flatten();
+        let recorded = facts.filter_map(|fact| match &fact.kind {
+            FactKind::Entry(posting) if posting.kind.is_money_in() => Some(&posting.id),
+            _ => None,
+        });
+        let attempts = invoice.slot.attempts().iter();
+        let aliases =
+            attempts.filter_map(|attempt| Some(&attempt.own()?.alias.as_ref()?.provider_id));
+        let tracked = invoice.tracked_payments().iter().map(|payment| &payment.id);
+        let early = invoice.extension.early_news.iter().flatten();
+        let mut payments: Vec<_> = recorded
+            .chain(aliases)
+            .chain(tracked)
+            .chain(early.map(|early| &early.news.payment))
+            .filter(|id| !counted.contains(id))
+            .cloned()
+            .collect();
+        payments.sort_unstable();
+        payments.dedup();
+        Self {
+            attempt_last: invoice.slot.number_last().into(),
+            payments,
+        }
+    }
+
+    /// The numbers of the attempts whose references the ledger accepts in news.
+    fn attempts(&self) -> RangeInclusive<u64> {
+        self.attempt_last.saturating_sub(REFERENCES_TRIED).max(1)..=self.attempt_last
+    }
+
+    /// Returns the names that `other` lacks.
+    fn without(&self, other: &Self, ledger: &LedgerId, id: &InvoiceId) -> Vec<String> {
+        let references = self
+            .attempts()
+            .filter(|number| !other.attempts().contains(number))
+            .filter_map(|number| AttemptNumber::new(number).ok())
+            .map(|number| {
+                let key = IdempotencyKey {
+                    ledger: ledger.clone(),
+                    number,
+                    invoice: id.clone(),
+                };
+                key.reference()
+            });
+        let payments = self
+            .payments
+            .iter()
+            .filter(|payment| !other.payments.contains(payment));
+        references
+            .chain(payments.map(ToString::to_string))
+            .collect()
+    }
+}
+
+/// The first 128 bits of a name's hash. They take less memory than the name.
+type NameHash = [u8; 16];
+
+fn hash(name: &str) -> NameHash {
+    let mut first = NameHash::default();
+    first.copy_from_slice(&blake3::hash(name.as_bytes()).as_bytes()[..size_of::<NameHash>()]);
+    first
+}
+
+/// The names of all invoices in memory.
+#[derive(Clone, Default)]
+pub(super) struct OwnNameIndex(CowMap<(NameHash, Option<InvoiceId>), ()>);
+
+impl OwnNameIndex {
+    /// Replaces the invoice's names `old` by `new`.
+    pub fn update(&mut self, ledger: &LedgerId, id: &InvoiceId, old: &OwnNames, new: &OwnNames) {
+        for name in old.without(new, ledger, id) {
+            self.0.remove(&(hash(&name), Some(id.clone())));
+        }
+        for name in new.without(old, ledger, id) {
+            self.0.insert((hash(&name), Some(id.clone())), ());
+        }
+    }
+
+    pub fn is_equal(&self, other: &Self) -> bool {
+        self.0.iter().eq(other.0.iter())
+    }
+}
+
+impl Ledger {
+    /// Returns up to `max` invoices in memory that have a payment with this id, in any state, or an
+    /// own attempt with this reference. An invoice may be one that only has early news.
+    #[must_use]
+    pub fn invoices_with_name(&self, name: &Reference, max: usize) -> Vec<InvoiceId> {
+        let listings = &self.index.listings;
+        let counted = listings.by_key.get(&SearchKey::Reference(name.clone()));
+        let counted = counted.into_iter().flat_map(CowMap::iter);
+        let wanted = hash(name.as_str());
+        let others = listings
+            .own_names
+            .0
+            .iter_after(Some(&(wanted, None)))
+            .map_while(|((hash, id), ())| id.as_ref().filter(|_| *hash == wanted));
+        let ids = others.chain(counted.map(|(id, ())| id));
+        ids.take(max).cloned().collect()
+    }
+}
+
+impl ArchivedInvoice {
+    /// Returns the id of an archived record's invoice, and the names by which
+    /// [`Ledger::invoices_with_name`] finds it and its search keys do not. Returns None if the bytes
+    /// are no archived record.
+    #[must_use]
+    pub fn own_names(record: &[u8], ledger: &LedgerId) -> Option<(InvoiceId, Vec<String>)> {
+        let invoice = unpack(record)?;
+        // An earlier release may have indexed this record by its charges alone.
+        let charges = invoice.charges.iter();
+        let counted: Vec<_> = charges.map(|charge| charge.reference.clone()).collect();
+        let names = OwnNames::of(&invoice, &counted);
+        let names = names.without(&OwnNames::default(), ledger, &invoice.id);
+        Some((invoice.id, names))
+    }
+}
