@@ -2,9 +2,12 @@
 //! releases see no balance, so the note is all that they can show of it.
 
 use billing_types::{
-    EntryKind, EntryView, InvoiceStatus, InvoiceView, Money, NextStepKind, Reference, ReviewReason,
-    VoidReason,
+    EntryKind, EntryView, InvoiceStatus, InvoiceView, Money, NextStepKind, OwnChargeView,
+    Reference, ReviewReason, VoidReason,
 };
+
+use crate::own_charge::entry_doubt;
+use crate::v1::EntryDoubt;
 
 /// Returns the invoice's note: its facts, separated by `; `. Clients before 0.6 read the code of a
 /// decline from the last one, and the reason of a review from the first, so the texts never change.
@@ -14,6 +17,10 @@ pub(crate) fn note(view: &InvoiceView) -> String {
     let waits_for_table = view.entries.iter().any(|entry| is_for_table(view, entry));
     let asks_about_payer = view.entries.iter().any(is_payer_asked);
     let step = view.next_step.as_ref();
+    // The reason of the review is too coarse for these. It calls a second id a second charge.
+    let has_own_cause = step
+        .and_then(|step| own_cause(view, step.entry.as_ref()?))
+        .is_some();
     let is_transfer = |entry: &EntryView| entry.kind == EntryKind::Transfer && !entry.struck;
     let has_transfer = view.entries.iter().any(is_transfer);
     if let Some(question) = about_row(view) {
@@ -24,8 +31,12 @@ pub(crate) fn note(view: &InvoiceView) -> String {
         ));
     } else if view.awaits_debt && view.status == InvoiceStatus::Waiting {
         notes.push("waits for its invoice".to_owned());
+        if own_charge(view).is_some() && view.attempts > 0 && view.entries.is_empty() {
+            notes.push(NEWS_OF_LOST_ATTEMPT.to_owned());
+        }
     } else if let Some(reason) = view.review
         && !((waits_for_table || asks_about_payer) && reason == ReviewReason::OtherSum)
+        && !has_own_cause
     {
         notes.push(if has_transfer {
             review_reason(reason)
@@ -47,6 +58,10 @@ pub(crate) fn note(view: &InvoiceView) -> String {
         notes.push(format!("other {kind}: {}", list(others)));
     }
     notes.extend(about_balance(view));
+    let unrecorded = own_charge(view).into_iter().flat_map(|own| &own.unrecorded);
+    notes.extend(
+        unrecorded.filter_map(|news| Some(format!("news about {} is not recorded", news.id()?))),
+    );
     if let Some(object) = view.object.as_ref().filter(|_| view.closing_object) {
         notes.push(format!(
             "{object} can be paid until a worker has cancelled it at the provider"
@@ -55,11 +70,10 @@ pub(crate) fn note(view: &InvoiceView) -> String {
     if view.attempt_outdated {
         notes.push("the amount has changed since the open charge began".to_owned());
     }
-    if !view.struck_references.is_empty() {
-        notes.push(format!(
-            "struck payments: {}",
-            list(&view.struck_references)
-        ));
+    let mut struck = view.struck_references.clone();
+    struck.retain(|id| !is_second_id(view, id));
+    if !struck.is_empty() {
+        notes.push(format!("struck payments: {}", list(&struck)));
     }
     if let Some(code) = &view.declined {
         notes.push(format!("declined: {code}"));
@@ -82,6 +96,56 @@ pub fn review_reason(reason: ReviewReason) -> String {
         | ReviewReason::LostChange
         | ReviewReason::VoidRow => reason.to_string(),
     }
+}
+
+/// Why an invoice that no one has stated needs a person.
+pub const NEWS_OF_LOST_ATTEMPT: &str =
+    "the provider reports a charge that billingd has permitted, and that a restore may have lost";
+
+/// Says why this entry of an application's invoice is in question. None: the reason of the review
+/// says it, as it did in version 0.7.
+#[must_use]
+pub fn doubt_clause(doubt: EntryDoubt, entry: &str) -> Option<String> {
+    let why = match doubt {
+        EntryDoubt::SharedId => "is also recorded on another invoice",
+        EntryDoubt::AlsoFailed => "was reported both as succeeded and as failed",
+        EntryDoubt::SucceededAgain => {
+            "records a success that was reported after a return or a void"
+        }
+        EntryDoubt::ForeignReference => "has a reference that no charge of this invoice has",
+        EntryDoubt::FormerPayer => "was charged for a former customer or currency of the invoice",
+        EntryDoubt::OtherReportedSum => "was reported with two different amounts or currencies",
+        EntryDoubt::MayHaveOtherId => "may be the payment that other news names by another id",
+        EntryDoubt::SecondId => "may be a second id of a recorded payment, or a further payment",
+        EntryDoubt::UnclearReversal => {
+            "may have been reversed, and the provider's news cannot tell"
+        }
+        EntryDoubt::OfStruckPayment => "has taken money back under the id of a voided payment",
+        EntryDoubt::MayRepeatNews => "was typed by a person, and the provider reports the same sum",
+        EntryDoubt::Unspecified | EntryDoubt::AttemptNotOpen | EntryDoubt::OtherSum => return None,
+    };
+    Some(format!("{entry} {why}"))
+}
+
+fn own_charge(view: &InvoiceView) -> Option<&OwnChargeView> {
+    view.collection.as_ref()?.own_charge.as_ref()
+}
+
+fn own_cause(view: &InvoiceView, entry: &Reference) -> Option<String> {
+    let mut questions = own_charge(view)?.questions.iter();
+    let (_, doubt) = questions.find(|(asked, _)| asked == entry)?;
+    doubt_clause(entry_doubt(*doubt), entry.as_str())
+}
+
+/// Whether the entry is a second id of a payment, or may be one. No operator has struck it.
+fn is_second_id(view: &InvoiceView, id: &Reference) -> bool {
+    view.entries.iter().any(|entry| {
+        entry.id == *id
+            && matches!(
+                entry.void,
+                Some(VoidReason::SecondId | VoidReason::SamePayment)
+            )
+    })
 }
 
 /// Describes the question about a row that keeps the invoice in REVIEW, if there is one.
@@ -135,7 +199,7 @@ fn about_balance(view: &InvoiceView) -> Vec<String> {
     let in_question = view
         .entries
         .iter()
-        .filter(|entry| entry.in_question && is_dated);
+        .filter(|entry| entry.in_question && (is_dated || own_charge(view).is_some()));
     notes.extend(in_question.map(|entry| question(view, entry)));
     if balance.disputed > 0 && view.status != InvoiceStatus::Paid {
         notes.push(format!("the bank took back {}", money(balance.disputed)));
@@ -166,6 +230,9 @@ fn is_payer_asked(entry: &EntryView) -> bool {
 /// Describes an entry that keeps the invoice in REVIEW. `billing-explain` says what to do about it.
 fn question(view: &InvoiceView, entry: &EntryView) -> String {
     let id = &entry.id;
+    if let Some(cause) = own_cause(view, id) {
+        return cause;
+    }
     if let Some((paid_by, bill)) = entry.provider_customer.as_ref().zip(view.bill.as_ref())
         && is_payer_asked(entry)
     {

@@ -257,11 +257,12 @@ impl InvoiceFacts {
     }
 
     /// Whether a payment was struck, or all of it taken back. An undone one is no loss, because it
-    /// was only typed by mistake.
+    /// was only typed by mistake. Nor is a second id, which was never money.
     pub fn has_struck_loss(&self) -> bool {
+        use VoidReason::{SamePayment, SecondId, Undone};
         self.struck_payments.iter().any(|id| {
             self.entry(id.as_str())
-                .is_none_or(|entry| entry.void_reason != VoidReason::Undone)
+                .is_none_or(|entry| !matches!(entry.void_reason, Undone | SecondId | SamePayment))
         })
     }
 
@@ -358,7 +359,7 @@ pub fn entry_amount(entry: &EntryFacts) -> String {
 }
 
 /// Formats when the money moved: the day that a person has typed, which is the same in every time
-/// zone, or else the time in `zone`. Empty: a version before 0.3 has recorded the entry.
+/// zone, or else the time in `zone`. Empty: the entry has no date.
 pub fn entry_date(entry: &EntryFacts, zone: &TimeZone) -> String {
     match (entry.day, entry.at) {
         (Some(day), _) => day.to_string(),
@@ -368,16 +369,19 @@ pub fn entry_date(entry: &EntryFacts, zone: &TimeZone) -> String {
 }
 
 /// Returns remarks on an entry's special properties, such as `of pi_1` and `test mode`.
-pub fn entry_remarks(entry: &EntryFacts) -> Vec<String> {
+pub fn entry_remarks(state: &InvoiceFacts, entry: &EntryFacts) -> Vec<String> {
     let mut remarks = common_remarks(entry, "in question");
     let why_void = match (entry.void_reason, entry.kind) {
         (VoidReason::Undone, _) => Some("undone"),
         (VoidReason::Reversed, EntryKind::Dispute) => Some("won"),
         (VoidReason::Reversed, _) => Some("failed"),
         (VoidReason::OtherCustomer, _) => Some("by another customer"),
+        (VoidReason::SecondId, _) => Some("may be a second id"),
         _ => None,
     };
     remarks.extend(why_void.map(str::to_owned));
+    let first = state.joined_to(entry.id.as_str());
+    remarks.extend(first.map(|first| format!("a second id of {first}")));
     if entry.is_debit {
         remarks.insert(0, "bank debit".to_owned());
     }

@@ -2,6 +2,7 @@
 //! has those, and [`crate::choices`] has the answers.
 
 use billing_proto::convert::WireEnum;
+use billing_proto::v1::EntryDoubt;
 use billing_types::{InvoiceStatus, NextStepKind};
 
 use crate::facts::{InvoiceFacts, StepFacts};
@@ -28,6 +29,16 @@ pub enum Cause {
     UnexpectedReport,
     /// As `UnexpectedReport`, and the payment is one too many. It may repeat another one.
     SurplusReport,
+    /// The payment of an attempt that has paid already. It may be that payment under another id.
+    SecondId,
+    /// The provider's news does not tell whether the return or the refund is reversed.
+    UnclearReversal,
+    /// The return or the refund is of a payment that a person has struck.
+    OfStruckPayment,
+    /// A person has typed the return or the refund, and the provider reports the same sum.
+    MayRepeatNews,
+    /// News has the reference of an attempt that the ledger lacks, with its whole invoice.
+    NewsOfLostAttempt,
     /// Another customer has made the payment.
     OtherPayer,
     /// The open row may or may not count the payment.
@@ -76,6 +87,20 @@ pub enum Cause {
     TotalUnread,
     /// A newer node asks a question that this version does not know.
     Unknown,
+}
+
+impl Cause {
+    /// Whether only `Act.answer_entry` or a strike answers it. The ledger takes no other answer
+    /// before that.
+    pub fn has_own_answer(self) -> bool {
+        matches!(
+            self,
+            Cause::SecondId
+                | Cause::UnclearReversal
+                | Cause::OfStruckPayment
+                | Cause::MayRepeatNews
+        )
+    }
 }
 
 impl InvoiceFacts {
@@ -141,6 +166,13 @@ fn cause_of_entry(state: &InvoiceFacts, step: &StepFacts) -> Cause {
     let Some(entry) = state.entry(step.entry_id()) else {
         return Cause::UnexpectedEntry;
     };
+    match state.doubt_about(step.entry_id()) {
+        EntryDoubt::SecondId => return Cause::SecondId,
+        EntryDoubt::UnclearReversal => return Cause::UnclearReversal,
+        EntryDoubt::OfStruckPayment => return Cause::OfStruckPayment,
+        EntryDoubt::MayRepeatNews => return Cause::MayRepeatNews,
+        _ => {}
+    }
     if entry.is_of_other_customer() && entry.provider_customer.is_some() {
         return Cause::OtherPayer;
     }
@@ -162,6 +194,8 @@ fn cause_of_entry(state: &InvoiceFacts, step: &StepFacts) -> Cause {
 fn cause_of_debt(state: &InvoiceFacts, step: &StepFacts) -> Cause {
     if state.lost_change().is_some() && state.entries.is_empty() {
         Cause::LostInvoice
+    } else if state.has_own_charges() && state.attempts > 0 && state.entries.is_empty() {
+        Cause::NewsOfLostAttempt
     } else if step.entry.is_none() {
         Cause::NoDebt
     } else if state.is_from_outside(step.entry_id()) {

@@ -205,6 +205,15 @@ fn words(reason: PersonReason) -> Words {
             for_operator: "find out whether the customer still owes that money, and follow \
                            billingctl invoice explain",
         },
+        PersonReason::UnrecordedNews => Words {
+            label: "News not recorded",
+            sentence: "billingd could not record a return, a refund or a reversal, so its sums may \
+                       be wrong.",
+            for_clerk: "Compare the invoice with your provider, record what is missing, and mark \
+                        the news as checked. Until then, refund nothing.",
+            for_operator: "compare the invoice with your provider, and follow billingctl invoice \
+                           explain; until then, refund nothing",
+        },
         _ => Words {
             label: "Other reason",
             sentence: "This version of billingd does not know the reason.",

@@ -19,7 +19,7 @@ pub struct TypedEntry<'a> {
     pub amount: Option<&'a str>,
     /// None: now.
     pub date: Option<TimeArg>,
-    /// For a refund: the payment's reference.
+    /// For a refund or a return: the payment's reference.
     pub payment: &'a str,
 }
 
@@ -227,7 +227,10 @@ pub fn check_against_balance(state: &InvoiceFacts, action: &RecordAction) -> Res
     let refunded = state
         .receipts()
         .find(|receipt| receipt.id.as_str() == new.payment_id);
-    if refunded.is_some_and(|payment| state.kept_minor(payment) < new.amount_minor) {
+    // A bank can return money that was refunded too.
+    if new.kind() == EntryKind::Refund
+        && refunded.is_some_and(|payment| state.kept_minor(payment) < new.amount_minor)
+    {
         let payment = new.payment_id.clone();
         return Err(Mistake::RefundAboveKept { payment });
     }

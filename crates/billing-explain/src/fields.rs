@@ -205,7 +205,8 @@ impl From<&v1::OwnCharge> for Json {
             sends_reference: own.sends_reference,
             in_flight_until: own.in_flight_until.as_ref().map(time), attempts: own.attempts.clone(),
             pending: own.pending.clone(), doubted: own.doubted.clone(), lost: own.lost.clone(),
-            next_debt: own.next_debt.clone(),
+            next_debt: own.next_debt.clone(), questions: own.questions.clone(),
+            joined: own.joined.clone(), unrecorded: own.unrecorded.clone(),
         }
     }
 }
@@ -251,6 +252,26 @@ impl From<v1::DoubtedPayment> for Json {
             entry_id: doubted.entry_id, payment_id: doubted.payment_id,
             other_invoice_id: doubted.other_invoice_id,
         }
+    }
+}
+
+impl From<v1::EntryQuestion> for Json {
+    fn from(question: v1::EntryQuestion) -> Json {
+        let doubt = name_if_set(question.doubt, v1::EntryDoubt::as_str_name, "ENTRY_DOUBT_");
+        object! { entry_id: question.entry_id, doubt }
+    }
+}
+
+impl From<v1::JoinedPayment> for Json {
+    fn from(joined: v1::JoinedPayment) -> Json {
+        object! { entry_id: joined.entry_id, same_as_entry_id: joined.same_as_entry_id, }
+    }
+}
+
+impl From<v1::UnrecordedNews> for Json {
+    fn from(news: v1::UnrecordedNews) -> Json {
+        let kind = name_if_set(news.kind, v1::EntryKind::as_str_name, "ENTRY_KIND_");
+        object! { payment_id: news.payment_id, id: news.id, kind, amount_minor: news.amount_minor, }
     }
 }
 
@@ -502,7 +523,9 @@ impl InvoiceRow {
 
     /// When the newest payment was made. For a payment of an earlier release that is `paid_at`.
     pub fn payment_date(&self) -> Option<Timestamp> {
-        self.state.payment_date().or(self.paid_at)
+        // An application's payment without a date is older than the day on which billingd heard of it.
+        let paid_at = self.paid_at.filter(|_| !self.state.has_own_charges());
+        self.state.payment_date().or(paid_at)
     }
 
     /// Returns when the next attempt may begin, in RFC 3339 to the second. None: the invoice waits
@@ -528,7 +551,7 @@ impl InvoiceRow {
     /// As [`InvoiceRow::reason`], with the names of customers. The question comes in its place if
     /// the invoice needs its total, or shows no open amount.
     pub fn reason_for_people(&self) -> String {
-        if self.state.awaits_total() {
+        if self.state.awaits_total() || self.state.asked_news().is_some() {
             return question(&self.state);
         }
         self.state
@@ -597,7 +620,7 @@ pub fn lines(
     } else {
         let entries = state.entries.iter();
         lines.extend(entries.map(|entry| {
-            let line = entry_line(entry, entry_date(entry, zone), entry_remarks(entry));
+            let line = entry_line(entry, entry_date(entry, zone), entry_remarks(state, entry));
             (kind_name(entry.kind), line)
         }));
         lines.extend(total_lines(state));

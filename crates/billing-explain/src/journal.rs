@@ -25,6 +25,11 @@ pub fn action_name(state: &InvoiceFacts, action: &ActionFacts) -> String {
         0 => String::new(),
         _ => format!(" of {sum}"),
     };
+    if let Some(first) = state.joined_to(id)
+        && action.kind == ActionKind::Answer
+    {
+        return format!("the answer that \"{id}\" is the same payment as \"{first}\"");
+    }
     match action.kind {
         ActionKind::Transfer
         | ActionKind::CreditNote

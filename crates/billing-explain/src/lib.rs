@@ -20,6 +20,7 @@ pub mod fields;
 pub mod invoice;
 pub mod journal;
 pub mod json;
+mod later_news;
 pub mod movements;
 pub mod own_charge;
 pub mod own_payment;

@@ -16,7 +16,7 @@ use crate::typed::TimeArg;
 
 /// Tells a reader what [`v1::ListMovementsResponse::omits_undated`] means.
 pub const UNDATED_NOTE: &str =
-    "payments that a version before 0.3 recorded have no date, so they are in no period";
+    "some payments from before billingd or its version 0.3 have no date, so they are in no period";
 
 /// A range of whole days in a reader's time zone.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@
 use billing_proto::v1::{self, InvoiceStatus, PersonReason};
 use billing_types::{AuditEvent, Finality, IdempotencyKey, Resolution};
 
-use crate::advice::commands::{await_dispute, correct_total, record_pending};
+use crate::advice::commands::{await_dispute, correct_total, record_pending, record_refund};
 use crate::advice::{Advice, advice_for};
 use crate::audience::Audience;
 use crate::facts::{EntryFacts, InvoiceFacts};
@@ -87,6 +87,13 @@ pub(crate) fn need(
         (_, Audience::Clerk) if state.asks_about_pending() => {
             "A payment is pending, so look it up at your provider before anything else.".to_owned()
         }
+        (PersonReason::UnrecordedNews, Audience::Operator) => advice_for(state),
+        (PersonReason::RefundFailed, Audience::Clerk) => {
+            "See whether another refund or a return has given the customer that money. If not, and \
+             the customer is still to get it, refund it again, and record that with the provider's \
+             id of the new refund. Then mark the failure as checked."
+                .to_owned()
+        }
         (PersonReason::MoneyReturned, Audience::Clerk) if state.open_attempt.is_some() => {
             "Wait until the newer charge has an outcome, and then read the new advice.".to_owned()
         }
@@ -166,6 +173,21 @@ pub(crate) fn operator_steps(state: &InvoiceFacts, reason: PersonReason) -> Opti
                 ),
             ],
         ),
+        // An overpayment whose refund has failed is asked about again.
+        PersonReason::RefundFailed if state.step().is_none() => (
+            None,
+            vec![
+                format!(
+                    "if the customer is still to get that money, and no other refund or return has \
+                     given it back, refund it again, then: {}",
+                    record_refund(state.invoice_id(), failed_refunds_payment(state), "AMOUNT")
+                ),
+                format!(
+                    "once that is recorded, or if nothing is to go back: billingctl invoice answer \
+                     {id} --refund-checked"
+                ),
+            ],
+        ),
         PersonReason::Failed => (
             None,
             vec![
@@ -194,6 +216,13 @@ pub(crate) fn operator_steps(state: &InvoiceFacts, reason: PersonReason) -> Opti
         background: background.map(str::to_owned),
         choices,
     })
+}
+
+/// Returns the payment of the first refund that has failed.
+fn failed_refunds_payment(state: &InvoiceFacts) -> &str {
+    let refund = state.failed_refunds().first();
+    let payment = refund.and_then(|id| state.entry(id)?.payment.as_ref());
+    payment.map_or("PAYMENT_ID", |payment| payment.as_str())
 }
 
 /// Says what an operator does about a version that the ledger cannot follow.

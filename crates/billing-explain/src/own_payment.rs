@@ -1,7 +1,8 @@
 //! What people read about an application's payments that are unknown or pending, or whose reports
 //! contradict each other. [`crate::choices`] has the answers.
 
-use billing_proto::v1::{self, InvoiceStatus};
+use billing_proto::note::doubt_clause;
+use billing_proto::v1::{self, EntryDoubt, InvoiceStatus};
 use jiff::tz::TimeZone;
 
 use crate::audience::Audience;
@@ -18,6 +19,11 @@ impl InvoiceFacts {
 
     /// Whether the invoice needs a person who must first find out about a pending payment.
     pub fn asks_about_pending(&self) -> bool {
+        self.asks_about_any_pending() && self.asked_news().is_none()
+    }
+
+    /// As [`InvoiceFacts::asks_about_pending`], even if unrecorded news comes first.
+    pub(crate) fn asks_about_any_pending(&self) -> bool {
         let is_next = match self.cause() {
             None => self.obstacle().is_some(),
             Some(cause) => cause == Cause::NothingLeft,
@@ -126,9 +132,20 @@ pub fn why_listed(audience: Audience, state: &InvoiceFacts) -> String {
     }
 }
 
-/// Says why this entry is in question, in lower case and without a full stop. None: it is none of
-/// [`InvoiceFacts::doubted_payments`].
+/// Says why this entry is in question, in lower case and without a full stop. None: the reason of
+/// the review says it.
 pub(crate) fn doubt(state: &InvoiceFacts, entry_id: &str) -> Option<String> {
+    let doubt = state.doubt_about(entry_id);
+    let cause = doubt_clause(doubt, &in_quotes(entry_id));
+    match doubt {
+        EntryDoubt::SharedId | EntryDoubt::SucceededAgain => doubted(state, entry_id).or(cause),
+        // Version 0.7 has recorded no cause for those two.
+        _ => cause.or_else(|| doubted(state, entry_id)),
+    }
+}
+
+/// As [`doubt`], for one of [`InvoiceFacts::doubted_payments`].
+fn doubted(state: &InvoiceFacts, entry_id: &str) -> Option<String> {
     let doubted = state
         .doubted_payments()
         .find(|payment| payment.entry_id == entry_id)?;

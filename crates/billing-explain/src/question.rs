@@ -1,7 +1,7 @@
 //! Puts the [`Cause`] of an invoice's question into words. [`crate::advice`] has the answers.
 
-use billing_proto::note::review_reason;
-use billing_proto::v1::EntryKind;
+use billing_proto::note::{NEWS_OF_LOST_ATTEMPT, review_reason};
+use billing_proto::v1::{EntryKind, InvoiceStatus};
 use billing_types::ReviewReason;
 use billing_types::order::HIGHER_AMOUNT_KEY;
 
@@ -10,11 +10,15 @@ use crate::books::both_books;
 use crate::cause::Cause;
 use crate::facts::{InvoiceFacts, StepFacts};
 use crate::journal::rule_change_clause;
+use crate::later_news::unrecorded_clause;
 use crate::own_payment;
 use crate::text::{customer_name, in_quotes};
 
 /// Says why an invoice is in REVIEW or needs its total, beginning in lower case and with a full stop.
 pub fn question(state: &InvoiceFacts) -> String {
+    if let Some(news) = state.asked_news() {
+        return format!("{}.", unrecorded_clause(state, news));
+    }
     let Some((cause, step)) = state.question() else {
         return format!("{}.", review_clause(state));
     };
@@ -105,7 +109,13 @@ pub fn question(state: &InvoiceFacts) -> String {
             format!("another report contradicts payment {quoted_entry}, so it may not be money")
         }
         Cause::RepeatsDiffer => repeats_clause(&step),
-        Cause::Unanswered
+        Cause::NewsOfLostAttempt => NEWS_OF_LOST_ATTEMPT.to_owned(),
+        // `own_payment::doubt` has the words for the first four.
+        Cause::SecondId
+        | Cause::UnclearReversal
+        | Cause::OfStruckPayment
+        | Cause::MayRepeatNews
+        | Cause::Unanswered
         | Cause::NothingLeft
         | Cause::UnexpectedEntry
         | Cause::UnexpectedReport
@@ -144,6 +154,11 @@ pub(crate) fn plain_reason(reason: ReviewReason) -> String {
 /// Says what a person must know before the choices, in lower case and without a full stop. `None`:
 /// their conditions say it all.
 pub(crate) fn background(audience: Audience, state: &InvoiceFacts) -> Option<String> {
+    if let Some(news) = state.asked_news() {
+        // The status of a review has said it.
+        let is_review = state.api_status() == InvoiceStatus::Review;
+        return (!is_review).then(|| unrecorded_clause(state, news));
+    }
     if state.asks_about_pending() {
         return Some(own_payment::why_listed(audience, state));
     }
@@ -179,6 +194,11 @@ pub(crate) fn background(audience: Audience, state: &InvoiceFacts) -> Option<Str
         | Cause::UnexpectedEntry
         | Cause::UnexpectedReport
         | Cause::SurplusReport
+        | Cause::SecondId
+        | Cause::UnclearReversal
+        | Cause::OfStruckPayment
+        | Cause::MayRepeatNews
+        | Cause::NewsOfLostAttempt
         | Cause::OtherPayer
         | Cause::PaymentMayBeCounted
         | Cause::DisputeMayBeCounted

@@ -532,6 +532,9 @@ fn standing(audience: Audience, state: &InvoiceFacts) -> String {
 pub fn waits_for(state: &InvoiceFacts) -> &'static str {
     if state.cause() == Some(Cause::LostInvoice) {
         "A restore has lost the invoice, so it must be submitted again."
+    } else if state.cause() == Some(Cause::NewsOfLostAttempt) {
+        "The provider reports a charge of this invoice, which a restore may have lost, so its \
+         application must ask for it again."
     } else if state.awaits_debt() {
         "Its entries wait for the invoice."
     } else if state.has_payment_form() {

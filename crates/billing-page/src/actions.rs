@@ -2,10 +2,10 @@
 //! next step. The ledger has the rules about money, and may still refuse an action.
 
 use billing_explain::cause::Cause;
-use billing_explain::choices::{self, Confirmation, RefundRoute, Statement, choices};
+use billing_explain::choices::{self, Confirmation, RefundRoute, Standing, Statement, choices};
 use billing_explain::decline::{self, Remedy};
 use billing_explain::facts::{ActionFacts, EntryFacts, InvoiceFacts};
-use billing_proto::v1::{ActionKind, InvoiceStatus, PersonReason};
+use billing_proto::v1::{ActionKind, InvoiceStatus, PersonReason, VoidReason};
 
 use crate::visit::{Visit, version_of};
 
@@ -37,6 +37,16 @@ pub enum Action {
     KeepPayment,
     /// Confirms that an entry belongs to the invoice.
     Confirm,
+    /// Says that two entries are one payment.
+    Join,
+    /// Says that a second id is a further payment.
+    FurtherPayment,
+    /// Says that a return or a refund is money of its own, and is not reversed.
+    Stands,
+    /// Says that a return or a refund is reversed.
+    Reverse,
+    /// Says that a person has dealt with news that the ledger could not record.
+    CheckNews,
     /// Says that the row's open amount has a payment subtracted already.
     Counted,
     Split,
@@ -53,6 +63,8 @@ pub enum Action {
     CheckLateReturn,
     Credit,
     Refund,
+    /// Records that a bank has taken back an application's payment.
+    Return,
     /// Says whether a refund was a gift, or has returned an overpayment.
     ExplainRefund,
     /// Accepts the sums that an upgrade has given the invoice.
@@ -81,7 +93,7 @@ pub enum Action {
 }
 
 impl Action {
-    pub const ALL: [Action; 40] = [
+    pub const ALL: [Action; 46] = [
         Action::Pause,
         Action::Resume,
         Action::Allow,
@@ -97,6 +109,11 @@ impl Action {
         Action::Keep,
         Action::KeepPayment,
         Action::Confirm,
+        Action::Join,
+        Action::FurtherPayment,
+        Action::Stands,
+        Action::Reverse,
+        Action::CheckNews,
         Action::Counted,
         Action::Split,
         Action::StateDebt,
@@ -108,6 +125,7 @@ impl Action {
         Action::CheckLateReturn,
         Action::Credit,
         Action::Refund,
+        Action::Return,
         Action::ExplainRefund,
         Action::AcceptNewRules,
         Action::AcceptRepeats,
@@ -138,6 +156,12 @@ impl Action {
             Action::MarkPending => "pending",
             Action::MarkSucceeded => "succeeded",
             Action::MarkFailed => "failed",
+            Action::Join => "same-payment",
+            Action::FurtherPayment => "further-payment",
+            Action::Stands => "stands",
+            Action::Reverse => "reversed",
+            Action::CheckNews => "news-checked",
+            Action::Return => "return",
             Action::Counted => "counted",
             Action::Split => "split",
             Action::StateDebt => "state-debt",
@@ -187,6 +211,7 @@ impl Action {
         use Action::{AcceptNewRules, AcceptRepeats, Counted, ExplainRefund, Split, StateDebt};
         !self.is_typed_entry()
             && !self.is_about_row()
+            && !self.answers_entry()
             && !matches!(
                 self,
                 Action::ConfirmDue
@@ -215,10 +240,21 @@ impl Action {
         )
     }
 
+    /// Whether it is an answer about an application's entry or news.
+    fn answers_entry(self) -> bool {
+        use Action::{CheckNews, FurtherPayment, Join, Reverse, Stands};
+        matches!(self, Join | FurtherPayment | Stands | Reverse | CheckNews)
+    }
+
+    /// Whether its form lets the operator name the day on which the provider took the money.
+    pub fn has_payment_date(self) -> bool {
+        matches!(self, Action::Charged | Action::MarkSucceeded)
+    }
+
     /// Whether it records an entry that only the operator knows of.
     fn is_typed_entry(self) -> bool {
-        use Action::{Credit, Refund, Transfer};
-        matches!(self, Transfer | Credit | Refund)
+        use Action::{Credit, Refund, Return, Transfer};
+        matches!(self, Transfer | Credit | Refund | Return)
     }
 
     /// Whether its form asks for the date of an entry.
@@ -234,11 +270,8 @@ impl Action {
 
     /// Whether its form asks for one amount. A split has one for each invoice.
     pub fn has_amount(self) -> bool {
-        use Action::{Charged, Correct, Credit, Refund, StateDebt, StateTotal, Transfer};
-        matches!(
-            self,
-            Charged | StateDebt | StateTotal | Transfer | Credit | Refund | Correct
-        )
+        use Action::{Charged, Correct, StateDebt, StateTotal};
+        self.is_typed_entry() || matches!(self, Charged | StateDebt | StateTotal | Correct)
     }
 
     /// Whether it ends the wait before the invoice's next attempt.
@@ -271,6 +304,33 @@ impl Action {
                 .receipts()
                 .filter(|entry| state.kept_minor(entry) > 0)
                 .collect(),
+            _ if state.has_own_charges() => self.own_entries_to_pick(state),
+            _ => Vec::new(),
+        }
+    }
+
+    /// As [`Action::entries_to_pick`], for the actions that only an application's invoice has.
+    fn own_entries_to_pick(self, state: &InvoiceFacts) -> Vec<&EntryFacts> {
+        let entries = state.entries.iter();
+        let asked = state.step().and_then(|step| state.entry(step.entry_id()));
+        match (self, state.cause()) {
+            (Action::Return, _) => state.receipts().collect(),
+            (Action::Join, _) => entries
+                .filter(|entry| entry.is_receipt() && entry.void_reason != VoidReason::SamePayment)
+                .collect(),
+            (Action::FurtherPayment, Some(Cause::SecondId))
+            | (Action::Reverse, Some(Cause::UnclearReversal))
+            | (
+                Action::Stands,
+                Some(Cause::UnclearReversal | Cause::OfStruckPayment | Cause::MayRepeatNews),
+            ) => asked.into_iter().collect(),
+            (Action::Reverse, _) => state.money_back().collect(),
+            // This corrects a wrong "reversed".
+            (Action::Stands, _) => entries
+                .filter(|entry| {
+                    entry.payment.is_some() && entry.void_reason == VoidReason::Reversed
+                })
+                .collect(),
             _ => Vec::new(),
         }
     }
@@ -291,6 +351,7 @@ impl Action {
         let pending = state.pending_payments();
         let may_retry = owed
             && pending.is_empty()
+            && state.unrecorded_news().is_empty()
             && (matches!(status, Failed | Waiting) || state.next_attempt_in_ms > 0);
         let names_method = attempt.is_none() && state.named_method().is_some();
         // The retry that answers a question must be offered after any decline.
@@ -355,7 +416,14 @@ impl Action {
                 state.source.is_none()
                     && (state.uncovered_minor() > 0 || state.awaits_debt() || may_lower_paid)
             }
-            Action::Refund | Action::Strike => has_choice,
+            Action::Refund
+            | Action::Return
+            | Action::Strike
+            | Action::FurtherPayment
+            | Action::Stands
+            | Action::Reverse => has_choice,
+            Action::Join => self.entries_to_pick(state).len() > 1,
+            Action::CheckNews => state.asked_news().is_some(),
             Action::Correct => state
                 .entries
                 .iter()
@@ -451,6 +519,25 @@ fn forms_of(action: &choices::Action) -> &'static [Action] {
             Confirmation::KeepsPayment => &[Action::KeepPayment],
         },
         Chosen::Strike { .. } | Chosen::ReplaceEntry { .. } => &[Action::Strike],
+        Chosen::JoinPayments { .. } => &[Action::Join],
+        Chosen::LetStand { meaning, .. } => match meaning {
+            Standing::FurtherPayment => &[Action::FurtherPayment],
+            Standing::NotReversed | Standing::FurtherMoneyBack | Standing::OfOtherMoney => {
+                &[Action::Stands]
+            }
+        },
+        Chosen::Reverse { .. } => &[Action::Reverse],
+        Chosen::RecordMoneyBack {
+            is_refund,
+            replaces,
+            ..
+        } => match (is_refund, replaces) {
+            (_, Some(_)) => &[Action::Strike],
+            (true, None) => &[Action::Refund],
+            (false, None) => &[Action::Return],
+        },
+        Chosen::CheckNews { .. } => &[Action::CheckNews],
+        Chosen::UndoStrike { .. } => &[Action::Undo],
         Chosen::CorrectEntry { .. } => &[Action::Correct],
         Chosen::RecordTransfers { .. } => &[Action::Transfer],
         Chosen::RecordEntries { .. } => &[Action::Transfer, Action::Credit],
@@ -512,7 +599,11 @@ pub fn invoice_version(state: &InvoiceFacts) -> String {
             state.named_method(),
         ),
         (&sent.charge_references, &sent.struck_references),
-        (state.deferral(), state.failed_refunds()),
+        (
+            state.deferral(),
+            state.failed_refunds(),
+            state.unrecorded_news(),
+        ),
         // These two answers change nothing but the reason.
         [Action::CheckLookUp, Action::CheckLateReturn].map(|check| check.fits(state)),
         (state.pending_payments(), state.running_holders()),

@@ -29,6 +29,8 @@ pub const OVERPAYMENT: &str = "overpayment";
 pub struct Form {
     /// The id of the entry or pending payment that the operator has picked, or that the URL names.
     pub entry: String,
+    /// The id of the payment that `entry` is joined to.
+    pub same_as: String,
     /// The id of the action to undo, from the URL.
     pub undone: String,
     /// The id of a new entry.
@@ -56,7 +58,7 @@ pub struct Form {
 /// The name of the field for [`Form::entry`].
 pub fn entry_field(action: Action) -> &'static str {
     match action {
-        Action::Refund | Action::MarkSucceeded | Action::MarkFailed => "payment",
+        Action::Refund | Action::Return | Action::MarkSucceeded | Action::MarkFailed => "payment",
         _ => "reference",
     }
 }
@@ -70,8 +72,8 @@ pub fn part_field(nth: usize, invoice_id: &str) -> String {
 }
 
 impl Form {
-    /// Takes the values from the form's URL and its posted `fields`. Trims all but `entry`: a
-    /// recorded id may end with a space.
+    /// Takes the values from the form's URL and its posted `fields`. Trims all but `entry` and
+    /// `same_as`: a recorded id may end with a space.
     pub fn read(action: Action, query: &Fields, fields: &Fields) -> Form {
         let typed = |name| fields.get(name).trim().to_owned();
         let entry = match action {
@@ -88,6 +90,7 @@ impl Form {
         });
         Form {
             entry: entry.to_owned(),
+            same_as: fields.get("same_as").to_owned(),
             undone: query.get("action").to_owned(),
             reference: typed("reference"),
             amount: typed("amount"),
@@ -108,7 +111,10 @@ impl Form {
     /// reference that the invoice suggests. It suggests no amount that only a bank or the
     /// merchant's accounts show.
     pub fn suggest(&mut self, action: Action, state: &InvoiceFacts, now: &ZonedDateTime) {
-        self.date = now.date().to_string();
+        // A date that the operator has not seen at the provider would outlast the provider's own.
+        if !action.has_payment_date() {
+            self.date = now.date().to_string();
+        }
         if let [only] = action.entries_to_pick(state)[..] {
             self.entry = only.id.to_string();
         }
@@ -118,6 +124,7 @@ impl Form {
             }
             Action::Refund => self.suggest_refund(state),
             Action::Strike => self.suggest_strike(state),
+            Action::Join => self.suggest_join(state),
             Action::Charged => self.reference = state.object_id().to_owned(),
             Action::MarkPending => {
                 let mut pending = state.pending_payments().iter();
@@ -156,12 +163,25 @@ impl Form {
         }
     }
 
+    fn suggest_join(&mut self, state: &InvoiceFacts) {
+        let mut actions = choices(state).into_iter().map(|choice| choice.action);
+        let join = actions.find(|action| matches!(action, choices::Action::JoinPayments { .. }));
+        if let Some(choices::Action::JoinPayments { entry, same_as, .. }) = join {
+            self.entry = entry;
+            self.same_as = same_as.unwrap_or_default();
+        }
+    }
+
     /// Picks no entry if the choices name several.
     fn suggest_strike(&mut self, state: &InvoiceFacts) {
         let mut named = Vec::new();
         for choice in choices(state) {
             if let choices::Action::Strike { entry, .. }
-            | choices::Action::ReplaceEntry { entry, .. } = choice.action
+            | choices::Action::ReplaceEntry { entry, .. }
+            | choices::Action::RecordMoneyBack {
+                replaces: Some(entry),
+                ..
+            } = choice.action
             {
                 named.push(entry);
             }

@@ -126,7 +126,7 @@ pub fn form_version(request: &Request<'_>, preview: Option<&Preview>) -> String 
     let shown = preview.map(|invoices| invoices.iter().map(result).collect::<Vec<_>>());
     let action = request.action;
     let has_choice = action.picks_pending() || !action.entries_to_pick(request.state).is_empty();
-    let entry = has_choice.then_some(&request.form.entry);
+    let entry = has_choice.then_some((&request.form.entry, &request.form.same_as));
     let holder = request.split.map(|split| invoice_version(&split.holder));
     let result = version_of((entry, holder, shown));
     format!("{}.{result}", invoice_version(request.state))

@@ -179,6 +179,20 @@ impl Request<'_> {
                 let request = v1::ForceReleaseRequest { invoice_id, reason };
                 Ok(Change::ForceRelease(request))
             }
+            Action::Join => {
+                if form.same_as.is_empty() || form.same_as == form.entry {
+                    return Err(ActionError::invalid("Pick two different entries"));
+                }
+                self.answer(&form.entry, v1::EntryAnswer::SamePayment)
+            }
+            Action::FurtherPayment | Action::Stands => {
+                self.answer(&form.entry, v1::EntryAnswer::Stands)
+            }
+            Action::Reverse => self.answer(&form.entry, v1::EntryAnswer::Reversed),
+            Action::CheckNews => {
+                let news = state.asked_news().ok_or(ActionError::Stale)?;
+                self.answer(&news.id, v1::EntryAnswer::NewsChecked)
+            }
             Action::Counted => self.counted(),
             Action::StateDebt => self.statement(),
             Action::Charged => self.resolve(Word::Charged(self.found_payment()?)),
@@ -241,6 +255,7 @@ impl Request<'_> {
             Action::Transfer => self.record(EntryKind::Transfer),
             Action::Credit => self.record(EntryKind::CreditNote),
             Action::Refund => self.record(EntryKind::Refund),
+            Action::Return => self.record(EntryKind::Dispute),
             Action::Strike => self.void(reason),
             Action::Correct => self.correct(reason),
             Action::Undo => {
@@ -290,9 +305,23 @@ impl Request<'_> {
             word: Some(word),
             evidence: self.form.reason.clone(),
         };
+        if self.action.has_payment_date() && !self.form.date.is_empty() {
+            let date = self.typed_date()?;
+            let mut dated = v1::ResolveOnAction::default();
+            dated.resolve = Some(request);
+            dated.at = Some(date.at);
+            dated.day = date.day;
+            return on_money(self.state, Act::ResolveOn(dated), false);
+        }
         // The form is performed only once its viewer has ticked the box of this question.
         let is_asked = self.action == Action::NotCharged && stop_question(self.state).is_some();
         on_money(self.state, Act::Resolve(request), is_asked)
+    }
+
+    fn answer(&self, entry_id: &str, kind: v1::EntryAnswer) -> Result<Change, ActionError> {
+        let mut answer = v1::AnswerEntryAction::new(self.state.invoice_id(), entry_id, kind);
+        answer.same_as_entry_id.clone_from(&self.form.same_as);
+        on_money(self.state, Act::AnswerEntry(answer), false)
     }
 
     /// Builds the news that the viewer has just seen this status at the provider.
@@ -314,7 +343,7 @@ impl Request<'_> {
             reference: &form.reference,
             amount: Some(&form.amount),
             date: None,
-            payment: if kind == EntryKind::Refund {
+            payment: if matches!(kind, EntryKind::Refund | EntryKind::Dispute) {
                 form.entry.as_str()
             } else {
                 ""

@@ -1,6 +1,7 @@
 //! The action of a choice for a clerk, in the words of the web UI's buttons. It leaves out workers,
 //! attempts and commands.
 
+use super::commands::standing;
 use super::conditions::{find_part, refunded_part};
 use crate::audience::Audience;
 use crate::choices::{Action, Amount, Confirmation, Event, RefundRoute, Statement};
@@ -26,6 +27,26 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             Confirmation::KeepsPayment => "keep the payment".to_owned(),
         },
         Action::Strike { .. } => "void it".to_owned(),
+        Action::JoinPayments { .. } => "say that it is the same payment".to_owned(),
+        Action::LetStand { meaning, .. } => format!("say that {}", standing(*meaning)),
+        Action::Reverse { .. } => "say that it is reversed".to_owned(),
+        Action::RecordMoneyBack {
+            is_refund,
+            replaces,
+            ..
+        } => {
+            let first = match replaces {
+                Some(_) => "void it, and record its true amount",
+                None => "record what is missing",
+            };
+            let kind = if *is_refund { "refund" } else { "return" };
+            format!(
+                "{first} as a {kind} under the provider's id, with -2 added if an entry here has \
+                 that id"
+            )
+        }
+        Action::CheckNews { .. } => "mark the news as checked".to_owned(),
+        Action::UndoStrike { .. } => "undo its void".to_owned(),
         Action::StrikeOnOther { invoice, .. } => format!("first void it on invoice {invoice}"),
         Action::CorrectEntry { .. } => "correct the entry to the amount that came".to_owned(),
         Action::ReplaceEntry { entry, .. } => format!(
@@ -147,7 +168,10 @@ fn refund(payment: &str, amount: Amount, route: RefundRoute, currency: &str) -> 
             "refund {part} at Stripe, unless Stripe shows that refund already; if it does not \
              appear here by itself, record it with Stripe's id of the refund"
         ),
-        RefundRoute::ByHand => format!("pay {part} back to the customer, then record the refund"),
+        RefundRoute::ByHand => format!(
+            "pay {part} back to the customer, then record the refund with its id at the provider \
+             or the bank"
+        ),
         RefundRoute::OutsideStripe => format!(
             "pay {part} back another way, because Stripe refunds no disputed payment, and then \
              record the refund"

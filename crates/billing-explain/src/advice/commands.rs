@@ -2,7 +2,7 @@
 
 use super::conditions::{find_part, refunded_part};
 use crate::audience::Audience;
-use crate::choices::{Action, Amount, Confirmation, Event, RefundRoute, Statement};
+use crate::choices::{Action, Amount, Confirmation, Event, RefundRoute, Standing, Statement};
 use crate::text::{decimal, quoted};
 
 const RECONCILE: &str = "billing-worker reconcile --fix --since 30d";
@@ -88,6 +88,40 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             entry,
             is_harmless,
         } => strike(invoice, entry, *is_harmless),
+        Action::JoinPayments {
+            invoice,
+            entry,
+            same_as,
+        } => {
+            let same_as = same_as.as_deref().unwrap_or("PAYMENT_ID");
+            let flags = format!("--same-payment {} {}", quoted(entry), quoted(same_as));
+            answer(invoice, &flags)
+        }
+        Action::LetStand {
+            invoice,
+            entry,
+            meaning,
+        } => format!(
+            "say that {}: {}",
+            standing(*meaning),
+            answer(invoice, &format!("--stands {}", quoted(entry)))
+        ),
+        Action::Reverse { invoice, entry } => {
+            answer(invoice, &format!("--reversed {}", quoted(entry)))
+        }
+        Action::RecordMoneyBack {
+            invoice,
+            payment,
+            is_refund,
+            replaces,
+        } => record_money_back(invoice, payment, *is_refund, replaces.as_deref()),
+        Action::CheckNews { invoice, id } => format!(
+            "mark the news as checked: {}",
+            answer(invoice, &format!("--news-checked {}", quoted(id)))
+        ),
+        Action::UndoStrike { invoice, action } => {
+            format!("{} --action {action}", command("invoice undo", invoice))
+        }
         Action::StrikeOnOther { invoice, payment } => strike(invoice, payment, true),
         Action::CorrectEntry { invoice, entry } => format!(
             "{} --reference {} --amount AMOUNT",
@@ -234,6 +268,52 @@ pub(crate) fn record_pending(invoice: &str, key: Option<&str>, payment: Option<&
     )
 }
 
+/// Returns the words that follow "say that".
+pub(super) fn standing(meaning: Standing) -> &'static str {
+    match meaning {
+        Standing::FurtherPayment => "it is a further payment",
+        Standing::NotReversed => "it stands",
+        Standing::FurtherMoneyBack => "it stands, because both have gone back",
+        Standing::OfOtherMoney => "it stands, and has taken no money of this invoice",
+    }
+}
+
+/// Returns the command that records a new refund. Under the provider's id, its news is a repeat.
+pub(crate) fn record_refund(invoice: &str, payment: &str, amount: &str) -> String {
+    format!(
+        "{} --payment {} --amount {amount} --reference REFUND_ID; REFUND_ID is the provider's or \
+         the bank's id of that refund",
+        command("invoice refunded", invoice),
+        quoted(payment)
+    )
+}
+
+fn record_money_back(
+    invoice: &str,
+    payment: &str,
+    is_refund: bool,
+    replaces: Option<&str>,
+) -> String {
+    let (verb, id) = if is_refund {
+        ("invoice refunded", "REFUND_ID")
+    } else {
+        ("invoice returned", "RETURN_ID")
+    };
+    let record = format!(
+        "{} --payment {} --amount AMOUNT --reference {id}; {id} is the provider's id of it, with \
+         -2 added if an entry here has that id",
+        command(verb, invoice),
+        quoted(payment)
+    );
+    match replaces {
+        Some(entry) => format!(
+            "{}; then record its true amount: {record}",
+            strike(invoice, entry, true)
+        ),
+        None => format!("record what is missing: {record}"),
+    }
+}
+
 fn repeat_call(is_needed: bool) -> &'static str {
     if is_needed {
         "; then let the application repeat its charge call for what is due"
@@ -278,19 +358,19 @@ fn refund(
         Amount::Exact(minor) => decimal(minor.cast_signed(), currency),
         Amount::AtMost(_) | Amount::FromBooks => "AMOUNT".to_owned(),
     };
-    let record = format!(
-        "{} --payment {} --amount {typed} --reference TEXT",
-        command("invoice refunded", invoice),
-        quoted(payment)
-    );
     match route {
         RefundRoute::AtStripe => {
             format!("refund {part} at Stripe; a webhook or {RECONCILE} records that")
         }
-        RefundRoute::ByHand => format!("refund {part} to the customer, then: {record}"),
+        RefundRoute::ByHand => format!(
+            "refund {part} to the customer, then: {}",
+            record_refund(invoice, payment, &typed)
+        ),
         RefundRoute::OutsideStripe => format!(
-            "refund {part} another way, because Stripe refunds no disputed payment, then: {record} \
-             --outside-stripe"
+            "refund {part} another way, because Stripe refunds no disputed payment, then: {} \
+             --payment {} --amount {typed} --reference TEXT --outside-stripe",
+            command("invoice refunded", invoice),
+            quoted(payment)
         ),
         RefundRoute::ThenStrike => {
             format!(

@@ -146,7 +146,35 @@ pub(super) fn clause(
             "the bank or the provider does not show {} with that amount",
             receipt_name(entry)
         ),
+        Condition::SamePayment { entry, others } => format!(
+            "your provider or bank shows that {} is the same payment as {}",
+            receipt_name(entry),
+            one_of(others)
+        ),
         Condition::NoSeparateMoney { entry, others } => no_separate_money(entry, others),
+        Condition::WasCollected { payment } => format!(
+            "your provider shows that {} was collected for this invoice, even if it came back later",
+            receipt_name(payment)
+        ),
+        Condition::Reversed { entry } => format!(
+            "your provider shows that you have the money of {} again, as after a won dispute or a \
+             failed refund, and that it was not taken again since",
+            receipt_name(entry)
+        ),
+        Condition::SameMoneyBack { entry, others } => format!(
+            "your provider shows that {} is the same money as {}",
+            receipt_name(entry),
+            one_of(others)
+        ),
+        Condition::MoreWentBack {
+            payment,
+            is_refund,
+            recorded,
+        } => more_went_back(payment, *is_refund, recorded),
+        Condition::LessWentBack { entry } => format!(
+            "your provider shows {} only with a lower amount",
+            receipt_name(entry)
+        ),
         // A row has its credit notes deducted, so billingd would subtract them twice.
         Condition::EntriesMissing { open: None, .. } if may_be_read && !records_only_transfers => {
             format!(
@@ -288,6 +316,23 @@ fn no_separate_money(entry: &Receipt, others: &[Receipt]) -> String {
     )
 }
 
+fn more_went_back(payment: &Receipt, is_refund: bool, recorded: &[Receipt]) -> String {
+    let verb = if is_refund { "refunded" } else { "returned" };
+    let payment = receipt_name(payment);
+    match recorded {
+        [] => format!("your provider shows that money of {payment} was {verb}, and not reversed"),
+        _ => format!(
+            "your provider shows that more of {payment} was {verb} than {}, and not reversed",
+            receipt_names(recorded)
+        ),
+    }
+}
+
+fn one_of(receipts: &[Receipt]) -> String {
+    let names: Vec<_> = receipts.iter().map(receipt_name).collect();
+    names.join(" or ")
+}
+
 /// Names an entry so that a person finds it at the provider: `"pay_1" (80.00 EUR)`.
 fn receipt_name(receipt: &Receipt) -> String {
     let mut remarks = Vec::new();
@@ -317,6 +362,11 @@ pub(super) fn first_step(choice: &Choice) -> Option<&'static str> {
         Some("get another payment method if the bank allows no further debit")
     } else if choice.warnings.contains(&Warning::CustomerMayDiffer) {
         Some("repeat a lost correction of the customer if there was one")
+    } else if choice.warnings.contains(&Warning::InvoiceIsFull) {
+        Some(
+            "book that money in your own books, and bill what is owed again under a new invoice \
+             id, because this invoice takes no further entry",
+        )
     } else if choice.when == Condition::Always
         && matches!(choice.action, Action::RecordTransfers { .. })
     {
@@ -332,17 +382,17 @@ pub(super) fn first_step(choice: &Choice) -> Option<&'static str> {
 pub(super) fn warning(audience: Audience, warning: &Warning, currency: &str) -> Option<String> {
     let sum = |minor: &u64| money((*minor).into(), currency);
     Some(match warning {
-        Warning::DebitRefused | Warning::CustomerMayDiffer => return None,
+        Warning::DebitRefused | Warning::CustomerMayDiffer | Warning::InvoiceIsFull => return None,
         Warning::DebitCanFail => "note that a bank debit can fail days after it shows".to_owned(),
         Warning::PaymentsMayDiffer => match audience {
             Audience::Clerk => "record any further successful payment as a transfer".to_owned(),
             Audience::Operator => "add --amount MINOR --currency CODE if it took another amount, \
-                                   and record any further successful one with billingctl invoice \
-                                   paid --amount"
+                                   add --date DAY if it was not paid today, and record any further \
+                                   successful one with billingctl invoice paid --amount"
                 .to_owned(),
         },
         Warning::ReturnMayFollow => match audience {
-            Audience::Clerk => "ask your operator to record any return or refund of it",
+            Audience::Clerk => "then record any return or refund of it",
             Audience::Operator => {
                 "record any return or refund of it with billingctl charge resolve --file EXPORT"
             }

@@ -36,13 +36,8 @@ pub(super) fn receipt(state: &InvoiceFacts, entry: &EntryFacts) -> Receipt {
     }
 }
 
-pub(super) fn receipts(state: &InvoiceFacts) -> Vec<Receipt> {
-    let receipts = state.receipts();
-    receipts.map(|entry| receipt(state, entry)).collect()
-}
-
-/// Like [`receipts`], with the payments that a bank has returned. A provider may go on showing
-/// those as succeeded.
+/// Returns the payments and transfers that count, and those that a bank has returned. A provider
+/// may go on showing those as succeeded.
 pub(super) fn known_payments(state: &InvoiceFacts) -> Vec<Receipt> {
     state
         .entries
@@ -78,35 +73,92 @@ pub(super) fn strike_if_misplaced(state: &InvoiceFacts, entry: &str) -> Choice {
     Choice::new(Condition::EntryNotForInvoice { entry }, strike).warn([Warning::RecordElsewhere])
 }
 
-/// Returns the checks that the money of an application's own charges is real, before a part of
-/// `payment` is refunded or given to another invoice. Empty: workers charge the invoice.
+/// Returns the checks that the money of an application's own charges is real, before a part of it
+/// is refunded or given to another invoice. Empty: workers charge the invoice.
 ///
 /// For example, the holder has reported 80 without an id, and a person has recorded the same 80 as
 /// `pay_1`. After a refund of the seeming overpayment, nothing would be paid.
-pub(super) fn strike_repeats(state: &InvoiceFacts, payment: &str) -> Vec<Choice> {
+pub(super) fn check_receipts(state: &InvoiceFacts) -> Vec<Choice> {
     if !state.has_own_charges() {
         return Vec::new();
     }
-    let all = receipts(state);
-    // Of two equal entries, either may go. Otherwise only the person knows which one repeats.
-    let is_pair = matches!(&all[..], [first, second] if first.amount == second.amount);
-    let check = |entry: &Receipt| {
-        let others = all.iter().filter(|other| other.id != entry.id);
-        let when = Condition::NoSeparateMoney {
-            entry: entry.clone(),
-            others: others.cloned().collect(),
-        };
-        let strike = Action::Strike {
-            invoice: id(state),
-            entry: entry.id.clone(),
-            is_harmless: true,
-        };
-        Choice::new(when, strike)
+    // Each pair is offered once, with its later entry.
+    let joins = state.receipts().filter_map(|entry| {
+        let earlier = state
+            .entries
+            .iter()
+            .take_while(|other| other.id != entry.id);
+        join_if_same(state, entry, earlier)
+    });
+    let strikes = state
+        .receipts()
+        .map(|entry| strike_if_no_money(state, entry));
+    joins.chain(strikes).collect()
+}
+
+/// Returns the choice that joins the entry to one of the `candidates`. A strike would drop a later
+/// return under its id. None: the ledger can join it to none of them.
+pub(super) fn join_if_same<'a>(
+    state: &InvoiceFacts,
+    entry: &EntryFacts,
+    candidates: impl Iterator<Item = &'a EntryFacts>,
+) -> Option<Choice> {
+    let can_join = |other: &&EntryFacts| {
+        let is_known_by_first_id = first_entry_of(state, other)
+            .is_some_and(|first| state.entry(first).is_some_and(|first| !first.is_void()));
+        other.id != entry.id
+            && other.is_receipt()
+            && !other.is_void()
+            && other.split_from.is_none()
+            && other.currency == entry.currency
+            && !is_known_by_first_id
     };
-    all.iter()
-        .filter(|entry| !is_pair || entry.id == payment)
-        .map(check)
-        .collect()
+    let others: Vec<_> = candidates.filter(can_join).collect();
+    if others.is_empty() || entry.split_from.is_some() || first_entry_of(state, entry).is_some() {
+        return None;
+    }
+    let (second, same_as) = match others[..] {
+        // Of two that count, the ledger keeps `same_as`, and news has the id of the payment.
+        [only] if only.kind == EntryKind::Transfer && entry.kind == EntryKind::Payment => {
+            (only, Some(entry))
+        }
+        [only] => (entry, Some(only)),
+        _ => (entry, None),
+    };
+    let join = Action::JoinPayments {
+        invoice: id(state),
+        entry: second.id.to_string(),
+        same_as: same_as.map(|first| first.id.to_string()),
+    };
+    let when = Condition::SamePayment {
+        entry: receipt(state, entry),
+        others: others.iter().map(|other| receipt(state, other)).collect(),
+    };
+    Some(Choice::new(when, join))
+}
+
+pub(super) fn strike_if_no_money(state: &InvoiceFacts, entry: &EntryFacts) -> Choice {
+    let mut others = known_payments(state);
+    let cannot_join = first_entry_of(state, entry).is_some() || entry.split_from.is_some();
+    others.retain(|other| cannot_join && other.id != entry.id.as_str());
+    let strike = Action::Strike {
+        invoice: id(state),
+        entry: entry.id.to_string(),
+        is_harmless: true,
+    };
+    let entry = receipt(state, entry);
+    Choice::new(Condition::NoSeparateMoney { entry, others }, strike)
+}
+
+/// Returns the provider's id of the payment that an entry such as `pay_7#2` records again.
+fn first_entry_of<'a>(state: &'a InvoiceFacts, entry: &EntryFacts) -> Option<&'a str> {
+    let (first, _) = entry.id.as_str().rsplit_once('#')?;
+    // The ledger cuts a long id before it adds the number.
+    let mut doubted = state.own_charge()?.doubted.iter();
+    let repeated = doubted.find(|payment| {
+        payment.payment_id != entry.id.as_str() && payment.payment_id.starts_with(first)
+    })?;
+    Some(&repeated.payment_id)
 }
 
 /// Only its owner corrects a debt, unless its application charges it without a worker.

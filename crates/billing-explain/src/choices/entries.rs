@@ -4,7 +4,7 @@ use billing_proto::v1::EntryKind;
 use billing_types::{Owner, ReviewReason};
 
 use super::common::{
-    confirm, id, known_payments, receipt, record_if_missing, strike_if_misplaced, strike_repeats,
+    check_receipts, confirm, id, known_payments, receipt, record_if_missing, strike_if_misplaced,
 };
 use super::refunds::refund_by_books;
 use super::vocabulary::{Action, Amount, Choice, Condition, Confirmation, Warning};
@@ -162,7 +162,7 @@ fn split(from: &str, step: &StepFacts, to: &str, then_call: bool) -> Choice {
 
 pub(super) fn may_pay_other(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     // Otherwise the other invoice would be PAID by money that has never come.
-    let mut choices = strike_repeats(state, step.entry_id());
+    let mut choices = check_receipts(state);
     choices.push(split(
         state.invoice_id(),
         step,

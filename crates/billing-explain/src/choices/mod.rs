@@ -10,6 +10,7 @@ mod attempts;
 pub(crate) mod common;
 mod debts;
 mod entries;
+mod later_news;
 mod own_payments;
 mod refunds;
 mod rows;
@@ -20,7 +21,7 @@ mod vocabulary;
 pub use rows::void_row;
 pub use vocabulary::{
     Action, Amount, Choice, Condition, Confirmation, Event, Receipt, ReceiptName, RefundRoute,
-    Statement, Warning,
+    Standing, Statement, Warning,
 };
 
 use crate::cause::Cause;
@@ -28,8 +29,11 @@ use crate::facts::{InvoiceFacts, StepFacts};
 
 /// Returns the answers to the invoice's question, in the order in which a person checks them. The
 /// last one has [`Condition::Always`]. Empty: the invoice asks no question, and needs no person for
-/// a pending payment.
+/// a pending payment or for unrecorded news.
 pub fn choices(state: &InvoiceFacts) -> Vec<Choice> {
+    if let Some(news) = state.asked_news() {
+        return later_news::unrecorded(state, news);
+    }
     if state.asks_about_pending() {
         return own_payments::pending(state);
     }
@@ -55,10 +59,14 @@ fn answers(state: &InvoiceFacts, cause: Cause, step: StepFacts) -> Vec<Choice> {
         Cause::RefundUnexplained => refunds::unexplained(state, &step),
         Cause::UnexpectedEntry => entries::unexpected(state, &step),
         Cause::UnexpectedReport => entries::unexpected_report(state, &step),
+        Cause::SecondId => later_news::second_id(state, &step),
+        Cause::UnclearReversal => later_news::unclear_reversal(state, &step),
+        Cause::OfStruckPayment => later_news::of_struck_payment(state, &step),
+        Cause::MayRepeatNews => later_news::may_repeat_news(state, &step),
         Cause::OtherPayer => entries::other_payer(state, &step),
         Cause::MayPayOther => entries::may_pay_other(state, &step),
         Cause::MayBePaidByOther => entries::may_be_paid_by_other(state, &step),
-        Cause::NoDebt | Cause::LostInvoice => debts::unstated(state),
+        Cause::NoDebt | Cause::LostInvoice | Cause::NewsOfLostAttempt => debts::unstated(state),
         Cause::MaybeSubtracted => debts::maybe_subtracted(state, &step),
         Cause::AboveDebt => debts::above_debt(state, &step),
         Cause::Gap => debts::gap(state, &step),

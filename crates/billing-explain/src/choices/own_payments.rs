@@ -2,7 +2,7 @@
 
 use billing_proto::v1::EntryKind;
 
-use super::common::{id, known_payments, receipt};
+use super::common::{id, join_if_same, strike_if_no_money};
 use super::vocabulary::{Action, Choice, Condition, Event, Warning};
 use crate::cause::Cause;
 use crate::facts::{InvoiceFacts, StepFacts};
@@ -69,7 +69,7 @@ pub(super) fn pending(state: &InvoiceFacts) -> Vec<Choice> {
 /// For example, the bank has returned `pay_7` of 80, `pay_8` has paid the invoice, and a late
 /// webhook reports `pay_7` again. After a refund of the seeming overpayment, nothing would be paid.
 pub(super) fn strike_unpaid(state: &InvoiceFacts, cause: Cause, step: &StepFacts) -> Vec<Choice> {
-    if !state.has_own_charges() || cause == Cause::Unreported {
+    if !state.has_own_charges() || cause == Cause::Unreported || cause.has_own_answer() {
         return Vec::new();
     }
     let strike = |when, entry: &str| {
@@ -107,18 +107,15 @@ pub(super) fn strike_unpaid(state: &InvoiceFacts, cause: Cause, step: &StepFacts
             choices.push(Choice::new(is_not_theirs, strike_there));
         }
     }
-    // The other questions about a payment have this check in `strike_repeats`.
+    // The other questions about a payment have this check in `check_receipts`.
     if matches!(cause, Cause::UnexpectedEntry | Cause::UnexpectedReport)
         && !is_step_checked
         && let Some(entry) = state.entry(step.entry_id())
         && entry.kind == EntryKind::Payment
     {
         // A report without an id may repeat another payment, even one that a bank has returned.
-        let mut others = known_payments(state);
-        others.retain(|other| other.id != step.entry_id());
-        let entry = receipt(state, entry);
-        let when = Condition::NoSeparateMoney { entry, others };
-        choices.push(strike(when, step.entry_id()));
+        choices.extend(join_if_same(state, entry, state.entries.iter()));
+        choices.push(strike_if_no_money(state, entry).warn([Warning::AdviceBeforeRetry]));
     }
     choices
 }

@@ -3,7 +3,7 @@
 
 use billing_proto::v1::EntryKind;
 
-use super::common::{confirm, id, recorded, state_debt, state_debt_if_other, strike_repeats};
+use super::common::{check_receipts, confirm, id, recorded, state_debt, state_debt_if_other};
 use super::vocabulary::{
     Action, Amount, Choice, Condition, Confirmation, Event, RefundRoute, Warning,
 };
@@ -114,7 +114,7 @@ fn refund_of_step(state: &InvoiceFacts, step: &StepFacts, when: Condition) -> Ve
         minor if state.may_be_unseen_fee() => Amount::AtMost(minor),
         minor => Amount::Exact(minor),
     };
-    let mut choices = strike_repeats(state, payment);
+    let mut choices = check_receipts(state);
     if state.may_be_rest() && !state.has_own_charges() {
         choices.push(state_debt_if_other(state));
     }
@@ -152,7 +152,7 @@ pub(super) fn surplus_report(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choi
         .entry(payment)
         .map_or(0, |entry| state.kept_minor(entry));
     let amount = Amount::Exact(kept.unsigned_abs().min(state.sums().to_refund));
-    let mut choices = strike_repeats(state, payment);
+    let mut choices = check_receipts(state);
     choices.extend(refund(state, Condition::PaidTooMuch, payment, amount));
     choices.push(Choice::otherwise(state_debt(state)));
     choices

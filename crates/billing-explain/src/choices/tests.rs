@@ -85,6 +85,8 @@ const TABLE: &[(NextStepKind, &str, &str, &[&str])] = {
             "Always: Confirm KeepsOverpayment",
         ]),
         (Refund, "pi_2 80", "own charges, ours pi_1 80, ours pi_2 80", &[
+            "SamePayment: JoinPayments",
+            "NoSeparateMoney: Strike pi_1",
             "NoSeparateMoney: Strike pi_2",
             "PaidTooMuch: Refund 80 of pi_2 ByHand",
             "Always: StateDebt Submit",
@@ -161,10 +163,31 @@ const TABLE: &[(NextStepKind, &str, &str, &[&str])] = {
             "Always: Confirm Belongs",
         ]),
         (ConfirmOrStrike, "p2 30", "own charges, ours p1 80, ours p2 30", &[
+            "SamePayment: JoinPayments",
             "NoSeparateMoney: Strike p1",
             "NoSeparateMoney: Strike p2",
             "PaidTooMuch: Refund 30 of p2 ByHand",
             "Always: StateDebt Submit",
+        ]),
+        (ConfirmOrStrike, "c1 80", "own charges, ours p1 80, ours c1 80, doubt SECOND_ID", &[
+            "SamePayment: JoinPayments",
+            "NoSeparateMoney: Strike c1",
+            "Always: LetStand",
+        ]),
+        (ConfirmOrStrike, "du_1 80", "own charges, ours p1 80, lost 80, doubt UNCLEAR_REVERSAL", &[
+            "Reversed: Reverse",
+            "Always: LetStand",
+        ]),
+        (Refund, "p1#2 80", "own charges, ours p1 80, outside p1#2 80, repeats p1", &[
+            "NotCollectedAgain: Strike p1#2, AdviceBeforeRetry",
+            "NoSeparateMoney: Strike p1",
+            "NoSeparateMoney: Strike p1#2",
+            "PaidTooMuch: Refund 80 of p1#2 ByHand",
+            "Always: StateDebt Submit",
+        ]),
+        (Refund, "p1 20", "own charges, ours p1 100, unrecorded return", &[
+            "MoreWentBack: RecordMoneyBack",
+            "Always: CheckNews",
         ]),
         (ListPayment, "t1 30", "open row, transfer t1 30", &[
             "EntryNotForInvoice: Strike t1, RecordElsewhere",
@@ -404,6 +427,20 @@ fn given(kind: NextStepKind, step: &str, facts: &str) -> InvoiceFacts {
                 doubted.payment_id.clone_from(&entries[last].entry_id);
                 doubted.other_invoice_id = "inv-2".to_owned();
                 own_charge(&mut message).doubted.push(doubted);
+            }
+            ["doubt", name] => {
+                let doubt = v1::EntryDoubt::from_str_name(&format!("ENTRY_DOUBT_{name}"));
+                let mut question = v1::EntryQuestion::default();
+                question.entry_id.clone_from(&entries[last].entry_id);
+                question.set_doubt(doubt.unwrap());
+                own_charge(&mut message).questions.push(question);
+            }
+            ["unrecorded", "return"] => {
+                let mut news = v1::UnrecordedNews::default();
+                news.payment_id.clone_from(&entries[last].entry_id);
+                news.id.clone_from(&entries[last].entry_id);
+                news.set_kind(EntryKind::Dispute);
+                own_charge(&mut message).unrecorded.push(news);
             }
             ["attempt"] => invoice.open_attempt = Some(v1::ChargeAttempt::default()),
             ["debit", "running"] => message.attempt_was_pending = true,
@@ -673,7 +710,7 @@ fn a_reference_stays_text_in_a_sentence_and_in_a_command() {
 fn a_payment_in_question_may_repeat_one_that_a_bank_has_returned() {
     let facts = "own charges, outside p1 80, lost 80, ours p2 80";
     let state = given(NextStepKind::ConfirmOrStrike, "p2 80", facts);
-    let Condition::NoSeparateMoney { entry, others } = &choices(&state)[0].when else {
+    let Condition::SamePayment { entry, others } = &choices(&state)[0].when else {
         panic!("the first check is another one");
     };
     let others: Vec<&str> = others.iter().map(|other| other.id.as_str()).collect();

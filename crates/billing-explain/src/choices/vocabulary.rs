@@ -1,7 +1,7 @@
 //! The types of a choice. Each amount is in minor units of the invoice's currency, unless its type
 //! has a currency. Ids are as the ledger has them.
 
-use crate::facts::RuleChangeFacts;
+use crate::facts::{ActionId, RuleChangeFacts};
 
 /// One answer to an invoice's question.
 #[derive(Clone, Debug, PartialEq)]
@@ -72,12 +72,36 @@ pub enum Condition {
     /// does not show it. For an entry that never happened, `EntryNotForInvoice` comes first
     /// wherever the action is a correction.
     EntryAmountDiffers { entry: Receipt },
-    /// The entry is no money of its own: it has failed, is still running or was never paid, or it is
-    /// one of `others` under another name.
+    /// The entry is one of `others` under another id.
+    SamePayment {
+        entry: Receipt,
+        others: Vec<Receipt>,
+    },
+    /// The entry is no money of its own: it has failed, is still running or was never paid. An entry
+    /// such as `pay_7#2`, whose id no provider has, may also repeat one of `others`.
     NoSeparateMoney {
         entry: Receipt,
         others: Vec<Receipt>,
     },
+    /// The provider has collected this struck payment for the invoice, even if it went back later.
+    WasCollected { payment: Receipt },
+    /// The provider shows that the money of this return or refund has come back to the merchant, and
+    /// was not taken again since.
+    Reversed { entry: Receipt },
+    /// The provider shows this typed return or refund as one of `others`.
+    SameMoneyBack {
+        entry: Receipt,
+        others: Vec<Receipt>,
+    },
+    /// The provider shows that more of the payment was returned, or with `is_refund` refunded, than
+    /// the `recorded` entries have. Money that has come back to the merchant does not count.
+    MoreWentBack {
+        payment: Receipt,
+        is_refund: bool,
+        recorded: Vec<Receipt>,
+    },
+    /// The provider shows this return or refund with a lower amount.
+    LessWentBack { entry: Receipt },
     /// The books have a transfer or a credit note for the invoice that is none of `recorded`. With
     /// `open`, they also show less than that amount as unpaid. So a transfer that a row's open
     /// amount has deducted already is not missing, nor is the credit note of an open row that a
@@ -135,7 +159,7 @@ pub enum Condition {
     MoneyGoesBack { void: String },
 }
 
-/// A recorded payment or transfer, with all by which a person finds it at the provider or bank.
+/// A recorded payment, transfer, return or refund, with all by which a person finds it at the provider or bank.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Receipt {
     pub id: String,
@@ -221,6 +245,42 @@ pub enum Action {
         /// False for a payment that has moved money. If that is struck by mistake, a retry takes
         /// the money again, so the person gets no command to copy.
         is_harmless: bool,
+    },
+    /// Makes one payment of two entries, with the returns and refunds of both.
+    JoinPayments {
+        invoice: String,
+        entry: String,
+        /// `None`: the person picks it.
+        same_as: Option<String>,
+    },
+    /// Says that an entry in question is what it seems to be.
+    LetStand {
+        invoice: String,
+        entry: String,
+        meaning: Standing,
+    },
+    /// Says that the return or the refund is reversed.
+    Reverse {
+        invoice: String,
+        entry: String,
+    },
+    /// Records money of the payment that has gone back, with its amount from the provider.
+    RecordMoneyBack {
+        invoice: String,
+        payment: String,
+        is_refund: bool,
+        /// The entry to strike first, because its amount is too high.
+        replaces: Option<String>,
+    },
+    /// Says that a person has dealt with the news under this id, which the ledger could not record.
+    CheckNews {
+        invoice: String,
+        id: String,
+    },
+    /// Lets a struck payment count again.
+    UndoStrike {
+        invoice: String,
+        action: ActionId,
     },
     /// Takes the payment out of the balance of this other invoice.
     StrikeOnOther {
@@ -399,6 +459,19 @@ pub enum Confirmation {
     KeepsPayment,
 }
 
+/// What [`Action::LetStand`] says of its entry. All are one answer to the ledger.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Standing {
+    /// It is a further payment, and no second id.
+    FurtherPayment,
+    /// The return or the refund is not reversed.
+    NotReversed,
+    /// The typed return or refund has gone back besides the provider's.
+    FurtherMoneyBack,
+    /// The return or the refund has taken no money of this invoice.
+    OfOtherMoney,
+}
+
 /// How money goes back, and how the ledger learns of that.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum RefundRoute {
@@ -475,6 +548,8 @@ pub enum Warning {
     RecordElsewhere,
     /// The money stays with its payer's own debt, and this whole debt stays owed.
     DebtStaysOwed,
+    /// The invoice has no room for another entry, so only the merchant's books can have it.
+    InvoiceIsFull,
     /// The row is closed, so the action starts no charge.
     ChargesNothing,
     /// If the restore has lost a correction of the customer, that must be repeated first.

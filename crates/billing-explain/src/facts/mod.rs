@@ -126,7 +126,8 @@ pub struct EntryFacts {
     pub amount: u64,
     /// `None`: neither the report nor the invoice had a currency.
     pub currency: Option<Currency>,
-    /// When the money moved. `None`: a version before 0.3 recorded the payment.
+    /// When the money moved. `None`: a version before 0.3 recorded the payment, or it is from
+    /// before billingd and only its refund or return was reported.
     pub at: Option<WallTime>,
     /// The day that a person has typed for `at`. It is that day in every time zone.
     pub day: Option<Day>,

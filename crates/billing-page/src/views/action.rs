@@ -7,6 +7,7 @@ use billing_explain::balance::{DEFAULT_METHOD, entry_amount, entry_date};
 use billing_explain::facts::EntryFacts;
 use billing_explain::fields::details;
 use billing_explain::journal::action_name;
+use billing_explain::question::question;
 use billing_explain::story;
 use billing_explain::text::{clean, customer_name, span};
 use billing_proto::Failure;
@@ -326,6 +327,9 @@ fn subject(request: &Request<'_>) -> Markup {
                 (fact(&entry_name(entry.kind), entry.id.as_str()))
                 (fact("Recorded with", &entry_amount(entry)))
                 (fact("Dated", &date))
+            }
+            @if action == Action::CheckNews {
+                (fact("News", &capitalized(&question(state))))
             }
             @if let Some(undone) = form.undone_action(state) {
                 (fact("To undo", &capitalized(&action_name(state, undone))))

@@ -21,9 +21,16 @@ use crate::words::sentence;
 pub fn advice(visit: &Visit<'_>, state: &InvoiceFacts, offers: &Offers) -> Markup {
     let advice = Advice::new(Audience::Clerk, state);
     let id = state.invoice_id();
-    let newest = state.undoable().last().filter(|_| visit.is_clerk());
-    let void = newest.filter(|action| action.kind == ActionKind::Strike);
-    let correction = choices(state).iter().find_map(correction_url);
+    let choices = choices(state);
+    let advised = state.undoable().iter().find(|undoable| {
+        choices.iter().any(|choice| {
+            matches!(choice.action, choices::Action::UndoStrike { action, .. } if action == undoable.id)
+        })
+    });
+    let void = advised
+        .or(state.undoable().last())
+        .filter(|action| action.kind == ActionKind::Strike && visit.is_clerk());
+    let correction = choices.iter().find_map(correction_url);
     html! {
         @if advice.choices.is_empty() {
             @let next = story::next_step(Audience::Clerk, state, visit.now_ms, &visit.zone);

@@ -84,7 +84,7 @@ pub fn entries(state: &InvoiceFacts, zone: &TimeZone) -> Markup {
                                 } @else { bdi { (clean(entry.id.as_str())) } }
                                 small {
                                     (entry_name(entry.kind))
-                                    @for remark in entry_remarks(entry) { ", " (clean(&remark)) }
+                                    @for remark in entry_remarks(state, entry) { ", " (clean(&remark)) }
                                 }
                             }
                             td { (entry_date(entry, zone)) }

@@ -59,8 +59,8 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
         Action::MarkSucceeded => (
             "Mark as succeeded",
             "You confirm that the provider has collected this payment. It is recorded as new \
-             money. A running debit can still fail. If the bank has returned it since, ask your \
-             operator to record that next.",
+             money. A running debit can still fail. If the bank has returned it since, record that \
+             next.",
         ),
         Action::MarkFailed => (
             "Mark as failed",
@@ -81,6 +81,37 @@ pub fn wording(action: Action) -> (&'static str, &'static str) {
             "Confirm the entry",
             "You confirm that this entry belongs to the invoice. A charge of another sum is then \
              accepted as the whole debt. No new money is recorded.",
+        ),
+        Action::Join => (
+            "It is the same payment",
+            "You confirm that the provider has one payment under these two ids. It counts once, \
+             with the returns and refunds of both. If they are two payments, the customer gets \
+             nothing back. You can undo this.",
+        ),
+        Action::FurtherPayment => (
+            "It is a further payment",
+            "You confirm that the provider has collected this payment besides the other one. It \
+             then counts, and billingd says what to refund.",
+        ),
+        Action::Stands => (
+            "It stands",
+            "You confirm that this return or refund repeats no other entry, and that the provider \
+             has not reversed it. This moves no money.",
+        ),
+        Action::Reverse => (
+            "It is reversed",
+            "You confirm that you have this money again, because the dispute is won or the refund \
+             has failed. The entry no longer counts. This moves no money.",
+        ),
+        Action::CheckNews => (
+            "Mark the news as checked",
+            "You confirm that the invoice's returns and refunds agree with your provider's, or that \
+             your own books have the difference. This moves no money.",
+        ),
+        Action::Return => (
+            "Record a return",
+            "You confirm that a bank has taken this money back, as in a chargeback. It is owed \
+             again, and an invoice that it has paid waits for your retry.",
         ),
         Action::Counted => (
             "The payment is already deducted",

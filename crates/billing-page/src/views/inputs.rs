@@ -29,6 +29,7 @@ pub fn inputs(visit: &Visit<'_>, request: &Request<'_>) -> Markup {
     } = *request;
     html! {
         (entry_choice(action, state, form))
+        @if action == Action::Join { (same_as_choice(state, form)) }
         @if action.picks_pending() { (pending_choice(action, state, form)) }
         @if action == Action::Strike { (void_options(state, form)) }
         @if action == Action::Refund {
@@ -67,6 +68,13 @@ pub fn inputs(visit: &Visit<'_>, request: &Request<'_>) -> Markup {
                     max=(request.now.date().to_string());
             }
         }
+        @if action.has_payment_date() && state.journal.is_some() {
+            label {
+                "Paid on" small { "As the provider shows it. Leave it empty if it shows no day." }
+                input type="date" name="date" value=(form.date)
+                    max=(request.now.date().to_string());
+            }
+        }
         @if action == Action::Defer {
             label {
                 "Do not charge before" small { "Allow for the days that a transfer takes." }
@@ -83,7 +91,13 @@ fn entry_choice(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
     html! {
         @if !choices.is_empty() {
             fieldset {
-                legend { @if action == Action::Refund { "Refunded payment" } @else { "Entry" } }
+                legend {
+                    @match action {
+                        Action::Refund => "Refunded payment",
+                        Action::Return => "Returned payment",
+                        _ => "Entry",
+                    }
+                }
                 @for entry in &choices {
                     label.choice {
                         input type="radio" name=(entry_field(action)) value=(entry.id.as_str())
@@ -95,6 +109,26 @@ fn entry_choice(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
                                 @if entry.is_debit { ", bank debit" }
                             }
                         }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn same_as_choice(state: &InvoiceFacts, form: &Form) -> Markup {
+    let mut payments = Action::Join.entries_to_pick(state);
+    payments.retain(|payment| !payment.is_void());
+    html! {
+        fieldset {
+            legend { "Is the same payment as" }
+            @for payment in payments {
+                label.choice {
+                    input type="radio" name="same_as" value=(payment.id.as_str()) required
+                        checked[payment.id.as_str() == form.same_as] data-previewed;
+                    span {
+                        bdi { (clean(payment.id.as_str())) }
+                        small { (entry_name(payment.kind)) ", " (entry_amount(payment)) }
                     }
                 }
             }
@@ -247,8 +281,11 @@ fn amount_input(action: Action, state: &InvoiceFacts, form: &Form) -> Markup {
     };
     html! {
         label {
-            // A refund has the currency of its payment.
-            (label) @if action != Action::Refund && !currency.is_empty() { " in " (currency) }
+            // A refund or a return has the currency of its payment.
+            (label)
+            @if !matches!(action, Action::Refund | Action::Return) && !currency.is_empty() {
+                " in " (currency)
+            }
             small { (hint) }
             input name="amount" value=(form.amount) required[action != Action::Charged]
                 inputmode=[(!currency.is_empty()).then_some("decimal")] autocomplete="off"
@@ -263,6 +300,10 @@ fn reference_input(action: Action, form: &Form) -> Markup {
         Action::Refund => (
             "Refund reference",
             "The refund's own id at the bank or the provider.",
+        ),
+        Action::Return => (
+            "Return reference",
+            "The provider's id of the return or the dispute.",
         ),
         _ => (
             "Payment reference",

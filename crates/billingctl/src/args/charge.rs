@@ -81,8 +81,9 @@ pub enum Charge {
     ///
     /// --file records a provider's export for the invoices that applications charge, after a
     /// preview. Its columns are payment_id, status, date and amount, and optionally currency,
-    /// reference, key, invoice_id and return_id. A status is succeeded, pending, failed, returned
-    /// or refunded. With --complete-since and --complete-before, the unknown attempts of that
+    /// reference, key, invoice_id and return_id. A status is succeeded, pending, failed, returned,
+    /// refunded, or reversed for a return or refund that is undone. Convert your provider's file
+    /// to these columns. With --complete-since and --complete-before, the unknown attempts of that
     /// period end as not charged if the export has no payment for them.
     #[command(group = clap::ArgGroup::new("word").required(true), after_help = RESOLVE_EXAMPLES)]
     Resolve(Box<Resolve>),
@@ -96,6 +97,9 @@ pub enum Charge {
     /// The amount of a struck payment is open again. A PAID invoice becomes FAILED, and is charged
     /// again only if an operator retries it. Cancel it if it must never be charged. To record a
     /// refund that leaves the invoice PAID, see `invoice refunded`.
+    ///
+    /// If two ids name one payment of an application, use `invoice answer --same-payment` instead.
+    /// A later chargeback under either id then counts.
     ///
     /// For an entry that a person has typed, prefer `invoice undo`, which also returns the invoice
     /// to its schedule, or `invoice correct`. `invoice undo` can take a strike back too.
@@ -175,6 +179,15 @@ pub struct Resolve {
     /// The currency of --amount.
     #[arg(long, value_name = "CODE", requires = "amount")]
     pub currency: Option<String>,
+    /// With --charged: when the provider took the money: 2026-12-01, RFC 3339, or yesterday. It
+    /// also replaces a date that billingd has only assumed. Default: now.
+    #[arg(
+        long,
+        value_name = "TIME",
+        requires = "charged",
+        conflicts_with_all = ["pending", "failed", "not_charged", "file"]
+    )]
+    pub date: Option<TimeArg>,
     /// Record the reference even if it has paid another invoice, or is another payment than the
     /// attempt's own.
     #[arg(long, requires = "charged")]

@@ -98,6 +98,7 @@ const INVOICE_TASKS: &[Task] = &[
                 "refunded",
                 "Record a refund that did not go through the provider",
             ),
+            ("returned", "Record a chargeback or a returned debit"),
             ("split", "Give a part of a payment to another invoice"),
         ],
     },

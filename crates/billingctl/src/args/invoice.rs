@@ -76,6 +76,11 @@ Example:
   billingctl invoice refunded inv-7 --amount 40.00 \\
       --reference \"bank transfer 815\"";
 
+const RETURNED_EXAMPLES: &str = "\
+Example:
+  billingctl invoice returned inv-7 --amount 49.00 --reference dp_1 \\
+      --date 2026-12-01";
+
 const UNDO_EXAMPLES: &str = "\
 Examples:
   billingctl invoice undo inv-7    # what can be undone
@@ -87,7 +92,8 @@ Example:
       --amount 593.81";
 
 const ANSWER_EXAMPLES: &str = "\
-Example:
+Examples:
+  billingctl invoice answer inv-7 --same-payment ch_3MtwBw pi_3MtwBw
   billingctl invoice answer inv-7 --total 80.00 --other-money 30.00";
 
 const CANCEL_EXAMPLES: &str = "\
@@ -217,8 +223,18 @@ pub enum Invoice {
     /// This moves no money, and never makes the invoice chargeable. Refunding all that was paid too
     /// much ends the REVIEW. The same reference again changes nothing. Refunds at Stripe need no
     /// command: webhooks and `billing-worker reconcile --fix --since 30d` record them.
+    ///
+    /// For a refund at your application's provider, give the provider's id of the refund as
+    /// --reference. Its later news then counts as a repeat.
     #[command(after_help = REFUNDED_EXAMPLES)]
     Refunded(Refunded),
+    /// Record that a bank has taken back an application's own payment, as in a chargeback.
+    ///
+    /// Give the provider's id of the return as --reference. This moves no money. The amount is owed
+    /// again, so a PAID invoice becomes FAILED until you retry it. The same reference again changes
+    /// nothing.
+    #[command(after_help = RETURNED_EXAMPLES)]
+    Returned(Returned),
     /// Take back an operator's action on an invoice's money.
     ///
     /// Without --action this only lists what can be undone: a transfer, credit note, refund, split,
@@ -247,10 +263,11 @@ pub enum Invoice {
         after_help = CORRECT_EXAMPLES
     )]
     Correct(Correct),
-    /// Answer a REVIEW about a refund, an upgrade's sums, a row's higher amount, or a void row.
+    /// Answer a question about a payment's id, a return, a refund, an upgrade's sums, or a row.
     ///
     /// Also ends the questions about a restore, and about a job's calls with other metadata.
-    /// `invoice explain` shows each question. `invoice undo` takes the answer to a REVIEW back.
+    /// `invoice explain` shows each question. `invoice undo` takes the answer to a REVIEW back,
+    /// except that --reversed and --stands correct each other.
     ///
     /// --total and --other-money state the sums of any invoice from a table, also unasked. They
     /// stand until the row gives other sums, and can be undone. If they make more due, nothing is
@@ -512,6 +529,19 @@ pub struct Correct {
 pub struct Answer {
     /// The invoice's id.
     pub invoice_id: String,
+    /// Both ids name one payment of an application. It counts once, with the returns and refunds
+    /// of both.
+    #[arg(long, value_names = ["ENTRY", "OTHER"], num_args = 2, action = clap::ArgAction::Set, group = "word")]
+    pub same_payment: Vec<String>,
+    /// This payment, return or refund repeats no other entry, and is not reversed.
+    #[arg(long, value_name = "ENTRY", group = "word")]
+    pub stands: Option<String>,
+    /// This return or refund is reversed: the dispute is won, or the refund has failed.
+    #[arg(long, value_name = "ENTRY", group = "word")]
+    pub reversed: Option<String>,
+    /// You have dealt with the news under this id, which billingd could not record.
+    #[arg(long, value_name = "ID", group = "word")]
+    pub news_checked: Option<String>,
     /// This refund was a gift. The customer never owes that money again.
     #[arg(long, value_name = "REFUND", group = "word")]
     pub gift: Option<String>,
@@ -560,13 +590,13 @@ pub struct Answer {
         conflicts_with_all = [
             "refund_checked", "look_up_checked", "return_checked",
             "gift", "overpayment", "new_sums", "repeats_checked", "amount", "still_owed", "move_to",
-            "refund", "archived",
+            "refund", "archived", "same_payment", "stands", "reversed", "news_checked",
         ]
     )]
     pub other_money: Option<String>,
 }
 
-// A credit note or a refund.
+// A credit note, a refund or a return.
 #[derive(Debug, Args)]
 pub struct Entry {
     /// The invoice's id.
@@ -594,6 +624,15 @@ pub struct Refunded {
     /// The payment was made at Stripe, but the money went back another way.
     #[arg(long)]
     pub outside_stripe: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct Returned {
+    #[command(flatten)]
+    pub entry: Entry,
+    /// The payment that was taken back, as `invoice get` shows it. Needed if there are several.
+    #[arg(long, value_name = "REFERENCE")]
+    pub payment: Option<String>,
 }
 
 #[derive(Debug, Args)]

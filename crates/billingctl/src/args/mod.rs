@@ -39,7 +39,7 @@ pub use dev::Dev;
 pub use doctor::Doctor;
 pub use invoice::{
     Answer, Cancel, Correct, Credit, Defer, Entry, Generate, Invoice, List, Paid, Preview,
-    Refunded, Retry, Split, Submit, Undo,
+    Refunded, Retry, Returned, Split, Submit, Undo,
 };
 pub use lease::{Acquire, Lease, Watch};
 pub use movements::Movements;

@@ -3,6 +3,8 @@
 
 use billing_client::{Client, Failure, Rejection};
 use billing_explain::{
+    audience::Audience,
+    collection::invoice_step,
     fields::{all_sums, sum_or_question},
     question::question,
     refusal::{Currencies, in_words_with},
@@ -293,6 +295,9 @@ pub fn say_next(context: &mut Context<'_, '_>, state: &InvoiceFacts) {
         InvoiceStatus::Cancelled if state.awaits_total() => Some(advice_for(state)),
         InvoiceStatus::Waiting | InvoiceStatus::Paid if state.named_step.is_some() => {
             Some(advice_for(state))
+        }
+        InvoiceStatus::Paid | InvoiceStatus::Cancelled if state.has_own_charges() => {
+            invoice_step(Audience::Operator, state)
         }
         InvoiceStatus::Paid | InvoiceStatus::Cancelled => open_at_provider(state),
         _ => {

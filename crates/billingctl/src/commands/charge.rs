@@ -2,11 +2,12 @@
 //! decisions about them. References are checked before they are recorded.
 
 use billing_client::{Failure, PaymentFailure, PaymentNews, Rejection};
+use billing_explain::entry::typed_date;
 use billing_explain::slips::{NewMoney, Slip, slips};
 use billing_explain::{audience::Audience, collection::invoice_step};
 use billing_proto::v1::{
     ActRequest, ActionKind, ChargeReason, EntryKind, InvoiceStatus, PendingPayment,
-    ResolveChargeRequest, StrikePaymentRequest,
+    ResolveChargeRequest, ResolveOnAction, StrikePaymentRequest,
     act_request::Action,
     resolve_charge_request::{Charged, NotCharged, Word},
 };
@@ -16,7 +17,8 @@ use futures::{StreamExt, TryStreamExt};
 use super::{
     act,
     context::{Context, list_request, page_size},
-    export::{self, STATE_FIRST},
+    entry::refused,
+    export,
     slips::{Overrides, heed, refuse_used_reference},
 };
 use crate::{
@@ -160,11 +162,14 @@ async fn next_decision(cluster: &Cluster, invoice_id: &str, now: InvoiceStatus) 
         },
         InvoiceStatus::Paid | InvoiceStatus::Cancelled => {
             let state = cluster.invoice(invoice_id).await.ok()?;
+            if state.has_own_charges() {
+                return invoice_step(Audience::Operator, &state);
+            }
             state.awaits_total().then(|| advice_for(&state))
         }
         InvoiceStatus::Pending => {
             let state = cluster.invoice(invoice_id).await.ok()?;
-            if state.awaits_total() {
+            if state.awaits_total() || state.asked_news().is_some() {
                 return Some(advice_for(&state));
             }
             let next = "its application charges it at its next charge_once, and needs no retry";
@@ -198,11 +203,12 @@ async fn resolve(
         not_charged: _, // clap accepts exactly one outcome, or a file.
         amount,
         currency,
+        date,
         other_reference,
         evidence,
         tls_key: _,
         file: _,
-        export: _,
+        export,
     } = resolve;
     // clap requires an id without --file, and evidence with --charged and --not-charged.
     let invoice_id = invoice_id.unwrap_or_default();
@@ -246,7 +252,18 @@ async fn resolve(
         evidence,
     };
     let client = context.cluster.client().await?;
-    let action = Action::Resolve(request);
+    let action = if let Some(date) = date {
+        let now = context.now_for(&export.zone, &[Some(date)]);
+        let date = typed_date(date, &now)
+            .map_err(|mistake| refused(&mistake, &InvoiceFacts::default()))?;
+        let mut dated = ResolveOnAction::default();
+        dated.resolve = Some(request);
+        dated.at = Some(date.at);
+        dated.day = date.day;
+        Action::ResolveOn(dated)
+    } else {
+        Action::Resolve(request)
+    };
     let now = match act::send(&client, action.clone()).await {
         Err(Failure::Rejected(Rejection::InvalidArgument { field, bound }))
             if field == "confirmed" =>
@@ -289,10 +306,6 @@ async fn report_seen(
         Err(Failure::Rejected(Rejection::NotFound { .. })) => InvoiceFacts::default(),
         read => InvoiceFacts::from(read?),
     };
-    if state.bill.is_none() {
-        let what = format!("the ledger lacks invoice {invoice_id}");
-        return Err(Problem::refused(what, STATE_FIRST));
-    }
     let see = format!("billingctl invoice explain {}", quoted(invoice_id));
     let is_of_invoice = |key: &String| {
         IdempotencyKey::parse(key).is_ok_and(|key| key.invoice.as_str() == invoice_id)
@@ -324,6 +337,13 @@ async fn report_seen(
     };
     let news = news.reference(&key.unwrap_or_default()).checked();
     let answer = client.report_payment(news.evidence(evidence)).await?;
+    if state.bill.is_none() {
+        context.say(&format!(
+            "note: the ledger lacks invoice {invoice_id}, and keeps this until its application \
+             calls charge_once; if you have mistyped the id, repeat this with the right one"
+        ));
+        return Ok(InvoiceStatus::Waiting);
+    }
     if has_failed && is_new && state.open_attempt.is_some() {
         context.say(&format!(
             "note: {payment} was not pending, so its failure ends no attempt; see {see}"

@@ -1,5 +1,5 @@
-//! Records one entry of an invoice's balance for `invoice paid`, `credit`, `refunded` and `split`,
-//! and says what happens next.
+//! Records one entry of an invoice's balance for `invoice paid`, `credit`, `refunded`, `returned`
+//! and `split`, and says what happens next.
 
 use billing_client::{Failure, Rejection};
 use billing_explain::entry::{Mistake, TypedEntry, check_against_balance, minor_or_zero};
@@ -17,7 +17,7 @@ use super::{
     slips::{Overrides, heed},
 };
 use crate::{
-    args::{Credit, Entry, Refunded, Split, Zone},
+    args::{Credit, Entry, Refunded, Returned, Split, Zone},
     cluster::Cluster,
     failure::{Exit, Problem},
     output::{
@@ -152,24 +152,7 @@ fn split_effect(state: &InvoiceFacts, split: &SplitAction) -> String {
 pub async fn refunded(mut context: Context<'_, '_>, refunded: Refunded) -> Result<Exit, Problem> {
     let invoice_id = &refunded.entry.invoice_id;
     let state = context.cluster.invoice(invoice_id).await?;
-    let see = format!("billingctl invoice get {}", quoted(invoice_id));
-    let payment = match (refunded.payment.as_deref(), state.payment_ids().as_slice()) {
-        (Some(payment), _) | (None, &[payment]) => payment,
-        (None, []) if state.other_money() > 0 => {
-            let what = format!("invoice {invoice_id} has only other money, and no payment");
-            let next = "book the refund in your application; if its table takes no refunds, \
-                        read billingctl invoice answer --help about --other-money";
-            return Err(Problem::refused(what, next));
-        }
-        (None, []) => {
-            let what = format!("invoice {invoice_id} has no payment");
-            return Err(Problem::refused(what, format!("see its balance: {see}")));
-        }
-        (None, all) => {
-            let what = format!("invoice {invoice_id} has the payments {}", all.join(", "));
-            return Err(Problem::refused(what, "name one with --payment"));
-        }
-    };
+    let payment = payment_of(&state, refunded.payment.as_deref())?;
     let typed = typed(EntryKind::Refund, &refunded.entry, payment);
     let action = parse(&mut context, &state, &typed, &refunded.entry.zone)?;
     let overrides = Overrides {
@@ -177,6 +160,51 @@ pub async fn refunded(mut context: Context<'_, '_>, refunded: Refunded) -> Resul
         ..Overrides::default()
     };
     record(context, &state, action, overrides).await
+}
+
+/// Records that a bank has taken money back from `--payment`, or from the invoice's only payment.
+/// Refuses an invoice that workers charge, because they read its disputes at Stripe.
+pub async fn returned(mut context: Context<'_, '_>, returned: Returned) -> Result<Exit, Problem> {
+    let invoice_id = &returned.entry.invoice_id;
+    let state = context.cluster.invoice(invoice_id).await?;
+    if !state.has_own_charges() {
+        return Err(Problem::refused(
+            format!("no application charges invoice {invoice_id} itself"),
+            "for a dispute at Stripe, run billing-worker reconcile --fix --since 30d; for a \
+             transfer that came back, read billingctl charge strike --help",
+        ));
+    }
+    // A repeat finds no payment that counts, if the first command has taken all of it.
+    let known = state.entry(&returned.entry.reference);
+    let named = returned.payment.as_deref();
+    let named = named.or_else(|| Some(known?.payment.as_ref()?.as_str()));
+    let payment = payment_of(&state, named)?;
+    let typed = typed(EntryKind::Dispute, &returned.entry, payment);
+    let action = parse(&mut context, &state, &typed, &returned.entry.zone)?;
+    record(context, &state, action, Overrides::default()).await
+}
+
+/// Returns the `named` payment, or else the invoice's only one.
+fn payment_of<'a>(state: &'a InvoiceFacts, named: Option<&'a str>) -> Result<&'a str, Problem> {
+    let invoice_id = state.invoice_id();
+    match (named, state.payment_ids().as_slice()) {
+        (Some(payment), _) | (None, &[payment]) => Ok(state.joined_to(payment).unwrap_or(payment)),
+        (None, []) if state.other_money() > 0 => {
+            let what = format!("invoice {invoice_id} has only other money, and no payment");
+            let next = "book the refund in your application; if its table takes no refunds, \
+                        read billingctl invoice answer --help about --other-money";
+            Err(Problem::refused(what, next))
+        }
+        (None, []) => {
+            let what = format!("invoice {invoice_id} has no payment");
+            let see = format!("billingctl invoice get {}", quoted(invoice_id));
+            Err(Problem::refused(what, format!("see its balance: {see}")))
+        }
+        (None, all) => {
+            let what = format!("invoice {invoice_id} has the payments {}", all.join(", "));
+            Err(Problem::refused(what, "name one with --payment"))
+        }
+    }
 }
 
 /// Builds the action that records a typed entry, with its date in the zone of `--time-zone`.
@@ -193,7 +221,7 @@ pub fn parse(
 
 /// Records the entry that the operator typed, and prints the result. `before` is the invoice as it
 /// was just read. If a worker must now cancel an open charge, the outcome is unknown, unless the
-/// entry is a refund.
+/// entry is a refund or a return.
 pub async fn record(
     mut context: Context<'_, '_>,
     before: &InvoiceFacts,
@@ -226,7 +254,7 @@ pub async fn record(
     let races = after.as_ref().map_or(may_race, |state| {
         has_open_payment(state.api_status()) && (state.is_withdrawn() || state.attempt_outdated)
     });
-    if races && entry.kind() != EntryKind::Refund {
+    if races && entry.payment_id.is_empty() {
         let charge = if before.has_own_charges() {
             "the application has begun it"
         } else {

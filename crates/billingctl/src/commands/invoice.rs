@@ -46,6 +46,7 @@ pub async fn run(mut context: Context<'_, '_>, verb: Verb) -> Result<Exit, Probl
         Verb::Credit(credit) => entry::credit(context, credit).await,
         Verb::Split(split) => entry::split(context, split).await,
         Verb::Refunded(refunded) => entry::refunded(context, refunded).await,
+        Verb::Returned(returned) => entry::returned(context, returned).await,
         Verb::Defer(args) => super::defer::run(context, args).await,
         Verb::Undo(args) => undo::undo(context, args).await,
         Verb::Correct(correct) => undo::correct(context, correct).await,

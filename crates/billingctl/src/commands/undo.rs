@@ -10,9 +10,10 @@ use billing_explain::{
     journal::{action_name, undo_warning},
 };
 use billing_proto::v1::{
-    AcceptNewRulesAction, AcceptRepeatsAction, AcceptRiseAction, ActRequest,
+    AcceptNewRulesAction, AcceptRepeatsAction, AcceptRiseAction, ActRequest, AnswerEntryAction,
     CheckFailedRefundsAction, CheckLateReturnAction, CheckLookUpAction, ConfirmDueAction,
-    DecideVoidRowAction, ExplainRefundAction, StateTotalAction, VoidRowAnswer, act_request::Action,
+    DecideVoidRowAction, EntryAnswer, ExplainRefundAction, StateTotalAction, VoidRowAnswer,
+    act_request::Action,
 };
 
 use super::{
@@ -144,6 +145,8 @@ pub async fn answer(mut context: Context<'_, '_>, answer: Answer) -> Result<Exit
         Action::CheckLateReturn(CheckLateReturnAction::new(id))
     } else if answer.repeats_checked {
         Action::AcceptRepeats(AcceptRepeatsAction::new(id))
+    } else if let Some(action) = answer_about_entry(&answer) {
+        Action::AnswerEntry(action)
     } else if let Some(action) = answer_about_row(&state, &answer)? {
         action
     } else {
@@ -206,6 +209,23 @@ async fn state_total(
         act::say_next(&mut context, &after);
     }
     Ok(Exit::Done)
+}
+
+/// Returns the action for an answer about an application's entry or news. None: it is another answer.
+fn answer_about_entry(answer: &Answer) -> Option<AnswerEntryAction> {
+    let id = &answer.invoice_id;
+    if let [entry, other] = answer.same_payment.as_slice() {
+        let mut join = AnswerEntryAction::new(id, entry, EntryAnswer::SamePayment);
+        join.same_as_entry_id.clone_from(other);
+        return Some(join);
+    }
+    [
+        (&answer.stands, EntryAnswer::Stands),
+        (&answer.reversed, EntryAnswer::Reversed),
+        (&answer.news_checked, EntryAnswer::NewsChecked),
+    ]
+    .into_iter()
+    .find_map(|(entry, kind)| Some(AnswerEntryAction::new(id, entry.as_ref()?, kind)))
 }
 
 /// Returns the action for an answer about a row that has risen or is void. None: it is another answer.

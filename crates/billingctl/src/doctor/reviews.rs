@@ -41,6 +41,11 @@ pub fn has_check(invoice: &InvoiceFacts) -> bool {
         | Cause::UnexpectedEntry
         | Cause::UnexpectedReport
         | Cause::SurplusReport
+        | Cause::SecondId
+        | Cause::UnclearReversal
+        | Cause::OfStruckPayment
+        | Cause::MayRepeatNews
+        | Cause::NewsOfLostAttempt
         | Cause::PaymentMayBeCounted
         | Cause::PaymentOnClosedRow
         | Cause::DisputeMayBeCounted

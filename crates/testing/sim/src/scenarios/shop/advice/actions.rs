@@ -130,6 +130,12 @@ impl InvoiceReview<'_, '_> {
             | Action::ResolveSucceeded { .. }
             | Action::ResolveFailed { .. }
             | Action::StrikeOnOther { .. }
+            | Action::JoinPayments { .. }
+            | Action::LetStand { .. }
+            | Action::Reverse { .. }
+            | Action::RecordMoneyBack { .. }
+            | Action::CheckNews { .. }
+            | Action::UndoStrike { .. }
             | Action::ReplaceEntry { .. }
             | Action::AcceptNewSums { .. }
             | Action::MendEntries { .. }

@@ -96,6 +96,12 @@ impl InvoiceReview<'_, '_> {
             | Condition::PendingRuns { .. }
             | Condition::NotCollectedAgain { .. }
             | Condition::PaysOnlyOther { .. }
+            | Condition::SamePayment { .. }
+            | Condition::WasCollected { .. }
+            | Condition::Reversed { .. }
+            | Condition::SameMoneyBack { .. }
+            | Condition::MoreWentBack { .. }
+            | Condition::LessWentBack { .. }
             | Condition::OtherCountsWrongly { .. }
             | Condition::CallWasForOtherDebt { .. }
             | Condition::RestUnbilled { .. }
