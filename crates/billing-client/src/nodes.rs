@@ -283,12 +283,9 @@ impl Nodes {
             let connecting = credentials.connect(&env, &host_port, timeout);
             async move { connecting.await.map(TokioIo::new) }
         });
-        let endpoint = match self.credentials.tls {
-            // TLS has its own time-out, whose error proves that nothing was sent.
-            Some(_) => endpoint(address),
-            None => endpoint(address).connect_timeout(timeout),
-        };
-        let connection = endpoint
+        // The connector has the time-out. The error of tonic's own one does not say that no
+        // connection was made, so the node would not be avoided.
+        let connection = endpoint(address)
             .http2_keep_alive_interval(PING_EVERY)
             .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)

@@ -1,10 +1,11 @@
 //! Which calls are repeated, to which node they go, and what their failures prove.
 
-use std::time::Duration;
+use std::{future::pending, io, sync::Arc, time::Duration};
 
 use billing_client::{
     AttemptOutcome, Client, Failure, FencingToken, LeaseGuard, Rejection, WatchOptions, v1,
 };
+use billing_env::{BoxFuture, BoxIo, Env, Listener, Net};
 use billing_testkit::clock::IdleClock;
 use billing_types::{Command, DeclineCode, Finality, InvoiceId, RequeueInvoice};
 use futures::StreamExt;
@@ -109,6 +110,51 @@ async fn an_endpoint_without_a_server_fails_no_call_not_even_one_that_is_never_r
     let failed = soon("a refused connection", begin).await?;
     // No byte was sent.
     assert_matches!(failed, Err(Failure::NotApplied(_)));
+    Ok(())
+}
+
+/// A network that drops every packet to one address.
+struct Firewall {
+    net: Arc<dyn Net>,
+    blocked: String,
+}
+
+impl Net for Firewall {
+    fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<BoxIo>> {
+        if address == self.blocked {
+            return Box::pin(pending());
+        }
+        self.net.connect(address)
+    }
+
+    fn listen(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Listener>>> {
+        self.net.listen(address)
+    }
+}
+
+#[tokio::test]
+async fn a_leader_that_takes_no_connection_is_avoided_though_the_others_name_it()
+-> anyhow::Result<()> {
+    let fake = Fake::in_memory(3)?;
+    fake.set_hint(&fake.addresses[0]);
+    let net = Arc::new(Firewall {
+        net: fake.env.net.clone(),
+        blocked: fake.addresses[0].clone(),
+    });
+    let env = Env {
+        net,
+        ..fake.env.clone()
+    };
+    let builder = fake.builder().env(env);
+    let client = builder
+        .connect_timeout(Duration::from_millis(100))
+        .build()?;
+    for _ in 0..3 {
+        // This call is never repeated after an attempt that may have been applied.
+        let refused = client.begin_charge("inv-7", FencingToken(1), None).await;
+        assert_matches!(refused, Err(Failure::Rejected(_)));
+    }
+    assert_eq!(client.leader(), None);
     Ok(())
 }
 

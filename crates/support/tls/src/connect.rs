@@ -64,7 +64,7 @@ fn chain(stream: &TlsStream<BoxIo>) -> &[CertificateDer<'static>] {
     stream.get_ref().1.peer_certificates().unwrap_or_default()
 }
 
-async fn in_time(
+pub(crate) async fn in_time(
     env: &Env,
     timeout: Duration,
     step: impl Future<Output = io::Result<BoxIo>>,

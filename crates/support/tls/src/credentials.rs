@@ -8,6 +8,7 @@ use std::time::Duration;
 use billing_env::{BoxFuture, BoxIo, Env, loopback_or_insecure};
 use http::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 
+use crate::connect::in_time;
 use crate::{CredentialsError, HandshakeError, Tls, files};
 
 const TOKEN_BYTES_MAX: usize = 1_024;
@@ -64,17 +65,20 @@ impl Credentials {
         self.token.is_none() || self.tls.is_some() || loopback_or_insecure(address, false).is_ok()
     }
 
-    /// Connects to a node's gRPC port. `tls_timeout` is that of [`Tls::connect`]; a plain
-    /// connection has none. Fails unless [`Credentials::may_call`] allows the address.
+    /// Connects to a node's gRPC port. TCP may take `timeout`; see [`Tls::connect`] for the
+    /// handshake. Fails unless [`Credentials::may_call`] allows the address.
     pub fn connect(
         &self,
         env: &Env,
         address: &str,
-        tls_timeout: Duration,
+        timeout: Duration,
     ) -> BoxFuture<'static, io::Result<BoxIo>> {
         match &self.tls {
-            Some(tls) => tls.connect(env, address, tls_timeout),
-            None if self.may_call(address) => env.net.connect(address),
+            Some(tls) => tls.connect(env, address, timeout),
+            None if self.may_call(address) => {
+                let (env, connecting) = (env.clone(), env.net.connect(address));
+                Box::pin(async move { in_time(&env, timeout, connecting).await })
+            }
             None => Box::pin(async {
                 let why = "a token is sent to another machine only over TLS: pass --cacert";
                 Err(HandshakeError(why.to_owned()).into())
