@@ -4,6 +4,8 @@
 mod balances;
 mod charge_look_up;
 mod charge_script;
+mod export_news;
+mod export_shop;
 mod kills;
 mod own_advice;
 mod own_charge;

@@ -1,219 +1,21 @@
 //! An operator resolves own charges with `billingctl charge resolve`, one by one and from the
 //! provider's export. The provider's books judge, and the export is written from them.
 
-use std::cell::RefCell;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
-use billing_client::v1::{self, ChargeReason, InvoiceStatus};
-use billing_client::{ChargeOutcome, OwnCharge, PaymentNews, Permission};
-use billing_testkit::harness::steps::{back_up, billingctl, one_node, restore, start_cluster};
-use billing_testkit::harness::{Cluster, TIMEOUT, binary, run, wait_for, wait_until};
-use futures::{StreamExt, TryStreamExt, stream};
+use billing_client::v1::{ChargeReason, InvoiceStatus};
+use billing_client::{ChargeOutcome, PaymentNews};
+use billing_testkit::harness::steps::{back_up, one_node, restore};
+use billing_testkit::harness::{Cluster, binary, run};
 use jiff::Timestamp;
 use serde_json::Value;
 
-const HEADER: &str = "payment_id,status,date,amount,currency,reference,invoice_id,return_id";
-const LOAD: &str = "charge resolve --file export.csv --yes";
+use super::export_shop::{Fate, LOAD, Shop, bill, open_shop, today};
+
 const RESTORE_PAGE: &str = include_str!("../../../docs/operate/backup.md");
 const SHELL_PAGE: &str = include_str!("../../../docs/reference/shell.md");
-
-/// What becomes of the application's request.
-#[derive(Clone, Copy, PartialEq)]
-enum Fate {
-    Charged,
-    ChargedWithoutId,
-    Debit,
-    /// The provider's payment gets this status, and its answer is lost.
-    ReplyLost(&'static str),
-    RequestLost,
-}
-
-#[derive(Clone)]
-struct Payment {
-    id: String,
-    invoice: String,
-    reference: String,
-    status: &'static str,
-}
-
-/// An application that charges invoices of 80 euros, with its node and its provider's books.
-struct Shop {
-    cluster: Cluster,
-    books: RefCell<Vec<Payment>>,
-    opened_at: Timestamp,
-}
-
-fn bill(id: &str) -> OwnCharge {
-    OwnCharge::new(id, 8_000, "EUR", &format!("cus-{id}"))
-        .sends_reference()
-        .send_window(Duration::from_secs(2))
-        .in_flight(Duration::from_secs(1))
-}
-
-fn today() -> String {
-    Timestamp::now().strftime("%F").to_string()
-}
-
-impl Shop {
-    fn new(cluster: Cluster) -> Shop {
-        Shop {
-            cluster,
-            books: RefCell::default(),
-            opened_at: Timestamp::now() - Duration::from_secs(60),
-        }
-    }
-
-    /// Calls until the request has left, or `Begin` refuses for more than a moment.
-    async fn charge(&self, id: &str, fate: Fate) -> Result<ChargeReason> {
-        wait_for("Begin decides", TIMEOUT, async || {
-            let send = |permission| async move { Ok(self.send(id, &permission, fate)) };
-            let client = &self.cluster.client;
-            let result = client.charge_once(&bill(id), "app/1", send).await?;
-            let state = result.state;
-            let must_repeat = match (result.outcome, state.reason()) {
-                (Some(outcome), _) => matches!(outcome, ChargeOutcome::NotSent { .. }),
-                (None, ChargeReason::NotBefore) => state.wait_ms < 60_000,
-                (None, reason) => reason == ChargeReason::Paused,
-            };
-            Ok((!must_repeat).then_some(state.reason()))
-        })
-        .await
-    }
-
-    async fn charge_all(&self, fates: &[(impl AsRef<str>, Fate)]) -> Result<Vec<ChargeReason>> {
-        let calls = stream::iter(fates).map(|(id, fate)| self.charge(id.as_ref(), *fate));
-        calls.buffered(16).try_collect().await
-    }
-
-    fn send(&self, invoice: &str, permission: &Permission, fate: Fate) -> ChargeOutcome {
-        let tries = self.payments(invoice).len();
-        let id = format!("pay-{invoice}-{}", tries + 1);
-        let unknown = ChargeOutcome::Unknown("time-out".to_owned());
-        let (status, outcome) = match fate {
-            Fate::Charged => ("succeeded", ChargeOutcome::charged(&id)),
-            Fate::ChargedWithoutId => ("succeeded", ChargeOutcome::charged("")),
-            Fate::Debit => (
-                "pending",
-                ChargeOutcome::pending(&id, Duration::from_secs(3_600)),
-            ),
-            Fate::ReplyLost(status) => (status, unknown),
-            Fate::RequestLost => return unknown,
-        };
-        self.books.borrow_mut().push(Payment {
-            id,
-            invoice: invoice.to_owned(),
-            reference: permission.reference().to_owned(),
-            status,
-        });
-        outcome
-    }
-
-    /// Gets a permission, and drops the call before its function ends.
-    async fn vanish(&self, id: &str, holder: &str) -> Result<()> {
-        let permitted = tokio::sync::Notify::new();
-        let charge = bill(id);
-        let call = self.cluster.client.charge_once(&charge, holder, |_| {
-            permitted.notify_one();
-            std::future::pending()
-        });
-        tokio::select! {
-            result = call => anyhow::bail!("the call has ended: {result:?}"),
-            () = permitted.notified() => Ok(()),
-        }
-    }
-
-    fn payments(&self, invoice: &str) -> Vec<Payment> {
-        let books = self.books.borrow();
-        let payments = books.iter().filter(|payment| payment.invoice == invoice);
-        payments.cloned().collect()
-    }
-
-    /// Returns how many payments of the invoice have taken money, or still may.
-    fn taken(&self, invoice: &str) -> usize {
-        let payments = self.payments(invoice).into_iter();
-        payments
-            .filter(|payment| payment.status != "failed")
-            .count()
-    }
-
-    /// Returns a line for each payment, which names it by its reference.
-    fn lines(&self) -> Vec<String> {
-        let books = self.books.borrow();
-        let line =
-            |of: &Payment| format!("{},{},TODAY,80.00,EUR,{},,", of.id, of.status, of.reference);
-        books.iter().map(line).collect()
-    }
-
-    fn write(&self, lines: &[impl AsRef<str>]) -> Result<()> {
-        let mut text = format!("{HEADER}\n");
-        for line in lines {
-            text += &format!("{}\n", line.as_ref().replace("TODAY", &today()));
-        }
-        Ok(std::fs::write(
-            self.cluster.folder().join("export.csv"),
-            text,
-        )?)
-    }
-
-    async fn ctl(&self, line: &str, code: i32, words: &[&str]) -> Result<String> {
-        billingctl(&self.cluster, line, code, words).await
-    }
-
-    /// Writes the export, and records it.
-    async fn load(&self, lines: &[&str], code: i32, words: &[&str]) -> Result<String> {
-        self.write(lines)?;
-        self.ctl(LOAD, code, words).await
-    }
-
-    async fn invoice(&self, id: &str) -> Result<v1::InvoiceBalance> {
-        Ok(self.cluster.client.get_balance(id, false).await?)
-    }
-
-    async fn status(&self, id: &str) -> Result<InvoiceStatus> {
-        Ok(self
-            .invoice(id)
-            .await?
-            .invoice
-            .context("no invoice")?
-            .status())
-    }
-
-    async fn sums(&self, id: &str) -> Result<v1::Balance> {
-        self.invoice(id).await?.balance.context("no balance")
-    }
-
-    async fn audit(&self) -> Result<String> {
-        self.ctl("audit read --limit 0 -o jsonl", 0, &[]).await
-    }
-
-    /// Waits until the time in flight of these invoices is over, and returns the flags for a
-    /// period from the shop's opening until now.
-    async fn period(&self, ids: &[impl AsRef<str>]) -> Result<String> {
-        for id in ids {
-            wait_until("the time in flight is over", TIMEOUT, async || {
-                let invoice = self.invoice(id.as_ref()).await?;
-                let is_free = invoice.invoice.is_some_and(|state| state.lease.is_none());
-                let own = invoice.collection.and_then(|case| case.own_charge);
-                let until = own.and_then(|own| own.in_flight_until);
-                let now = Timestamp::now().as_second();
-                Ok(is_free && until.is_none_or(|until| until.seconds + 2 < now))
-            })
-            .await?;
-        }
-        let before = Timestamp::now() - Duration::from_secs(1);
-        Ok(format!(
-            "--complete-since {} --complete-before {before}",
-            self.opened_at
-        ))
-    }
-}
-
-async fn open_shop() -> Result<(tempfile::TempDir, Shop)> {
-    let (folder, cluster) = start_cluster(1, &[]).await?;
-    Ok((folder, Shop::new(cluster)))
-}
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
@@ -291,10 +93,10 @@ async fn an_export_that_may_hide_a_payment_ends_no_attempt() -> Result<()> {
     let in_dollars = format!("pay-lost-1,paid,TODAY,80.00,USD,{reference},,");
     let for_other = format!("pay-lost-1,paid,TODAY,80.00,EUR,{reference},known,");
     let may_be_it = "line 4 may be its payment";
-    let cases: [(&[&str], &str); 10] = [
+    let cases: [(&[&str], &str); 9] = [
         (
             &[known],
-            "lacks 1 payment from this period, such as pay-debit-1",
+            "lacks at least 1 payment from this period, such as pay-debit-1",
         ),
         (&[debit], "pay-known-1 of invoice known"),
         (
@@ -307,10 +109,6 @@ async fn an_export_that_may_hide_a_payment_ends_no_attempt() -> Result<()> {
         ),
         (
             &[known, debit, "pay-lost-1,paid,TODAY,79.00,EUR,lost,,"],
-            may_be_it,
-        ),
-        (
-            &[known, debit, "pay-lost-1,paid,TODAY,80.00,EUR,,LO-ST,"],
             may_be_it,
         ),
         (&[known, debit, &in_text], may_be_it),
@@ -355,6 +153,8 @@ async fn an_export_that_may_hide_a_payment_ends_no_attempt() -> Result<()> {
     shop.ctl(&command, 1, &["after the file was saved"]).await?;
 
     assert_eq!(shop.audit().await?, audit);
+    shop.write(&[known, debit, "pay-lost-1,paid,TODAY,80.00,EUR,,LO-ST,"])?;
+    shop.ctl(&command, 1, &[may_be_it]).await?;
     let reason = shop.charge("lost", Fate::Charged).await?;
     assert_eq!(
         (reason, shop.taken("lost")),
@@ -450,7 +250,7 @@ async fn a_line_that_names_only_its_invoice_settles_the_attempt_only_if_it_fits(
             "payment of invoice runs",
         ),
         (&["p1,paid,TODAY,70.00,EUR,,fits,"], "another amount"),
-        (&["p8,paid,TODAY,80.00,EUR,,unnamed,"], "without an id"),
+        (&["p8,paid,TODAY,70.00,EUR,,unnamed,"], "without an id"),
         (&["p9,failed,TODAY,80.00,EUR,,unnamed,"], "without an id"),
         (
             &[
@@ -673,7 +473,7 @@ async fn a_complete_export_has_the_payments_that_no_attempt_lists() -> Result<()
     let command = format!("{LOAD} {}", shop.period(&["lost"]).await?);
     shop.write(&["pay-mug,paid,TODAY,9.00,EUR,order 17,,"])?;
     let words = [
-        "lacks 3 payments",
+        "lacks at least 3 payments",
         "pay-back-1",
         "pay-failed-1",
         "pay-hook-1",
@@ -800,15 +600,11 @@ async fn the_steps_after_a_restore_block_the_running_debits() -> Result<()> {
     let step = step
         .replace("PAYMENT_ID", "pay-typed-1")
         .replace("ID", "typed");
-    shop.ctl(&step, 1, &["lacks invoice typed", "call charge_once"])
+    shop.ctl(&step, 0, &["lacks invoice typed", "calls charge_once"])
         .await?;
     let by_invoice = "pay-exported-1,pending,TODAY,80.00,EUR,,exported,";
-    shop.load(
-        &[by_invoice],
-        1,
-        &["lacks invoice exported", "call charge_once"],
-    )
-    .await?;
+    shop.load(&[by_invoice], 0, &["kept", "does not know this invoice"])
+        .await?;
     let mut lines = shop.lines();
     lines.retain(|line| !line.contains("typed"));
     shop.write(&lines)?;

@@ -56,8 +56,8 @@ const KEY: usize = 6;
 const INVOICE: usize = 7;
 
 /// The words for each status, folded. Words whose meaning differs between providers are left out,
-/// such as `reversed` and `disputed`, unless all of their meanings are safe as "pending".
-const STATUS_WORDS: [(Status, &str); 5] = [
+/// such as `disputed`, unless all of their meanings are safe as "pending".
+const STATUS_WORDS: [(Status, &str); 6] = [
     (
         Status::Succeeded,
         "succeeded success successful paid paidout settled captured complete completed confirmed",
@@ -73,6 +73,7 @@ const STATUS_WORDS: [(Status, &str); 5] = [
     ),
     (Status::Returned, "returned chargeback chargedback"),
     (Status::Refunded, "refunded"),
+    (Status::Reversed, "reversed"),
 ];
 /// In a column of types, these words mark a line that is no payment.
 const MONEY_BACK_TYPES: &str = "refund paymentrefund return chargeback dispute reversal";
@@ -94,6 +95,8 @@ pub enum Status {
     Failed,
     Returned,
     Refunded,
+    /// The return or the refund with the line's `return_id` is undone.
+    Reversed,
 }
 
 impl Status {
@@ -104,7 +107,13 @@ impl Status {
             Status::Failed => "failed",
             Status::Returned => "returned",
             Status::Refunded => "refunded",
+            Status::Reversed => "reversed",
         }
+    }
+
+    /// Whether it is a status of the payment itself.
+    pub fn is_of_payment(self) -> bool {
+        matches!(self, Status::Pending | Status::Succeeded | Status::Failed)
     }
 
     pub fn is_money_back(self) -> bool {
@@ -313,7 +322,7 @@ fn export_line(
         .iter()
         .find(|(_, words)| is_one_of(words, &word));
     let Some(&(status, _)) = known else {
-        let bound = "status must be succeeded, pending, failed, returned or refunded";
+        let bound = "status must be succeeded, pending, failed, returned, refunded or reversed";
         return Err(wrong(&word, &bound));
     };
     if return_id == payment_id {
@@ -324,6 +333,13 @@ fn export_line(
     let unsigned = without_sign(amount);
     if status.is_money_back() {
         amount = &unsigned;
+    } else if status == Status::Reversed {
+        // Some providers have this word for a chargeback.
+        if return_id.is_empty() || amount.replace(",-", ",00") != unsigned {
+            let rule = "reversed means that a return or a refund is undone, and needs its \
+                        return_id and no negative amount; write returned for a chargeback";
+            return Err(rule.to_owned());
+        }
     } else if !return_id.is_empty() {
         doubt = Some(format!("it has the return_id {}", quoted(&return_id)));
     } else {

@@ -22,7 +22,7 @@ mod unread;
 mod whole_file;
 
 pub use billing_sheets::{Broken, Unreadable};
-pub use export::{Export, ExportLine, MoneyBackCell, Status, read_export};
+pub use export::{Dated, Export, ExportLine, MoneyBackCell, Status, read_export};
 pub use generate::{Plan, write_csv};
 #[cfg(any(test, fuzzing))]
 pub use notation::due_at;

@@ -1,27 +1,29 @@
-//! Reads what the ledger has of an export's payments and of the unknown attempts, in one pass over
-//! its invoices. Changes nothing.
+//! Reads the invoices that an export concerns, and those with an unknown attempt. Changes nothing.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::pin::pin;
 
+use billing_client::Client;
 use billing_explain::facts::EntryFacts;
 use billing_proto::v1::{self, EntryKind, InvoiceStatus, VoidReason};
 use billing_types::{
-    AttemptNumber, IdempotencyKey, InvoiceId, LedgerId,
+    AttemptNumber, IdempotencyKey, InvoiceId, LedgerId, Owner, Reference,
     limits::{REFERENCE_LENGTH, REFERENCES_TRIED},
+    release::LATER_NEWS,
 };
 use futures::TryStreamExt;
 use jiff::Timestamp;
 
+use super::{lines::words, search};
 use crate::{
-    cluster::{Cluster, invoices},
-    commands::context::list_request,
-    failure::Problem,
-    invoices::ExportLine,
+    cluster::Cluster, commands::context::list_request, failure::Problem, invoices::ExportLine,
     output::InvoiceFacts,
 };
 
 /// A number with fewer digits is taken for a payment's id only in the column for that.
 const NUMBER_DIGITS_MIN: usize = 8;
+/// Invoices that are read at a time.
+const INVOICES_PER_READ: usize = 256;
 
 /// The time for which the export has all payments.
 #[derive(Clone, Copy)]
@@ -35,48 +37,64 @@ pub struct Known {
     pub id: LedgerId,
     /// Charges are not allowed yet, so a restore may have lost invoices and attempts.
     pub is_restored: bool,
+    /// The cluster keeps early news, and asks about second ids. False during the upgrade to 0.8.
+    pub has_later_news: bool,
     /// The invoices that a line names, and those with an unknown attempt.
     pub invoices: BTreeMap<String, InvoiceFacts>,
+    /// An empty state for each invoice that a line names, and that nobody has stated yet.
+    pub unstated: BTreeMap<String, InvoiceFacts>,
     /// The key of each reference in the file.
     references: HashMap<String, IdempotencyKey>,
     /// For each payment of the file, the invoices that have it.
     pub holders: HashMap<String, Vec<String>>,
-    /// For each payment of the file, the invoices on which it has failed or was struck.
+    /// For each payment of the file, the invoices on which it has failed, was struck, or waits as
+    /// early news.
     pub former_holders: HashMap<String, Vec<String>>,
     /// The invoice of each own payment whose id stands in any cell of the file.
     pub mentioned: HashMap<String, String>,
-    /// The own payments from the period, each with its invoice.
-    pub payments_of_period: Vec<(String, String)>,
 }
 
 /// The texts of a file that can name something in the ledger.
 #[derive(Default)]
 struct Wanted<'a> {
-    payments: HashSet<&'a str>,
-    /// The cells that could be a payment's id.
-    cells: HashSet<&'a str>,
-    invoices: HashSet<String>,
-    references: HashSet<String>,
+    payments: BTreeSet<&'a str>,
+    /// The words of all cells that could be a payment's id.
+    words: HashSet<&'a str>,
+    invoices: BTreeSet<String>,
+    /// The references in any cell, in capital letters.
+    references: BTreeSet<String>,
+    /// Whether a column for the attempt has a key.
+    has_keys: bool,
 }
 
 impl<'a> Wanted<'a> {
-    fn of(lines: &'a [ExportLine]) -> Wanted<'a> {
+    fn of(lines: &'a [ExportLine], ledger: &LedgerId) -> Wanted<'a> {
         let mut wanted = Wanted::default();
+        let prefix = format!("{ledger}.");
         for line in lines {
             wanted.payments.insert(&line.payment_id);
-            let cells = line.cells.iter().map(String::as_str);
-            wanted.cells.extend(cells.filter(|cell| is_distinct(cell)));
             wanted.invoices.insert(line.invoice_id.clone());
             for name in &line.attempt_names {
                 if let Ok(key) = IdempotencyKey::parse(name) {
+                    wanted.has_keys |= name.starts_with(&prefix);
                     wanted.invoices.insert(key.invoice.to_string());
-                } else if is_reference(name) {
-                    wanted.references.insert(name.to_ascii_uppercase());
+                }
+            }
+            for word in distinct_words(line) {
+                if wanted.words.insert(word) && is_reference(word) {
+                    wanted.references.insert(word.to_ascii_uppercase());
                 }
             }
         }
+        wanted.invoices.retain(|id| InvoiceId::new(id).is_ok());
         wanted
     }
+}
+
+/// Returns the words of the line that can be a payment's id or a reference.
+fn distinct_words(line: &ExportLine) -> impl Iterator<Item = &str> {
+    let all = line.cells.iter().flat_map(|cell| words(cell));
+    all.filter(|word| is_distinct(word))
 }
 
 impl Known {
@@ -85,36 +103,179 @@ impl Known {
         lines: &[ExportLine],
         period: Option<Period>,
     ) -> Result<Known, Problem> {
-        let client = cluster.client().await?;
-        let is_restored = !client.ledger(false).await?.charges_allowed;
+        let client = &cluster.client().await?;
+        let ledger = client.ledger(false).await?;
         let id = LedgerId::new(&cluster.status().await?.ledger_id)
             .map_err(|_| Problem::failed("the cluster has no ledger yet", "nothing changed"))?;
+        let wanted = &Wanted::of(lines, &id);
         let mut known = Known {
             id,
-            is_restored,
+            is_restored: !ledger.charges_allowed,
+            has_later_news: ledger.release >= LATER_NEWS,
             invoices: BTreeMap::new(),
+            unstated: BTreeMap::new(),
             references: HashMap::new(),
             holders: HashMap::new(),
             former_holders: HashMap::new(),
             mentioned: HashMap::new(),
-            payments_of_period: Vec::new(),
         };
-        let wanted = Wanted::of(lines);
-        let request = list_request(InvoiceStatus::Unspecified, false);
-        let mut all = Box::pin(invoices(&client, request));
-        while let Some(state) = all.try_next().await? {
-            known.note_period(&state, period);
-            let has_payment = known.note_payments(&state, &wanted);
-            let has_reference = known.note_references(&state, &wanted, has_payment);
-            if has_payment
-                || has_reference
-                || wanted.invoices.contains(state.invoice_id())
-                || unknown_attempt(&state).is_some()
-            {
-                known.invoices.insert(state.invoice_id().to_owned(), state);
+        let named = wanted.invoices.iter().map(String::as_str);
+        known.read_invoices(client, wanted, named.collect()).await?;
+        let references = wanted.references.iter().map(String::as_str);
+        let names = wanted.payments.iter().copied().chain(references);
+        let has_index = known.read_names(client, wanted, names.collect()).await?;
+        if has_index {
+            let new = lines.iter().filter(|line| known.is_new(&line.payment_id));
+            let words = new.flat_map(distinct_words);
+            let words = words.filter(|word| !wanted.payments.contains(word));
+            known.read_names(client, wanted, words.collect()).await?;
+        }
+        // No index has an attempt that a restore has lost, until news has named it.
+        let has_lost_attempt = known.has_unknown_reference(lines, wanted);
+        if !has_index || has_lost_attempt {
+            let mut request = list_of(InvoiceStatus::Unspecified);
+            request.unpaid = has_index && !known.is_restored;
+            known.read_list(client, wanted, request).await?;
+        }
+        if period.is_some() || wanted.has_keys {
+            for status in [InvoiceStatus::InDoubt, InvoiceStatus::Review] {
+                known.read_list(client, wanted, list_of(status)).await?;
             }
         }
         Ok(known)
+    }
+
+    /// Whether no invoice has a payment with this id, in any state.
+    pub fn is_new(&self, payment_id: &str) -> bool {
+        !self.holders.contains_key(payment_id) && !self.former_holders.contains_key(payment_id)
+    }
+
+    /// Returns the invoice of the attempt that has this reference or key.
+    pub fn invoice_of_attempt(&self, name: &str) -> Option<InvoiceId> {
+        let key = if is_reference(name) {
+            self.references.get(&name.to_ascii_uppercase()).cloned()
+        } else {
+            IdempotencyKey::parse(name).ok()
+        };
+        key.filter(|key| key.ledger == self.id)
+            .map(|key| key.invoice)
+    }
+
+    async fn read_invoices(
+        &mut self,
+        client: &Client,
+        wanted: &Wanted<'_>,
+        ids: BTreeSet<&str>,
+    ) -> Result<(), Problem> {
+        let is_read = |id: &str| self.invoices.contains_key(id) || self.unstated.contains_key(id);
+        let ids: Vec<_> = ids.into_iter().filter(|id| !is_read(id)).collect();
+        for ids in ids.chunks(INVOICES_PER_READ) {
+            for (id, found) in ids.iter().zip(client.get_balances(ids, false).await?) {
+                let state = found.map(InvoiceFacts::from);
+                if self.has_later_news && state.as_ref().is_none_or(is_unstated) {
+                    let mut empty = InvoiceFacts::default();
+                    empty.id = InvoiceId::new(id).ok();
+                    self.unstated.insert((*id).to_owned(), empty);
+                }
+                if let Some(state) = state {
+                    self.note_payments(&state, wanted);
+                    self.note_references(&state, wanted);
+                    self.invoices.insert((*id).to_owned(), state);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the invoices that have these payments or references. Returns false if the cluster
+    /// cannot search for them.
+    async fn read_names(
+        &mut self,
+        client: &Client,
+        wanted: &Wanted<'_>,
+        names: BTreeSet<&str>,
+    ) -> Result<bool, Problem> {
+        let is_valid = |name: &&str| Reference::new(name).is_ok();
+        let names: Vec<_> = names.into_iter().filter(is_valid).collect();
+        let Some(found) = search::invoices_of(client, &names).await? else {
+            return Ok(false);
+        };
+        let ids = found.iter().map(|(_, invoice)| invoice.as_str());
+        self.read_invoices(client, wanted, ids.collect()).await?;
+        // An invoice shows neither the attempts that it has dropped, nor its early news.
+        for (name, invoice) in found {
+            let key = is_reference(name).then(|| self.key_of(name, &invoice));
+            if let Some(key) = key.flatten() {
+                self.references.insert(name.to_ascii_uppercase(), key);
+            } else if self
+                .invoices
+                .get(&invoice)
+                .is_none_or(|state| state.bill.is_none() && state.entry(name).is_none())
+            {
+                if wanted.words.contains(name) {
+                    self.mentioned.insert(name.to_owned(), invoice.clone());
+                }
+                if wanted.payments.contains(name) {
+                    self.former_holders
+                        .entry(name.to_owned())
+                        .or_default()
+                        .push(invoice);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Reads a list, and keeps the invoices that the file names or that have an unknown attempt.
+    async fn read_list(
+        &mut self,
+        client: &Client,
+        wanted: &Wanted<'_>,
+        request: v1::ListBalancesRequest,
+    ) -> Result<(), Problem> {
+        let tries_lost_attempts = request
+            .list
+            .as_ref()
+            .is_some_and(|list| list.status() == InvoiceStatus::Unspecified);
+        let mut list = pin!(client.balances(request).map_ok(InvoiceFacts::from));
+        while let Some(state) = list.try_next().await? {
+            let before = self.references.len();
+            self.note_references(&state, wanted);
+            let may_lack_attempt = self.is_restored || state.api_status() != InvoiceStatus::Paid;
+            if tries_lost_attempts && may_lack_attempt {
+                self.note_lost_references(&state, wanted);
+            }
+            if self.invoices.contains_key(state.invoice_id()) {
+                continue;
+            }
+            if self.note_payments(&state, wanted)
+                || self.references.len() > before
+                || unknown_attempt(&state).is_some()
+            {
+                self.invoices.insert(state.invoice_id().to_owned(), state);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a line has a reference that no attempt of the invoices read so far can have. Until
+    /// charges are allowed, that may be in any cell.
+    fn has_unknown_reference(&mut self, lines: &[ExportLine], wanted: &Wanted<'_>) -> bool {
+        if self.references.len() == wanted.references.len() {
+            return false;
+        }
+        let invoices = std::mem::take(&mut self.invoices);
+        for state in invoices.values() {
+            self.note_lost_references(state, wanted);
+        }
+        self.invoices = invoices;
+        lines.iter().any(|line| {
+            let is_unknown =
+                |name: &str| is_reference(name) && self.key_of(name, &line.invoice_id).is_none();
+            (self.is_new(&line.payment_id)
+                && line.attempt_names.iter().any(|name| is_unknown(name)))
+                || (self.is_restored && distinct_words(line).any(is_unknown))
+        })
     }
 
     /// Returns the key that has this reference. `invoice_id` may be an invoice that the ledger
@@ -152,15 +313,7 @@ impl Known {
         )
     }
 
-    /// Returns whether the file has a reference of this invoice. Also tries the attempts that a
-    /// restore may have lost, unless the invoice is paid and the file has none of its payments.
-    fn note_references(
-        &mut self,
-        state: &InvoiceFacts,
-        wanted: &Wanted<'_>,
-        has_payment: bool,
-    ) -> bool {
-        let before = self.references.len();
+    fn note_references(&mut self, state: &InvoiceFacts, wanted: &Wanted<'_>) {
         for attempt in attempts(state) {
             if wanted.references.contains(&attempt.reference)
                 && let Ok(key) = attempt.key.parse()
@@ -168,17 +321,19 @@ impl Known {
                 self.references.insert(attempt.reference.clone(), key);
             }
         }
-        let may_lack_attempt =
-            self.is_restored || has_payment || state.api_status() != InvoiceStatus::Paid;
-        if may_lack_attempt && state.has_own_charges() && !wanted.references.is_empty() {
-            for key in self.keys_near(state.invoice_id(), state.attempts) {
-                let reference = key.reference();
-                if wanted.references.contains(&reference) {
-                    self.references.insert(reference, key);
-                }
+    }
+
+    /// Tries the references of the attempts that a restore may have lost.
+    fn note_lost_references(&mut self, state: &InvoiceFacts, wanted: &Wanted<'_>) {
+        if !state.has_own_charges() || wanted.references.is_empty() {
+            return;
+        }
+        for key in self.keys_near(state.invoice_id(), state.attempts) {
+            let reference = key.reference();
+            if wanted.references.contains(&reference) {
+                self.references.insert(reference, key);
             }
         }
-        self.references.len() > before
     }
 
     /// Returns whether the file has a payment of this invoice.
@@ -199,8 +354,8 @@ impl Known {
             .map(|lost| (lost.payment_id.as_str(), true));
         let mut is_wanted = false;
         for (id, is_void) in receipts.chain(live).chain(lost) {
-            let is_own = || state.has_own_charges() && state.entry(id).is_none_or(is_at_provider);
-            if wanted.cells.contains(id) && is_own() {
+            let is_own = || state.has_own_charges() && state.entry(id).is_none_or(has_provider_id);
+            if wanted.words.contains(id) && is_own() {
                 let invoice = state.invoice_id().to_owned();
                 self.mentioned.insert(id.to_owned(), invoice);
             }
@@ -220,35 +375,102 @@ impl Known {
         }
         is_wanted
     }
+}
 
-    fn note_period(&mut self, state: &InvoiceFacts, period: Option<Period>) {
-        let Some(period) = period else {
-            return;
+/// Returns own payments from the period that the file lacks, each with its invoice. Stops after the
+/// first audit records that lead to any, so it reads few invoices beside those of the file.
+pub async fn lacking_payments(
+    cluster: &Cluster,
+    known: &Known,
+    lines: &[ExportLine],
+    period: Period,
+) -> Result<Vec<(String, String)>, Problem> {
+    let client = &cluster.client().await?;
+    let in_file: HashSet<_> = lines.iter().map(|line| line.payment_id.as_str()).collect();
+    let lacking_of = |state: &InvoiceFacts| -> Vec<_> {
+        let joined = state.own_charge().map_or(&[][..], |own| &own.joined);
+        let has_second_id = |id: &str| {
+            let mut seconds = joined.iter().filter(|second| second.same_as_entry_id == id);
+            seconds.any(|second| in_file.contains(second.entry_id.as_str()))
         };
-        let is_within = |at: Timestamp| period.since < at && at < period.before;
-        let of_attempts = attempts(state)
-            .iter()
-            .filter(|attempt| began_at(attempt).is_some_and(is_within))
-            .flat_map(|attempt| payments_of(state, attempt));
-        // No attempt has a payment whose news had no reference.
-        let is_listed = |id: &str| {
-            let mut listed = attempts(state)
-                .iter()
-                .flat_map(|own| payments_of(state, own));
-            listed.any(|known| known == id)
+        payments_within(state, period)
+            .into_iter()
+            .filter(|id| !in_file.contains(id) && !has_second_id(id))
+            .map(|id| (id.to_owned(), state.invoice_id().to_owned()))
+            .collect()
+    };
+    let mut lacking: Vec<_> = known.invoices.values().flat_map(lacking_of).collect();
+    let first = search::audit_index_at(client, period.since).await?;
+    let mut pages = pin!(
+        client
+            .read_audit_log(first, 0)
+            .try_chunks(INVOICES_PER_READ)
+    );
+    let mut checked = HashSet::new();
+    while let Some(records) = pages.try_next().await.map_err(|error| error.1)? {
+        let is_within = |record: &&v1::AuditRecord| {
+            let written_at = record.wall_time.as_ref().and_then(timestamp);
+            written_at.is_none_or(|at| at < period.before)
         };
-        let others = state
-            .entries
+        let ids: Vec<_> = records
             .iter()
-            .filter(|entry| state.has_own_charges() && is_at_provider(entry))
-            .filter(|entry| recorded_at(entry).is_some_and(is_within))
-            .map(|entry| entry.id.as_str())
-            .filter(|id| !is_listed(id));
-        let invoice = state.invoice_id();
-        let payments = of_attempts.chain(others);
-        self.payments_of_period
-            .extend(payments.map(|id| (id.to_owned(), invoice.to_owned())));
+            .filter(is_within)
+            .map(|record| record.invoice_id.as_str())
+            .filter(|id| !id.is_empty() && !known.invoices.contains_key(*id))
+            .filter(|id| checked.insert((*id).to_owned()))
+            .collect();
+        for found in client
+            .get_balances(&ids, false)
+            .await?
+            .into_iter()
+            .flatten()
+        {
+            lacking.extend(lacking_of(&found.into()));
+        }
+        if !lacking.is_empty() || !records.iter().any(|record| is_within(&record)) {
+            break;
+        }
     }
+    Ok(lacking)
+}
+
+/// Returns the provider's ids of the invoice's own payments from the period.
+fn payments_within(state: &InvoiceFacts, period: Period) -> Vec<&str> {
+    let is_within = |at: Timestamp| period.since < at && at < period.before;
+    let of_attempts = attempts(state)
+        .iter()
+        .filter(|attempt| began_at(attempt).is_some_and(is_within))
+        .flat_map(|attempt| payments_of(state, attempt));
+    // No attempt has a payment whose news had no reference.
+    let is_listed = |id: &str| {
+        let mut listed = attempts(state)
+            .iter()
+            .flat_map(|own| payments_of(state, own));
+        listed.any(|known| known == id)
+    };
+    let others = state
+        .entries
+        .iter()
+        .filter(|entry| state.has_own_charges() && has_provider_id(entry) && !entry.is_void())
+        .filter(|entry| recorded_at(entry).is_some_and(is_within))
+        .map(|entry| entry.id.as_str())
+        .filter(|id| !is_listed(id));
+    of_attempts.chain(others).collect()
+}
+
+fn list_of(status: InvoiceStatus) -> v1::ListBalancesRequest {
+    let mut request = v1::ListBalancesRequest::default();
+    request.list = Some(list_request(status, false));
+    request
+}
+
+/// Whether the id has no debt yet, and nothing says that a worker will charge it.
+fn is_unstated(state: &InvoiceFacts) -> bool {
+    let owner = state
+        .awaited
+        .as_ref()
+        .and_then(|awaited| awaited.owner.as_ref());
+    state.bill.is_none() && state.attempts == 0 && owner.is_none_or(|owner| *owner == Owner::Api)
 }
 
 /// Returns the provider's ids of the attempt's payments, including the failed and the
@@ -262,7 +484,7 @@ fn payments_of<'a>(
     attempt.payment_ids.iter().chain(lost).map(String::as_str)
 }
 
-fn lost(state: &InvoiceFacts) -> &[v1::LostPayment] {
+pub fn lost(state: &InvoiceFacts) -> &[v1::LostPayment] {
     state.own_charge().map_or(&[], |own| &own.lost)
 }
 
@@ -272,11 +494,9 @@ fn is_distinct(text: &str) -> bool {
     text.len() >= NUMBER_DIGITS_MIN || !text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// Whether the entry is a payment under the provider's id, which no operator has struck. A second
-/// success has a `#` in its id.
-fn is_at_provider(entry: &EntryFacts) -> bool {
+/// Whether the entry is a payment under the provider's id. A second success has a `#` in its id.
+fn has_provider_id(entry: &EntryFacts) -> bool {
     entry.kind == EntryKind::Payment
-        && entry.void_reason == VoidReason::Unspecified
         && entry.split_from.is_none()
         && IdempotencyKey::parse(entry.id.as_str()).is_err()
         && !entry.id.as_str().contains('#')

@@ -1,5 +1,7 @@
-//! Reads the newest status and the amounts from the lines of one payment.
+//! Reads the newest status, the amounts and the words from the lines of one payment.
 
+use billing_explain::typed::currencies;
+use billing_types::Money;
 use jiff::{Timestamp, civil::Date};
 
 use crate::{
@@ -8,7 +10,7 @@ use crate::{
 };
 
 /// Returns the newest of these lines of one payment. Lines that their dates do not order have the
-/// natural order: pending, then succeeded or failed, then returned or refunded.
+/// natural order: pending, then succeeded or failed, then returned or refunded, then reversed.
 pub fn newest<'a>(lines: &[&'a ExportLine]) -> Vec<&'a ExportLine> {
     let has_days = lines.iter().all(|line| line.date.is_some());
     let has_times = lines
@@ -19,6 +21,7 @@ pub fn newest<'a>(lines: &[&'a ExportLine]) -> Vec<&'a ExportLine> {
             Status::Pending => 0,
             Status::Succeeded | Status::Failed => 1,
             Status::Returned | Status::Refunded => 2,
+            Status::Reversed => 3,
         };
         let date = line.date.filter(|_| has_days);
         let time = date.and_then(|date| date.time).filter(|_| has_times);
@@ -35,12 +38,38 @@ pub fn has_failed(lines: &[&ExportLine]) -> bool {
     latest.iter().all(|line| line.status == Status::Failed)
 }
 
-/// Returns the line's amount in minor units. None: the file has no amounts.
-pub fn minor(line: &ExportLine, state: &InvoiceFacts) -> Result<Option<u64>, String> {
+/// Returns the line's amount, in the invoice's currency if that is known. None: the file has no
+/// amounts.
+pub fn money(line: &ExportLine, state: &InvoiceFacts) -> Result<Option<Money>, String> {
     let Some(amount) = &line.amount else {
         return Ok(None);
     };
-    let money = amount.as_ref()?.money(state.currency)?;
+    let of_line = || match currencies(&line.currency)[..] {
+        [only] => Some(only),
+        _ => None,
+    };
+    amount
+        .as_ref()?
+        .money(state.currency.or_else(of_line))
+        .map(Some)
+}
+
+/// Like [`money`], in minor units.
+pub fn minor(line: &ExportLine, state: &InvoiceFacts) -> Result<Option<u64>, String> {
+    let Some(money) = money(line, state)? else {
+        return Ok(None);
+    };
     let minor = u64::try_from(money.minor).map_err(|_| "amount is too large")?;
     Ok(Some(minor))
+}
+
+/// Returns the cell, and each part of it that may be an id, a key or a reference. These have different
+/// punctuation, so the cell is split in several ways.
+pub fn words(cell: &str) -> impl Iterator<Item = &str> {
+    const KEPT_PUNCTUATION: [&str; 5] = ["_-.:/#+@", "_-.", "_-", "_", ""];
+    let parts = KEPT_PUNCTUATION.into_iter().flat_map(move |kept| {
+        cell.split(move |c: char| !c.is_alphanumeric() && !kept.contains(c))
+            .map(|part| part.trim_matches(|c: char| !c.is_alphanumeric()))
+    });
+    std::iter::once(cell).chain(parts.filter(move |part| !part.is_empty() && *part != cell))
 }

@@ -3,11 +3,13 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use billing_explain::facts::EntryFacts;
+use billing_proto::v1;
 use billing_types::IdempotencyKey;
 use jiff::tz::TimeZone;
 
-use super::ledger::{Known, attempts, began_at, is_reference, unknown_attempt};
-use super::lines::{has_failed, minor, newest};
+use super::ledger::{Known, attempts, began_at, is_reference, lost, unknown_attempt};
+use super::lines::{has_failed, minor, newest, words};
 use crate::{
     invoices::{Export, ExportLine, Status},
     output::InvoiceFacts,
@@ -15,7 +17,7 @@ use crate::{
 };
 
 /// The next step for news that needs its invoice.
-pub const STATE_FIRST: &str = "if your application charges it, let it call charge_once for this \
+const STATE_FIRST: &str = "if your application charges it, let it call charge_once for this \
     invoice while charges are paused or not allowed yet, which only states the invoice, and then \
     repeat this";
 const CORRECT: &str = "correct the file, or --columns";
@@ -42,12 +44,25 @@ pub struct Target<'a> {
     pub state: &'a InvoiceFacts,
     /// The key of its attempt, as the file or the ledger has it.
     pub key: Option<String>,
-    /// `key` is that of the unknown attempt, and the file names only the invoice.
-    pub is_inferred: bool,
+    /// Set if the file names only the invoice, and `key` is that of the attempt which fits.
+    pub inferred: Option<Inferred>,
     /// The file has the key or the reference of its attempt.
     pub has_attempt_name: bool,
     /// The file has a payment of its attempt that has not failed.
     pub has_live_attempt: bool,
+    /// An earlier payment of the file has succeeded with the same attempt.
+    pub follows_other: bool,
+}
+
+/// The attempt that fits a payment which names none.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Inferred {
+    /// Its outcome is unknown.
+    Unknown,
+    /// It has reported the invoice's only payment without an id.
+    WithoutId,
+    /// It has paid under another id, so a person must say whether both are one payment.
+    Paid,
 }
 
 /// Groups the lines by payment, in the order of the file, and finds the owner of each.
@@ -84,24 +99,40 @@ pub fn match_payments<'a>(
         })
         .collect();
     infer_attempts(&mut payments, known, zone);
+    infer_paid_attempts(&mut payments, known);
     mark_live_attempts(&mut payments);
     payments
 }
 
 fn mark_live_attempts(payments: &mut [Payment<'_>]) {
     let mut live = HashSet::new();
-    for payment in payments.iter() {
-        if let Owner::Own(target) = &payment.owner
+    let mut succeeded = HashSet::new();
+    let mut named_invoices = HashSet::new();
+    for payment in payments.iter_mut() {
+        if let Owner::Own(target) = &mut payment.owner
+            && let Some(key) = &target.key
             && !has_failed(&payment.lines)
         {
-            live.extend(target.key.clone());
+            live.insert(key.clone());
+            target.follows_other = !is_pending(&payment.lines) && !succeeded.insert(key.clone());
+            if target.inferred == Some(Inferred::WithoutId) {
+                named_invoices.insert(target.state.invoice_id());
+            }
         }
     }
     for payment in payments {
         if let Owner::Own(target) = &mut payment.owner {
-            target.has_live_attempt = target.key.as_ref().is_some_and(|key| live.contains(key));
+            target.has_live_attempt = match &target.key {
+                Some(key) => live.contains(key),
+                None => named_invoices.contains(target.state.invoice_id()),
+            };
         }
     }
+}
+
+fn is_pending(lines: &[&ExportLine]) -> bool {
+    let latest = newest(lines);
+    latest.iter().any(|line| line.status == Status::Pending)
 }
 
 struct Matcher<'a> {
@@ -138,10 +169,13 @@ impl<'a> Matcher<'a> {
             .iter()
             .filter_map(|invoice| known.invoices.get(invoice))
             .find(|state| state.has_own_charges());
-        if holders.is_empty() && !known.former_holders.contains_key(id) {
-            self.refuse_second_id(lines, own)?;
+        if known.is_new(id) {
+            self.refuse_second_id(lines, own, &names)?;
+            if own.is_none() {
+                self.refuse_unread_attempt(lines, &names)?;
+            }
         }
-        let Some(state) = own else {
+        let Some(state) = own.or_else(|| self.unstated(lines, &invoices, &names)) else {
             return self.not_own(lines, &names);
         };
         let invoice = state.invoice_id();
@@ -172,6 +206,12 @@ impl<'a> Matcher<'a> {
         let has_attempt_name = !names.keys.is_empty();
         let mut keys = names.keys;
         keys.extend(recorded.map(|attempt| attempt.key.clone()));
+        if keys.is_empty() {
+            // The entry of a payment that was first reported without an id has its attempt's key.
+            let returned = lost(state).iter().filter(|lost| lost.payment_id == id);
+            let has_entry = |key: &String| state.entry(key).is_some();
+            keys.extend(returned.map(|lost| lost.key.clone()).filter(has_entry));
+        }
         let key = keys.pop_first();
         if let Some((key, other)) = key.as_ref().zip(keys.first()) {
             let what = format!("{id} cannot be the payment of both {key} and {other}");
@@ -180,10 +220,50 @@ impl<'a> Matcher<'a> {
         Ok(Owner::Own(Target {
             state,
             key,
-            is_inferred: false,
+            inferred: None,
             has_attempt_name,
             has_live_attempt: false,
+            follows_other: false,
         }))
+    }
+
+    /// Returns the invoice for which the ledger would keep the lines as early news.
+    fn unstated(
+        &self,
+        lines: &[&ExportLine],
+        invoices: &BTreeSet<String>,
+        names: &Names<'_>,
+    ) -> Option<&'a InvoiceFacts> {
+        let known = self.known;
+        // A key alone may be cut, unless a restore explains why the ledger lacks its invoice.
+        let is_named = known.is_restored
+            || !known.is_new(&lines[0].payment_id)
+            || lines.iter().any(|line| !line.invoice_id.is_empty());
+        let are_unstated = invoices.iter().all(|id| known.unstated.contains_key(id));
+        let state = known.unstated.get(invoices.first()?);
+        state.filter(|_| is_named && are_unstated && names.foreign.is_none())
+    }
+
+    /// Refuses lines that match no own invoice, although a cell has one of our references or keys.
+    fn refuse_unread_attempt(
+        &self,
+        lines: &[&ExportLine],
+        names: &Names<'_>,
+    ) -> Result<(), Message> {
+        let cells = lines.iter().flat_map(|line| &line.cells);
+        for word in cells.flat_map(|cell| words(cell)) {
+            let Some(invoice) = self.known.invoice_of_attempt(word) else {
+                continue;
+            };
+            let is_read = !names.keys.is_empty() && names.invoices.contains(invoice.as_str());
+            if !is_read {
+                return Err(Message::new(
+                    format!("it matches nothing, but has {word}, which names invoice {invoice}"),
+                    "make that its reference, in the file or with --columns",
+                ));
+            }
+        }
+        Ok(())
     }
 
     fn names(&self, lines: &[&'a ExportLine], holders: &[String]) -> Names<'a> {
@@ -227,8 +307,12 @@ impl<'a> Matcher<'a> {
         &self,
         lines: &[&ExportLine],
         own: Option<&InvoiceFacts>,
+        names: &Names<'_>,
     ) -> Result<(), Message> {
-        for cell in lines.iter().flat_map(|line| &line.cells) {
+        // The description of a new attempt's payment may mention an earlier one.
+        let words_max = if names.keys.is_empty() { usize::MAX } else { 1 };
+        let cells = lines.iter().flat_map(|line| &line.cells);
+        for cell in cells.flat_map(|cell| words(cell).take(words_max)) {
             if let Some(invoice) = self.known.mentioned.get(cell)
                 && own.is_none_or(|state| state.invoice_id() == invoice)
             {
@@ -264,12 +348,11 @@ impl<'a> Matcher<'a> {
     /// would permit a second charge of such an invoice.
     fn not_own(&self, lines: &[&ExportLine], names: &Names<'_>) -> Result<Owner<'a>, Message> {
         let known = self.known;
-        if lines.iter().all(|line| line.status == Status::Failed) {
+        // After a restore, a failure must use up the number of its attempt.
+        if !known.is_restored && lines.iter().all(|line| line.status == Status::Failed) {
             return Ok(Owner::Other);
         }
-        let is_pending = newest(lines)
-            .iter()
-            .any(|line| line.status == Status::Pending);
+        let is_pending = is_pending(lines);
         let may_be_own = known.is_restored || !names.keys.is_empty();
         for invoice in &names.invoices {
             let what = match known.invoices.get(invoice) {
@@ -330,16 +413,84 @@ fn infer_attempts(payments: &mut [Payment<'_>], known: &Known, zone: &TimeZone) 
             continue;
         };
         let Payment { id, lines, owner } = &mut payments[place];
-        let is_new = !known.holders.contains_key(*id) && !known.former_holders.contains_key(*id);
         if let Owner::Own(target) = owner
             && target.key.is_none()
-            && is_new
+            && known.is_new(id)
             && let Some(key) = fitting_key(lines, target.state, zone)
         {
             target.key = Some(key);
-            target.is_inferred = true;
+            target.inferred = Some(Inferred::Unknown);
         }
     }
+}
+
+/// Gives a new payment that names only its invoice the key of the attempt that has paid its amount.
+/// The ledger then takes the first id for a payment that has none, and asks about any further one.
+fn infer_paid_attempts(payments: &mut [Payment<'_>], known: &Known) {
+    for Payment { id, lines, owner } in payments {
+        let Owner::Own(target) = owner else {
+            continue;
+        };
+        let state = target.state;
+        if target.key.is_some()
+            || state.open_attempt.is_some()
+            || !known.is_new(id)
+            || has_failed(lines)
+        {
+            continue;
+        }
+        let paid: Vec<_> = attempts(state)
+            .iter()
+            .filter_map(|attempt| Some((attempt, entry_of(state, attempt)?)))
+            .collect();
+        let without_id: Vec<_> = paid
+            .iter()
+            .filter(|(attempt, _)| lacks_id(state, attempt))
+            .collect();
+        let found = match without_id[..] {
+            [(attempt, entry)] if fits_entry(lines, state, entry) => {
+                Some((attempt, Inferred::WithoutId))
+            }
+            [] if known.has_later_news && !is_pending(lines) => paid
+                .iter()
+                .rfind(|(_, entry)| lines[0].amount.is_none() || fits_entry(lines, state, entry))
+                .map(|(attempt, _)| (attempt, Inferred::Paid)),
+            _ => None,
+        };
+        if let Some((attempt, inferred)) = found {
+            target.key = Some(attempt.key.clone());
+            target.inferred = Some(inferred);
+        }
+    }
+}
+
+/// Returns the entry of the attempt's payment, even if a bank has returned it.
+pub fn entry_of<'a>(state: &'a InvoiceFacts, attempt: &v1::OwnAttempt) -> Option<&'a EntryFacts> {
+    let returned = lost(state).iter().filter(|lost| lost.key == attempt.key);
+    let ids = attempt.payment_ids.iter().chain([&attempt.key]);
+    ids.chain(returned.map(|lost| &lost.payment_id))
+        .filter_map(|id| state.entry(id))
+        .find(|entry| !entry.is_void())
+}
+
+/// Whether the attempt has a payment, and no report has named the provider's id of it.
+pub fn lacks_id(state: &InvoiceFacts, attempt: &v1::OwnAttempt) -> bool {
+    let is_named = || lost(state).iter().any(|lost| lost.key == attempt.key);
+    attempt.payment_ids.is_empty()
+        && state
+            .entry(&attempt.key)
+            .is_some_and(|entry| !entry.struck || !(entry.is_void() || is_named()))
+}
+
+/// Whether the lines have the amount of this payment. A return or a refund may have less.
+fn fits_entry(lines: &[&ExportLine], state: &InvoiceFacts, entry: &EntryFacts) -> bool {
+    lines
+        .iter()
+        .all(|line| match (line.status, minor(line, state)) {
+            (Status::Reversed, _) => true,
+            (Status::Returned | Status::Refunded, Ok(Some(amount))) => amount <= entry.amount,
+            (_, amount) => amount == Ok(Some(entry.amount)),
+        })
 }
 
 /// Returns the key of the unknown attempt, if the payment has succeeded or is pending, has the
@@ -352,10 +503,20 @@ fn fitting_key(lines: &[&ExportLine], state: &InvoiceFacts, zone: &TimeZone) -> 
             && minor(line, state).is_ok_and(|minor| minor == Some(state.sums().due))
             && line.date.is_some_and(|date| date.day >= day)
     };
-    lines.iter().all(fits).then(|| attempt.key.clone())
+    let may_be_earlier = attempts(state)
+        .iter()
+        .filter(|earlier| lacks_id(state, earlier))
+        .filter_map(|earlier| entry_of(state, earlier))
+        .any(|entry| !entry.struck && fits_entry(lines, state, entry));
+    (lines.iter().all(fits) && !may_be_earlier).then(|| attempt.key.clone())
 }
 
 impl Target<'_> {
+    /// Whether nobody has stated the invoice yet, so that the ledger only keeps its news.
+    pub fn is_early(&self) -> bool {
+        self.state.bill.is_none()
+    }
+
     /// Whether the ledger has this payment as that of an attempt which has ended.
     pub fn has_own_entry(&self, payment_id: &str) -> bool {
         self.state.entry(payment_id).is_some_and(|entry| entry.own)

@@ -7,6 +7,7 @@ mod matching;
 mod news;
 mod period;
 mod report;
+mod search;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -18,9 +19,8 @@ use billing_explain::typed::TimeArg;
 use billing_proto::v1::{ChargeReason, ResolveByExportRequest};
 use jiff::{Timestamp, ZonedDateTime};
 
-pub use self::matching::STATE_FIRST;
 use self::{
-    ledger::{Known, Period, unknown_attempt},
+    ledger::{Known, Period, lacking_payments, unknown_attempt},
     matching::{Owner, Payment, match_payments},
     news::Step,
     period::Verdict,
@@ -85,9 +85,12 @@ pub async fn run(
         period::check_file(&name, &export)?;
     }
     let known = Known::read(context.cluster, &export.lines, period).await?;
-    period::check_payments(&name, &export, &known)?;
+    if let Some(period) = period {
+        let lacking = lacking_payments(context.cluster, &known, &export.lines, period).await?;
+        period::check_payments(&name, &lacking)?;
+    }
     let payments = match_payments(&export, &known, now.time_zone());
-    let mut plan = Plan::of_lines(&payments, now.timestamp());
+    let mut plan = Plan::of_lines(&payments, &known, now.timestamp());
     plan.report.broken = export.broken.clone();
     if let Some(period) = period {
         let refused = plan.refused_lines();
@@ -116,7 +119,10 @@ pub async fn run(
     }
     let mut report = plan.report;
     for item in &mut report.items {
-        if matches!(item.outcome, Outcome::WouldRecord | Outcome::WouldEnd) {
+        if matches!(
+            item.outcome,
+            Outcome::WouldRecord | Outcome::WouldKeep | Outcome::WouldEnd
+        ) {
             item.explain(
                 Outcome::Unknown,
                 Message::new("the command ended early", ""),
@@ -126,7 +132,7 @@ pub async fn run(
     report.print(context.printer(), format, false)?;
     sent.map_err(|problem| {
         let again = "run the same file again: what is recorded stays as it is";
-        match report.count(&[Outcome::Recorded, Outcome::Ended]) {
+        match report.count(&[Outcome::Recorded, Outcome::Kept, Outcome::Ended]) {
             0 => problem.if_unknown(again),
             done => {
                 let what = format!("{done} recorded before this error: {}", problem.what());
@@ -197,7 +203,9 @@ fn confirm(
             item.explain(Outcome::Left, Message::new(item.note.clone(), next));
         }
     }
-    let lines = plan.report.count(&[Outcome::WouldRecord]);
+    let lines = plan
+        .report
+        .count(&[Outcome::WouldRecord, Outcome::WouldKeep]);
     let mut what = format!("this records {}", counted(lines, "line"));
     let mut needs_person = false;
     if let Some(Period { since, before }) = period {
@@ -251,7 +259,7 @@ fn exit(report: &Report) -> Result<Exit, Problem> {
 }
 
 impl Plan {
-    fn of_lines(payments: &[Payment<'_>], now: Timestamp) -> Plan {
+    fn of_lines(payments: &[Payment<'_>], known: &Known, now: Timestamp) -> Plan {
         let mut items = Vec::new();
         let mut all_news: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let item_of = |line: &ExportLine| Item {
@@ -274,11 +282,16 @@ impl Plan {
                 }
                 continue;
             };
-            for (line, step) in news::steps(&payment.lines, target, now) {
+            for (line, step) in news::steps(&payment.lines, target, known, now) {
                 let mut item = item_of(line);
                 item.invoice_id = target.state.invoice_id().to_owned();
                 item.key = target.key.clone().unwrap_or_default();
                 let (outcome, message, news) = match step {
+                    Step::Send(news, _) | Step::Remember(news) if target.is_early() => {
+                        let note = "billingd does not know this invoice yet, and keeps the line for \
+                                    its first charge_once";
+                        (Outcome::WouldKeep, Message::new(note, ""), Some(news))
+                    }
                     Step::Send(news, note) => {
                         (Outcome::WouldRecord, Message::new(note, ""), Some(news))
                     }
@@ -376,6 +389,7 @@ impl Plan {
                 let item = &mut self.report.items[place];
                 match answer {
                     Ok(_) if item.outcome == Outcome::Unchanged => {}
+                    Ok(_) if item.outcome == Outcome::WouldKeep => item.outcome = Outcome::Kept,
                     Ok(_) if needs_person => {
                         let next =
                             format!("billingctl invoice explain {}", quoted(&item.invoice_id));

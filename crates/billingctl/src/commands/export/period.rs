@@ -52,13 +52,10 @@ pub fn check_file(name: &str, export: &Export) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Refuses the statement if the file lacks a payment that the ledger has from the period.
-pub fn check_payments(name: &str, export: &Export, known: &Known) -> Result<(), Problem> {
-    let in_file: HashSet<_> = export.lines.iter().map(|line| &line.payment_id).collect();
-    let lacking: Vec<_> = known
-        .payments_of_period
+/// Refuses the statement if the file lacks these payments, each with its invoice.
+pub fn check_payments(name: &str, lacking: &[(String, String)]) -> Result<(), Problem> {
+    let lacking: Vec<_> = lacking
         .iter()
-        .filter(|(payment, _)| !in_file.contains(payment))
         .map(|(payment, invoice)| format!("{payment} of invoice {invoice}"))
         .collect();
     if lacking.is_empty() {
@@ -66,7 +63,7 @@ pub fn check_payments(name: &str, export: &Export, known: &Known) -> Result<(), 
     }
     Err(Problem::refused(
         format!(
-            "{name} is not complete: it lacks {} from this period, such as {}",
+            "{name} is not complete: it lacks at least {} from this period, such as {}",
             counted(lacking.len() as u64, "payment"),
             lacking[..lacking.len().min(NAMED_MAX)].join(", ")
         ),
@@ -87,6 +84,7 @@ pub fn verdicts<'a>(
     for payment in payments {
         match &payment.owner {
             Owner::Own(_) | Owner::Other if has_failed(&payment.lines) => {}
+            Owner::Own(target) if target.is_early() => suspects.add(payment),
             Owner::Own(target) if target.is_of_open_attempt() => {
                 answered.insert(target.state.invoice_id());
             }
@@ -170,8 +168,8 @@ impl<'a> Suspects<'a> {
             nameless.extend(state.currency.map(|currency| (currency, HashMap::new())));
         }
         let own = payments.iter().filter_map(|payment| match &payment.owner {
-            Owner::Own(target) => Some((payment, target)),
-            Owner::Other | Owner::Refused(_) => None,
+            Owner::Own(target) if !target.is_early() => Some((payment, target)),
+            Owner::Own(_) | Owner::Other | Owner::Refused(_) => None,
         });
         let own: Vec<_> = own.collect();
         let has_id = |line: &&ExportLine| !line.invoice_id.is_empty();
@@ -249,7 +247,7 @@ impl<'a> Suspects<'a> {
             let cell = line.amount.as_ref().and_then(|cell| cell.as_ref().ok());
             let money = cell.and_then(|cell| cell.money(Some(*currency)).ok());
             // The amount of a return or a refund need not be that of its payment.
-            let money = money.filter(|_| !line.status.is_money_back());
+            let money = money.filter(|_| line.status.is_of_payment());
             let newest = by_amount.entry(money.map(|money| money.minor));
             let newest = newest.or_insert((day, line.line));
             *newest = (*newest).max((day, line.line));

@@ -10,13 +10,16 @@ use crate::{
     refusal::Message,
 };
 
-/// Lines of other sales that a table for people shows.
+/// Lines of other sales, and lines of early news, that a table for people shows.
 const OTHERS_SHOWN_MAX: usize = 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     WouldRecord,
     Recorded,
+    WouldKeep,
+    /// The ledger keeps the line until its invoice is stated.
+    Kept,
     /// The ledger has the line's news, or the line is a failure that ends nothing.
     Unchanged,
     /// The line matches no own invoice.
@@ -37,6 +40,8 @@ impl Outcome {
         match self {
             Outcome::WouldRecord => "would_record",
             Outcome::Recorded => "recorded",
+            Outcome::WouldKeep => "would_keep",
+            Outcome::Kept => "kept",
             Outcome::Unchanged => "unchanged",
             Outcome::Other => "other",
             Outcome::Refused => "refused",
@@ -128,7 +133,7 @@ impl Report {
     }
 
     /// Prints the lines in the order of the file, then the attempts, then the counts. A table for
-    /// people leaves out the unchanged lines, and most other sales.
+    /// people leaves out the unchanged lines, and most other sales and early news.
     pub fn print(
         &self,
         mut printer: Printer<'_>,
@@ -138,15 +143,22 @@ impl Report {
         let mut rows: Vec<_> = self.items.iter().collect();
         rows.sort_by_key(|item| item.line.unwrap_or(u64::MAX));
         let mut others = 0;
+        let mut early = 0;
         rows.retain(|item| match (format, item.outcome) {
             (Format::Table, Outcome::Other) => {
                 others += 1;
                 others <= OTHERS_SHOWN_MAX
             }
-            (Format::Table | Format::Name, Outcome::Unchanged | Outcome::Other) => false,
+            (Format::Table, Outcome::WouldKeep | Outcome::Kept) => {
+                early += 1;
+                early <= OTHERS_SHOWN_MAX
+            }
+            (Format::Name, Outcome::WouldKeep | Outcome::Kept)
+            | (Format::Table | Format::Name, Outcome::Unchanged | Outcome::Other) => false,
             _ => true,
         });
         let recorded = self.count(&[Outcome::WouldRecord, Outcome::Recorded]);
+        let kept = self.count(&[Outcome::WouldKeep, Outcome::Kept]);
         let unchanged = self.count(&[Outcome::Unchanged]);
         let other = self.count(&[Outcome::Other]);
         let refused = self.count(&[Outcome::Refused]);
@@ -154,10 +166,10 @@ impl Report {
         let ended = self.count(&[Outcome::WouldEnd, Outcome::Ended]);
         let left = self.count(&[Outcome::Outside, Outcome::Left]);
         let unknown = self.count(&[Outcome::Unknown]);
-        let (record, end) = if is_preview {
-            ("would record", "would end")
+        let (record, keep, end) = if is_preview {
+            ("would record", "would keep", "would end")
         } else {
-            ("recorded", "ended")
+            ("recorded", "kept", "ended")
         };
         let unless_zero = |count: u64| match count {
             0 => String::new(),
@@ -165,6 +177,7 @@ impl Report {
         };
         let lines = [
             (record, recorded.to_string()),
+            (keep, unless_zero(kept)),
             ("unchanged", unless_zero(unchanged)),
             ("other sales", unless_zero(other)),
             ("refused", unless_zero(refused)),
@@ -175,7 +188,7 @@ impl Report {
         ];
         let summary = object! {
             dry_run: is_preview, recorded, unchanged, other, refused, broken, ended, left, unknown,
-            broken_lines: broken_json(self.broken.clone()),
+            broken_lines: broken_json(self.broken.clone()), kept,
         };
         printer.report("results", rows, "no news.", &lines, summary)
     }
