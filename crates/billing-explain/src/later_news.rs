@@ -73,7 +73,7 @@ pub(crate) fn unrecorded_clause(state: &InvoiceFacts, news: &v1::UnrecordedNews)
     let what = match news.kind() {
         EntryKind::Dispute => format!("the return {id} of {sum} from payment {payment}"),
         EntryKind::Refund => format!("the refund {id} of {sum} from payment {payment}"),
-        _ => format!("that {id} of payment {payment} was reversed"),
+        _ => format!("the reversal of {id} of payment {payment}"),
     };
-    format!("the provider reports {what}, and billingd could not record that")
+    format!("billingd could not record {what}, which the provider reports")
 }

@@ -2,7 +2,7 @@
 //! a worker's invoice. No text here counts on a worker, on Stripe, or on a look-up by billingd.
 
 use billing_proto::v1::{self, InvoiceStatus, PersonReason};
-use billing_types::{AuditEvent, Finality, IdempotencyKey, Resolution};
+use billing_types::{AuditEvent, Finality, IdempotencyKey, Resolution, ReviewReason};
 
 use crate::advice::commands::{await_dispute, correct_total, record_pending, record_refund};
 use crate::advice::{Advice, advice_for};
@@ -86,6 +86,13 @@ pub(crate) fn need(
         (_, Audience::Operator) if state.asks_about_pending() => advice_for(state),
         (_, Audience::Clerk) if state.asks_about_pending() => {
             "A payment is pending, so look it up at your provider before anything else.".to_owned()
+        }
+        (PersonReason::Question, Audience::Operator)
+            if !state.is_submitted() && state.api_status() == InvoiceStatus::Cancelled =>
+        {
+            "submit the invoice with its whole amount, so that billingd records the provider's news \
+             about it; it stays cancelled"
+                .to_owned()
         }
         (PersonReason::UnrecordedNews, Audience::Operator) => advice_for(state),
         (PersonReason::RefundFailed, Audience::Clerk) => {
@@ -416,6 +423,10 @@ pub(crate) fn event(event: &AuditEvent) -> Option<(String, Option<String>)> {
             "The invoice was to be cancelled during a charge",
             reason.as_ref().map(ToString::to_string),
         ),
+        // Each of these reasons stands for several causes, and the record does not say for which.
+        AuditEvent::PutInReview {
+            reason: ReviewReason::SecondCharge | ReviewReason::OtherSum,
+        } => ("The invoice was set aside for review", None),
         AuditEvent::AttemptOutdated => ("The open amount changed during a charge", None),
         _ => return None,
     };

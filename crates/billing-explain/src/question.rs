@@ -1,7 +1,7 @@
 //! Puts the [`Cause`] of an invoice's question into words. [`crate::advice`] has the answers.
 
 use billing_proto::note::{NEWS_OF_LOST_ATTEMPT, review_reason};
-use billing_proto::v1::{EntryKind, InvoiceStatus};
+use billing_proto::v1::EntryKind;
 use billing_types::ReviewReason;
 use billing_types::order::HIGHER_AMOUNT_KEY;
 
@@ -155,9 +155,7 @@ pub(crate) fn plain_reason(reason: ReviewReason) -> String {
 /// their conditions say it all.
 pub(crate) fn background(audience: Audience, state: &InvoiceFacts) -> Option<String> {
     if let Some(news) = state.asked_news() {
-        // The status of a review has said it.
-        let is_review = state.api_status() == InvoiceStatus::Review;
-        return (!is_review).then(|| unrecorded_clause(state, news));
+        return Some(unrecorded_clause(state, news));
     }
     if state.asks_about_pending() {
         return Some(own_payment::why_listed(audience, state));

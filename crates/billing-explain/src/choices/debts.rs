@@ -31,7 +31,8 @@ pub(super) fn unstated(state: &InvoiceFacts) -> Vec<Choice> {
     };
     choices.push(record_if_missing(state, None));
     choices.push(Choice::new(Condition::DebtHasOwner { or_open_row }, leave));
-    choices.push(if state.entries.is_empty() {
+    // The ledger records the news that it has kept only once the debt is stated.
+    choices.push(if state.entries.is_empty() && !state.has_own_charges() {
         cancel_if_given_up(state)
     } else {
         let submit = Action::SubmitCancelled { invoice: id(state) };

@@ -71,12 +71,10 @@ pub(super) fn of_struck_payment(state: &InvoiceFacts, step: &StepFacts) -> Vec<C
 pub(super) fn may_repeat_news(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     let mut choices = Vec::new();
     if let Some(typed) = state.entry(step.entry_id()) {
-        let twins = state.money_back().filter(|other| {
-            other.id != typed.id
-                && !other.is_typed
-                && other.kind == typed.kind
-                && other.amount == typed.amount
-        });
+        // The amounts may differ here, because an entry shows only what was left of its payment.
+        let twins = state
+            .money_back()
+            .filter(|other| other.id != typed.id && !other.is_typed && other.kind == typed.kind);
         let others: Vec<_> = twins.map(|twin| receipt(state, twin)).collect();
         let strike = Action::Strike {
             invoice: id(state),
