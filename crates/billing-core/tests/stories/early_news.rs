@@ -106,6 +106,29 @@ fn the_providers_date_replaces_only_an_assumed_one() {
     assert_eq!(play.movements("inv"), "day 0: 80, day 5: -30, day 10: 0");
 }
 
+/// A look-up that finds a refund or a return reports it like this, each time that it is asked.
+#[test]
+fn money_back_with_a_reference_ends_the_attempt_of_a_payment_that_had_none() {
+    for back in [
+        "refunded F1 of 30",
+        "refunded F1 of 80",
+        "returned R1 of 80",
+    ] {
+        let mut play = empty(false);
+        play.ask(0, "ana asks inv of 80 looks 1h");
+        play.ask(0, "ana finishes inv/1 unknown ended token 1");
+        let back = format!("web tells inv P1 {back} ref 1");
+        tell(&mut play, &["web tells inv P1 succeeded of 80", &back]);
+        let answer = play.ask(10 * DAY_MS, "ben asks inv of 80 looks 1h");
+        let expected = if back.contains("refunded") {
+            "paid by P1"
+        } else {
+            "needs a person: FAILED"
+        };
+        assert_eq!(answer, expected, "{back}");
+    }
+}
+
 #[test]
 fn a_webhook_a_second_after_the_report_adds_no_fact() {
     let mut play = paid();

@@ -59,6 +59,14 @@ fn ids_without_a_reference_can_be_joined_in_either_direction() {
 }
 
 #[test]
+fn a_refund_under_an_unknown_id_shows_no_sum_to_refund() {
+    let mut play = paid();
+    tell(&mut play, &["web tells inv C1 refunded F1 of 30 dated 2d"]);
+    assert_eq!(play.questions("inv"), "P1 MayHaveOtherId");
+    assert!(!end(&play).contains("to refund"), "{}", end(&play));
+}
+
+#[test]
 fn an_undone_join_asks_again() {
     let mut play = paid();
     tell(&mut play, &[SECOND, JOIN]);

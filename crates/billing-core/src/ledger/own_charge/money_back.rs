@@ -68,6 +68,10 @@ impl Ledger {
             return Err(invalid("id", "new: it names another entry"));
         }
         let is_newer = self.note_date_of_return(invoice, &back.id, Direction::Taken, &report)?;
+        // The success has come without a reference, so only this report names the payment's attempt.
+        if invoice.is_unresolved(report.attempt) && invoice.has_plain_success(report.payment) {
+            self.record_implied_success(invoice, Report { at: None, ..report })?;
+        }
         match known {
             Some(line) => self.verify(invoice, &account, line, Some(back.amount)),
             None => self.add_money_back(invoice, report, back, kind)?,
@@ -221,6 +225,11 @@ impl InvoiceHandle {
 }
 
 impl Invoice {
+    /// Whether the payment is recorded, is not pending again, and has lost no money to a bank.
+    fn has_plain_success(&self, id: &Reference) -> bool {
+        self.has_charge(&self.entry_of(id)) && !self.is_pending(id) && self.loss_of(id).is_none()
+    }
+
     /// Returns the kind of this entry, if it is a return or a refund of that payment.
     pub(super) fn kind_of_money_back(&self, line: &Line, payment: &Reference) -> Option<BackKind> {
         let from = line.kind().payment()?;

@@ -7,6 +7,7 @@ use crate::command::PaymentStatus;
 use crate::currency::Currency;
 use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, AttemptNumber, ClusterTime, Reference, WallTime};
+use crate::journal::Doubt;
 use crate::ledger::money::account::Question;
 use crate::ledger::record::state::Invoice;
 use crate::limits::TRACKED_PAYMENTS_MAX;
@@ -230,10 +231,14 @@ impl Invoice {
         let has_unnamed = self.slot.attempts().iter().any(|attempt| {
             attempt.own().is_some() && self.unnamed_payment_of(Some(attempt.number)).is_some()
         });
-        self.account()
-            .questions
-            .iter()
-            .any(|(entry, _)| has_unnamed || self.repeated_payment(entry) != entry)
+        let account = self.account();
+        let may_have_other_id = |entry| {
+            let doubt = account.book.line(entry).and_then(|line| line.doubt);
+            matches!(doubt, Some((Doubt::MayHaveOtherId, _)))
+        };
+        account.questions.iter().any(|(entry, _)| {
+            has_unnamed || may_have_other_id(entry) || self.repeated_payment(entry) != entry
+        })
     }
 
     /// Returns the ids of the payment's journal entries, the first one first.
