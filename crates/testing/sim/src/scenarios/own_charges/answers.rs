@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use billing_client::v1::act_request::Action;
 use billing_client::v1::resolve_charge_request::{Charged, NotCharged, Word};
-use billing_client::v1::{self, InvoiceStatus, NextStepKind, PersonReason};
+use billing_client::v1::{self, EntryAnswer, InvoiceStatus, NextStepKind, PersonReason};
 use billing_client::{Client, Failure, PaymentNews};
 
 use super::books::{Books, Payment};
 use super::company::{Company, Finding, Phase};
 use super::debt::{Answerer, Debt, FEE};
 use super::events::Event;
+use super::questions::{answer_about_entry, answer_about_money_back};
 use super::setup::failure;
+use crate::machines::node::LEDGER;
 
 const EVIDENCE: &str = "the provider's books";
 const VISIT_EVERY: Duration = Duration::from_secs(1);
@@ -86,10 +88,11 @@ pub fn is_of(known: &v1::InvoiceBalance, id: &str) -> bool {
     stated.is_some_and(|stated| stated.invoice_id == id)
 }
 
-/// Whether this entry of the ledger stands for the payment. It has the payment's id, that id with
-/// the number of a repeat, or the attempt's key if no report has named an id.
+/// Whether this entry of the ledger stands for the payment. It has one of the payment's ids, that id
+/// with the number of a repeat, or the attempt's key if no report has named an id.
 pub fn names(entry: &str, payment: &Payment) -> bool {
-    entry.split('#').next() == Some(&payment.id) || entry == payment.request.key
+    let id = entry.split_once('#').map_or(entry, |(id, _)| id);
+    id == payment.id || id == payment.second_id() || entry == payment.request.key
 }
 
 /// The operator's look at one listed invoice.
@@ -113,6 +116,9 @@ impl Visit<'_> {
         let presents_again = self.company.phase() == Phase::Faults
             && invoice.status() == InvoiceStatus::Failed
             && self.debt.may_be_presented_again();
+        if is_settled && self.answer_about_entries(known, &own, &books).await? {
+            return Ok(());
+        }
         match (own.pending.first(), &invoice.open_attempt) {
             (Some(pending), _) if is_settled => self.check(&books, &pending.payment_id).await,
             (_, Some(attempt)) => self.resolve_attempt(attempt).await,
@@ -125,6 +131,14 @@ impl Visit<'_> {
                 {
                     self.check_look_up().await
                 }
+                _ if known.person_reason() == Some(PersonReason::RefundFailed) => {
+                    self.check_failed_refund().await
+                }
+                _ if known.person_reason() == Some(PersonReason::LateReturn)
+                    && books.paid().is_none() =>
+                {
+                    self.give_up_late_return().await
+                }
                 _ => self.correct_money(&books, &invoice).await,
             },
             (_, None) if presents_again => {
@@ -135,9 +149,64 @@ impl Visit<'_> {
         }
     }
 
+    /// Answers the first question about a second id, a return or a refund, or else deals with news
+    /// that the ledger could not record. Returns false if there is neither.
+    async fn answer_about_entries(
+        &self,
+        known: &v1::InvoiceBalance,
+        own: &v1::OwnCharge,
+        books: &Books,
+    ) -> Result<bool, Failure> {
+        let id = &self.debt.id;
+        let entries = known.balance.clone().unwrap_or_default().entries;
+        let mut questions = own.questions.iter();
+        if let Some(answer) =
+            questions.find_map(|question| answer_about_entry(id, question, &entries, books))
+        {
+            self.send_answer(answer).await?;
+        } else if let Some(news) = own.unrecorded.first() {
+            // The ledger has this return or refund under the payment's other id.
+            if let Some(answer) = answer_about_money_back(id, &news.id, books) {
+                self.send_answer(answer).await?;
+            }
+            let checked = v1::AnswerEntryAction::new(id, &news.id, EntryAnswer::NewsChecked);
+            self.send_answer(checked).await?;
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    async fn send_answer(&self, answer: v1::AnswerEntryAction) -> Result<(), Failure> {
+        self.company
+            .note(format_args!("the operator answers {answer:?}"));
+        let event = match answer.answer() {
+            EntryAnswer::SamePayment => Some(Event::OperatorJoinedIds),
+            EntryAnswer::Reversed => Some(Event::OperatorFoundReversal),
+            EntryAnswer::Stands => Some(Event::OperatorFoundNoReversal),
+            _ => None,
+        };
+        let request = v1::ActRequest::new(Action::AnswerEntry(answer));
+        self.client.act(request).await?;
+        if let Some(event) = event {
+            self.company.count(event, self.debt);
+        }
+        Ok(())
+    }
+
+    /// Tells the ledger that a person has dealt with the failed refund.
+    async fn check_failed_refund(&self) -> Result<(), Failure> {
+        let check = v1::CheckFailedRefundsAction::new(&self.debt.id);
+        let request = v1::ActRequest::new(Action::CheckFailedRefunds(check));
+        self.client.act(request).await?;
+        self.company
+            .count(Event::OperatorCheckedFailedRefund, self.debt);
+        Ok(())
+    }
+
     /// Tells the ledger whether the provider has the money of this payment.
     async fn check(&self, books: &Books, id: &str) -> Result<(), Failure> {
-        let news = match books.paid().filter(|paid| paid.id == id) {
+        let news = match books.paid().filter(|paid| names(id, paid)) {
             Some(paid) => {
                 PaymentNews::succeeded(&self.debt.id, id, None).reference(&paid.request.text)
             }
@@ -153,6 +222,13 @@ impl Visit<'_> {
     async fn explain_refund(&self, refund: &str) -> Result<(), Failure> {
         let gift = v1::ExplainRefundAction::new(&self.debt.id, refund, true);
         let request = v1::ActRequest::new(Action::ExplainRefund(gift));
+        self.client.act(request).await.map(drop)
+    }
+
+    /// Tells the ledger that the company gives up the returned money of a cancelled invoice.
+    async fn give_up_late_return(&self) -> Result<(), Failure> {
+        let check = v1::CheckLateReturnAction::new(&self.debt.id);
+        let request = v1::ActRequest::new(Action::CheckLateReturn(check));
         self.client.act(request).await.map(drop)
     }
 
@@ -198,16 +274,24 @@ impl Visit<'_> {
             return self.add_fee(stated).await;
         }
         let entries = &invoice.charge_references;
-        // Of two entries for one payment, the one with the provider's id stays.
+        // Of two entries for one payment, the first one with the provider's id stays.
         let right = entries
             .iter()
             .filter(|entry| paid.is_some_and(|paid| names(entry, paid)))
-            .max_by_key(|entry| paid.is_some_and(|paid| **entry != paid.request.key));
+            .max_by_key(|entry| {
+                let is_named = paid.is_some_and(|paid| **entry != paid.request.key);
+                (is_named, !entry.contains('#'))
+            });
         if let Some(wrong) = entries.iter().find(|entry| Some(*entry) != right) {
             self.client.strike_payment(id, wrong, EVIDENCE).await?;
             return Ok(());
         }
         match (paid, right) {
+            // The request needs a key, so `billingctl` derives one too.
+            (Some(paid), Some(entry)) if paid.request.key.is_empty() => {
+                let key = format!("{LEDGER}.{}.{id}", invoice.attempts.max(1));
+                self.resolve(&key, charged(entry)).await
+            }
             (Some(paid), Some(entry)) => self.resolve(&paid.request.key, charged(entry)).await,
             (Some(paid), None) => self.check(books, &paid.id).await,
             (None, _) if self.company.is_cancelled(self.debt) => Ok(()),

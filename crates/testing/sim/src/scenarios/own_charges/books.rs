@@ -19,12 +19,26 @@ pub enum Status {
     Returned,
     /// The company has given this amount back.
     Refunded(u64),
+    /// The company has won the dispute, so it has the returned money again.
+    Won,
+    /// The refund has not reached the customer, so the company has that money again.
+    RefundFailed,
 }
 
 impl Status {
     /// Whether the customer has paid. A refund is not owed again.
     pub fn is_paid(self) -> bool {
-        matches!(self, Status::Succeeded | Status::Refunded(_))
+        matches!(self, Status::Succeeded | Status::Refunded(_)) || self.is_reversal()
+    }
+
+    /// Whether a return or a refund has been undone.
+    pub fn is_reversal(self) -> bool {
+        matches!(self, Status::Won | Status::RefundFailed)
+    }
+
+    /// Whether it is a return, a refund, or the reversal of one.
+    pub fn is_about_money_back(self) -> bool {
+        matches!(self, Status::Returned | Status::Refunded(_)) || self.is_reversal()
     }
 
     /// Whether the customer has paid, or still may.
@@ -50,6 +64,18 @@ pub struct Request {
     pub amount: u64,
 }
 
+impl Request {
+    /// The customer's own request at the checkout, which has neither a key nor a reference.
+    pub fn at_checkout(amount: u64) -> Request {
+        Request {
+            key: String::new(),
+            text: String::new(),
+            is_idempotent: false,
+            amount,
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct Payment {
     pub id: String,
@@ -67,6 +93,27 @@ impl Payment {
     /// When the payment got its status.
     pub fn changed_at(&self) -> Duration {
         self.history[self.history.len() - 1].0
+    }
+
+    /// The other id of the payment, as Stripe has a `ch_` beside each `pi_`.
+    pub fn second_id(&self) -> String {
+        format!("ch_{}", self.id)
+    }
+
+    /// The id of its return. A second chargeback has the same.
+    pub fn return_id(&self) -> String {
+        format!("return_{}", self.id)
+    }
+
+    pub fn refund_id(&self) -> String {
+        format!("refund_{}", self.id)
+    }
+
+    /// Whether its newest return or refund has been undone.
+    pub fn is_reversed(&self) -> bool {
+        let mut statuses = self.history.iter().map(|(_, status)| *status);
+        let newest = statuses.rfind(|status| status.is_about_money_back());
+        newest.is_some_and(Status::is_reversal)
     }
 
     pub fn has_been(&self, status: Status) -> bool {
@@ -139,7 +186,8 @@ impl Books {
             history: vec![(self.record.now(), status)],
         };
         let request = &payment.request;
-        if request.is_idempotent && (status != Status::Failed || self.keys.store_declines) {
+        let is_declined = matches!(status, Status::Failed | Status::FailedForGood);
+        if request.is_idempotent && (!is_declined || self.keys.store_declines) {
             self.responses.insert(request.text.clone(), payment.clone());
         }
         self.payments.push(payment.clone());

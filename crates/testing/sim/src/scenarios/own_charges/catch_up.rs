@@ -14,7 +14,7 @@ use super::company::Company;
 use super::debt::{Debt, FEE};
 use super::events::Event;
 use super::judge::{Verdict, read_verdicts};
-use super::setup::{CURRENCY, dated_news_of, failure, news_of, not_sent};
+use super::setup::{CURRENCY, date_of, failure, news_of, not_sent};
 use crate::scenarios::steps::insist;
 use crate::world::World;
 
@@ -82,16 +82,19 @@ impl Export {
     }
 
     /// Step 3: records each payment. Fails if the ledger refuses a line.
-    pub fn load(&self, world: &mut World) -> Result<()> {
+    pub fn load(&self, world: &mut World, company: &Company) -> Result<()> {
         if self.0.is_empty() {
             return Ok(());
         }
         let ids = self.0.iter().map(|payment| payment.invoice.clone());
         let verdicts = read_verdicts(world, ids.collect())?;
+        let debts = company.debts();
         for (payment, verdict) in self.0.iter().zip(&verdicts) {
             let id = &payment.id;
+            let debt = debts.iter().find(|debt| debt.id == payment.invoice);
+            let debt = debt.context("a payment without an invoice")?;
             world.note(format_args!("export: {id} is {:?}", payment.status()));
-            for news in news_in_export(payment, verdict) {
+            for news in news_in_export(payment, debt, verdict) {
                 let answer = insist(world, "load the export", async move |client| {
                     keep_refusal(client.report_payment(news.clone()).await)
                 })?;
@@ -121,13 +124,13 @@ impl Export {
                 ended.extend(end_of_debit());
             }
         }
-        Export(ended).load(world)
+        Export(ended).load(world, company)
     }
 }
 
-/// Returns the news for a payment's lines: its newest status, and its returns and refunds. Only a
-/// first success and money that went back have a date, and an export calls no failure final.
-fn news_in_export(payment: &Payment, verdict: &Verdict) -> Vec<PaymentNews> {
+/// Returns the news for a payment's lines: its newest status, and its returns, refunds and their
+/// reversals. Only those and a first success have a date, and an export calls no failure final.
+fn news_in_export(payment: &Payment, debt: &Debt, verdict: &Verdict) -> Vec<PaymentNews> {
     let mut all_news = Vec::new();
     let mut is_returned = false;
     for stage in payment.stages() {
@@ -135,7 +138,11 @@ fn news_in_export(payment: &Payment, verdict: &Verdict) -> Vec<PaymentNews> {
         let news = match stage.status() {
             Status::Succeeded if is_returned => news_of(&stage),
             Status::Succeeded if !is_newest && verdict.has_lost(&payment.id) => continue,
-            Status::Succeeded | Status::Returned | Status::Refunded(_) => dated_news_of(&stage),
+            Status::Succeeded
+            | Status::Returned
+            | Status::Refunded(_)
+            | Status::Won
+            | Status::RefundFailed => news_of(&stage).at(date_of(&stage, debt.date_step_ms)),
             _ if !is_newest => continue,
             Status::Pending | Status::WillRetry => news_of(&stage),
             Status::Failed | Status::FailedForGood => {

@@ -289,7 +289,7 @@ impl Company {
     }
 
     /// Looks the attempt up in the provider's books, as a person does. `wait_ms` is the ledger's
-    /// wait for that. Returns None while a payment is pending.
+    /// wait for that. Returns None while a payment is pending or in dispute.
     ///
     /// Without a payment, it returns None until that wait is over, and every charge function for the
     /// invoice has been stopped for the time in flight. Those are the manual's conditions.
@@ -298,10 +298,11 @@ impl Company {
         let payments = books.payments().iter();
         for payment in payments.filter(|payment| payment.request.key == key) {
             match payment.status() {
-                Status::Succeeded | Status::Refunded(_) => {
+                Status::Succeeded | Status::Refunded(_) | Status::Won | Status::RefundFailed => {
                     return Some(Finding::Charged(payment.id.clone()));
                 }
                 Status::Pending | Status::WillRetry => return None,
+                Status::Returned if self.provider.is_undecided(payment) => return None,
                 Status::Failed | Status::FailedForGood | Status::Returned => {}
             }
         }

@@ -26,6 +26,15 @@ pub enum Method {
     LostCard,
 }
 
+/// A payment that the customer has made without the application. The ledger hears of it before the
+/// invoice's first Begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EarlyPayment {
+    AtCheckout,
+    /// It is from before billingd, so only its refund is announced.
+    OldAndRefunded,
+}
+
 /// Who looks up an attempt whose outcome is unknown, once it needs a person.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answerer {
@@ -36,9 +45,11 @@ pub enum Answerer {
 /// What the provider's webhooks are like.
 #[derive(Clone, Copy, Debug)]
 pub struct Webhooks {
-    /// Only returns and refunds are announced.
+    /// Only returns, refunds and their reversals are announced.
     pub only_money_back: bool,
     pub have_dates: bool,
+    /// They name each payment by its second id, and always have its reference.
+    pub use_second_id: bool,
     /// The share of webhooks with a reference, in halves: 0, 1 or 2.
     pub halves_with_reference: u64,
     pub delay_ms_max: u64,
@@ -62,15 +73,20 @@ pub struct Debt {
     pub amount: u64,
     pub change: Option<Change>,
     pub method: Method,
+    pub early_payment: Option<EarlyPayment>,
     /// One for each instance.
     pub setups: [Setup; 3],
     /// The HTTP library retries after a time-out, and raises only its last error.
     pub has_retrying_library: bool,
-    /// The application learns the id of a payment that succeeds at once.
+    /// The application learns the id of a payment that succeeds or fails at once.
     pub learns_ids: bool,
+    /// The instances wait as `call_again_in` says. Otherwise they call every few seconds.
+    pub follows_advice: bool,
     pub keys: Keys,
     /// How far the provider's search lags.
     pub lag: Duration,
+    /// The provider rounds its dates down to this, so two statuses may have the same.
+    pub date_step_ms: u64,
     pub webhooks: Webhooks,
     pub answerer: Answerer,
     pub is_answered_during_faults: bool,
@@ -106,25 +122,39 @@ impl Debt {
         };
         // A payment that was reported as not sent would leave the fee due, and need a second one.
         let has_fee = matches!(change, Some(Change::Fee(_)));
+        // So would a payment that the customer has made before the fee.
+        let early_payment = match random.below(12) {
+            _ if has_fee => None,
+            0 | 1 => Some(EarlyPayment::AtCheckout),
+            2 => Some(EarlyPayment::OldAndRefunded),
+            _ => None,
+        };
+        // A debit needs a webhook or a look-up under its own id, and only an attempt has a look-up.
+        let needs_webhooks = early_payment.is_some() || (method == Method::Debit && !all_look_up);
         Debt {
             // With a fixed width, no key is a part of another one.
             id: format!("inv-{number:03}"),
             amount: 100 + number,
             change,
             method,
+            early_payment,
             setups,
             // A caller that needs a new key must be able to look the old one up.
             has_retrying_library: all_look_up && all_have_keys && !has_fee && random.below(3) > 0,
             learns_ids: random.below(5) > 0,
+            follows_advice: random.below(3) == 0,
             keys: Keys {
                 kept_for: KEY_RETENTION,
                 store_declines: random.below(2) == 0,
             },
             lag: random.between_ms(0, LAG_MS_MAX),
+            date_step_ms: random.one_of(&[1, 1, 5_000]),
             webhooks: Webhooks {
-                // A debit needs a webhook or a look-up.
-                only_money_back: (all_look_up || method != Method::Debit) && random.below(2) == 0,
+                only_money_back: !needs_webhooks && random.below(2) == 0,
                 have_dates: random.below(3) > 0,
+                use_second_id: method == Method::Card
+                    && early_payment.is_none()
+                    && random.below(3) == 0,
                 halves_with_reference: random.below(3),
                 delay_ms_max: random.one_of(&[300, 4_000, 12_000]),
             },
@@ -137,6 +167,14 @@ impl Debt {
     /// only by a webhook. No person does so for an invoice that the application changes.
     pub fn may_be_presented_again(&self) -> bool {
         self.method == Method::Debit && !self.webhooks.only_money_back && self.change.is_none()
+    }
+
+    /// Whether the company may contest a chargeback. It does so only if it does not collect the money
+    /// again meanwhile: by a retry, with a fee, or after a search that calls the payment failed.
+    pub fn contests_returns(&self) -> bool {
+        let mut look_ups = self.setups.iter().map(|setup| setup.look_up);
+        matches!(self.change, None | Some(Change::Cancellation(_)))
+            && look_ups.all(|search| search != Some(Search::ByInvoice))
     }
 
     /// Whether the customer's payments succeed once the faults are over.
@@ -155,7 +193,12 @@ fn draw_setups(random: &SeededRandom) -> [Setup; 3] {
 }
 
 fn draw_setup(random: &SeededRandom) -> Setup {
-    let look_up = random.one_of(&[None, Some(Search::ByAttempt), Some(Search::ByInvoice)]);
+    let look_up = match random.below(6) {
+        0 | 1 => None,
+        2 => Some(Search::ByAttempt),
+        3 => Some(Search::ByInvoice),
+        _ => Some(Search::WithMoneyBack),
+    };
     let has_keys = random.below(2) == 0;
     let in_flight = match look_up {
         Some(_) => Duration::from_secs(random.one_of(&[8, 10])),

@@ -10,19 +10,20 @@ use std::time::Duration;
 
 use billing_client::v1::{ChargeReason, ChargeState};
 use billing_client::{
-    AcquireOptions, ChargeOutcome, Client, Failure, LeaseGuard, LookUp, LookUpOutcome, Permission,
+    AcquireOptions, ChargeOutcome, ChargeResult, Client, Failure, LeaseGuard, LookUp,
+    LookUpOutcome, Permission,
 };
 use billing_env::{Clock, Env, within};
 use futures::FutureExt;
 
 use super::answers;
-use super::books::{Request, Status};
+use super::books::Request;
 use super::company::{Company, Mishap, Phase};
-use super::debt::{Change, Debt, Method};
+use super::debt::{Change, Debt};
 use super::events::Event;
 use super::lost_replies::LossyNet;
 use super::provider::Delivery;
-use super::setup::{Fallible, Setup, TTL, not_sent, outcome_of};
+use super::setup::{Fallible, Setup, TTL, failure, named_outcome_of, not_sent, outcome_of};
 use crate::machines::{DRIFT_DECLARED, Machine, endpoints};
 
 /// With keys, the longest stall after which the function still sends. A stall until the provider
@@ -180,9 +181,14 @@ impl Process {
     }
 
     async fn collect(self: Rc<Process>, debt: Debt, setup: Setup) {
+        let clock = &self.machine.clock;
+        // The application reports a payment from elsewhere before it asks for the invoice.
+        while debt.early_payment.is_some() && !self.company.provider.is_announced(&debt) {
+            clock.sleep(SCAN_EVERY).await;
+        }
         let mut pause = self.machine.random.between_ms(0, 300);
         loop {
-            self.machine.clock.sleep(pause).await;
+            clock.sleep(pause).await;
             pause = self.machine.random.between_ms(500, 2_000);
             let changes = self.company.changes(&debt);
             let call = Call {
@@ -191,38 +197,51 @@ impl Process {
                 has_fee: self.company.has_fee(&debt) && !self.happens(OLD_DATA_ONE_IN),
                 asked_at: self.machine.record.now(),
             };
-            let Some(state) = self.call_block(&call).await else {
+            let Some(result) = self.call_block(&call).await else {
                 continue;
             };
-            self.note_version(&call, &state);
-            match state.reason() {
-                ChargeReason::Paid => {
-                    while self.company.changes(&debt) == changes
-                        && self.company.has_fee(&debt) == call.has_fee
-                    {
-                        self.machine.clock.sleep(pause).await;
-                    }
+            self.note_version(&call, &result.state);
+            self.react(&debt, &result.state).await;
+            if !debt.follows_advice && !result.is_paid() {
+                pause *= match result.state.reason() {
+                    ChargeReason::OutcomeUnknown | ChargeReason::Pending => 2,
+                    ChargeReason::NeedsPerson | ChargeReason::Cancelled => 5,
+                    _ => 1,
+                };
+                continue;
+            }
+            let changed = async {
+                while self.company.changes(&debt) == changes
+                    && self.company.has_fee(&debt) == call.has_fee
+                {
+                    clock.sleep(pause).await;
                 }
-                ChargeReason::OutcomeUnknown => {
-                    answers::answer_as_application(&self.client, &self.company, &debt, &state)
-                        .await;
-                    pause *= 2;
-                }
-                ChargeReason::Pending => pause *= 2,
-                ChargeReason::NeedsPerson | ChargeReason::Cancelled => {
-                    if debt.change == Some(Change::Retry) && self.company.phase() == Phase::Faults {
-                        // A failure changes nothing, because the next round repeats the call.
-                        drop(self.client.retry_own_invoice(&debt.id, "new-card").await);
-                    }
-                    pause *= 5;
-                }
-                _ => {}
+            };
+            match result.call_again_in() {
+                Some(wait) => within(clock, wait, changed).await.unwrap_or_default(),
+                None => changed.await,
             }
         }
     }
 
+    /// Answers the ledger's question or retries the invoice, if this application does that.
+    async fn react(&self, debt: &Debt, state: &ChargeState) {
+        let retries = debt.change == Some(Change::Retry) && self.company.phase() == Phase::Faults;
+        match state.reason() {
+            ChargeReason::OutcomeUnknown => {
+                answers::answer_as_application(&self.client, &self.company, debt, state).await;
+            }
+            ChargeReason::NeedsPerson | ChargeReason::Cancelled if retries => {
+                // Even a call that fails may have retried the invoice.
+                drop(self.client.retry_own_invoice(&debt.id, "new-card").await);
+                self.company.note_change(&debt.id);
+            }
+            _ => {}
+        }
+    }
+
     /// Calls the block once. None: the call has failed, has panicked or was cancelled.
-    async fn call_block(&self, call: &Call<'_>) -> Option<ChargeState> {
+    async fn call_block(&self, call: &Call<'_>) -> Option<ChargeResult> {
         let debt = call.debt;
         let mut charge = self.company.charge_of(debt, &call.setup, call.has_fee);
         let lease = self.maybe_acquire(debt).await;
@@ -267,7 +286,7 @@ impl Process {
         if let Some(token) = token {
             self.company.note_reported(token);
         }
-        Some(result.state)
+        Some(result)
     }
 
     /// Acquires the lease before some of the calls. Begin takes it in the others.
@@ -300,9 +319,14 @@ impl Process {
             self.machine.random.between_ms(1, 40)
         };
         self.machine.clock.sleep(takes).await;
-        match found {
+        match &found {
             LookUpOutcome::Charged { .. } => self.count(Event::LookUpFoundCharge, debt),
             LookUpOutcome::Pending { .. } => self.count(Event::LookUpFoundPending, debt),
+            LookUpOutcome::Returned { .. } => self.count(Event::LookUpFoundReturn, debt),
+            LookUpOutcome::Refunded { .. } => self.count(Event::LookUpFoundRefund, debt),
+            LookUpOutcome::Failed { failure: why, .. } if *why == failure().never() => {
+                self.count(Event::LookUpFoundFinalFailure, debt);
+            }
             LookUpOutcome::Failed { .. } => self.count(Event::LookUpFoundFailure, debt),
             _ => {}
         }
@@ -349,6 +373,7 @@ impl Process {
             }
             ChargeOutcome::Pending { .. } => self.count(Event::Pending, debt),
             ChargeOutcome::Declined { .. } => self.count(Event::Declined, debt),
+            ChargeOutcome::PaymentFailed { .. } => self.count(Event::DeclineNamedPayment, debt),
             ChargeOutcome::NotSent { .. } => self.count(Event::NotSent, debt),
             _ => {}
         }
@@ -388,9 +413,8 @@ impl Process {
         }
         self.machine.record.sent(&self.holder, permission.key());
         let payment = response?;
-        if payment.status() == Status::Failed && debt.method == Method::LostCard {
-            let code = "lost_card".to_owned();
-            return Ok(ChargeOutcome::DeclinedForGood { code });
+        if debt.learns_ids {
+            return Ok(named_outcome_of(&payment));
         }
         Ok(outcome_of(&payment))
     }

@@ -103,11 +103,23 @@ pub fn check_paid_or_listed(world: &mut World, company: &Company) -> Result<()> 
         let books = company.provider.books(&debt);
         check_books(&books, &verdict, History::of(company, &debt))?;
         check_change_is_told(company, &debt, &books, &verdict)?;
+        check_failed_refund_is_listed(&books, &verdict)?;
         if verdict.invoice.status() == InvoiceStatus::Review {
             company.count(Event::ListedAfterFaults, &debt);
         }
     }
     check_returns_wait(world, company)
+}
+
+/// A part of `paid_or_listed`: the customer lacks the money of a failed refund, which needs a person.
+fn check_failed_refund_is_listed(books: &Books, verdict: &Verdict) -> Result<()> {
+    match books.paid() {
+        Some(paid) if paid.status() == Status::RefundFailed && !verdict.is_listed => {
+            let what = format!("the refund of {paid:?} has failed, and the ledger has {verdict:?}");
+            Err(broken("paid_or_listed", Some(&verdict.id), what))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The property `change_is_told`: a customer who has paid without the fee is listed. No attempt lacks
@@ -151,7 +163,7 @@ fn settles_by_itself(world: &World, company: &Company, debt: &Debt, key: &str) -
     let books = company.provider.books(debt);
     // A search by invoice then shows that payment, and says nothing about this attempt.
     let has_other_paid = books.paid().is_some_and(|paid| paid.request.key != key);
-    let sees_attempt = |search| search == Search::ByAttempt || !has_other_paid;
+    let sees_attempt = |search| search != Search::ByInvoice || !has_other_paid;
     let forgotten = world.record.forgotten();
     let is_settled_by_look_up = |permission: &SeenRecord| {
         let token = permission.record.token.0;

@@ -1,6 +1,6 @@
 //! Three instances of an application take the same invoices, and charge them with the client's
-//! `charge_once`, with or without a look-up. Their provider has cards, debits, returns and
-//! webhooks. Beside them, three callers compete for plain leases, and no two may ever use one at
+//! `charge_once`, with or without a look-up. Their provider has cards, debits, returns, reversals
+//! and webhooks. Beside them, three callers compete for plain leases, and no two may ever use one at
 //! once. The seed draws the cluster, the settings of each invoice, and the faults.
 //!
 //! After the faults, each invoice must have its money or be listed for a person. Then true answers
@@ -20,6 +20,7 @@ mod instance;
 mod judge;
 mod lost_replies;
 mod provider;
+mod questions;
 pub mod restores;
 mod setup;
 mod stage;

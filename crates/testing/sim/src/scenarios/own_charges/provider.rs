@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::books::{Books, Payment, Request, Status};
-use super::debt::{Debt, Method};
+use super::debt::{Debt, EarlyPayment, Method};
 use super::events::{Event, Events};
-use super::setup::{dated_news_of, news_of};
+use super::setup::{date_of, news_under};
 use crate::random::SeededRandom;
 use crate::record::RunRecord;
 
@@ -102,14 +102,28 @@ impl Provider {
         self.state.lock().holds_debits = holds_debits;
     }
 
+    /// Opens the invoice's books, with its early payment if it has one.
     pub fn open_account(&self, debt: &Debt) {
-        let account = Account {
+        let mut account = Account {
             debt: debt.clone(),
             books: Books::new(&debt.id, debt.keys, self.record.clone()),
             arriving: Vec::new(),
             plans: Vec::new(),
             webhooks: Vec::new(),
         };
+        let request = Request::at_checkout(debt.amount);
+        match debt.early_payment {
+            Some(EarlyPayment::AtCheckout) => {
+                self.execute(&mut account, request, true);
+                self.events.count(Event::PaymentAtCheckout, &debt.id);
+            }
+            Some(EarlyPayment::OldAndRefunded) => {
+                let old = account.books.create(request, Status::Succeeded);
+                self.schedule(&mut account, old.id, self.draw_refund(debt));
+                self.events.count(Event::OldInvoiceRefunded, &debt.id);
+            }
+            None => {}
+        }
         self.state.lock().accounts.insert(debt.id.clone(), account);
     }
 
@@ -200,20 +214,42 @@ impl Provider {
 
     /// Draws the whole life of a new payment.
     fn draw_statuses(&self, debt: &Debt, has_faults: bool) -> Vec<Status> {
-        use Status::{Failed, FailedForGood, Pending, Refunded, Returned, Succeeded, WillRetry};
-        let refunded = Refunded(self.random.one_of(&[10, debt.amount]));
+        use Status::{Failed, FailedForGood, Pending, Succeeded, WillRetry};
         let last = self.random.one_of(&[Succeeded, Succeeded, Failed]);
         match (debt.method, has_faults.then(|| self.random.below(12))) {
-            (Method::EmptyCard | Method::LostCard, _) | (Method::Card, Some(0..3)) => vec![Failed],
-            (Method::Card, Some(3)) => vec![Succeeded, Returned],
-            (Method::Card, Some(4)) => vec![Succeeded, refunded],
+            (Method::LostCard, _) => vec![FailedForGood],
+            (Method::EmptyCard, _) | (Method::Card, Some(0..3)) => vec![Failed],
+            (Method::Card, Some(3..6)) => [vec![Succeeded], self.draw_return(debt)].concat(),
+            (Method::Card, Some(6 | 7)) => [vec![Succeeded], self.draw_refund(debt)].concat(),
             (Method::Card, _) => vec![Succeeded],
             (Method::Debit, Some(0)) => vec![Pending, WillRetry, Pending, last],
             (Method::Debit, Some(1..4)) => vec![Pending, Failed],
             (Method::Debit, Some(4 | 5)) => vec![Pending, FailedForGood],
-            (Method::Debit, Some(6..9)) => vec![Pending, Succeeded, Returned],
-            (Method::Debit, Some(9)) => vec![Pending, Succeeded, refunded],
+            (Method::Debit, Some(6..9)) => {
+                [vec![Pending, Succeeded], self.draw_return(debt)].concat()
+            }
+            (Method::Debit, Some(9)) => [vec![Pending, Succeeded], self.draw_refund(debt)].concat(),
             (Method::Debit, _) => vec![Pending, Succeeded],
+        }
+    }
+
+    /// Draws a return, which the company may win and lose again.
+    fn draw_return(&self, debt: &Debt) -> Vec<Status> {
+        use Status::{Returned, Won};
+        match debt.contests_returns().then(|| self.random.below(4)) {
+            Some(0 | 1) => vec![Returned, Won],
+            Some(2) => vec![Returned, Won, Returned],
+            _ => vec![Returned],
+        }
+    }
+
+    /// Draws a refund, which may fail.
+    fn draw_refund(&self, debt: &Debt) -> Vec<Status> {
+        let refunded = Status::Refunded(self.random.one_of(&[10, debt.amount]));
+        if self.random.below(3) == 0 {
+            vec![refunded, Status::RefundFailed]
+        } else {
+            vec![refunded]
         }
     }
 
@@ -231,26 +267,32 @@ impl Provider {
     fn change(&self, account: &mut Account, mut plan: Plan) {
         let status = plan.statuses.remove(0);
         let payment = account.books.change(&plan.payment, status);
-        match status {
-            Status::WillRetry => self
-                .events
-                .count(Event::RetriedByProvider, &payment.invoice),
-            Status::Returned => self.events.count(Event::Returned, &payment.invoice),
-            Status::Refunded(_) => self.events.count(Event::Refunded, &payment.invoice),
-            Status::Pending | Status::Succeeded | Status::Failed | Status::FailedForGood => {}
+        let event = match status {
+            Status::WillRetry => Some(Event::RetriedByProvider),
+            Status::Returned if payment.has_been(Status::Won) => Some(Event::ReturnedAgain),
+            Status::Returned => Some(Event::Returned),
+            Status::Refunded(_) => Some(Event::Refunded),
+            Status::Won => Some(Event::DisputeWon),
+            Status::RefundFailed => Some(Event::RefundFailed),
+            Status::Pending | Status::Succeeded | Status::Failed | Status::FailedForGood => None,
+        };
+        if let Some(event) = event {
+            self.events.count(event, &payment.invoice);
         }
         self.announce(account, &payment);
         self.schedule(account, plan.payment, plan.statuses);
     }
 
     /// Presents the newest debit again under its id, as a person does in the provider's dashboard.
-    /// Does nothing if it was presented again before, or if any payment runs or has succeeded.
+    /// Does nothing if it was presented again before, or if any payment runs, has succeeded or is
+    /// in dispute.
     pub fn present_again(&self, debt: &Debt) {
         self.with_account(&debt.id, |account| {
             let payments = account.books.payments();
             let is_unpaid = !payments.iter().any(|payment| payment.status().is_live());
             if let Some(newest) = payments.last()
                 && is_unpaid
+                && account.plans.is_empty()
                 && !newest.was_presented_again()
             {
                 let last = [Status::Succeeded, Status::Succeeded, Status::Failed];
@@ -268,8 +310,7 @@ impl Provider {
     /// Queues one or two webhooks about the payment's status, each with a delay of its own.
     fn announce(&self, account: &mut Account, payment: &Payment) {
         let webhooks = account.debt.webhooks;
-        let is_money_back = matches!(payment.status(), Status::Returned | Status::Refunded(_));
-        if webhooks.only_money_back && !is_money_back {
+        if webhooks.only_money_back && !payment.status().is_about_money_back() {
             return;
         }
         for _ in 0..self.random.one_of(&[1, 1, 2]) {
@@ -293,18 +334,22 @@ impl Provider {
                 }
                 webhook.due_at = now + REDELIVERY;
                 let payment = &webhook.payment;
-                let mut news = if kind.have_dates {
-                    dated_news_of(payment)
+                let id = if kind.use_second_id {
+                    payment.second_id()
                 } else {
-                    news_of(payment)
+                    payment.id.clone()
                 };
-                let has_reference = self.random.below(2) < kind.halves_with_reference;
+                let mut news = news_under(&id, payment);
+                if kind.have_dates {
+                    news = news.at(date_of(payment, account.debt.date_step_ms));
+                }
+                let has_reference =
+                    kind.use_second_id || self.random.below(2) < kind.halves_with_reference;
                 if has_reference {
                     news = news.reference(&payment.request.text);
                 }
                 self.record.note(format_args!(
-                    "webhook: {} was {:?} at {:?}; with reference: {has_reference}",
-                    payment.id,
+                    "webhook: {id} was {:?} at {:?}; with reference: {has_reference}",
                     payment.status(),
                     payment.changed_at()
                 ));
@@ -346,6 +391,21 @@ impl Provider {
             account.arriving.is_empty()
                 && account.plans.is_empty()
                 && webhooks.all(|webhook| webhook.heard_at.is_some())
+        })
+    }
+
+    /// Whether the ledger has taken any webhook of the invoice.
+    pub fn is_announced(&self, debt: &Debt) -> bool {
+        self.with_account(&debt.id, |account| {
+            let mut webhooks = account.webhooks.iter();
+            webhooks.any(|webhook| webhook.heard_at.is_some())
+        })
+    }
+
+    /// Whether the provider has yet to decide about this payment, or a bank about its dispute.
+    pub fn is_undecided(&self, payment: &Payment) -> bool {
+        self.with_account(&payment.invoice, |account| {
+            account.plans.iter().any(|plan| plan.payment == payment.id)
         })
     }
 

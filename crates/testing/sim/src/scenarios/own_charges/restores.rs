@@ -109,7 +109,7 @@ fn bring_up_to_date(world: &mut World, company: &Arc<Company>) -> Result<Export>
     let refused = catch_up::state_invoices(world, company, company.debts())?;
     let export = Export::take(company);
     if takes_step(world, LOAD_EXPORT) {
-        export.load(world)?;
+        export.load(world, company)?;
     }
     catch_up::state_invoices(world, company, refused)?;
     catch_up::waive_late_fees(world, company)?;

@@ -1,10 +1,11 @@
 //! How an application uses the client, and how it translates what its provider says.
 
 use std::error::Error;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use billing_client::{
-    ChargeOutcome, LookUp, LookUpOutcome, OwnCharge, PaymentFailure, PaymentNews, Permission,
+    ChargeOutcome, LookUp, LookUpOutcome, OwnCharge, PaymentFailure, PaymentNews, PaymentStatus,
+    Permission,
 };
 
 use super::books::{Books, Payment, Request, Status};
@@ -30,6 +31,8 @@ pub enum Search {
     ByAttempt,
     /// It also shows the declines of earlier attempts, and a returned payment as failed.
     ByInvoice,
+    /// Like `ByAttempt`, and it shows returns and refunds as such.
+    WithMoneyBack,
 }
 
 /// The settings with which one instance charges one invoice.
@@ -72,14 +75,24 @@ impl Setup {
 
     /// Looks the attempt up in books whose search lags by `lag`.
     pub fn search(&self, books: &Books, asked: &LookUp, lag: Duration) -> LookUpOutcome {
-        let is_by_attempt = self.look_up == Some(Search::ByAttempt);
+        let is_by_attempt = self.look_up != Some(Search::ByInvoice);
+        let shows_money_back = self.look_up == Some(Search::WithMoneyBack);
         let text = asked.key().or(asked.reference()).filter(|_| is_by_attempt);
         let Some(payment) = books.search(text, asked.payment_id(), lag) else {
             return LookUpOutcome::NoPayment;
         };
         match payment.status() {
             Status::Pending | Status::WillRetry => LookUpOutcome::pending(&payment.id),
-            Status::Succeeded | Status::Refunded(_) => LookUpOutcome::charged(&payment.id),
+            Status::Returned if shows_money_back => {
+                let amount = payment.request.amount.cast_signed();
+                LookUpOutcome::returned(&payment.id, &payment.return_id(), amount)
+            }
+            Status::Refunded(part) if shows_money_back => {
+                LookUpOutcome::refunded(&payment.id, &payment.refund_id(), part.cast_signed())
+            }
+            Status::Succeeded | Status::Refunded(_) | Status::Won | Status::RefundFailed => {
+                LookUpOutcome::charged(&payment.id)
+            }
             Status::Returned if is_by_attempt => LookUpOutcome::charged(&payment.id),
             Status::Failed | Status::Returned => LookUpOutcome::Failed {
                 payment_id: payment.id,
@@ -110,7 +123,9 @@ pub fn outcome_of(payment: &Payment) -> ChargeOutcome {
         Status::Pending | Status::WillRetry => {
             ChargeOutcome::pending(&payment.id, Duration::from_secs(5))
         }
-        Status::Succeeded | Status::Refunded(_) => ChargeOutcome::charged(&payment.id),
+        Status::Succeeded | Status::Refunded(_) | Status::Won | Status::RefundFailed => {
+            ChargeOutcome::charged(&payment.id)
+        }
         Status::Failed | Status::Returned => ChargeOutcome::Declined {
             code: DECLINE_CODE.to_owned(),
             retry_in: Some(RETRY_IN),
@@ -121,24 +136,51 @@ pub fn outcome_of(payment: &Payment) -> ChargeOutcome {
     }
 }
 
+/// Like [`outcome_of`], for an application whose declines name their payment.
+pub fn named_outcome_of(payment: &Payment) -> ChargeOutcome {
+    let failure = match payment.status() {
+        Status::Failed => failure(),
+        Status::FailedForGood => failure().never(),
+        _ => return outcome_of(payment),
+    };
+    let payment_id = payment.id.clone();
+    PaymentStatus::Failed {
+        payment_id,
+        failure,
+    }
+    .into()
+}
+
 /// Translates a webhook about the payment's status, without its date and its reference.
 pub fn news_of(payment: &Payment) -> PaymentNews {
-    let Payment { id, invoice, .. } = payment;
+    news_under(&payment.id, payment)
+}
+
+/// Like [`news_of`], for a webhook that has this id for the payment.
+pub fn news_under(id: &str, payment: &Payment) -> PaymentNews {
+    let invoice = &payment.invoice;
     let amount = payment.request.amount.cast_signed();
     match payment.status() {
         Status::Pending | Status::WillRetry => PaymentNews::pending(invoice, id, None),
         Status::Succeeded => PaymentNews::succeeded(invoice, id, Some(amount)),
         Status::Failed => PaymentNews::failed(invoice, id, failure()),
         Status::FailedForGood => PaymentNews::failed(invoice, id, failure().never()),
-        Status::Returned => PaymentNews::returned(invoice, id, &format!("return_{id}"), amount),
+        Status::Returned => PaymentNews::returned(invoice, id, &payment.return_id(), amount),
         Status::Refunded(part) => {
-            PaymentNews::refunded(invoice, id, &format!("refund_{id}"), part.cast_signed())
+            PaymentNews::refunded(invoice, id, &payment.refund_id(), part.cast_signed())
         }
+        Status::Won => PaymentNews::reversed(invoice, id, &payment.return_id()),
+        Status::RefundFailed => PaymentNews::reversed(invoice, id, &payment.refund_id()),
     }
 }
 
 /// Like [`news_of`], with the provider's date.
 pub fn dated_news_of(payment: &Payment) -> PaymentNews {
+    news_of(payment).at(date_of(payment, 1))
+}
+
+/// The date of the payment's status at a provider that rounds its dates down to `step_ms`.
+pub fn date_of(payment: &Payment, step_ms: u64) -> SystemTime {
     let unix_ms = true_wall_ms(payment.changed_at());
-    news_of(payment).at(UNIX_EPOCH + Duration::from_millis(unix_ms))
+    UNIX_EPOCH + Duration::from_millis(unix_ms - unix_ms % step_ms)
 }

@@ -7,6 +7,7 @@
 
 mod changes;
 mod endings;
+mod later_news;
 mod operator;
 mod reports;
 mod whole_ledger;
@@ -114,7 +115,12 @@ pub fn run(world: &mut World) -> Result<()> {
     // The operator's machine must have started.
     world.run_for(Duration::from_millis(5))?;
     play_payment_stories(world)?;
-    let side_by_side = [changes::STORIES, operator::STORIES, reports::STORIES];
+    let side_by_side = [
+        changes::STORIES,
+        later_news::STORIES,
+        operator::STORIES,
+        reports::STORIES,
+    ];
     endings::play_all(world, side_by_side.into_iter().flatten())?;
     whole_ledger::play_each(world)?;
     world.wait_until_applied()?;
