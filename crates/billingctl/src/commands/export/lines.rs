@@ -63,8 +63,8 @@ pub fn minor(line: &ExportLine, state: &InvoiceFacts) -> Result<Option<u64>, Str
     Ok(Some(minor))
 }
 
-/// Returns the cell, and each part of it that may be an id, a key or a reference. These have different
-/// punctuation, so the cell is split in several ways.
+/// Returns the cell, and each part of it that may be an id, a key or a reference. These have
+/// different punctuation, so the cell is split in several ways.
 pub fn words(cell: &str) -> impl Iterator<Item = &str> {
     const KEPT_PUNCTUATION: [&str; 5] = ["_-.:/#+@", "_-.", "_-", "_", ""];
     let parts = KEPT_PUNCTUATION.into_iter().flat_map(move |kept| {

@@ -1,5 +1,5 @@
-//! `billingctl charge resolve --file`: records the news in a provider's export, and ends the unknown
-//! attempts that a complete export lacks. See docs/reference/shell.md.
+//! `billingctl charge resolve --file`: records the news in a provider's export, and ends the
+//! unknown attempts that a complete export lacks. See docs/reference/shell.md.
 
 mod ledger;
 mod lines;

@@ -1,4 +1,5 @@
-//! Decides which lines of an own payment are news for the ledger, and in which order. Calls nothing.
+//! Decides which lines of an own payment are news for the ledger, and in which order. Calls
+//! nothing.
 //!
 //! An export often dates a payment by its creation, and the ledger orders news by their dates. So
 //! only a first success, a return, a refund and a reversal are sent with a date. No line is sent as
@@ -188,8 +189,8 @@ impl<'a> Planner<'a> {
         self.target.state.invoice_id()
     }
 
-    /// Whether a bank has taken money of the payment back, or an operator has struck it. A return that
-    /// the file reverses does not count.
+    /// Whether a bank has taken money of the payment back, or an operator has struck it. A return
+    /// that the file reverses does not count.
     fn is_lost(&self) -> bool {
         self.entry.is_some_and(|entry| {
             let is_return = |back: &&EntryFacts| {
@@ -287,8 +288,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Dates the news. Within a day without a time, a success counts as early as possible, and money
-    /// that goes back as late as possible.
+    /// Dates the news. Within a day without a time, a success counts as early as possible, and
+    /// money that goes back as late as possible.
     fn dated(&self, news: PaymentNews, line: &ExportLine) -> PaymentNews {
         let Some(date) = line.date else {
             return news;
@@ -345,7 +346,8 @@ impl<'a> Planner<'a> {
     }
 
     /// Names a refunded or disputed sum in a column of the payment's line, unless the file's other
-    /// lines or the ledger have it. For example, a line says "Paid", and 9.00 under "Amount Refunded".
+    /// lines or the ledger have it. For example, a line says "Paid", and 9.00 under "Amount
+    /// Refunded".
     fn missing_money_back(&self) -> Option<Message> {
         let state = self.target.state;
         let is_known = |cell: &MoneyBackCell| {
@@ -686,8 +688,8 @@ impl<'a> Planner<'a> {
         self.send(news, if is_settled { "" } else { note })
     }
 
-    /// Skips a return or refund that the ledger has. Refuses one that it may have under an id that an
-    /// earlier export has derived. The ledger itself asks about one that a person has typed.
+    /// Skips a return or refund that the ledger has. Refuses one that it may have under an id that
+    /// an earlier export has derived. The ledger itself asks about one that a person has typed.
     fn repeat_with_id(&self, line: &ExportLine, amount: u64, derived: &str) -> Option<Step> {
         let same_kind = || {
             self.backs
