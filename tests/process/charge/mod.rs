@@ -7,6 +7,7 @@ mod charge_script;
 mod export_news;
 mod export_shop;
 mod kills;
+mod later_news_advice;
 mod own_advice;
 mod own_charge;
 mod own_exports;

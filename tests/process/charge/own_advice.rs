@@ -132,21 +132,20 @@ async fn no_refund_is_advised_before_the_question_about_separate_money() -> Resu
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let app = Application::default();
     // An id such as `pi_2` must not send the operator to Stripe.
-    for (id, second, cue) in [
-        ("renamed", "ch_1", "or was never paid"),
-        ("twice", "pi_2", "refund 80.00 EUR of"),
-    ] {
+    for (id, second) in [("renamed", "ch_1"), ("twice", "pi_2")] {
         app.charge(&cluster, id, Fate::Charged).await?;
         let key = format!("local.1.{id}");
         cluster.client.report_charged(&key, second).await?;
-        follow(&cluster, id, cue, "PAID")?;
     }
+    follow(&cluster, "renamed", "is the same payment as", "PAID")?;
+    follow(&cluster, "twice", "it is a further payment", "REVIEW")?;
+    follow(&cluster, "twice", "refund 80.00 EUR of", "PAID")?;
 
     app.charge(&cluster, "keyed", Fate::ChargedWithoutId)
         .await?;
     let paid = "invoice paid keyed --reference pay_2 --amount 80.00";
-    billingctl(&cluster, paid, 0, &["REVIEW", "only repeats"]).await?;
-    follow(&cluster, "keyed", "or was never paid", "PAID")?;
+    billingctl(&cluster, paid, 0, &["REVIEW", "is the same payment as"]).await?;
+    follow(&cluster, "keyed", "is the same payment as", "PAID")?;
 
     // The provider has taken 70 of 80, and the operator wants the rest.
     let short = |_| async {

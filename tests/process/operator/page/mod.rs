@@ -9,7 +9,7 @@ use anyhow::Result;
 use billing_client::v1::{self, EntryKind, PaymentNews};
 use billing_client::{AcquireOptions, AttemptOutcome, Terms};
 use billing_core::{AmountMinor, Charged, DeclineCode, Finality, Reference, WallTime};
-use billing_testkit::harness::application::{Application, Fate};
+use billing_testkit::harness::application::{Application, Fate, TOTAL, bill};
 use billing_testkit::harness::steps::{repository_path, run_in};
 use billing_testkit::harness::{Cluster, ClusterOptions, TIMEOUT, invoice, invoices, wait_until};
 
@@ -101,6 +101,7 @@ async fn a_clerk_answers_for_an_application_that_charges_by_itself() -> Result<(
     app.charge(cluster, "twice", Fate::Charged).await?;
     let client = &cluster.client;
     client.report_charged("local.1.twice", "pi_2").await?;
+    add_later_news(cluster).await?;
     let may_look_up = async || {
         let state = app.charge(cluster, "ended", Fate::Charged).await?;
         Ok(state.wait_ms == 0)
@@ -242,6 +243,28 @@ async fn put_into_review(cluster: &Cluster) -> Result<()> {
     });
     let worker = Worker::start(cluster).await?;
     attempt(&worker, "other-sum", 3_600_000, &[less]).await
+}
+
+/// Adds paid invoices with a second id, an unclear reversal, or a return that is not recorded.
+async fn add_later_news(cluster: &Cluster) -> Result<()> {
+    use billing_client::{ChargeOutcome, PaymentNews};
+    let client = &cluster.client;
+    for id in ["renamed", "won", "lost-again", "unrecorded"] {
+        let charge = bill(id, TOTAL).send_window(TIMEOUT);
+        let send = |_| async { Ok(ChargeOutcome::charged(&format!("pi_{id}"))) };
+        client.charge_once(&charge, "app/1", send).await?;
+    }
+    for news in [
+        PaymentNews::succeeded("renamed", "ch_1", None).reference("local.1.renamed"),
+        PaymentNews::returned("won", "pi_won", "dp_1", TOTAL),
+        PaymentNews::reversed("won", "pi_won", "dp_1"),
+        PaymentNews::returned("lost-again", "pi_lost-again", "dp_2", TOTAL),
+        PaymentNews::reversed("lost-again", "pi_lost-again", "dp_2"),
+        PaymentNews::returned("unrecorded", "pi_unrecorded", "pi_unrecorded", TOTAL),
+    ] {
+        client.report_payment(news).await?;
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
 const {
-  open, sees, follow, choose, get, fill, poster, confirm, checkAccessible,
+  open, sees, follow, choose, get, fill, poster, press, confirm, checkAccessible,
 } = require("./browser");
 
 async function openInvoice(t, id) {
@@ -53,11 +53,12 @@ test("a running debit waits, and is then marked as succeeded", async (t) => {
   const page = await markRunning(t, "debit-paid", "dd_1");
   assert.equal(get("debit-paid").status, "WAITING");
   await choose(page, "Mark as succeeded");
-  await fill(page, { reason: "the dashboard says paid out" });
+  await fill(page, { date: "2025-12-31", reason: "the dashboard says paid out" });
   await checkAccessible(page);
   await confirm(page);
   assert.deepEqual(get("debit-paid").charge_references, ["dd_1"]);
   assert.equal(get("debit-paid").status, "PAID");
+  assert.equal(get("debit-paid").balance.entries[0].day, "2025-12-31");
 });
 
 test("a running debit is marked as failed, and the application may charge again", async (t) => {
@@ -79,15 +80,56 @@ test("a returned debit that is presented again gets no retry", async (t) => {
   assert.equal(get("returned").status, "PAID");
 });
 
-test("a second id is voided or refunded, and cannot be confirmed", async (t) => {
+test("a second id that is a further payment is refunded", async (t) => {
   const page = await openInvoice(t, "twice");
-  await sees(page, "only repeats");
+  await sees(page, "may be a second id of a recorded payment");
   const buttons = await page.locator("#next-actions a").allTextContents();
-  assert.deepEqual(buttons, ["Void an entry", "Record a refund", "Enter the invoice amount"]);
+  assert.deepEqual(buttons, ["It is the same payment", "Void an entry", "It is a further payment"]);
+  await follow(page, "It is a further payment");
+  await confirm(page);
   await follow(page, "Record a refund");
   await fill(page, { reference: "back-1" });
   await confirm(page);
   assert.equal(get("twice").status, "PAID");
+});
+
+test("a second id is joined to its payment, and that is undone", async (t) => {
+  const page = await openInvoice(t, "renamed");
+  await follow(page, "It is the same payment");
+  await checkAccessible(page);
+  await confirm(page);
+  await sees(page, "a second id of pi_renamed");
+  assert.equal(get("renamed").status, "PAID");
+  await follow(page, 'Undo the answer that "ch_1" is the same payment as "pi_renamed"');
+  await fill(page, { reason: "the wrong invoice" });
+  await confirm(page);
+  assert.equal(get("renamed").status, "REVIEW");
+});
+
+for (const [id, button, status] of [
+  ["won", "It is reversed", "PAID"],
+  ["lost-again", "It stands", "FAILED"],
+]) {
+  test(`an unclear reversal is answered: ${button}`, async (t) => {
+    const page = await openInvoice(t, id);
+    await sees(page, "may have been reversed");
+    await follow(page, button);
+    await confirm(page);
+    assert.equal(get(id).status, status);
+  });
+}
+
+test("a return that billingd could not record is typed in, and its news checked", async (t) => {
+  const page = await openInvoice(t, "unrecorded");
+  await sees(page, "billingd could not record the return");
+  await follow(page, "Record a return");
+  await fill(page, { amount: "80.00", reference: "dp_3" });
+  await press(page, "Show the new balance");
+  await checkAccessible(page);
+  await confirm(page);
+  await follow(page, "Mark the news as checked");
+  await confirm(page);
+  assert.equal(get("unrecorded").collection.reason, "MONEY_RETURNED");
 });
 
 test("a retry lets the application charge a failed invoice", async (t) => {

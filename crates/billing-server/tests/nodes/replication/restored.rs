@@ -153,6 +153,16 @@ pub async fn without_node_3_at_release(release: u32) -> Result<Cluster> {
     Ok(site.cluster)
 }
 
+/// Three nodes that serve the ledger of this backup.
+pub async fn restored_from(backup: &[u8]) -> Result<Cluster> {
+    let mut site = Site::new()?;
+    fs::write(site.backup(), backup)?;
+    site.restore_all(FIRST)?;
+    site.start(&[1, 2, 3]).await?;
+    site.serves().await?;
+    Ok(site.cluster)
+}
+
 /// A backup of a ledger with nothing but its bootstrap, and this upgrade.
 fn write_backup(path: &std::path::Path, upgrade: Option<FinishUpgrade>) -> Result<()> {
     let mut ledger = Ledger::new(billing_core::Config::default());

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use billing_core::Ledger;
+use billing_proto::v1::own_payment_service_client::OwnPaymentServiceClient;
+use billing_proto::v1::report_payment_request::Status as NewsStatus;
 use billing_proto::{backup, v1};
 use billing_server::node::{Damage, NodeConfig};
 use billing_server::raft::Offload;
@@ -17,8 +19,10 @@ use futures::future::try_join_all;
 use tonic::{Code, Status};
 
 use super::calls::{add_learner, assert_refused, failed, history, invoice, submit, until_ok};
+use super::own_charge::{begin, charged, permission, refusal};
 use super::report::fill_audit_log;
 use crate::harness::{Cluster, Tune, until};
+use crate::replication::restored::restored_from;
 
 const INVOICES: usize = 100;
 const BLOCK: usize = 4096;
@@ -424,4 +428,59 @@ async fn the_background_check_repairs_small_files_and_reports_a_damaged_log() ->
     overwrite(&cluster.folder(2).join("log/db"), 30, b"damage")?;
     until_damage(&cluster, 2, |now| now.log_damaged).await?;
     cluster.until_ready().await
+}
+
+/// Checks that lists and counts have only the `shown` invoices, and that the first Begin of `early`
+/// sees its debit.
+async fn expect_kept_news(cluster: &Cluster, early: &str, shown: &[&str]) -> Result<()> {
+    let any = v1::InvoiceStatus::Unspecified;
+    assert_eq!(cluster.listed(any, 10).await?, shown);
+    let pending = cluster.listed(v1::InvoiceStatus::Pending, 10).await?;
+    assert_eq!(pending, [""; 0]);
+    let counts = cluster.status(1).await?.invoices;
+    let count: u64 = counts.iter().map(|of_status| of_status.count).sum();
+    assert_eq!(count, shown.len() as u64);
+    let state = refusal(cluster.begin_own(1, begin(early, "ana", 9)).await?)?;
+    assert_eq!(state.reason(), v1::ChargeReason::Pending);
+    assert_eq!(state.payment_id, format!("dd_{early}"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn early_news_stays_hidden_in_the_archive_until_its_first_begin() -> Result<()> {
+    const PAYMENT: &str = "payment-in-the-index";
+    let mut cluster = Cluster::tuned(1, checked).await?;
+    let granted = permission(cluster.begin_own(1, begin("a", "ana", 1)).await?)?;
+    let report = charged(&granted.key, granted.token, PAYMENT);
+    cluster.finish_own(1, report).await?;
+    for id in ["b", "c", "d"] {
+        let mut news = v1::ReportPaymentRequest::default();
+        news.invoice_id = id.to_owned();
+        news.payment_id = format!("dd_{id}");
+        news.status = Some(NewsStatus::Pending(Default::default()));
+        let mut payments = OwnPaymentServiceClient::new(cluster.channel(1));
+        payments.report_payment(news).await?;
+    }
+    assert_eq!(cluster.archived(1).await?, 4);
+    cluster.node(1).take_snapshot().await?;
+    cluster.stop(1).await?;
+    cluster.restart(1).await?;
+    cluster.leader().await?;
+    expect_kept_news(&cluster, "b", &["a"]).await?;
+
+    let path = cluster.folder(1).join("archive");
+    let bytes = fs::read(&path)?;
+    let key = format!("r{PAYMENT}");
+    for at in (0..bytes.len()).filter(|at| bytes[*at..].starts_with(key.as_bytes())) {
+        overwrite(&path, at + 1, b"?")?;
+    }
+    until_healed(&cluster).await?;
+    assert_eq!(damage(&cluster, 1).found, 1);
+    expect_kept_news(&cluster, "c", &["a", "b"]).await?;
+
+    let backup = cluster.backup(1).await?.into_inner();
+    cluster.stop_all().await?;
+    let restored = restored_from(&backup).await?;
+    expect_kept_news(&restored, "d", &["a", "b", "c"]).await?;
+    restored.stop_all().await
 }
