@@ -11,6 +11,7 @@ pub mod archivist;
 pub mod bounds;
 pub mod clock;
 pub mod codec;
+pub mod election_delay;
 pub mod error;
 mod expiries;
 pub mod fail_stop;

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 
 use super::bounds::ENTRIES_IN_FLIGHT_MAX;
 use super::codec::{self, CodecError};
+use super::election_delay::ElectionDelay;
 use super::fail_stop::FailStop;
 use super::folders::Folders;
 use super::types::{Entry, LogId, TypeConfig, Vote};
@@ -43,6 +44,7 @@ pub struct LogStore {
     folders: Folders,
     recent: Arc<Mutex<BTreeMap<u64, Entry>>>,
     purging: Arc<Mutex<Purging>>,
+    election_delay: ElectionDelay,
     fail_stop: FailStop,
 }
 
@@ -56,13 +58,19 @@ struct Purging {
 impl LogStore {
     /// Creates the store. It saves the Raft vote through `folders`, because the vote shares one
     /// durable record with the ids of the members' data folders. `fail_stop` ends the node if the
-    /// disk fails or holds unreadable data.
-    pub fn new(disk: Arc<dyn LogDisk>, folders: Folders, fail_stop: FailStop) -> LogStore {
+    /// disk fails or holds unreadable data. Each saved vote begins `election_delay`.
+    pub fn new(
+        disk: Arc<dyn LogDisk>,
+        folders: Folders,
+        election_delay: ElectionDelay,
+        fail_stop: FailStop,
+    ) -> LogStore {
         LogStore {
             disk,
             folders,
             recent: Arc::default(),
             purging: Arc::default(),
+            election_delay,
             fail_stop,
         }
     }
@@ -278,10 +286,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        self.folders
-            .save_vote(*vote)
-            .await
-            .map_err(|error| self.failed(error))
+        let save = self.folders.save_vote(*vote);
+        let saved = self.election_delay.begin_after(save).await;
+        saved.map_err(|error| self.failed(error))
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
@@ -449,6 +456,7 @@ mod tests {
         Ok(LogStore::new(
             disk.log.clone(),
             folders,
+            ElectionDelay::new(Arc::new(billing_env::RealClock)),
             FailStop::new(|_| {}),
         ))
     }

@@ -27,6 +27,7 @@ use tokio::time::sleep;
 use tonic::{Code, Response, Status};
 
 use super::acknowledgements::{Acknowledgement, Acknowledgements};
+use super::election_delay::{ElectionDelay, VOTE_WAIT_MAX};
 use super::fail_stop::FailStop;
 use super::free_space::PeerFreeSpace;
 use super::links::{Lane, Link, Links, body, payload};
@@ -59,13 +60,15 @@ pub struct Network {
     pub links: Links,
     pub me: u64,
     pub snapshots: Arc<dyn billing_store::SnapshotStore>,
-    /// An append stream without an answer for this long is given up and opened again.
+    /// An append stream that does not open, or gives no answer, for this long is given up and
+    /// opened again.
     pub patience: Duration,
     /// The snapshots that are being sent.
     pub transfers: Transfers,
     pub acknowledged: Acknowledgements,
     pub peer_free_space: PeerFreeSpace,
     pub silence: Silence,
+    pub election_delay: ElectionDelay,
     pub latest_restore: LatestRestore,
     pub stragglers: Stragglers,
     pub fail_stop: FailStop,
@@ -209,13 +212,13 @@ impl PeerClient {
         }
     }
 
-    /// One request and its answer, within openraft's time-out.
+    /// One request and its answer, within `limit`.
     async fn unary<Q, A, F, Fut>(
         &self,
         action: RPCTypes,
         label: &'static str,
         request: &Q,
-        option: &RPCOption,
+        limit: Duration,
         call: F,
     ) -> Rpc<A>
     where
@@ -227,7 +230,7 @@ impl PeerClient {
         let link = self.link()?;
         let request = link.request(payload(label, request).map_err(failure)?);
         let answer = async { call(link, request).await.map_err(failure) };
-        let response = self.within(option.soft_ttl(), action, answer).await?;
+        let response = self.within(limit, action, answer).await?;
         body(label, response.get_ref()).map_err(failure)
     }
 }
@@ -330,13 +333,16 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        option: RPCOption,
+        _: RPCOption,
     ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
-            let limit = option.soft_ttl();
+            // openraft's time-out is shorter than one heartbeat interval. A busy node can answer
+            // later each time, and its answers must still renew the leader's lease: the answers to
+            // entries are too late for that if the disk is slow.
+            let patience = self.network.patience;
             let asked = Arc::new(AtomicU64::new(0));
             let counter = asked.clone();
             // All requests of a stream have the vote of the first one.
@@ -353,9 +359,8 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
             let requests = requests
                 .take_while(move |request| std::future::ready(request.is_ok() && !silence.is_on()))
                 .filter_map(|request| std::future::ready(request.ok()));
-            let opened = self.within(limit, RPCTypes::AppendEntries, self.open(requests));
+            let opened = self.within(patience, RPCTypes::AppendEntries, self.open(requests));
             let answers = opened.await?;
-            let patience = self.network.patience;
             let timeout = self.timeout(RPCTypes::AppendEntries, patience);
             let target = self.target;
             let lane = self.lane;
@@ -400,11 +405,13 @@ impl NetVote<TypeConfig> for PeerClient {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
+        // The voter saves its vote before it answers. openraft ignores an answer that comes after
+        // the election.
         self.unary(
             RPCTypes::Vote,
             "vote",
             &VoteMessage::from(rpc),
-            &option,
+            option.soft_ttl().max(VOTE_WAIT_MAX),
             |mut link, request| async move { link.client.vote(request).await },
         )
         .await
@@ -415,11 +422,16 @@ impl NetVote<TypeConfig> for PeerClient {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
+        // openraft asks again after the next election timeout.
+        if !self.network.election_delay.is_over() {
+            let why = "the last election may still be under way on slow disks";
+            return Err(failure(Status::unavailable(why)));
+        }
         self.unary(
             RPCTypes::PreVote,
             "pre-vote",
             &VoteMessage::from(rpc),
-            &option,
+            option.soft_ttl(),
             |mut link, request| async move { link.client.pre_vote(request).await },
         )
         .await
@@ -456,7 +468,7 @@ impl NetTransferLeader<TypeConfig> for PeerClient {
             RPCTypes::TransferLeader,
             "transfer",
             &req,
-            &option,
+            option.soft_ttl(),
             |mut link, request| async move { link.client.transfer_leader(request).await },
         )
         .await

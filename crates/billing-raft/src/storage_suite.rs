@@ -14,6 +14,7 @@ use tempfile::TempDir;
 
 use crate::archivist::Archivist;
 use crate::clock::LeaderClock;
+use crate::election_delay::ElectionDelay;
 use crate::fail_stop::FailStop;
 use crate::folders::{FolderId, Folders};
 use crate::log::LogStore;
@@ -53,7 +54,8 @@ impl Folder {
         let folders = Folders::open(self.disk.log.clone(), FolderId([1; 8]))
             .await
             .expect("a new folder opens");
-        LogStore::new(self.disk.log.clone(), folders, fail_stop())
+        let delay = ElectionDelay::new(Arc::new(RealClock));
+        LogStore::new(self.disk.log.clone(), folders, delay, fail_stop())
     }
 
     fn machine(&self) -> StateMachine {

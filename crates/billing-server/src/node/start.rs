@@ -46,6 +46,7 @@ use crate::raft::acknowledgements::Acknowledgements;
 use crate::raft::archivist::Archivist;
 use crate::raft::bounds::{BATCH_BYTES_MAX, COPIES_MAX, NODE_CONNECTIONS_MAX};
 use crate::raft::clock::LeaderClock;
+use crate::raft::election_delay::ElectionDelay;
 use crate::raft::fail_stop::{EndReason, FailStop};
 use crate::raft::folders::{FolderId, Folders, FoldersError};
 use crate::raft::free_space::PeerFreeSpace;
@@ -131,6 +132,7 @@ pub(super) async fn start(
     let stragglers = Stragglers::default();
     let peer_free_space = PeerFreeSpace::default();
     let snapshot_schedule = SnapshotSchedule::new(disk.snapshots.clone());
+    let election_delay = ElectionDelay::new(env.clock.clone());
     let network = Network {
         links: links.clone(),
         me: config.node,
@@ -140,11 +142,17 @@ pub(super) async fn start(
         acknowledged: Acknowledgements::default(),
         peer_free_space: peer_free_space.clone(),
         silence: silence.clone(),
+        election_delay: election_delay.clone(),
         latest_restore: latest_restore.clone(),
         stragglers: stragglers.clone(),
         fail_stop: fail_stop.clone(),
     };
-    let log = LogStore::new(disk.log.clone(), folders.clone(), fail_stop.clone());
+    let log = LogStore::new(
+        disk.log.clone(),
+        folders.clone(),
+        election_delay,
+        fail_stop.clone(),
+    );
     let archivist = Archivist::new(disk.archive, config.offload, fail_stop.clone());
     let archiving = spawn(archivist.clone().run());
     let machine = StateMachine::new(

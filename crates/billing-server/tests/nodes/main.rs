@@ -15,6 +15,7 @@ mod replication {
     mod membership;
     pub mod restored;
     mod silence;
+    mod slow_nodes;
     mod snapshots;
     mod time;
 }
@@ -28,6 +29,7 @@ mod services {
     mod charge;
     mod cluster;
     mod damage;
+    mod find_ids;
     mod forwarding;
     mod invoice;
     mod journal;

@@ -8,14 +8,17 @@
 //! no majority answers, the leader sends again now and then. This costs no safety: a message that
 //! is not sent is like a lost one, and an entry still needs a quorum.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use billing_env::MonoTime;
-use futures::future::join_all;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 
 use crate::node::peers::{HelloRequest, Peers};
 use crate::node::raft_node::{RaftNode, is_majority};
+use crate::raft::Peer;
 use crate::raft::network::Silence;
 use crate::raft::types::LeaderId;
 
@@ -23,12 +26,17 @@ use crate::raft::types::LeaderId;
 /// a winner is repeated after another one at most, and again after a third. The fourth is for slow
 /// machines.
 const SILENT_TIMEOUTS: u32 = 4;
+/// A silent leader waits for the answers to this many rounds of `Hello` calls at once.
+const ROUNDS_OPEN_MAX: usize = 4;
 
 /// Watches each leadership of this node, and stops its appends for a while when no majority
 /// answers.
 pub(crate) async fn run(peers: Arc<Peers>, silence: Silence) {
     let node = &*peers.node;
     let patience = node.config.election_timeout_max;
+    // The voters are asked so early that their time to answer ends one heartbeat after the lease.
+    let ask_after =
+        (patience + node.config.heartbeat).saturating_sub(node.config.election_timeout_min);
     let mut role = node.role_changes();
     let mut began: Option<(LeaderId, MonoTime)> = None;
     loop {
@@ -44,16 +52,18 @@ pub(crate) async fn run(peers: Arc<Peers>, silence: Silence) {
             _ => now,
         };
         began = Some((leadership, since));
-        let left = patience.saturating_sub(unheard_for(node, since));
+        let left = ask_after.saturating_sub(unheard_for(node, since));
         if !left.is_zero() {
             node.env.clock.sleep(left).await;
             continue;
         }
         // If a majority answers here, this process was paused for a while, or the others are slow.
         // Silence helps in neither case.
-        if !majority_answers(&peers).await {
-            be_silent(&peers, &silence, leadership, since).await;
+        if majority_answers(&peers).await || unheard_for(node, since) < patience {
+            node.env.clock.sleep(node.config.heartbeat).await;
+            continue;
         }
+        be_silent(&peers, &silence, leadership, since).await;
         // Leaves time for answers to the heartbeats that are sent from here on.
         node.env.clock.sleep(patience).await;
     }
@@ -91,38 +101,51 @@ async fn lost(node: &RaftNode, leadership: LeaderId) {
     }
 }
 
+/// Asks the voters after each heartbeat interval, and resolves when a majority has answered.
 async fn heard_again(peers: &Peers) {
+    let node = &*peers.node;
+    let mut rounds = FuturesUnordered::new();
     loop {
-        let node = &peers.node;
-        node.env.clock.sleep(node.config.heartbeat).await;
-        if majority_answers(peers).await {
-            return;
+        tokio::select! {
+            biased;
+            Some(has_answered) = rounds.next() => if has_answered { return },
+            () = node.env.clock.sleep(node.config.heartbeat) => {
+                if rounds.len() < ROUNDS_OPEN_MAX {
+                    rounds.push(majority_answers(peers));
+                }
+            }
         }
     }
 }
 
 /// Whether a majority of the voters answers a `Hello` call, which does not keep followers from
-/// electing a leader. Waits for one heartbeat interval, the time that a heartbeat's answer may
+/// electing a leader. Waits for `election_timeout_min`, the time that a heartbeat's answer may
 /// take.
 async fn majority_answers(peers: &Peers) -> bool {
     let node = &*peers.node;
     let membership = node.membership();
     let members = node.other_members();
     let voters: Vec<u64> = membership.voter_ids().collect();
-    let answers = voters
-        .iter()
-        .filter_map(|&id| Some((id, members.get(&id)?)));
-    let answers = join_all(answers.map(async |(id, peer)| {
-        let hello = HelloRequest::default();
-        let answer = peers.send_hello(id, peer, &hello);
-        let answer = node.within(node.config.heartbeat, answer).await;
-        answer?.ok().map(|_| id)
-    }));
-    let heard = answers
-        .await
-        .into_iter()
-        .flatten()
-        .chain([node.config.node])
-        .collect();
-    is_majority(&heard, membership.membership().get_joint_config())
+    let mut answers = FuturesUnordered::new();
+    for id in voters {
+        if let Some(peer) = members.get(&id) {
+            answers.push(id_if_it_answers(peers, id, peer));
+        }
+    }
+    let mut heard = BTreeSet::from([node.config.node]);
+    while !is_majority(&heard, membership.membership().get_joint_config()) {
+        match answers.next().await {
+            Some(id) => heard.extend(id),
+            None => return false,
+        }
+    }
+    true
+}
+
+async fn id_if_it_answers(peers: &Peers, id: u64, peer: &Peer) -> Option<u64> {
+    let node = &*peers.node;
+    let hello = HelloRequest::default();
+    let answer = peers.send_hello(id, peer, &hello);
+    let answer = node.within(node.config.election_timeout_min, answer).await;
+    answer?.ok().map(|_| id)
 }

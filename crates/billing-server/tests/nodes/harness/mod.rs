@@ -64,6 +64,8 @@ pub struct Cluster {
     pub tokens: Option<TokenFile>,
     /// The machines whose wall clock is wrong.
     pub wall_ahead_ms: BTreeMap<u64, u64>,
+    /// How long a node takes to save a vote.
+    pub vote_takes: Duration,
     running: BTreeMap<u64, Process>,
     clock: ProcessClock,
     folder: tempfile::TempDir,
@@ -109,6 +111,7 @@ impl Cluster {
             limits: ClientLimits::default(),
             tokens: None,
             wall_ahead_ms: BTreeMap::new(),
+            vote_takes: Duration::ZERO,
             running: BTreeMap::new(),
             clock: ProcessClock::pause(),
             folder: tempfile::tempdir()?,
@@ -179,7 +182,7 @@ impl Cluster {
             billing_store::create(&folder, &identity)?
         };
         let exit = CancellationToken::new();
-        disk.log = Arc::new(TimelessLog::new(disk.log, exit.clone()));
+        disk.log = Arc::new(TimelessLog::new(disk.log, self.vote_takes, exit.clone()));
         let log = Arc::downgrade(&disk.log);
         let env = self.env(machine, &exit);
         let end_reason = Arc::new(OnceLock::new());

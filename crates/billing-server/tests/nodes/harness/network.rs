@@ -22,6 +22,8 @@ const LATENCY: Duration = Duration::from_millis(1);
 /// A slow connection pauses after each piece of this size. Smaller messages are not delayed.
 const SLOW_BYTES: usize = 16 * 1024;
 const SLOW_PAUSE: Duration = Duration::from_millis(60);
+/// With [`Fault::Late`], in each direction.
+const LATE_BY: Duration = Duration::from_millis(125);
 
 /// What happens to the connections that one machine opens to another. Connections in the other
 /// direction are not affected.
@@ -35,6 +37,8 @@ pub enum Fault {
     Stalled,
     /// Large requests take long.
     Slow,
+    /// An answer takes longer than a heartbeat interval, as on a very busy machine.
+    Late,
     /// Requests arrive, but no answer comes back.
     AnswersLost,
     /// No request arrives, and the sender does not notice.
@@ -127,6 +131,8 @@ impl Network {
             let read = from.read(&mut buffer[..read_max]).await?;
             if is_slow && read == SLOW_BYTES {
                 sleep(SLOW_PAUSE).await;
+            } else if self.fault(link) == Some(Fault::Late) {
+                sleep(LATE_BY).await;
             } else if link.0 != CLIENTS {
                 sleep(LATENCY).await;
             }

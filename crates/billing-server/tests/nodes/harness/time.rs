@@ -92,16 +92,26 @@ fn timeless(write: StoreFuture<'_, ()>) -> StoreFuture<'_, ()> {
     })
 }
 
-/// A log whose writes take no time. They run on a thread that tokio does not know.
+/// A log whose writes take no time, unless a test slows its votes down. They run on a thread that
+/// tokio does not know.
 pub struct TimelessLog {
     log: Arc<dyn LogDisk>,
+    vote_takes: Duration,
     exit: CancellationToken,
 }
 
 impl TimelessLog {
     /// After `exit`, the log is not closed in order any more.
-    pub fn new(log: Arc<dyn LogDisk>, exit: CancellationToken) -> TimelessLog {
-        TimelessLog { log, exit }
+    pub fn new(
+        log: Arc<dyn LogDisk>,
+        vote_takes: Duration,
+        exit: CancellationToken,
+    ) -> TimelessLog {
+        TimelessLog {
+            log,
+            vote_takes,
+            exit,
+        }
     }
 }
 
@@ -115,7 +125,12 @@ impl LogDisk for TimelessLog {
         self.log.append(entries, Box::new(done))
     }
     fn save_vote(&self, vote: Bytes) -> StoreFuture<'_, ()> {
-        timeless(self.log.save_vote(vote))
+        Box::pin(async move {
+            if !self.vote_takes.is_zero() {
+                sleep(self.vote_takes).await;
+            }
+            timeless(self.log.save_vote(vote)).await
+        })
     }
     fn truncate_after(&self, last_kept: Option<u64>) -> StoreFuture<'_, ()> {
         timeless(self.log.truncate_after(last_kept))
