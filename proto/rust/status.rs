@@ -121,6 +121,29 @@ pub fn disk_full(message: impl Into<String>) -> Status {
     with_details(Code::ResourceExhausted, message.into(), NOT_APPLIED, None)
 }
 
+/// Builds the RESOURCE_EXHAUSTED error for a new invoice at the leader's memory limit. It is a
+/// refusal without facts, so clients do not repeat the request, and know that nothing changed.
+#[must_use]
+pub fn memory_full(message: impl Into<String>) -> Status {
+    let facts = Any {
+        type_url: REJECTION_TYPE.to_owned(),
+        value: Vec::new(),
+    };
+    with_details(Code::ResourceExhausted, message, "OVERLOADED", [facts])
+}
+
+/// Whether the cluster has refused the request, even if this build cannot read why.
+#[must_use]
+pub fn is_refusal(status: &Status) -> bool {
+    Details::of(status).rejection.is_some()
+}
+
+/// Returns an error with the code and the message of `status`, and the reason [`NOT_APPLIED`].
+#[must_use]
+pub fn as_not_applied(status: &Status) -> Status {
+    with_details(status.code(), status.message(), NOT_APPLIED, None)
+}
+
 /// Builds the FAILED_PRECONDITION error for a request that was not applied, and needs an operator's
 /// step first.
 #[must_use]
@@ -190,7 +213,7 @@ impl Failure {
     pub fn of_read(self) -> Failure {
         match self {
             Failure::Unknown(lost) => {
-                let mut status = with_details(lost.code(), lost.message(), NOT_APPLIED, None);
+                let mut status = as_not_applied(&lost);
                 status.set_source(Arc::new(lost));
                 Failure::NotApplied(status)
             }

@@ -17,7 +17,7 @@ use billing_env::{BootTime, BoxFuture, Clock, MonoTime, within};
 use billing_proto::status::NO_MAJORITY;
 use billing_proto::{
     Failure,
-    status::{never_connected, not_applied},
+    status::{is_refusal, never_connected, not_applied},
 };
 use billing_tls::HandshakeError;
 use billing_types::rule;
@@ -472,8 +472,11 @@ impl Client {
                     } else if !found_leader {
                         nodes.cannot_serve(&node);
                     }
-                    // With other codes (not implemented, not allowed) another attempt fails too.
-                    if !matches!(status.code(), Code::Unavailable | Code::ResourceExhausted) {
+                    // With other codes (not implemented, not allowed) another attempt fails too,
+                    // and so it does after a refusal, such as that at the memory limit.
+                    if !matches!(status.code(), Code::Unavailable | Code::ResourceExhausted)
+                        || is_refusal(&status)
+                    {
                         return Err(doubt.map_or(Failure::NotApplied(status), Failure::Unknown));
                     }
                     Failure::NotApplied(status)

@@ -34,7 +34,7 @@ SAME_NODE_AFTER_DENIAL_S = 0.5
 # The first and the longest pause before a call asks a full node again. It doubles in between.
 _FULL_NODE_PAUSE_S_MIN, _FULL_NODE_PAUSE_S_MAX = 0.1, 2
 # For how many time-outs a Begin asks full nodes while they answer other calls. There is a limit,
-# because a cluster that has run out of memory refuses only new invoices, and does so for long.
+# because a cluster with full disks refuses only new charges, and does so for long.
 _FULL_NODE_TIMEOUTS_MAX = 6
 # A node that is down or denies the client says so more often than this.
 _SILENT_AFTER_S = 1

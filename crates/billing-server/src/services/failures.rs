@@ -6,7 +6,7 @@ use billing_proto::{Failure, status};
 use billing_store::StoreError;
 use tonic::Status;
 
-use crate::node::{Answer, CallError};
+use crate::node::{Answer, CallError, MEMORY_FULL};
 
 /// The ledger's reply, or why there is none.
 pub fn reply_to(answer: Answer) -> Result<Reply, Failure> {
@@ -24,6 +24,9 @@ pub fn call_failed(error: CallError) -> Failure {
         CallError::NotApplied { reason } => Failure::NotApplied(status::not_applied(reason)),
         CallError::Unknown { reason } => Failure::Unknown(status::outcome_unknown(reason)),
         CallError::DiskFull { reason } => Failure::NotApplied(status::disk_full(reason)),
+        CallError::Overloaded { ref bound, .. } if bound == MEMORY_FULL => {
+            Failure::NotApplied(status::memory_full(error.to_string()))
+        }
         CallError::Overloaded { bound, max } => Failure::NotApplied(status::queue_full(
             &bound,
             usize::try_from(max).unwrap_or(usize::MAX),

@@ -93,7 +93,11 @@ impl Submission {
                         position,
                     });
                 }
-                Err(Failure::NotApplied(status)) if nothing_applied => return Err(status),
+                // A client repeats a submission at the memory limit too, because the workers make
+                // room meanwhile.
+                Err(Failure::NotApplied(status)) if nothing_applied => {
+                    return Err(status::as_not_applied(&status));
+                }
                 Err(Failure::NotApplied(status) | Failure::Unknown(status)) => {
                     return Err(status::outcome_unknown(format!(
                         "invoice {invoice_id} at position {position} of the stream: {}; others of the stream may be \

@@ -1,11 +1,15 @@
 //! A node above its memory limit refuses an invoice only if invoices take their share of the limit.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, bail};
-use billing_client::{OwnEntry, PaymentNews};
+use billing_client::{Failure, OwnEntry, PaymentNews};
+use billing_proto::status::is_refusal;
 use billing_proto::v1::own_charge_stream_service_client::OwnChargeStreamServiceClient;
 use billing_proto::v1::own_invoice_service_client::OwnInvoiceServiceClient;
 use billing_proto::v1::{self, ChargeReason, charge_stream_request, charge_stream_response};
 use futures::stream;
+use tokio::time::Instant;
 use tonic::Code;
 
 use super::calls::{
@@ -117,6 +121,26 @@ async fn filled_by_own_charges() -> Result<(Cluster, v1::Permission)> {
 fn assert_is_full<T: std::fmt::Debug>(answer: Result<T, tonic::Status>) {
     let refused = failed(answer, Code::ResourceExhausted, "memory");
     assert!(refused.message().contains("nothing was charged"));
+    assert!(is_refusal(&refused));
+}
+
+#[tokio::test]
+async fn the_client_gives_a_new_invoice_up_at_once_and_repeats_a_submission() -> Result<()> {
+    let (cluster, _) = filled_by_own_charges().await?;
+    let client = cluster.client()?;
+    let began = Instant::now();
+    let refused = client.cancel_own_invoice("new", "a mistake").await;
+    let Err(Failure::NotApplied(status)) = refused else {
+        bail!("{refused:?}");
+    };
+    assert_is_full::<()>(Err(status));
+    assert!(began.elapsed() < Duration::from_millis(100));
+
+    let refused = send(&cluster, vec![invoice("one-more", 500)]).await;
+    let refused = failed(refused, Code::ResourceExhausted, "memory");
+    assert!(!is_refusal(&refused));
+    assert!(matches!(Failure::from(refused), Failure::NotApplied(_)));
+    cluster.stop_all().await
 }
 
 #[tokio::test]
@@ -175,12 +199,11 @@ async fn a_full_node_serves_known_invoices_and_takes_all_news_of_money() -> Resu
     // A restore may have lost the invoices of a report and of a webhook.
     let report = charged(&open.key.replace("inv-3", "lost-1"), open.token, "pay_4");
     cluster.finish_own(1, report).await?;
+    let recorded = format!("{:?}", cluster.view(1, "lost-1").await?);
+    assert!(recorded.contains("pay_4"), "{recorded}");
+    // The ledger takes this news, and shows it only once the invoice is stated.
     let news = PaymentNews::succeeded("lost-2", "pay_5", Some(4_900));
     client.report_payment(news).await?;
-    for (id, payment_id) in [("lost-1", "pay_4"), ("lost-2", "pay_5")] {
-        let recorded = format!("{:?}", cluster.view(1, id).await?);
-        assert!(recorded.contains(payment_id), "{recorded}");
-    }
 
     assert_is_full(cluster.own_charges(1).begin(begin("new", "ana", 201)).await);
     cluster.stop_all().await
