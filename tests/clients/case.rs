@@ -20,11 +20,6 @@ impl Case {
         self.is_burst() || self.has(|step| matches!(step, Step::KillLeader | Step::FreezeLeader))
     }
 
-    /// Whether the clients take turns, because each of them alone keeps the machine busy.
-    pub fn runs_in_turns(&self) -> bool {
-        self.is_burst() && !self.has(|step| matches!(step, Step::SlowDisks))
-    }
-
     pub fn is_burst(&self) -> bool {
         self.has(|step| matches!(step, Step::Burst(_)))
     }

@@ -159,7 +159,8 @@ async fn run_all(args: &Args, cases: &[&Case], folder: &Path) -> Result<()> {
         .collect()
         .await;
     for case in alone {
-        if case.runs_in_turns() {
+        if case.is_burst() {
+            // The clients take turns, because each of them alone keeps the machine busy.
             for adapter in args.adapters_for(case) {
                 results.push(passes(case, adapter, &nodes, LeaderFault::new(), folder).await);
                 nodes.repair().await?;
