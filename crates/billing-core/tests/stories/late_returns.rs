@@ -59,11 +59,12 @@ fn a_refund_after_a_cancellation_needs_no_person() {
 
 #[test]
 fn the_return_of_a_payment_that_was_not_kept_needs_no_person() {
+    // With the amount of the kept payment, P2 could be its second id.
     check_cancelled(
         "
-         2d  web tells inv P2 succeeded of 49   => needs a person: REVIEW
+         2d  web tells inv P2 succeeded of 31   => needs a person: REVIEW
              alarm: inv P2: charged although cancelled
-         3d  web tells inv P2 returned R2 of 49 => cancelled
+         3d  web tells inv P2 returned R2 of 31 => cancelled
          3d  case of inv                        => finished
     ",
     );

@@ -134,3 +134,13 @@ fn each_question_has_its_own_cause() {
         assert_eq!(play.questions("inv"), question);
     }
 }
+
+#[test]
+fn a_return_asks_about_an_equal_payment_that_came_without_a_reference() {
+    for returned in ["P1", "C1"] {
+        let mut play = paid();
+        let news = format!("web tells inv {returned} returned R1 of 80 dated 2d");
+        tell(&mut play, &["web tells inv C1 succeeded of 80", &news]);
+        assert!(end(&play).ends_with("question"), "{}", end(&play));
+    }
+}

@@ -136,10 +136,14 @@ impl Ledger {
         record.at = report.at;
         self.record_return(invoice, &record, false)?;
         // The provider may have two ids for one payment, whose money is then gone.
-        if line.is_none()
-            && !invoice.is_second_id_in_question(id)
-            && let Some(other) = invoice.own_payment_beside(&entry)
-        {
+        let other = match line {
+            None => invoice.own_payment_beside(&entry),
+            Some(line) if is_return && line.counts && self.has(Addition::LaterNews) => {
+                invoice.payment_that_may_be(&account, line)
+            }
+            Some(_) => None,
+        };
+        if let Some(other) = other.filter(|_| !invoice.is_second_id_in_question(id)) {
             self.question_payment(invoice, other, Doubt::MayHaveOtherId);
         }
         Ok(())
@@ -277,6 +281,22 @@ impl Invoice {
         // Of equal entries, this returns the last.
         let best = self.entries_of(id).max_by_key(taken);
         best.unwrap_or_else(|| id.clone())
+    }
+
+    /// Returns another payment that still has money, and may be this one under a second id: the
+    /// amounts are equal, and one of the two was reported without its attempt.
+    fn payment_that_may_be(&self, account: &Account, line: &Line) -> Option<Reference> {
+        let id = self.provider_id_of(line.id());
+        let mut payments = account.book.lines.iter().filter(|other| {
+            other.counts && *other.kind() == EntryKind::Payment && !other.is_all_lost()
+        });
+        let other = payments.find(|other| {
+            let other_id = self.provider_id_of(other.id());
+            other_id != id
+                && other.amount == line.amount
+                && (self.attempt_of(id).is_none() || self.attempt_of(other_id).is_none())
+        })?;
+        Some(other.id().clone())
     }
 
     /// Returns a payment that an own attempt has made, other than this entry.

@@ -1,5 +1,5 @@
-//! Finds an application's invoice by what its provider shows: the reference of an attempt, or the id
-//! of a payment that does not count. [`SearchKey::Reference`] has the payments that count. Nothing
+//! Finds an application's invoice by what its provider shows: the reference of an attempt, or the
+//! id of a payment that does not count. [`SearchKey::Reference`] has those that count. Nothing
 //! here is part of the replicated state.
 
 use std::ops::RangeInclusive;
@@ -133,8 +133,8 @@ impl Ledger {
 
 impl ArchivedInvoice {
     /// Returns the id of an archived record's invoice, and the names by which
-    /// [`Ledger::invoices_with_name`] finds it and its search keys do not. Returns None if the bytes
-    /// are no archived record.
+    /// [`Ledger::invoices_with_name`] finds it and its search keys do not. Returns None if the
+    /// bytes are no archived record.
     #[must_use]
     pub fn own_names(record: &[u8], ledger: &LedgerId) -> Option<(InvoiceId, Vec<String>)> {
         let invoice = unpack(record)?;
