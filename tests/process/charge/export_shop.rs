@@ -210,4 +210,3 @@ pub async fn open_shop() -> Result<(tempfile::TempDir, Shop)> {
     let (folder, cluster) = start_cluster(1, &[]).await?;
     Ok((folder, Shop::new(cluster)))
 }
-
