@@ -7,15 +7,20 @@ export BILLINGCTL_ENDPOINTS=$BILLINGD_ENDPOINTS BILLINGCTL_LEDGER=$BILLINGD_LEDG
 # Calls the provider, and writes the outcome file. Arguments: the path, and flags of curl.
 call_provider() {
   answer=$(curl -q -sS --max-time $((PROVIDER_TIMEOUT_MS / 1000)) -w ' %{http_code}' "$PROVIDER_URL$1" "${@:2}") || exit
+  # Of a look-up's list, keep the payment that has succeeded, or else the one that runs.
+  for status in succeeded pending; do
+    best='\{[^{}]*"'$status'"[^{}]*\}'
+    [[ $answer =~ $best ]] && answer="${BASH_REMATCH[0]} ${answer##* }"
+  done
   [[ $answer =~ \"(id|code)\":\"([^\"]*) ]] && word=${BASH_REMATCH[2]}
   case $answer in
     *'"succeeded"'*' 200') echo "charged $word" ;;
     *'"pending"'*' 200') echo "pending $word" ;;
-    *'"failed"'*' 200') echo "failed $word no_funds retry=1s" ;;
+    *'"failed"'*' 200') echo "payment_failed $word no_funds retry=1s" ;;
     '{"payments":[]} 200') echo no_payment ;;
     *'"payment_id":"'*' 402')
       payment=${answer#*'"payment_id":"'}
-      echo "failed ${payment%%'"'*} $word retry=1s"
+      echo "payment_failed ${payment%%'"'*} $word retry=1s"
       ;;
     *' 402') echo "declined $word retry=1s" ;;
     *) exit 1 ;;

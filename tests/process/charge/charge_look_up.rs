@@ -94,19 +94,36 @@ async fn a_pending_payment_has_an_exit_code_of_its_own_until_a_look_up_ends_it()
     let charged = "echo charged $BILLING_PAYMENT_ID > $BILLING_OUTCOME";
     look_up(&shop, "a", charged, 0, &["answered charged", "is paid"]).await?;
 
-    for (id, rest, words) in [
-        ("b", "AM04", "may begin in 86400000 ms"),
-        ("c", "AM04 retry=2h", "may begin in 7200000 ms"),
-        ("d", "retry=never", "needs a person"),
+    for (id, word, rest, words) in [
+        ("b", "payment_failed", "AM04", "may begin in 86400000 ms"),
+        ("c", "failed", "AM04 retry=2h", "may begin in 7200000 ms"),
+        ("d", "failed", "retry=never", "needs a person"),
     ] {
         first_attempt(&shop, id, debit, 4).await?;
-        let failed = format!("echo failed $BILLING_PAYMENT_ID {rest} > $BILLING_OUTCOME");
+        let failed = format!("echo {word} $BILLING_PAYMENT_ID {rest} > $BILLING_OUTCOME");
         look_up(&shop, id, &failed, 1, &[words]).await?;
     }
     assert_eq!(refusal(&shop, "d", 1).await?["state"]["needs_person"], true);
     first_attempt(&shop, "e", debit, 4).await?;
     let less = "echo charged $BILLING_PAYMENT_ID amount_minor=1 > $BILLING_OUTCOME";
     look_up(&shop, "e", less, 3, &["invoice explain e"]).await?;
+    assert_eq!(shop.read("books"), "");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_look_up_finds_that_money_has_gone_back() -> Result<()> {
+    let shop = Shop::start(1).await?;
+    for (word, code, words) in [
+        ("returned", 3, "needs a person"),
+        ("refunded", 0, "is paid"),
+    ] {
+        first_attempt(&shop, word, "exit 7", 3).await?;
+        let found = format!("echo {word} pay_{word} back amount_minor=1234 > $BILLING_OUTCOME");
+        let answered = format!("answered {word}");
+        look_up(&shop, word, &found, code, &[&answered, words]).await?;
+        billingctl(&shop.cluster, &format!("invoice get {word}"), 0, &["12.34"]).await?;
+    }
     assert_eq!(shop.read("books"), "");
     Ok(())
 }
@@ -132,6 +149,11 @@ async fn only_a_valid_answer_after_a_clean_exit_permits_a_new_attempt() -> Resul
         "failed",
         "failed retry=1s",
         "failed p1 poor retry=soon",
+        "payment_failed",
+        "returned p1 back",
+        "returned p1 back 4900",
+        "refunded p1 amount_minor=4900",
+        "refunded p1 back amount_minor=0",
     ];
     for line in lines {
         let command = format!("printf '{line}' > $BILLING_OUTCOME");
@@ -278,13 +300,19 @@ async fn the_scripts_of_the_manual_read_the_providers_answers() -> Result<()> {
     }
     let shop = Shop::start(1).await?;
     let [charge, search, _] = scripts_of_the_manual(&shop)?;
-    // In place of the provider, `curl` prints the file `answer`, and fails if that is empty.
-    let provider = "PROVIDER_URL=; curl() { grep . answer; }";
+    // In place of the provider, `curl` prints the file `answer`, and fails if that is empty. The
+    // list's second page has a payment that has succeeded.
+    let provider = r#"PROVIDER_URL=; curl() { case $* in
+        *page-2) echo '{"payments": [{"id": "p7", "status": "succeeded"}]}' ;;
+        *) grep . answer ;;
+    esac; }"#;
     let search = format!("{provider}\n{search}");
     let charge = format!("{provider}\n{TAKE}\n{charge}");
     let failed = r#"{"id": "p1", "status": "failed", "code": "AM04"}"#;
     let both = format!(r#"{{"payments": [{failed}, {{"id": "p2", "status": "succeeded"}}]}}"#);
     let only_failed = format!(r#"{{"payments": [{failed}]}}"#);
+    let first_page = format!(r#"{{"payments": [{failed}], "next_page": "page-2"}}"#);
+    let running = format!(r#"{{"payments": [{failed}, {{"id": "p8", "status": "pending"}}]}}"#);
     for (id, answer, code, words) in [
         ("a", "", 3, "no outcome"),
         ("a", "", 3, NO_ANSWER),
@@ -335,13 +363,16 @@ async fn the_scripts_of_the_manual_read_the_providers_answers() -> Result<()> {
             3,
             "no outcome",
         ),
+        ("g", &running, 4, "answered pending"),
+        ("h", "", 3, "no outcome"),
+        ("h", &first_page, 0, "answered charged"),
     ] {
         fs::write(shop.cluster.folder().join("answer"), answer)?;
         let mut process = start(&shop, id, &search, &charge)?;
         let ended = process.expect_exit(code, &[words]).await;
         ended.with_context(|| format!("{id}: {answer}"))?;
     }
-    let once_each = ["a", "b", "c", "d", "e", "f", "g"].map(|id| format!("{id} 4900\n"));
+    let once_each = ["a", "b", "c", "d", "e", "f", "g", "h"].map(|id| format!("{id} 4900\n"));
     assert_eq!(shop.read("books"), once_each.concat());
     Ok(())
 }

@@ -127,6 +127,16 @@ async fn a_script_gets_the_charge_and_a_private_folder_and_json_has_stdout_to_it
 }
 
 #[tokio::test]
+async fn a_script_that_calls_its_error_failed_is_not_run_again() -> Result<()> {
+    let shop = Shop::start(1).await?;
+    let script = format!("{TAKE}; echo failed timeout > $BILLING_OUTCOME");
+    shop.expect("a", &script, 3, &["may have charged"]).await?;
+    shop.expect_no_permission("a", 3).await?;
+    assert_eq!(shop.read("books"), "a 4900\n");
+    Ok(())
+}
+
+#[tokio::test]
 #[ignore = "long"]
 async fn only_a_valid_line_states_an_outcome_whatever_the_exit_code() -> Result<()> {
     let shop = Shop::start(1).await?;
@@ -142,11 +152,17 @@ async fn only_a_valid_line_states_an_outcome_whatever_the_exit_code() -> Result<
         ("declined", 1, "may begin in"),
         ("declined poor retry=2h", 1, "may begin in 7200000 ms"),
         ("declined stolen retry=never", 1, "needs a person"),
-        ("failed p11 poor", 1, "may begin in 60000 ms"),
-        ("failed p12 poor retry=2h", 1, "may begin in 7200000 ms"),
-        ("failed p13 retry=never", 1, "needs a person"),
-        ("failed", 3, invalid),
-        ("failed retry=1s", 3, invalid),
+        ("payment_failed p11 poor", 1, "may begin in 60000 ms"),
+        (
+            "payment_failed p12 poor retry=2h",
+            1,
+            "may begin in 7200000 ms",
+        ),
+        ("payment_failed p13 retry=never", 1, "needs a person"),
+        ("payment_failed", 3, invalid),
+        ("payment_failed retry=1s", 3, invalid),
+        ("failed p14 poor", 3, invalid),
+        ("returned p15 back amount_minor=4900", 3, invalid),
         ("not_sent\n", 2, "may begin in"),
         ("unknown\n", 3, "does not know"),
         ("", 3, "no outcome"),
@@ -204,7 +220,7 @@ async fn only_a_payment_counts_if_the_script_is_killed_or_leaves_a_process() -> 
         ("d", "declined", orphan, 3),
         ("e", "not_sent", orphan, 3),
         ("f", "pending p1", orphan, 4),
-        ("g", "failed p2", orphan, 3),
+        ("g", "payment_failed p2", orphan, 3),
     ] {
         let script = format!("echo {line} > $BILLING_OUTCOME; {rest}");
         shop.expect(id, &script, code, &[]).await?;

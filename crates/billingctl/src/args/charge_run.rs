@@ -9,15 +9,18 @@ use super::shared::timeout;
 
 const EXAMPLES: &str = "\
 Outcomes of the script:
-  charged [PAYMENT_ID] [amount_minor=N]     N: what was taken, if it differs
-  pending PAYMENT_ID [expected_in=SPAN]     the provider decides later
-  failed PAYMENT_ID [CODE] [retry=WAIT]     the payment has failed for good
-  declined [CODE] [retry=WAIT]              a refusal without a payment
-  not_sent                                  no request has left the script
-  unknown                                   a time-out, or any other error
+  charged [PAYMENT_ID] [amount_minor=N]          N: what was taken, if other
+  pending PAYMENT_ID [expected_in=SPAN]          the provider decides later
+  payment_failed PAYMENT_ID [CODE] [retry=WAIT]  it has failed for good
+  declined [CODE] [retry=WAIT]                   a refusal without a payment
+  not_sent                                       no request has left the script
+  unknown                                        a time-out, or any other error
 WAIT is a SPAN, or never.
 
-Answers of the look-up: charged, pending, failed, or no_payment.
+Answers of the look-up: charged, pending, payment_failed (or failed), and
+  returned PAYMENT_ID RETURN_ID amount_minor=N   the bank has taken N back
+  refunded PAYMENT_ID REFUND_ID amount_minor=N   you have given N back
+  no_payment                                     the provider shows none
 
 Example:
   billingctl charge run inv-8 --total 49.00 --currency EUR \\

@@ -98,7 +98,7 @@ fn outcome_word(outcome: &ChargeOutcome) -> &'static str {
     match outcome {
         ChargeOutcome::Charged { .. } => "charged",
         ChargeOutcome::Declined { .. } | ChargeOutcome::DeclinedForGood { .. } => "declined",
-        ChargeOutcome::PaymentFailed { .. } => "failed",
+        ChargeOutcome::PaymentFailed { .. } => "payment_failed",
         ChargeOutcome::NotSent { .. } => "not_sent",
         ChargeOutcome::Pending { .. } => "pending",
         _ => "unknown",
@@ -112,6 +112,8 @@ pub fn answer_word(answer: &LookUpOutcome) -> &'static str {
         LookUpOutcome::Pending { .. } => "pending",
         LookUpOutcome::Failed { .. } => "failed",
         LookUpOutcome::NoPayment => "no_payment",
+        LookUpOutcome::Returned { .. } => "returned",
+        LookUpOutcome::Refunded { .. } => "refunded",
         _ => "unknown",
     }
 }

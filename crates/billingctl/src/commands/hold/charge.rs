@@ -243,6 +243,11 @@ fn explain(run: &Run) -> String {
     format!("see what to do: billingctl invoice explain {id}")
 }
 
+fn has_moved_money(found: &LookUpOutcome) -> bool {
+    use LookUpOutcome::{Charged, Refunded, Returned};
+    matches!(found, Charged { .. } | Returned { .. } | Refunded { .. })
+}
+
 /// Prints the result, and chooses the exit code.
 fn conclude(
     context: &mut Context<'_, '_>,
@@ -282,10 +287,8 @@ fn conclude(
             let next = format!("if your books agree, repeat with --amount {due}");
             Err(Problem::refused(what, next))
         }
-        // The look-up has found money, such as another amount.
-        (ChargeReason::NeedsPerson, None)
-            if matches!(found, Some(LookUpOutcome::Charged { .. })) =>
-        {
+        // The look-up has found money, such as another amount or a return.
+        (ChargeReason::NeedsPerson, None) if found.is_some_and(has_moved_money) => {
             Err(Problem::unknown(what, explain(run)))
         }
         (

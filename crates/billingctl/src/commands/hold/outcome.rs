@@ -76,7 +76,7 @@ fn parse_payment(words: &[&str]) -> Option<PaymentStatus> {
         ["charged", rest @ ..] => {
             let (payment_id, amount) = name_and_option(rest, "amount_minor=")?;
             let amount_minor = match amount {
-                Some(text) => Some(text.parse::<i64>().ok().filter(|minor| *minor > 0)?),
+                Some(text) => Some(parse_amount(text)?),
                 None => None,
             };
             Some(PaymentStatus::Charged {
@@ -92,21 +92,29 @@ fn parse_payment(words: &[&str]) -> Option<PaymentStatus> {
                 expected_in,
             })
         }
-        // Without an id, the author may mean that the command itself has failed.
-        ["failed", payment_id, rest @ ..] if is_name(payment_id) => {
-            let (code, retry) = name_and_option(rest, "retry=")?;
-            let failure = PaymentFailure::new(code);
-            Some(PaymentStatus::Failed {
-                payment_id: (*payment_id).to_owned(),
-                failure: match retry {
-                    Some("never") => failure.never(),
-                    Some(span) => failure.retry_in(humantime::parse_duration(span).ok()?),
-                    None => failure,
-                },
-            })
-        }
+        ["payment_failed", rest @ ..] => parse_failure(rest),
         _ => None,
     }
+}
+
+/// Reads `PAYMENT_ID [CODE] [retry=WAIT]`. Without an id, the author may mean that the command
+/// itself has failed.
+fn parse_failure(words: &[&str]) -> Option<PaymentStatus> {
+    let (payment_id, rest) = words.split_first().filter(|(id, _)| is_name(id))?;
+    let (code, retry) = name_and_option(rest, "retry=")?;
+    let failure = PaymentFailure::new(code);
+    Some(PaymentStatus::Failed {
+        payment_id: (*payment_id).to_owned(),
+        failure: match retry {
+            Some("never") => failure.never(),
+            Some(span) => failure.retry_in(humantime::parse_duration(span).ok()?),
+            None => failure,
+        },
+    })
+}
+
+fn parse_amount(text: &str) -> Option<i64> {
+    text.parse().ok().filter(|minor| *minor > 0)
 }
 
 fn parse_outcome(line: &str) -> Option<ChargeOutcome> {
@@ -134,6 +142,19 @@ fn parse_answer(line: &str) -> Option<LookUpOutcome> {
     let words: Vec<&str> = line.split_whitespace().collect();
     match words.as_slice() {
         ["no_payment"] => Some(LookUpOutcome::NoPayment),
+        // Only a look-up may use this word. From a script, `failed timeout` has always been an
+        // unknown outcome, and as a decline it would permit a second charge.
+        ["failed", rest @ ..] => parse_failure(rest).map(Into::into),
+        [kind @ ("returned" | "refunded"), payment_id, id, amount]
+            if is_name(payment_id) && is_name(id) =>
+        {
+            let amount_minor = parse_amount(amount.strip_prefix("amount_minor=")?)?;
+            if *kind == "returned" {
+                Some(LookUpOutcome::returned(payment_id, id, amount_minor))
+            } else {
+                Some(LookUpOutcome::refunded(payment_id, id, amount_minor))
+            }
+        }
         words => parse_payment(words).map(Into::into),
     }
 }
