@@ -21,6 +21,8 @@ PUBLIC_SPECIAL_METHODS = (
 )
 # Only the package calls them.
 PRIVATE_CONSTRUCTORS = ("Lease.__init__", "LeaseContext.__init__", "Holder.__init__")
+# The members that the union of a parameter has gained since its first release.
+ADDED_MEMBERS = {"send": " | Failed", "look_up": " | Returned | Refunded", "news": " | Reversed"}
 
 
 def type_name(annotation: object) -> str:
@@ -43,9 +45,9 @@ def function_facts(subject: str, function: Callable[..., object]) -> Iterator[Fa
             continue
         annotation = type_name(parameter.annotation)
         yield subject, f"{name}: {annotation}"
-        if name == "send":
-            # A function that returns only some members of the union fits the parameter too.
-            yield subject, f"{name}: {annotation.replace('Outcome | Failed', 'Outcome')}"
+        if name in ADDED_MEMBERS:
+            # An argument with only the older members of the union fits the parameter too.
+            yield subject, f"{name}: {annotation.replace(ADDED_MEMBERS[name], '')}"
         if parameter.kind != parameter.KEYWORD_ONLY:
             yield subject, f"{name} at position {position}"
         if parameter.kind != parameter.POSITIONAL_ONLY:

@@ -6,7 +6,8 @@
 
 use std::collections::VecDeque;
 use std::error::Error;
-use std::{env, process, time::Duration};
+use std::time::{Duration, UNIX_EPOCH};
+use std::{env, process};
 
 use billing_client::{
     ChargeOutcome, Client, LookUp, LookUpOutcome, OwnCharge, PaymentNews, PaymentStatus, Permission,
@@ -113,14 +114,21 @@ async fn charge(invoice_id: &str, permission: Permission) -> Result<ChargeOutcom
     }
 }
 
-/// Reads all payments with the attempt's reference. A success wins, then a running payment, and only
-/// then a failure. Only an empty list means "no payment". After an error, nothing changes.
+/// Reads all payments with the attempt's reference, on all pages. A success wins, then a running
+/// payment, and only then a failure. Only an empty list means "no payment". After an error, nothing
+/// changes.
 async fn look_up(attempt: LookUp) -> Result<LookUpOutcome, AnyError> {
     let reference = attempt.reference().ok_or("sends_reference is not set")?;
-    let request = Request::new(&format!("GET /payments?reference={reference}"));
-    let body = call_provider(request).await?.ok()?.json()?;
-    let payments = list(&body, "payments")?.iter().map(status_of);
-    let payments = payments.collect::<Result<Vec<_>, _>>()?;
+    let mut payments = Vec::new();
+    let mut next_page = Some(format!("/payments?reference={reference}"));
+    while let Some(path) = next_page {
+        let request = Request::new(&format!("GET {path}"));
+        let page = call_provider(request).await?.ok()?.json()?;
+        for payment in list(&page, "payments")? {
+            payments.push(status_of(payment)?);
+        }
+        next_page = page["next_page"].as_str().map(str::to_owned);
+    }
     let best = payments.into_iter().min_by_key(|status| match status {
         PaymentStatus::Charged { .. } => 0,
         PaymentStatus::Pending { .. } => 1,
@@ -130,8 +138,8 @@ async fn look_up(attempt: LookUp) -> Result<LookUpOutcome, AnyError> {
     Ok(best.map_or(LookUpOutcome::NoPayment, Into::into))
 }
 
-/// Reports the money that has gone back, which no look-up shows: a bank's returns, and the shop's
-/// refunds. A repeat changes nothing. A webhook handler would make the same call.
+/// Reports a bank's returns, the shop's refunds, and the reversals of both, because no look-up runs
+/// for a paid invoice. A repeat changes nothing. A webhook handler would make the same call.
 async fn report_returns(client: &Client) -> Result<(), AnyError> {
     let response = call_provider(Request::new("GET /returns")).await?;
     let body = response.ok()?.json()?;
@@ -143,9 +151,14 @@ async fn report_returns(client: &Client) -> Result<(), AnyError> {
         let news = match text(back, "kind")? {
             "return" => PaymentNews::returned(invoice_id, payment_id, id, amount_minor),
             "refund" => PaymentNews::refunded(invoice_id, payment_id, id, amount_minor),
+            "dispute_won" | "refund_failed" => PaymentNews::reversed(invoice_id, payment_id, id),
             kind => return Err(format!("{id} is a {kind}").into()),
         };
-        let news = news.reference(text(back, "reference")?);
+        let mut news = news.reference(text(back, "reference")?);
+        // The dates tell whether a return or its reversal is newer. Without them, a person must.
+        if let Some(unix_ms) = back["at_unix_ms"].as_u64() {
+            news = news.at(UNIX_EPOCH + Duration::from_millis(unix_ms));
+        }
         // One refusal must not hide the entries after it.
         if let Err(failure) = client.report_payment(news).await {
             eprintln!("{invoice_id}: {id} is not recorded: {failure}");

@@ -92,6 +92,12 @@ async fn news_and_look_ups_settle_pending_and_unknown_payments() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs Python"]
+async fn reversals_early_news_and_found_returns_leave_one_payment() -> Result<()> {
+    passes_with_one_node("later_news.py").await
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
 async fn a_function_has_ended_only_if_nothing_of_it_can_go_on() -> Result<()> {
     if python_with("aiohttp, requests").is_none() {
         return Ok(());

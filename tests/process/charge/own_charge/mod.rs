@@ -1,6 +1,7 @@
 //! Whole applications that charge the same invoices with their own call to a provider: the README's
 //! example, and one that has only a lease. `tests/clients/` has the cases that every client must pass.
 
+mod later_news;
 mod manual;
 mod months;
 

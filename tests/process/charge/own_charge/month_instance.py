@@ -50,7 +50,11 @@ def send(invoice_id: str, permission: billingd.Permission) -> Any:
 
 def look_up(attempt: billingd.LookUp) -> Any:
     found = post(f"{settings['provider']}/search", {"reference": attempt.reference})
-    return status_of(found[0]) if found else billingd.NoPayment()
+    for status in "succeeded", "returned", "pending", "failed":
+        for payment in found:
+            if payment["status"] == status:
+                return status_of(payment)
+    return billingd.NoPayment()
 
 
 class Webhooks(JsonHandler):

@@ -1,5 +1,7 @@
 //! The life of a payment over HTTP: pending, news, look-ups, and a permission that is given back.
 
+use std::time::UNIX_EPOCH;
+
 use anyhow::{Context, Result};
 use billing_testkit::harness::{TIMEOUT, wait_for};
 use serde_json::{Value, json};
@@ -112,6 +114,47 @@ async fn news_ends_a_pending_payment_and_counts_once() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_won_chargeback_pays_the_invoice_until_the_bank_takes_the_money_again() -> Result<()> {
+    let (_folder, cluster) = start(1, &[]).await?;
+    let node = &cluster.http_address(1);
+    let mut news = start_debit(node, "a").await?;
+    news["id"] = json!("dp_1");
+    news["amount_minor"] = json!(4_900);
+    let now_ms = u64::try_from(UNIX_EPOCH.elapsed()?.as_millis())?;
+    for (status, hours_ago, reason) in [
+        ("returned", 3, "needs_person"),
+        ("reversed", 2, "paid"),
+        ("returned", 3, "paid"),
+        ("returned", 1, "needs_person"),
+    ] {
+        news["status"] = json!(status);
+        news["at_unix_ms"] = json!(now_ms - hours_ago * HOUR_MS);
+        let state = state_after(node, "report-payment", &news).await?;
+        assert_eq!(state["reason"], reason, "{status} {hours_ago}");
+        assert_eq!(state["needs_person"], reason != "paid", "{state}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_look_up_finds_that_money_has_gone_back() -> Result<()> {
+    let (_folder, cluster) = start(1, &[]).await?;
+    let node = &cluster.http_address(1);
+    for (word, reason) in [("returned", "needs_person"), ("refunded", "paid")] {
+        let payment_id = start_debit(node, word).await?["payment_id"].take();
+        let mut found = with(answer(node, word, word).await?, "payment_id", payment_id);
+        found["id"] = json!("back_1");
+        found["amount_minor"] = json!(4_900);
+        let state = state_after(node, "answer-look-up", &found).await?;
+        assert_eq!(state["reason"], reason, "{word}");
+        let name = json!({"invoice_id": word});
+        let invoice = post(node, "get-own-invoice", &name).await?.ok()?.json()?;
+        assert_eq!(invoice[format!("{word}_minor")], 4_900, "{invoice}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn doubtful_news_is_refused() -> Result<()> {
     let (_folder, cluster) = start(1, &[]).await?;
     let node = &cluster.http_address(1);
@@ -122,10 +165,8 @@ async fn doubtful_news_is_refused() -> Result<()> {
         ("status", json!("paid"), "expected one of `succeeded`"),
         ("payment_id", json!(true), "payment_id must be"),
         ("id", Value::Null, "id must be"),
-        ("id", json!("pay_a"), "not that of its payment"),
         ("amount_minor", Value::Null, "amount_minor must be"),
         ("amount", json!(49), "unknown field `amount`"),
-        ("at_unix_ms", json!(1_798_000_000), "in milliseconds"),
         ("checked", json!(true), "unknown field `checked`"),
     ] {
         let response = post(
@@ -137,12 +178,13 @@ async fn doubtful_news_is_refused() -> Result<()> {
         let detail = problem(&response, 400, "invalid_request")?;
         assert!(detail.contains(words), "{field}: {detail}");
     }
-    let foreign = with(returned, "invoice_id", "other");
-    problem(
-        &post(node, "report-payment", &foreign).await?,
-        409,
-        "refused",
-    )?;
+    let in_seconds = with(
+        with(returned, "status", "failed"),
+        "at_unix_ms",
+        1_798_000_000,
+    );
+    let response = post(node, "report-payment", &in_seconds).await?;
+    assert!(problem(&response, 400, "invalid_request")?.contains("in milliseconds"));
     assert_eq!(
         refusal(node, &begin("a", "ben")).await?["reason"],
         "pending"
