@@ -135,7 +135,7 @@ class HttpProvider(
         charge.addProperty("reference", invoice.reference)
         val (status, reply) = call(request("/charges").POST(BodyPublishers.ofString("$charge")))
         return when {
-            status == 200 -> hasSucceeded(reply)
+            status == 200 -> hasSucceeded(statusOf(reply))
 
             // The HTTP status alone proves nothing, because a proxy may have made it.
             status == 402 && reply["code"]?.asString == "no_funds" -> false
@@ -147,12 +147,16 @@ class HttpProvider(
     override fun hasCharged(reference: String): Boolean {
         val (status, reply) = call(request("/payments?reference=$reference"))
         if (status != 200) throw IOException("the search has failed with status $status")
-        return reply.getAsJsonArray("payments").any { hasSucceeded(it.asJsonObject) }
+        // Read all pages, if your provider has them. A success wins, and a running payment throws.
+        val statuses = reply.getAsJsonArray("payments").map { statusOf(it.asJsonObject) }
+        return "succeeded" in statuses || statuses.any(::hasSucceeded)
     }
 
-    /** The only function that reads a payment's status, for the charge and for the search. */
-    private fun hasSucceeded(payment: JsonObject): Boolean =
-        when (val status = payment["status"]?.asString) {
+    private fun statusOf(payment: JsonObject): String? = payment["status"]?.asString
+
+    /** Throws for a payment that is not decided, in the charge and in the search. */
+    private fun hasSucceeded(status: String?): Boolean =
+        when (status) {
             "succeeded" -> true
             "failed" -> false
             else -> throw IOException("a payment has the unexpected status $status")

@@ -6,6 +6,7 @@ import billingd.Charged;
 import billingd.Client;
 import billingd.Declined;
 import billingd.Failed;
+import billingd.LookUp;
 import billingd.LookUpOutcome;
 import billingd.NoPayment;
 import billingd.NotSent;
@@ -44,6 +45,15 @@ final class Patterns {
             expect("pending p_2 PENDING", describe(method));
             ChargeResult object = client.chargeOnce(request("c"), new Provider());
             expect("declined no_funds NOT_BEFORE", describe(object));
+            ChargeRequest.Builder debit = builder("b").inFlight(Duration.ofHours(1));
+            debit.lookUp(attempt -> new Pending(attempt.paymentId()));
+            ChargeResult running = client.chargeOnce(debit.build(), Patterns::debit);
+            expect(ChargeReason.PENDING, running.state().reason());
+            debit.lookUp(Patterns::find);
+            expect(true, client.chargeOnce(debit.build(), Patterns::debit).isPaid());
+            PaymentNews returned = new Returned("p_2", "r_1", 4900);
+            ChargeState owed = client.reportPayment("b", returned, null, null);
+            expect(ChargeReason.NEEDS_PERSON, owed.reason());
         }
         var state = new ChargeState(ChargeReason.HELD, "", Duration.ZERO, "", "", "", "", 0, 0);
         expect("unknown why HELD", describe(new ChargeResult(new Unknown("why"), state)));
@@ -61,7 +71,15 @@ final class Patterns {
     }
 
     private static ChargeRequest request(String id) {
-        return ChargeRequest.builder(id).totalMinor(4900).currency("EUR").customerId("c").build();
+        return builder(id).build();
+    }
+
+    private static ChargeRequest.Builder builder(String id) {
+        return ChargeRequest.builder(id).totalMinor(4900).currency("EUR").customerId("c");
+    }
+
+    private static LookUpOutcome find(LookUp attempt) {
+        return new Charged(attempt.paymentId());
     }
 
     private static Pending debit(Permission permission) {

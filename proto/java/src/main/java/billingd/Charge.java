@@ -46,7 +46,7 @@ record Charge(Nodes nodes, RunningCharges running, ChargeRequest request, String
     /** Returns the body with the invoice's state after the look-up. */
     private Json lookUp(Json refusal, String ticket) throws Exception {
         ChargeState asked = Wire.state(refusal);
-        LookUpOutcome found;
+        LookUpAnswer found;
         try {
             found = request.lookUp().lookUp(new LookUp(asked, request.sendsReference()));
         } catch (Exception failure) {
@@ -58,8 +58,13 @@ record Charge(Nodes nodes, RunningCharges running, ChargeRequest request, String
             return refusal;
         }
         // After an interrupt this sends nothing, so a search that was cut short does not count.
-        Json answer = Wire.answer(found).put("key", asked.key()).put("ticket", ticket);
-        return nodes.call("charges/answer-look-up", answer);
+        if (found instanceof LookUpOutcome outcome) {
+            Json answer = Wire.answer(outcome).put("key", asked.key()).put("ticket", ticket);
+            return nodes.call("charges/answer-look-up", answer);
+        }
+        // Money that has gone back needs no ticket, and every release takes it as news.
+        Json news = Wire.news(request.invoiceId(), (PaymentNews) found, asked.key(), null);
+        return nodes.call("charges/report-payment", news);
     }
 
     /** Under the caller's own lease, the state is HELD, and only Begin can say more. */

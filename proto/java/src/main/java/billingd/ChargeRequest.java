@@ -6,7 +6,7 @@ import java.util.Objects;
 /** An invoice, and how to charge it. Immutable, so it can be used again and by several threads. */
 public final class ChargeRequest {
     private final Json fields;
-    private final LookUpFunction lookUp;
+    private final SearchFunction lookUp;
     private final Lease lease;
     private final Duration reportFor;
 
@@ -37,7 +37,7 @@ public final class ChargeRequest {
         return fields.flag("sends_reference");
     }
 
-    LookUpFunction lookUp() {
+    SearchFunction lookUp() {
         return lookUp;
     }
 
@@ -58,7 +58,7 @@ public final class ChargeRequest {
     /** Collects the settings of a charge. Throws at once for a wrong one. */
     public static final class Builder {
         private final Json fields = new Json();
-        private LookUpFunction lookUp;
+        private SearchFunction lookUp;
         private Lease lease;
         private Duration reportFor = Duration.ofMinutes(5);
 
@@ -149,9 +149,20 @@ public final class ChargeRequest {
         /**
          * Asks the provider about an earlier attempt that is pending or unknown, at most once in a
          * call. If its answer frees the invoice, the same call goes on to send.
+         *
+         * @param inFlight the longest time from sending until the search shows a payment
+         */
+        public Builder lookUp(Duration inFlight, SearchFunction lookUp) {
+            this.lookUp = Objects.requireNonNull(lookUp, "lookUp");
+            return inFlight(inFlight);
+        }
+
+        /**
+         * The older form of {@link #lookUp(Duration, SearchFunction)}. It needs {@link #inFlight},
+         * and its function cannot return {@link Returned} or {@link Refunded}.
          */
         public Builder lookUp(LookUpFunction lookUp) {
-            this.lookUp = Objects.requireNonNull(lookUp, "lookUp");
+            this.lookUp = Objects.requireNonNull(lookUp, "lookUp")::lookUp;
             return this;
         }
 

@@ -77,19 +77,24 @@ public final class Client implements AutoCloseable {
 
     /**
      * Records news about a payment, and returns the invoice's new state. Any process may send it,
-     * twice, late and in any order. After an exception, let the provider repeat its webhook.
+     * twice, late and in any order, also before the invoice's first charge. After an exception, let
+     * the provider repeat its webhook.
      *
      * @param reference the reference or key that the provider shows, or null. With it, news also
      *     settles an unknown outcome
-     * @param at the provider's time of this status, or null. Without it, a person may be asked
+     * @param at the provider's time of this status, or null. Without it, a person may be asked. A
+     *     time in 1970 throws, except for a return, a refund or a reversal, which then has no date
      */
     public ChargeState reportPayment(
-            String invoiceId, PaymentNews news, String reference, Instant at) {
-        Json fields = Wire.news(Objects.requireNonNull(news, "news"))
-                .put("invoice_id", Arguments.text("invoiceId", invoiceId))
-                .put("reference", Wire.text(reference))
-                .put("at_unix_ms", Wire.unixMs(at));
+            String invoiceId, PaymentEvent news, String reference, Instant at) {
+        Json fields = Wire.news(invoiceId, Objects.requireNonNull(news, "news"), reference, at);
         return Wire.state(call("charges/report-payment", fields));
+    }
+
+    /** The same call, for programs that were compiled for version 0.7. */
+    public ChargeState reportPayment(
+            String invoiceId, PaymentNews news, String reference, Instant at) {
+        return reportPayment(invoiceId, (PaymentEvent) news, reference, at);
     }
 
     /** Records a payment that you have found at the provider for the attempt with this key. */

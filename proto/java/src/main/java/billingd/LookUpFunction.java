@@ -1,6 +1,6 @@
 package billingd;
 
-/** Your search at the payment provider, for an attempt that is pending or unknown. */
+/** Like {@link SearchFunction}, but it cannot return {@link Returned} or {@link Refunded}. */
 @FunctionalInterface
 public interface LookUpFunction {
     /** Returns what the provider shows. Throw if the search fails, which changes nothing. */

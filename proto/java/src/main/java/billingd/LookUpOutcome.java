@@ -1,4 +1,4 @@
 package billingd;
 
-/** What the provider's search shows for an earlier attempt. */
-public sealed interface LookUpOutcome permits PaymentStatus, NoPayment {}
+/** A {@link LookUpAnswer} without money that has gone back. */
+public sealed interface LookUpOutcome extends LookUpAnswer permits PaymentStatus, NoPayment {}

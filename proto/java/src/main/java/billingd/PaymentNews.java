@@ -1,7 +1,8 @@
 package billingd;
 
-/** What has become of a payment after its request, as a webhook tells it. */
-public sealed interface PaymentNews permits PaymentStatus, Returned, Refunded {
+/** Any {@link PaymentEvent} except for a reversal. */
+public sealed interface PaymentNews extends PaymentEvent permits PaymentStatus, Returned, Refunded {
     /** The provider's id of the payment. News must have one. */
+    @Override
     String paymentId();
 }

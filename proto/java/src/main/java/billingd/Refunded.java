@@ -4,8 +4,8 @@ package billingd;
  * You have given money back. It is not owed again.
  *
  * @param paymentId the provider's id of the payment
- * @param refundId the provider's id of the refund, which differs from the payment's
+ * @param refundId the provider's id of the refund. If it is the payment's, a person is asked
  * @param amountMinor what has gone back
  */
 public record Refunded(String paymentId, String refundId, long amountMinor)
-        implements PaymentNews {}
+        implements PaymentNews, LookUpAnswer {}

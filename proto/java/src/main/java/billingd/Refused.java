@@ -6,6 +6,12 @@ import java.util.Locale;
 public class Refused extends BillingdException {
     private static final long serialVersionUID = 1;
 
+    /** This is how a node of version 0.7 refuses a reversal. */
+    private static final String UNKNOWN_REVERSAL = "unknown variant `reversed`";
+
+    private static final String NEEDS_UPGRADE =
+            "Reversed works once the upgrade of the cluster is finished: a node runs version 0.7";
+
     private final String reason;
     private final transient Json problem;
 
@@ -17,6 +23,9 @@ public class Refused extends BillingdException {
 
     /** Gives the HTTP code the name that the other clients have for it. */
     static Refused of(Json problem) {
+        if (problem.text("detail").startsWith(UNKNOWN_REVERSAL)) {
+            return new Refused("UNIMPLEMENTED", problem.copy().put("detail", NEEDS_UPGRADE));
+        }
         String code = problem.text("code");
         return switch (code) {
             case "held_by_other" -> new HeldByOther(problem);

@@ -51,7 +51,26 @@ final class Wire {
         return failed((Failed) found).put("answer", "failed");
     }
 
-    static Json news(PaymentNews news) {
+    static Json news(String invoiceId, PaymentEvent news, String reference, Instant at) {
+        return status(news)
+                .put("invoice_id", Arguments.text("invoiceId", invoiceId))
+                .put("reference", text(reference))
+                .put("at_unix_ms", dateOf(news, at));
+    }
+
+    /**
+     * No look-up brings a return, a refund or a reversal of a paid invoice again, so a wrong date
+     * is only logged and left out there.
+     */
+    private static Long dateOf(PaymentEvent news, Instant at) {
+        if (at == null || at.isAfter(DATE_MIN) || news instanceof PaymentStatus) {
+            return unixMs(at);
+        }
+        Log.warn("news is reported without its date %s: check its unit", at);
+        return null;
+    }
+
+    private static Json status(PaymentEvent news) {
         Arguments.text("paymentId", news.paymentId());
         if (news instanceof Charged charged) {
             return checked(charged).put("status", "succeeded");
@@ -64,6 +83,11 @@ final class Wire {
         }
         if (news instanceof Returned back) {
             return moneyBack(back, back.returnId(), back.amountMinor()).put("status", "returned");
+        }
+        if (news instanceof Reversed reversed) {
+            return payment(reversed)
+                    .put("id", Arguments.text("reversedId", reversed.reversedId()))
+                    .put("status", "reversed");
         }
         Refunded back = (Refunded) news;
         return moneyBack(back, back.refundId(), back.amountMinor()).put("status", "refunded");
@@ -159,7 +183,7 @@ final class Wire {
                 .put("amount_minor", Arguments.amount("amountMinor", amountMinor));
     }
 
-    private static Json payment(PaymentNews news) {
+    private static Json payment(PaymentEvent news) {
         return new Json().put("payment_id", text(news.paymentId()));
     }
 

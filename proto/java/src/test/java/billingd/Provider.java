@@ -57,12 +57,16 @@ final class Provider implements AutoCloseable {
         }
     }
 
-    /** Lists an older failure first, so that a look-up must read all payments. */
+    /** Lists a failure and a running payment first, so that a look-up must read all payments. */
     private void search(HttpExchange exchange) throws IOException {
         try (exchange) {
             String reference = exchange.getRequestURI().getQuery().split("=")[1];
             String found = paidReferences.contains(reference)
-                    ? payment("old", "failed") + "," + payment(reference, "succeeded")
+                    ? String.join(
+                            ",",
+                            payment("old", "failed"),
+                            payment("running", "pending"),
+                            payment(reference, "succeeded"))
                     : "";
             respond(exchange, 200, "{\"payments\": [" + found + "]}");
         }

@@ -1,0 +1,187 @@
+package billingd;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.List;
+import org.junit.jupiter.api.Test;
+
+/**
+ * What a provider says about a payment later, or before billingd knows the invoice. The provider's
+ * books judge each story.
+ */
+class NewsTest extends WithNode {
+    private final String paymentId = newId();
+    private Instant lastEventAt = Instant.now();
+
+    @Test
+    void aWonChargebackIsNotChargedAgainAfterARetry() throws Exception {
+        payFirst();
+        deliver(chargeback(), win());
+        assertRetryChargesNothing();
+    }
+
+    @Test
+    void aWinMayArriveBeforeItsChargeback() throws Exception {
+        payFirst();
+        Runnable chargeback = chargeback();
+        deliver(win(), chargeback);
+        assertRetryChargesNothing();
+    }
+
+    @Test
+    void aSecondChargebackUnderTheSameIdIsOwedAgain() throws Exception {
+        payFirst();
+        deliver(chargeback(), win(), chargeback());
+        assertFalse(charge(this::pay).isPaid());
+        assertEnd(0, true);
+        client.retryOwnInvoice(id, "card_2");
+        charge(this::pay);
+        assertEnd(4900, false);
+    }
+
+    @Test
+    void aFailedRefundListsItsInvoice() throws Exception {
+        payFirst();
+        deliver(event(new Refunded(paymentId, "re_1", 900), -900));
+        assertEnd(4000, false);
+        deliver(event(new Reversed(paymentId, "re_1"), 900));
+        assertEnd(4900, true);
+    }
+
+    @Test
+    void aDebitFromTheCheckoutHoldsTheFirstChargeBack() throws Exception {
+        deliver(event(new Pending(paymentId), 0));
+        assertEquals(ChargeReason.PENDING, charge(this::pay).state().reason());
+        deliver(event(new Charged(paymentId), 4900));
+        assertTrue(charge(this::pay).isPaid());
+        assertEnd(4900, false);
+    }
+
+    @Test
+    void theRefundOfAnInvoiceFromBeforeBillingdIsKept() throws Exception {
+        deliver(event(new Refunded(paymentId, "re_1", 900), -900));
+        assertTrue(charge(this::pay).isPaid());
+        assertEquals(List.of(-900L), books);
+    }
+
+    @Test
+    void aReturnWithADateInSecondsCounts() throws Exception {
+        payFirst();
+        books.add(-4900L);
+        Instant wrongUnit = Instant.ofEpochMilli(Instant.now().getEpochSecond());
+        client.reportPayment(id, new Returned(paymentId, "dp_1", 4900), null, wrongUnit);
+        assertEnd(0, true);
+    }
+
+    @Test
+    void aReturnUnderThePaymentsIdIsListed() throws Exception {
+        payFirst();
+        deliver(event(new Returned(paymentId, paymentId, 4900), -4900));
+        assertTrue(client.getOwnInvoice(id).needsPerson());
+    }
+
+    @Test
+    void aLookUpsReturnGoesAsNewsWhichOlderNodesTakeToo() throws Exception {
+        loseReply(4900);
+        String key = client.getOwnInvoice(id).state().key();
+        books.add(-4900L);
+        assertEquals(ChargeReason.NEEDS_PERSON, reasonAfter(new Returned(paymentId, "dp_1", 4900)));
+        assertEquals(key, relay.awaitRequest("report-payment").text("reference"));
+        assertEnd(0, true);
+    }
+
+    @Test
+    void aLookUpsRefundIsNotOwedAgain() throws Exception {
+        loseReply(4900);
+        books.add(-900L);
+        assertEquals(ChargeReason.PAID, reasonAfter(new Refunded(paymentId, "re_1", 900)));
+        assertEnd(4000, false);
+    }
+
+    @Test
+    void aLookUpsNeverSendsNoFurtherRequestToTheStolenCard() throws Exception {
+        loseReply(0);
+        Failed stolen = Failed.never(paymentId, "stolen_card");
+        Programs.waitUntil(() -> reasonAfter(stolen) != ChargeReason.OUTCOME_UNKNOWN);
+        assertEquals(ChargeReason.NEEDS_PERSON, reasonAfter(stolen));
+        assertEnd(0, true);
+    }
+
+    @Test
+    void anOlderNodesRefusalOfAReversalNamesTheUpgrade() {
+        Refused refused = Refused.of(new Json()
+                .put("code", "invalid_request")
+                .put("detail", "unknown variant `reversed`, expected one of `succeeded`"));
+        assertEquals("UNIMPLEMENTED", refused.reason());
+        assertTrue(refused.getMessage().contains("upgrade"), refused.getMessage());
+    }
+
+    private void payFirst() throws Exception {
+        charge(permission -> {
+            books.add(permission.amountMinor());
+            return new Charged(paymentId);
+        });
+    }
+
+    private void loseReply(long takenMinor) {
+        var request = invoice(id).sendWindow(SECOND).inFlight(SECOND).build();
+        ChargeFunction send = permission -> {
+            books.add(takenMinor);
+            throw new IOException("lost");
+        };
+        // A busy machine can use up the send window, so that nothing is sent.
+        assertThrows(
+                IOException.class,
+                () -> Programs.waitUntil(() -> client.charge(request, send).isPaid()));
+    }
+
+    private ChargeReason reasonAfter(LookUpAnswer found) throws Exception {
+        var request = invoice(id).lookUp(SECOND, attempt -> found).build();
+        return client.charge(request, this::pay).state().reason();
+    }
+
+    /** Moves money at the provider, and returns the webhook, which has the latest date so far. */
+    private Runnable event(PaymentEvent news, long movedMinor) {
+        books.add(movedMinor);
+        Instant at = lastEventAt.plus(Duration.ofMinutes(10));
+        lastEventAt = at;
+        return () -> client.reportPayment(id, news, null, at);
+    }
+
+    private Runnable chargeback() {
+        return event(new Returned(paymentId, "dp_1", 4900), -4900);
+    }
+
+    private Runnable win() {
+        return event(new Reversed(paymentId, "dp_1"), 4900);
+    }
+
+    /** The provider delivers all its webhooks twice. */
+    private static void deliver(Runnable... webhooks) {
+        for (int round = 0; round < 2; round++) {
+            for (Runnable webhook : webhooks) {
+                webhook.run();
+            }
+        }
+    }
+
+    private void assertRetryChargesNothing() throws Exception {
+        client.retryOwnInvoice(id, "card_2");
+        assertTrue(charge(this::pay).isPaid());
+        assertEnd(4900, false);
+    }
+
+    /** Both the provider and the ledger must have {@code heldMinor}. */
+    private void assertEnd(long heldMinor, boolean needsPerson) {
+        OwnInvoice invoice = client.getOwnInvoice(id);
+        assertEquals(heldMinor, books.stream().mapToLong(Long::longValue).sum());
+        assertEquals(heldMinor, invoice.paidMinor() - invoice.refundedMinor());
+        assertEquals(needsPerson, invoice.needsPerson());
+    }
+}
