@@ -53,10 +53,9 @@ impl SnapshotSchedule {
     /// result is at least the size of the last snapshot, and of one that did not fit since.
     pub fn expected_bytes(&self, ledger: &Ledger) -> u64 {
         let last = self.latest_bytes();
-        let invoices: u64 = ledger.counts().iter().map(|(_, count)| count).sum();
         let records = ledger.audit_last_index() + 1 - ledger.audit_first_index();
         let archived = ledger.archived_count();
-        let counted = (invoices - archived) * INVOICE_BYTES
+        let counted = ledger.in_memory_count() * INVOICE_BYTES
             + archived * ARCHIVE_KEY_BYTES
             + records * AUDIT_RECORD_BYTES;
         let needed_min = self.shared.needed_min.load(Ordering::Relaxed);

@@ -348,7 +348,13 @@ impl Ledger {
         (1..=last).filter(move |number| in_use[(number / 64) as usize] >> (number % 64) & 1 == 0)
     }
 
-    /// Returns how many invoices are archived.
+    /// Returns how many records are in memory, also those with only a lease or early news.
+    #[must_use]
+    pub fn in_memory_count(&self) -> u64 {
+        self.invoices.len() as u64
+    }
+
+    /// Returns how many records are archived, also those with only early news.
     #[must_use]
     pub fn archived_count(&self) -> u64 {
         self.archive.len() as u64
