@@ -13,8 +13,13 @@ crate::unary::unary! {
         GetReport(GetReportRequest) -> GetReportResponse,
         ListGroup(ListGroupRequest) -> ListBalancesResponse,
         ListCustomers(ListCustomersRequest) -> ListCustomersResponse,
-        FindInvoiceIds(FindInvoiceIdsRequest) -> FindInvoiceIdsResponse,
         GetDamage(GetDamageRequest) -> GetDamageResponse,
+    }
+}
+
+crate::unary::unary! {
+    SearchService {
+        FindInvoiceIds(FindInvoiceIdsRequest) -> FindInvoiceIdsResponse,
     }
 }
 

@@ -18,6 +18,7 @@ mod commands;
 mod debt;
 mod expired;
 mod failures;
+mod find_ids;
 mod history;
 mod holder;
 mod invoice;
@@ -87,6 +88,7 @@ pub fn routes(
         collections: services.clone(),
         holders: services.clone(),
         reports: services.clone(),
+        searches: services.clone(),
         node: services.clone(),
         replacement: services.clone(),
         cluster: services,

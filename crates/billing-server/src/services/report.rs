@@ -1,9 +1,7 @@
 //! ReportService. Answers from the indexes of the ledger and of this node's archive.
 
 use billing_core::limits::PAGE_MAX;
-use billing_core::{
-    Currency, CustomerId, Day, Group, InvoiceFilter, Ledger, OutOfBounds, Reference, Sums,
-};
+use billing_core::{Currency, CustomerId, Day, Group, InvoiceFilter, Ledger, OutOfBounds, Sums};
 use billing_proto::v1::report_service_server::ReportService;
 use billing_proto::{balance, request, status, v1};
 use tonic::{Request, Response, Status};
@@ -21,8 +19,6 @@ const DECLINED_MAX: u32 = 20;
 const DAYS_MAX: u32 = 366;
 /// The days since the due date with which each range of `open_by_age` begins. None: not due yet.
 const AGES: [Option<u32>; 5] = [None, Some(0), Some(31), Some(61), Some(91)];
-/// Invoices that a search returns for one name. A word such as "cash" may be the id of many transfers.
-const INVOICES_PER_NAME_MAX: usize = 16;
 const REPLACE_NODE: &str = "do not restart it, it may not start again. Make a backup, then \
     replace the node while it runs: billingd join --help";
 
@@ -155,54 +151,6 @@ impl ReportService for Services {
             .take(max)
             .map(ToString::to_string)
             .collect();
-        Ok(Response::new(response))
-    }
-
-    async fn find_invoice_ids(
-        &self,
-        request: Request<v1::FindInvoiceIdsRequest>,
-    ) -> Result<Response<v1::FindInvoiceIdsResponse>, Status> {
-        let request = request.into_inner();
-        if request.names.len() > PAGE_MAX {
-            return Err(out_of_bounds(OutOfBounds::new("names", "at most 1,000")));
-        }
-        let names = request.names.iter().map(|name| Reference::new(name));
-        let names: Vec<_> = names.collect::<Result<_, _>>().map_err(out_of_bounds)?;
-        let archivist = self.backend.node.archivist();
-        // The memory comes first: an invoice that leaves it meanwhile is then found on the disk.
-        let in_memory = |ledger: &Ledger| {
-            // A node that has only read its snapshot has not begun to index the references.
-            archivist.follow_release(ledger);
-            let search = |name| ledger.invoices_with_name(name, INVOICES_PER_NAME_MAX);
-            let found: Vec<_> = names.iter().map(search).collect();
-            (found, ledger.archive_last())
-        };
-        let (mut found, last) = self.backend.read(request.stale_ok, in_memory).await?.value;
-        let mut response = v1::FindInvoiceIdsResponse::default();
-        if last > 0 {
-            let search = archivist.invoices_with_names(names, last, INVOICES_PER_NAME_MAX);
-            match search.await.map_err(disk_failed)? {
-                Ok(archived) => {
-                    for (ids, more) in found.iter_mut().zip(archived) {
-                        ids.extend(more);
-                    }
-                }
-                Err(lags) => {
-                    response.unindexed_records = lags.needed - lags.indexed;
-                    return Ok(Response::new(response));
-                }
-            }
-        }
-        for (name_index, mut ids) in (0..).zip(found) {
-            ids.sort_unstable();
-            ids.dedup();
-            for id in ids.iter().take(INVOICES_PER_NAME_MAX) {
-                let mut one = v1::find_invoice_ids_response::Found::default();
-                one.name_index = name_index;
-                one.invoice_id = id.to_string();
-                response.found.push(one);
-            }
-        }
         Ok(Response::new(response))
     }
 

@@ -10,7 +10,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 /// The names for a health check; the empty name stands for the whole node.
-pub const SERVICES: [&str; 16] = [
+pub const SERVICES: [&str; 17] = [
     "billing.v1.LeaseService",
     "billing.v1.InvoiceService",
     "billing.v1.ChargeService",
@@ -23,6 +23,7 @@ pub const SERVICES: [&str; 16] = [
     "billing.v1.JournalService",
     "billing.v1.CollectionService",
     "billing.v1.ReportService",
+    "billing.v1.SearchService",
     "billing.v1.HolderService",
     "billing.v1.NodeService",
     "billing.v1.ReplacementService",

@@ -16,6 +16,7 @@ use billing_proto::v1::{
     own_charge_service_server as own_charge, own_charge_stream_service_server as charge_stream,
     own_invoice_service_server as own_invoice, own_payment_service_server as own_payment,
     replacement_service_server as replacement, report_service_server as report,
+    search_service_server as search,
 };
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
@@ -88,6 +89,7 @@ pub struct ClientServices {
     pub collections: Arc<dyn collection::CollectionService>,
     pub holders: Arc<dyn holder::HolderService>,
     pub reports: Arc<dyn report::ReportService>,
+    pub searches: Arc<dyn search::SearchService>,
     pub node: Arc<dyn node::NodeService>,
     pub replacement: Arc<dyn replacement::ReplacementService>,
     pub cluster: ClusterHandler,
@@ -129,6 +131,7 @@ pub fn client_routes(services: ClientServices) -> RoutesBuilder {
     ));
     add!(holder::HolderServiceServer::new(services.holders));
     add!(report::ReportServiceServer::new(services.reports));
+    add!(search::SearchServiceServer::new(services.searches));
     add!(node::NodeServiceServer::new(services.node));
     add!(replacement::ReplacementServiceServer::new(
         services.replacement

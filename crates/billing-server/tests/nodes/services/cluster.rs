@@ -157,6 +157,7 @@ async fn reflection_names_every_service_in_both_versions() -> Result<()> {
         "billing.v1.OwnPaymentService",
         "billing.v1.ReplacementService",
         "billing.v1.ReportService",
+        "billing.v1.SearchService",
         "grpc.health.v1.Health",
     ];
     macro_rules! listed {

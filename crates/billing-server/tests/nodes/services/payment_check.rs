@@ -110,12 +110,14 @@ async fn news_before_the_first_begin_is_checked_too() -> Result<()> {
     assert_eq!(listed_after_a_second(&client).await?, [""; 0]);
     let news = PaymentNews::succeeded("inv-6", "pay_1", Some(TOTAL_MINOR));
     client.report_payment(news).await?;
-    assert_eq!(listed_after_a_second(&client).await?, ["inv-6"]);
+    // The application may never ask for this invoice.
+    assert_eq!(listed_after_a_second(&client).await?, [""; 0]);
 
+    let charge = own_charge("inv-6");
     let send = |_| async { Err("no request may be sent".into()) };
-    let result = client
-        .charge_once(&own_charge("inv-6"), "ana", send)
-        .await?;
+    client.charge_once(&charge, "ana", send).await?;
+    assert_eq!(listed_after_a_second(&client).await?, ["inv-6"]);
+    let result = client.charge_once(&charge, "ana", send).await?;
     assert_eq!(result.state.reason(), v1::ChargeReason::NeedsPerson);
     cluster.stop_all().await
 }
