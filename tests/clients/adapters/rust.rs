@@ -151,7 +151,14 @@ async fn look_up(attempt: LookUp) -> Result<LookUpOutcome, AnyError> {
     let reference = attempt.reference().context("no reference")?;
     let request = Request::new(&format!("GET /payments?reference={reference}"));
     let body = call_provider(request).await?.ok()?.json()?;
-    let Some(payment) = body["payments"].as_array().context("no list")?.first() else {
+    // After a restore, one reference can name several payments.
+    let rank = |payment: &&serde_json::Value| match payment["status"].as_str() {
+        Some("succeeded") => 0,
+        Some("failed") => 2,
+        _ => 1,
+    };
+    let payments = body["payments"].as_array().context("no list")?;
+    let Some(payment) = payments.iter().min_by_key(rank) else {
         return Ok(LookUpOutcome::NoPayment);
     };
     let id = text(payment, "id")?;
