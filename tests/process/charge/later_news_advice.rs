@@ -140,7 +140,7 @@ async fn a_second_id_may_be_no_money_or_a_further_payment_or_lack_its_reference(
 
     pay_under_two_ids(&cluster, "twice").await?;
     follow(&cluster, "twice", "it is a further payment", "REVIEW")?;
-    follow_with(&cluster, "twice", "refund 80.00", &[("REFUND_ID", "re_1")])?;
+    follow_with(&cluster, "twice", "refund 80.00", &[("TEXT", "re_1")])?;
     let refund = PaymentNews::refunded("twice", "ch_twice", "re_1", TOTAL);
     tell(&cluster, "twice", refund).await?;
 
@@ -226,8 +226,8 @@ async fn a_typed_refund_and_its_news_count_once() -> Result<()> {
     for (id, typed) in [("told", "re_1"), ("worded", "sent-back")] {
         pay(&cluster, id).await?;
         let transfer = format!("invoice paid {id} --reference bank-{id} --amount 20.00");
-        billingctl(&cluster, &transfer, 0, &["REVIEW", "REFUND_ID is the"]).await?;
-        follow_with(&cluster, id, "refund 20.00", &[("REFUND_ID", typed)])?;
+        billingctl(&cluster, &transfer, 0, &["REVIEW", "TEXT is the"]).await?;
+        follow_with(&cluster, id, "refund 20.00", &[("TEXT", typed)])?;
         let news = PaymentNews::refunded(id, &format!("pi_{id}"), "re_1", 2_000);
         tell(&cluster, id, news).await?;
     }
@@ -341,7 +341,7 @@ async fn early_news_needs_a_person_only_with_our_reference() -> Result<()> {
         let failure = PaymentFailure::new("R01");
         tell(&cluster, id, PaymentNews::failed(id, "dd_2", failure)).await?;
         let cause = [id, "a restore may have lost"];
-        billingctl(&cluster, "invoice list --needs-person", 0, &cause).await?;
+        billingctl(&cluster, "invoice list --needs-person -o json", 0, &cause).await?;
         ensure!(explain(&cluster, id)?.contains("let the application repeat its call"));
     }
     app.charge(&cluster, "lost", Fate::Charged).await?;

@@ -281,8 +281,8 @@ pub(super) fn standing(meaning: Standing) -> &'static str {
 /// Returns the command that records a new refund. Under the provider's id, its news is a repeat.
 pub(crate) fn record_refund(invoice: &str, payment: &str, amount: &str) -> String {
     format!(
-        "{} --payment {} --amount {amount} --reference REFUND_ID; REFUND_ID is the provider's or \
-         the bank's id of that refund",
+        "{} --payment {} --amount {amount} --reference TEXT; TEXT is the provider's or the bank's \
+         id of that refund",
         command("invoice refunded", invoice),
         quoted(payment)
     )

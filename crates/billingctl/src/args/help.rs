@@ -27,6 +27,10 @@ const DAILY_FLAGS: &[(&str, &str)] = &[
         "--reason --file --customer --dry-run --yes",
     ),
     (
+        "billingctl invoice answer",
+        "--same-payment --stands --reversed --news-checked --return-checked --look-up-checked",
+    ),
+    (
         "billingctl charge resolve",
         "--key --charged --pending --failed --not-charged --evidence --file --dry-run --yes",
     ),
