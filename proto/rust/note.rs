@@ -2,11 +2,10 @@
 //! releases see no balance, so the note is all that they can show of it.
 
 use billing_types::{
-    EntryKind, EntryView, InvoiceStatus, InvoiceView, Money, NextStepKind, OwnChargeView,
+    Doubt, EntryKind, EntryView, InvoiceStatus, InvoiceView, Money, NextStepKind, OwnChargeView,
     Reference, ReviewReason, VoidReason,
 };
 
-use crate::own_charge::entry_doubt;
 use crate::v1::EntryDoubt;
 
 /// Returns the invoice's note: its facts, separated by `; `. Clients before 0.6 read the code of a
@@ -135,6 +134,30 @@ fn own_cause(view: &InvoiceView, entry: &Reference) -> Option<String> {
     let mut questions = own_charge(view)?.questions.iter();
     let (_, doubt) = questions.find(|(asked, _)| asked == entry)?;
     doubt_clause(entry_doubt(*doubt), entry.as_str())
+}
+
+pub(crate) fn entry_doubt(doubt: Doubt) -> EntryDoubt {
+    match doubt {
+        Doubt::AttemptNotOpen => EntryDoubt::AttemptNotOpen,
+        Doubt::SharedId => EntryDoubt::SharedId,
+        Doubt::AlsoFailed => EntryDoubt::AlsoFailed,
+        Doubt::SucceededAgain => EntryDoubt::SucceededAgain,
+        Doubt::ForeignReference => EntryDoubt::ForeignReference,
+        Doubt::FormerPayer => EntryDoubt::FormerPayer,
+        Doubt::OtherReportedSum => EntryDoubt::OtherReportedSum,
+        Doubt::MayHaveOtherId => EntryDoubt::MayHaveOtherId,
+        Doubt::SecondId => EntryDoubt::SecondId,
+        Doubt::UnclearReversal => EntryDoubt::UnclearReversal,
+        Doubt::OfStruckPayment => EntryDoubt::OfStruckPayment,
+        Doubt::MayRepeatNews => EntryDoubt::MayRepeatNews,
+        Doubt::OtherSum => EntryDoubt::OtherSum,
+        Doubt::NotSubmitted
+        | Doubt::OtherDebt
+        | Doubt::Unexpected
+        | Doubt::UnexplainedAmount
+        | Doubt::Uncounted
+        | Doubt::MaybeSubtracted => EntryDoubt::Unspecified,
+    }
 }
 
 /// Whether the entry is a second id of a payment, or may be one. No operator has struck it.

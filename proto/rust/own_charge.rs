@@ -8,16 +8,17 @@ use billing_types::limits::{
 };
 use billing_types::own_payment::ReturnDates;
 use billing_types::{
-    BeginOwnAttempt, BeginOwnCharge, Command, Currency, CustomerId, DeclineCode, Detail, Doubt,
-    Evidence, FencingToken, FinishOwnCharge, HolderId, IdempotencyKey, InFlightMs, InvoiceId,
-    OutOfBounds, OwnCaller, OwnChargeState, OwnChargeView, OwnLease, OwnOutcome, OwnPayment,
-    OwnPending, OwnPermission, OwnRetry, OwnTimes, PaymentStatus, Reference, RequestId, RetryInMs,
-    TimeRange, TtlMs, UnrecordedNews, ValidForMs, fit_line,
+    BeginOwnAttempt, BeginOwnCharge, Command, Currency, CustomerId, DeclineCode, Detail, Evidence,
+    FencingToken, FinishOwnCharge, HolderId, IdempotencyKey, InFlightMs, InvoiceId, OutOfBounds,
+    OwnCaller, OwnChargeState, OwnChargeView, OwnLease, OwnOutcome, OwnPayment, OwnPending,
+    OwnPermission, OwnRetry, OwnTimes, PaymentStatus, Reference, RequestId, RetryInMs, TimeRange,
+    TtlMs, UnrecordedNews, ValidForMs, fit_line,
 };
 
 use crate::convert::{
     amount_from_wire, amount_to_wire, in_field, text_or_empty, timestamp, value_or_none,
 };
+use crate::note::entry_doubt;
 use crate::v1::begin_response::Answer;
 use crate::v1::finish_request::{Charged, Declined, Outcome, Pending};
 use crate::v1::{self, ChargeReason};
@@ -388,30 +389,6 @@ fn return_dates(dates: &ReturnDates) -> v1::ReturnDates {
         id: dates.id.to_string(),
         taken: dates.taken.map(range),
         reversed: dates.reversed.map(range),
-    }
-}
-
-pub(crate) fn entry_doubt(doubt: Doubt) -> v1::EntryDoubt {
-    match doubt {
-        Doubt::AttemptNotOpen => v1::EntryDoubt::AttemptNotOpen,
-        Doubt::SharedId => v1::EntryDoubt::SharedId,
-        Doubt::AlsoFailed => v1::EntryDoubt::AlsoFailed,
-        Doubt::SucceededAgain => v1::EntryDoubt::SucceededAgain,
-        Doubt::ForeignReference => v1::EntryDoubt::ForeignReference,
-        Doubt::FormerPayer => v1::EntryDoubt::FormerPayer,
-        Doubt::OtherReportedSum => v1::EntryDoubt::OtherReportedSum,
-        Doubt::MayHaveOtherId => v1::EntryDoubt::MayHaveOtherId,
-        Doubt::SecondId => v1::EntryDoubt::SecondId,
-        Doubt::UnclearReversal => v1::EntryDoubt::UnclearReversal,
-        Doubt::OfStruckPayment => v1::EntryDoubt::OfStruckPayment,
-        Doubt::MayRepeatNews => v1::EntryDoubt::MayRepeatNews,
-        Doubt::OtherSum => v1::EntryDoubt::OtherSum,
-        Doubt::NotSubmitted
-        | Doubt::OtherDebt
-        | Doubt::Unexpected
-        | Doubt::UnexplainedAmount
-        | Doubt::Uncounted
-        | Doubt::MaybeSubtracted => v1::EntryDoubt::Unspecified,
     }
 }
 

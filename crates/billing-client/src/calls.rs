@@ -404,6 +404,7 @@ impl Client {
         let mut votes = Votes::default();
         // The oldest attempt that a copy has followed. In a slow cluster it is answered first.
         let mut copied = None;
+        let copies = &self.inner.copies;
         loop {
             if nodes.ledger.covers(limits.is_own_charge) && !nodes.ledger.is_settled() {
                 // In a box: only the first calls of a client get here.
@@ -432,7 +433,7 @@ impl Client {
                 biased;
                 ended = &mut sent => ended,
                 reply = late_reply(&mut copied) => return Ok(reply),
-                () = self.copy_is_due(&node.address, limits.attempt), if limits.is_own_charge => {
+                () = copies.until_due(clock, &node.address, limits.attempt), if limits.is_own_charge => {
                     copied.get_or_insert(sent);
                     let late = no_response(method, &node, limits.attempt);
                     Attempt::failed(Failure::Unknown(Status::deadline_exceeded(late)))

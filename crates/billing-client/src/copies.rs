@@ -6,10 +6,10 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use billing_env::MonoTime;
+use billing_env::{Clock, MonoTime};
 use parking_lot::Mutex;
 
-use crate::{client::Client, nodes::ADDRESSES_MAX};
+use crate::nodes::ADDRESSES_MAX;
 
 /// The budget is kept as time, because it grows with time. It gains one copy in this long.
 const COPY_COSTS: Duration = Duration::from_millis(500);
@@ -60,6 +60,16 @@ impl Copies {
         self.0.lock().last_answer_at
     }
 
+    /// Completes when the request that goes to `address` now has waited for `patience`, and a copy
+    /// may follow it.
+    pub async fn until_due(&self, clock: &dyn Clock, address: &str, patience: Duration) {
+        let sent_at = clock.monotonic();
+        clock.sleep(patience).await;
+        while !self.permit(address, sent_at, clock.monotonic()) {
+            clock.sleep(ASK_AGAIN_AFTER).await;
+        }
+    }
+
     /// Whether a copy may follow the request that went to `address` at `sent_at`. The copy is free
     /// if that node has answered nothing since, and is overtaken. Otherwise the budget pays for it.
     fn permit(&self, address: &str, sent_at: MonoTime, now: MonoTime) -> bool {
@@ -76,20 +86,6 @@ impl Copies {
         }
         state.full_at = now + spent;
         true
-    }
-}
-
-impl Client {
-    /// Completes when the request that goes to `address` now has waited for `patience`, and a copy
-    /// may follow it.
-    pub(crate) async fn copy_is_due(&self, address: &str, patience: Duration) {
-        let clock = &*self.inner.env.clock;
-        let sent_at = clock.monotonic();
-        clock.sleep(patience).await;
-        let copies = &self.inner.copies;
-        while !copies.permit(address, sent_at, clock.monotonic()) {
-            clock.sleep(ASK_AGAIN_AFTER).await;
-        }
     }
 }
 

@@ -90,6 +90,7 @@ mod lease_check;
 mod leases;
 mod node_state;
 mod nodes;
+mod open_call;
 mod overdue;
 mod own_charge;
 mod pages;

@@ -19,6 +19,7 @@ pub mod journal;
 pub mod journal_view;
 pub mod legacy_entry;
 pub mod limits;
+mod look_up_ticket;
 pub mod lost_change;
 pub mod money;
 pub mod order;
@@ -36,6 +37,7 @@ mod shared_text;
 pub mod snapshot;
 mod status;
 pub mod sums_question;
+pub mod time_range;
 pub mod unnamed;
 mod unpaid_cause;
 
@@ -69,13 +71,14 @@ pub use own_charge::{
     OwnChargeView, OwnDebt, OwnPermission, PendingPaymentView,
 };
 pub use own_invoice::OwnInvoiceView;
-pub use own_payment::{TimeRange, UnrecordedNews};
+pub use own_payment::UnrecordedNews;
 pub use query::{InvoiceMovements, MovementFilter, PeekWork, Period, Workload};
 pub use refusal::{RefusalKind, refusal_kind};
 pub use rejection::{Bound, MembershipReason, Rejection};
 pub use reply::*;
 pub use row_question::{Rise, VoidRowAnswer};
 pub use snapshot::{BadSnapshot, Broken};
+pub use time_range::TimeRange;
 
 // The names before version 0.5. Programs reach these types through the client and the gate.
 #[doc(hidden)]

@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 use crate::currency::Currency;
 use crate::ids::{
     AmountMinor, ClusterTime, CustomerId, FencingToken, HolderId, IdempotencyKey, InvoiceId,
-    OutOfBounds, Reference, RequestId, WallTime,
+    Reference, RequestId, WallTime,
 };
 use crate::journal::Doubt;
+pub use crate::look_up_ticket::LookUpTicket;
 use crate::own_payment::{ReturnDates, UnrecordedNews};
 use crate::rejection::Rejection;
 use crate::status::InvoiceStatus;
@@ -158,35 +159,6 @@ pub enum OwnChargeState {
         /// The invoice is listed for a person.
         needs_person: bool,
     },
-}
-
-/// Ties the answer of a look-up to the state in which the ledger has asked for it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LookUpTicket {
-    /// The look-up has begun after this time.
-    pub asked_at: ClusterTime,
-    /// A digest of that time, the attempt and the invoice's tracked payments.
-    pub state: u64,
-}
-
-impl fmt::Display for LookUpTicket {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x}-{:016x}", self.asked_at.0, self.state)
-    }
-}
-
-impl std::str::FromStr for LookUpTicket {
-    type Err = OutOfBounds;
-    fn from_str(text: &str) -> Result<Self, OutOfBounds> {
-        let number = |digits| u64::from_str_radix(digits, 16).ok();
-        let ticket = text.split_once('-').and_then(|(asked_at, state)| {
-            Some(Self {
-                asked_at: ClusterTime(number(asked_at)?),
-                state: number(state)?,
-            })
-        });
-        ticket.ok_or_else(|| OutOfBounds::new("ticket", "one that Begin has returned"))
-    }
 }
 
 impl fmt::Display for OwnChargeState {

@@ -15,7 +15,8 @@ use crate::balances::{if_known, needs_upgrade};
 use crate::calls::{Repeat, Reply};
 use crate::client::Client;
 use crate::guard::REISSUES_MAX;
-use crate::lanes::{Lane, OpenCall};
+use crate::lanes::Lane;
+use crate::open_call::OpenCall;
 use crate::unary::{Unary, missing};
 
 /// The cluster's answer to a Begin.

@@ -10,10 +10,11 @@ use billing_proto::v1::answer_look_up_request::{Answer as Found, Failed, NoPayme
 use billing_proto::v1::{self, ChargeReason};
 
 use super::begin::Answer;
-use super::news::{PaymentFailure, PaymentNews};
+use super::news::PaymentNews;
+use super::status::PaymentStatus;
 use super::types::{
-    ChargeError, ChargeOutcome, ChargeResult, OwnCharge, Permission, charged_to_wire,
-    pending_to_wire, wait_ms,
+    ChargeError, ChargeOutcome, ChargeResult, OwnCharge, PaymentFailure, Permission,
+    charged_to_wire, pending_to_wire, wait_ms,
 };
 use crate::client::Client;
 
@@ -95,6 +96,34 @@ pub enum LookUpOutcome {
         /// What has gone back.
         amount_minor: i64,
     },
+}
+
+impl From<PaymentStatus> for LookUpOutcome {
+    fn from(status: PaymentStatus) -> Self {
+        match status {
+            PaymentStatus::Charged {
+                payment_id,
+                amount_minor,
+            } => Self::Charged {
+                payment_id,
+                amount_minor,
+            },
+            PaymentStatus::Pending {
+                payment_id,
+                expected_in,
+            } => Self::Pending {
+                payment_id,
+                expected_in,
+            },
+            PaymentStatus::Failed {
+                payment_id,
+                failure,
+            } => Self::Failed {
+                payment_id,
+                failure,
+            },
+        }
+    }
 }
 
 impl LookUpOutcome {

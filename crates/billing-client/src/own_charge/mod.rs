@@ -32,9 +32,9 @@ use attempt::OwnAttempt;
 use begin::Answer;
 pub use invoice::OwnEntry;
 pub use look_up::{LookUp, LookUpOutcome};
-pub use news::{PaymentFailure, PaymentNews};
+pub use news::PaymentNews;
 pub use status::PaymentStatus;
-pub use types::{ChargeError, ChargeOutcome, ChargeResult, OwnCharge, Permission};
+pub use types::{ChargeError, ChargeOutcome, ChargeResult, OwnCharge, PaymentFailure, Permission};
 
 crate::unary::unary! {
     OwnChargeService {

@@ -9,7 +9,7 @@ use billing_proto::{Failure, v1};
 use billing_types::Rejection;
 
 use super::status::PaymentStatus;
-use super::types::wait_ms;
+use super::types::{PaymentFailure, wait_ms};
 use crate::balances::{if_known, needs_upgrade};
 use crate::calls::Repeat;
 use crate::client::Client;
@@ -22,39 +22,6 @@ crate::unary::unary! {
         AnswerLookUp(AnswerLookUpRequest) -> ChargeStateResponse,
         GiveBack(GiveBackRequest) -> GiveBackResponse,
         ResolveByExport(ResolveByExportRequest) -> ChargeStateResponse,
-    }
-}
-
-/// Why a payment has failed, and when the next attempt may follow.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[must_use]
-pub struct PaymentFailure {
-    pub(super) code: String,
-    pub(super) retry_in: Option<Duration>,
-    pub(super) never: bool,
-}
-
-impl PaymentFailure {
-    /// `code` is the provider's, such as `insufficient_funds`. The next attempt may follow after a
-    /// day. If `send` returns the failure, it has the shorter wait of a decline.
-    pub fn new(code: &str) -> Self {
-        Self {
-            code: code.to_owned(),
-            retry_in: None,
-            never: false,
-        }
-    }
-
-    /// Sets the wait before the next attempt.
-    pub fn retry_in(mut self, wait: Duration) -> Self {
-        self.retry_in = Some(wait);
-        self
-    }
-
-    /// Lets no further attempt follow. The invoice needs a person.
-    pub fn never(mut self) -> Self {
-        self.never = true;
-        self
     }
 }
 

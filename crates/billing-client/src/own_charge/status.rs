@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use super::look_up::LookUpOutcome;
-use super::news::PaymentFailure;
-use super::types::ChargeOutcome;
+use super::types::{ChargeOutcome, PaymentFailure};
 
 /// What the provider says about one payment. Write one function that maps your provider's payment to
 /// this, and returns an error for anything unexpected.
@@ -88,34 +86,6 @@ impl From<PaymentStatus> for ChargeOutcome {
                 payment_id,
                 failure,
             } => Self::PaymentFailed {
-                payment_id,
-                failure,
-            },
-        }
-    }
-}
-
-impl From<PaymentStatus> for LookUpOutcome {
-    fn from(status: PaymentStatus) -> Self {
-        match status {
-            PaymentStatus::Charged {
-                payment_id,
-                amount_minor,
-            } => Self::Charged {
-                payment_id,
-                amount_minor,
-            },
-            PaymentStatus::Pending {
-                payment_id,
-                expected_in,
-            } => Self::Pending {
-                payment_id,
-                expected_in,
-            },
-            PaymentStatus::Failed {
-                payment_id,
-                failure,
-            } => Self::Failed {
                 payment_id,
                 failure,
             },

@@ -11,7 +11,6 @@ use billing_proto::{Failure, v1};
 use billing_types::FencingToken;
 use billing_types::limits::RETRY_IN_MS_MIN;
 
-use super::news::PaymentFailure;
 #[cfg(doc)]
 use crate::Client;
 use crate::leases::millis;
@@ -380,6 +379,39 @@ impl ChargeOutcome {
             Self::Unknown(detail) => unknown(detail),
             Self::Failed(_) => unknown("the application's function has returned an error"),
         }
+    }
+}
+
+/// Why a payment has failed, and when the next attempt may follow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
+pub struct PaymentFailure {
+    pub(super) code: String,
+    pub(super) retry_in: Option<Duration>,
+    pub(super) never: bool,
+}
+
+impl PaymentFailure {
+    /// `code` is the provider's, such as `insufficient_funds`. The next attempt may follow after a
+    /// day. If `send` returns the failure, it has the shorter wait of a decline.
+    pub fn new(code: &str) -> Self {
+        Self {
+            code: code.to_owned(),
+            retry_in: None,
+            never: false,
+        }
+    }
+
+    /// Sets the wait before the next attempt.
+    pub fn retry_in(mut self, wait: Duration) -> Self {
+        self.retry_in = Some(wait);
+        self
+    }
+
+    /// Lets no further attempt follow. The invoice needs a person.
+    pub fn never(mut self) -> Self {
+        self.never = true;
+        self
     }
 }
 

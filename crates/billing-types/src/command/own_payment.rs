@@ -9,9 +9,9 @@ use crate::ids::{
     AmountMinor, DeclineCode, Detail, Evidence, IdempotencyKey, InvoiceId, Reference, RequestId,
     WallTime,
 };
-use crate::own_charge::LookUpTicket;
-use crate::own_payment::TimeRange;
+use crate::look_up_ticket::LookUpTicket;
 use crate::release::{LATER_NEWS, OWN_PAYMENTS};
+use crate::time_range::TimeRange;
 
 /// News about a payment. Safe to repeat, in any order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

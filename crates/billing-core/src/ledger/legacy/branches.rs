@@ -25,6 +25,12 @@ impl Ledger {
         self.has(Addition::ChangedDebtsWait) && invoice.has_changed_debt()
     }
 
+    /// Whether an operator may correct the amount of this invoice's payment in question. Release 7
+    /// lets an operator correct only typed entries.
+    pub(in crate::ledger) fn corrects_guessed_amounts(&self, invoice: &InvoiceHandle) -> bool {
+        self.has(Addition::GuessedAmounts) && invoice.has_own_charges()
+    }
+
     /// Notes that the journal's next fact is a correction. Those under release 5 stay in their months.
     pub(in crate::ledger) fn note_correction(&self, invoice: &mut InvoiceHandle) {
         if self.has(Addition::SlipDates) {

@@ -13,7 +13,6 @@ use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, Evidence, FencingToken, InvoiceId, Reference};
 use crate::journal::{EntryDate, Fact, FactKind, Origin};
 use crate::journal_view::{ActionKind, UndoWarning, UndoableAction};
-use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::ledger::rows::void_rows::splits_of_answer;
@@ -238,9 +237,8 @@ impl Ledger {
     ) -> Result<Reply, Rejection> {
         let account = invoice.account();
         let id = &correct.entry;
-        let is_guess = self.has(Addition::GuessedAmounts)
-            && invoice.has_own_charges()
-            && account.question_about(id).is_some();
+        let is_guess =
+            self.corrects_guessed_amounts(invoice) && account.question_about(id).is_some();
         let line = account
             .book
             .line(id)

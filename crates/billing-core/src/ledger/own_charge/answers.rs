@@ -1,8 +1,7 @@
 //! Takes a person's answers about the entries of an own invoice, and keeps the news that the ledger
 //! could not record until a person has checked it.
 
-use super::money_back::BackKind;
-use super::reversals::Direction;
+use super::reversals::{BackKind, Direction};
 use super::tracked::{Report, Source};
 use crate::command::{EntryAnswer, PaymentStatus};
 use crate::ids::Reference;

@@ -12,9 +12,9 @@ use crate::ledger::money::book::Line;
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
-use crate::own_payment::TimeRange;
 use crate::rejection::Rejection;
 use crate::reply::Reply;
+use crate::time_range::TimeRange;
 
 /// In every time zone, a day begins with a quarter of an hour in UTC.
 const QUARTER_HOUR_MS: u64 = 900_000;

@@ -11,9 +11,10 @@ use crate::ledger::Ledger;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::limits::EARLY_NEWS_MAX;
-use crate::own_payment::{EarlyNews, TimeRange};
+use crate::own_payment::EarlyNews;
 use crate::rejection::{Bound, Rejection};
 use crate::rule;
+use crate::time_range::TimeRange;
 
 impl Ledger {
     /// Keeps the news, unless it is kept already. `lost_attempt` is set if it has the reference of

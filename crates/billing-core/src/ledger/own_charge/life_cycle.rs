@@ -1,7 +1,7 @@
 //! The life cycle of an own payment: its state, and what each report does in each state. The table
 //! in docs/internals/own-payments.md has the same rows.
 
-use super::money_back::BackKind;
+use super::reversals::BackKind;
 use super::tracked::{Order, Report, Source};
 use crate::command::PaymentStatus;
 use crate::ids::{AmountMinor, Reference};

@@ -57,4 +57,4 @@ mod unsent;
 mod versions;
 mod view;
 
-pub(super) use money_back::BackKind;
+pub(super) use reversals::BackKind;

@@ -1,6 +1,6 @@
 //! Records the returns and refunds of own payments. `reversals.rs` decides whether one still counts.
 
-use super::reversals::Direction;
+use super::reversals::{BackKind, Direction};
 use super::tracked::{Order, Report, succeeded};
 use crate::audit::AuditEvent;
 use crate::command::{MoneyBack, RecordEntry};
@@ -15,35 +15,6 @@ use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::{Invoice, Phase};
 use crate::rejection::{Rejection, invalid};
 use crate::rule;
-
-/// Who has moved money back to the customer.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum BackKind {
-    /// The bank. The money is owed again.
-    Return,
-    /// The merchant.
-    Refund,
-}
-
-impl BackKind {
-    /// Returns the kind of such an entry for this payment.
-    pub fn of(self, payment: &Reference) -> EntryKind {
-        let payment = payment.clone();
-        match self {
-            Self::Return => EntryKind::Dispute { payment },
-            Self::Refund => EntryKind::Refund { payment },
-        }
-    }
-
-    /// Returns the kind of this entry, or None if it takes no money back.
-    pub(super) fn of_line(line: &Line) -> Option<Self> {
-        match line.kind() {
-            EntryKind::Dispute { .. } => Some(Self::Return),
-            EntryKind::Refund { .. } => Some(Self::Refund),
-            EntryKind::Payment | EntryKind::Transfer | EntryKind::CreditNote => None,
-        }
-    }
-}
 
 impl Ledger {
     /// Records a return or a refund. Refuses the id of any other entry, and a repeat with another

@@ -13,10 +13,11 @@ use crate::ledger::legacy::Addition;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::limits::{DAY_MS, REFERENCES_TRIED};
-use crate::own_payment::{TimeRange, UnrecordedNews};
+use crate::own_payment::UnrecordedNews;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Reply;
 use crate::rule;
+use crate::time_range::TimeRange;
 
 impl Ledger {
     /// Records news about a payment, and replies with what Begin would answer now.

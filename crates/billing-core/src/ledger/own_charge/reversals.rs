@@ -4,7 +4,6 @@
 //! The news with the newest date decides, so its order of arrival does not matter. If the dates
 //! cannot tell, a person is asked.
 
-use super::money_back::BackKind;
 use super::tracked::{Report, Source};
 use crate::command::{PaymentNews, ReportOnPayment};
 use crate::entry::{EntryKind, VoidReason};
@@ -16,12 +15,42 @@ use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
 use crate::limits::{DAY_MS, ENTRIES_MAX, FACTS_MAX};
-use crate::own_payment::{ReturnDates, TimeRange};
+use crate::own_payment::ReturnDates;
 use crate::rejection::{Bound, Rejection, invalid};
 use crate::rule;
+use crate::time_range::TimeRange;
 
 /// The most facts that one piece of news about a return adds to the journal.
 const FACTS_PER_NEWS_MAX: usize = 4;
+
+/// Who has moved money back to the customer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BackKind {
+    /// The bank. The money is owed again.
+    Return,
+    /// The merchant.
+    Refund,
+}
+
+impl BackKind {
+    /// Returns the kind of such an entry for this payment.
+    pub fn of(self, payment: &Reference) -> EntryKind {
+        let payment = payment.clone();
+        match self {
+            Self::Return => EntryKind::Dispute { payment },
+            Self::Refund => EntryKind::Refund { payment },
+        }
+    }
+
+    /// Returns the kind of this entry, or None if it takes no money back.
+    pub(super) fn of_line(line: &Line) -> Option<Self> {
+        match line.kind() {
+            EntryKind::Dispute { .. } => Some(Self::Return),
+            EntryKind::Refund { .. } => Some(Self::Refund),
+            EntryKind::Payment | EntryKind::Transfer | EntryKind::CreditNote => None,
+        }
+    }
+}
 
 /// Which way the money of a return or a refund has moved.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -11,9 +11,10 @@ use crate::journal::Doubt;
 use crate::ledger::money::account::Question;
 use crate::ledger::record::state::Invoice;
 use crate::limits::TRACKED_PAYMENTS_MAX;
-use crate::own_payment::{Pending, TimeRange, TrackedPayment};
+use crate::own_payment::{Pending, TrackedPayment};
 use crate::rejection::{Bound, Rejection, invalid};
 use crate::rule;
+use crate::time_range::TimeRange;
 
 /// A report about one payment, without its status.
 #[derive(Clone, Copy)]

@@ -14,6 +14,7 @@ use crate::day::{Day, Month};
 use crate::entry::EntryView;
 use crate::ids::{CustomerId, InvoiceId, LedgerId, Reference, WallTime};
 use crate::journal_view::Movement;
+use crate::ledger::Ledger;
 use crate::ledger::record::state::Invoice;
 use crate::reply::InvoiceStatus;
 
@@ -447,6 +448,20 @@ fn has_undecided_excess(invoice: &Invoice) -> bool {
     !invoice.charges.is_empty() && !invoice.is_settled() && {
         let balance = invoice.balance();
         balance.paid > balance.refunded + balance.owed
+    }
+}
+
+impl Ledger {
+    /// Returns up to `max` invoices in memory that have a payment with this id, in any state, or an
+    /// own attempt with this reference. An invoice may be one that only has early news.
+    #[must_use]
+    pub fn invoices_with_name(&self, name: &Reference, max: usize) -> Vec<InvoiceId> {
+        let listings = &self.index.listings;
+        let counted = listings.by_key.get(&SearchKey::Reference(name.clone()));
+        let counted = counted.into_iter().flat_map(CowMap::iter);
+        let others = listings.own_names.invoices(name);
+        let ids = others.chain(counted.map(|(id, ())| id));
+        ids.take(max).cloned().collect()
     }
 }
 

@@ -1,14 +1,12 @@
 //! Finds an application's invoice by what its provider shows: the reference of an attempt, or the
-//! id of a payment that does not count. [`SearchKey::Reference`] has those that count. Nothing
+//! id of a payment that does not count. `SearchKey::Reference` has those that count. Nothing
 //! here is part of the replicated state.
 
 use std::ops::RangeInclusive;
 
-use super::listing::SearchKey;
 use crate::cow::CowMap;
 use crate::ids::{AttemptNumber, IdempotencyKey, InvoiceId, LedgerId, Reference};
 use crate::journal::FactKind;
-use crate::ledger::Ledger;
 use crate::ledger::record::packed::unpack;
 use crate::ledger::record::state::Invoice;
 use crate::limits::REFERENCES_TRIED;
@@ -107,33 +105,22 @@ impl OwnNameIndex {
         }
     }
 
+    /// Returns the invoices that have this name.
+    pub fn invoices(&self, name: &Reference) -> impl Iterator<Item = &InvoiceId> {
+        let wanted = hash(name.as_str());
+        self.0
+            .iter_after(Some(&(wanted, None)))
+            .map_while(move |((hash, id), ())| id.as_ref().filter(|_| *hash == wanted))
+    }
+
     pub fn is_equal(&self, other: &Self) -> bool {
         self.0.iter().eq(other.0.iter())
     }
 }
 
-impl Ledger {
-    /// Returns up to `max` invoices in memory that have a payment with this id, in any state, or an
-    /// own attempt with this reference. An invoice may be one that only has early news.
-    #[must_use]
-    pub fn invoices_with_name(&self, name: &Reference, max: usize) -> Vec<InvoiceId> {
-        let listings = &self.index.listings;
-        let counted = listings.by_key.get(&SearchKey::Reference(name.clone()));
-        let counted = counted.into_iter().flat_map(CowMap::iter);
-        let wanted = hash(name.as_str());
-        let others = listings
-            .own_names
-            .0
-            .iter_after(Some(&(wanted, None)))
-            .map_while(|((hash, id), ())| id.as_ref().filter(|_| *hash == wanted));
-        let ids = others.chain(counted.map(|(id, ())| id));
-        ids.take(max).cloned().collect()
-    }
-}
-
 impl ArchivedInvoice {
     /// Returns the id of an archived record's invoice, and the names by which
-    /// [`Ledger::invoices_with_name`] finds it and its search keys do not. Returns None if the
+    /// `Ledger::invoices_with_name` finds it and its search keys do not. Returns None if the
     /// bytes are no archived record.
     #[must_use]
     pub fn own_names(record: &[u8], ledger: &LedgerId) -> Option<(InvoiceId, Vec<String>)> {

@@ -14,7 +14,10 @@ use billing_types::{
 use futures::TryStreamExt;
 use jiff::Timestamp;
 
-use super::{lines::words, search};
+use super::{
+    lines::words,
+    search::{self, timestamp},
+};
 use crate::{
     cluster::Cluster, commands::context::list_request, failure::Problem, invoices::ExportLine,
     output::InvoiceFacts,
@@ -537,8 +540,4 @@ pub fn unknown_attempt(state: &InvoiceFacts) -> Option<&v1::OwnAttempt> {
 
 pub fn began_at(attempt: &v1::OwnAttempt) -> Option<Timestamp> {
     timestamp(attempt.began_at.as_ref()?)
-}
-
-pub fn timestamp(at: &prost_types::Timestamp) -> Option<Timestamp> {
-    Timestamp::new(at.seconds, at.nanos).ok()
 }

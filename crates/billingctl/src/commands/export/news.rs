@@ -14,9 +14,10 @@ use billing_proto::v1::{self, EntryKind, VoidReason, return_dates::Range};
 use billing_types::IdempotencyKey;
 use jiff::Timestamp;
 
-use super::ledger::{Known, attempts, began_at, lost, pending, recorded_at, timestamp};
+use super::ledger::{Known, attempts, began_at, lost, pending, recorded_at};
 use super::lines::{minor, money, newest};
 use super::matching::{Inferred, Target, entry_of, lacks_id};
+use super::search::timestamp;
 use crate::{
     invoices::{Dated, ExportLine, MoneyBackCell, Status},
     refusal::Message,

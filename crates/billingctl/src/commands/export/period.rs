@@ -7,9 +7,10 @@ use billing_explain::typed::{currencies, folded};
 use billing_types::{Currency, limits::REFERENCE_LENGTH};
 use jiff::{Timestamp, ToSpan, civil::Date, tz::TimeZone};
 
-use super::ledger::{Known, Period, attempts, began_at, pending, timestamp, unknown_attempt};
+use super::ledger::{Known, Period, attempts, began_at, pending, unknown_attempt};
 use super::lines::{has_failed, newest};
 use super::matching::{CUT_CHARS_MIN, Owner, Payment};
+use super::search::timestamp;
 use crate::{
     failure::Problem,
     invoices::{Export, ExportLine, Status},

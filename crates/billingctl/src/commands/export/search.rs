@@ -9,7 +9,6 @@ use billing_types::limits::PAGE_MAX;
 use futures::TryStreamExt;
 use jiff::Timestamp;
 
-use super::ledger::timestamp;
 use crate::failure::Problem;
 
 /// Returns each name with each invoice that has it as a payment's id or as a reference. Waits while
@@ -70,4 +69,8 @@ pub async fn audit_index_at(client: &Client, time: Timestamp) -> Result<u64, Pro
         }
     }
     Ok(later)
+}
+
+pub fn timestamp(at: &prost_types::Timestamp) -> Option<Timestamp> {
+    Timestamp::new(at.seconds, at.nanos).ok()
 }

@@ -9,11 +9,11 @@ use billing_client::v1::resolve_charge_request::{Charged, NotCharged, Word};
 use billing_client::v1::{self, EntryAnswer, InvoiceStatus, NextStepKind, PersonReason};
 use billing_client::{Client, Failure, PaymentNews};
 
-use super::books::{Books, Payment};
+use super::books::Books;
 use super::company::{Company, Finding, Phase};
 use super::debt::{Answerer, Debt, FEE};
 use super::events::Event;
-use super::questions::{answer_about_entry, answer_about_money_back};
+use super::questions::{answer_about_entry, answer_about_money_back, names};
 use super::setup::failure;
 use crate::machines::node::LEDGER;
 
@@ -86,13 +86,6 @@ pub fn is_of(known: &v1::InvoiceBalance, id: &str) -> bool {
     let invoice = known.invoice.as_ref();
     let stated = invoice.and_then(|invoice| invoice.invoice.as_ref());
     stated.is_some_and(|stated| stated.invoice_id == id)
-}
-
-/// Whether this entry of the ledger stands for the payment. It has one of the payment's ids, that id
-/// with the number of a repeat, or the attempt's key if no report has named an id.
-pub fn names(entry: &str, payment: &Payment) -> bool {
-    let id = entry.split_once('#').map_or(entry, |(id, _)| id);
-    id == payment.id || id == payment.second_id() || entry == payment.request.key
 }
 
 /// The operator's look at one listed invoice.

@@ -8,11 +8,12 @@ use anyhow::Result;
 use billing_client::v1::{self, CollectionCase, InvoiceStatus};
 use billing_core::AuditEvent;
 
-use super::answers::{is_of, list, names};
+use super::answers::{is_of, list};
 use super::books::{Books, Status};
 use super::company::{Company, FunctionCall};
 use super::debt::{Change, Debt, FEE};
 use super::events::Event;
+use super::questions::names;
 use super::setup::{SEND_WINDOW, Search};
 use crate::properties::broken;
 use crate::replay::SeenRecord;

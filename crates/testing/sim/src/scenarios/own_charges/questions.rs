@@ -2,8 +2,7 @@
 
 use billing_client::v1::{self, EntryAnswer, EntryDoubt, EntryKind, VoidReason};
 
-use super::answers::names;
-use super::books::Books;
+use super::books::{Books, Payment};
 
 /// Returns the answer about a second id, a return or a refund. None: the question has another cause,
 /// which a strike or a confirmation answers.
@@ -63,4 +62,11 @@ fn other_entry<'a>(id: &str, entries: &'a [v1::Entry], books: &Books) -> Option<
             && entry.void_reason() == VoidReason::Unspecified
             && names(&entry.entry_id, payment)
     })
+}
+
+/// Whether this entry of the ledger stands for the payment. It has one of the payment's ids, that id
+/// with the number of a repeat, or the attempt's key if no report has named an id.
+pub fn names(entry: &str, payment: &Payment) -> bool {
+    let id = entry.split_once('#').map_or(entry, |(id, _)| id);
+    id == payment.id || id == payment.second_id() || entry == payment.request.key
 }
