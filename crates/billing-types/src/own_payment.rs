@@ -100,6 +100,8 @@ pub struct EarlyNews {
 pub struct UnrecordedNews {
     pub payment: Reference,
     pub status: PaymentStatus,
+    /// The provider's date. The same news with a later date is no repeat.
+    pub at: Option<WallTime>,
     /// A person has dealt with it, so its repeat asks no more.
     pub is_checked: bool,
 }

@@ -5,10 +5,11 @@ use billing_core::limits::{EARLY_NEWS_MAX, RELEASE};
 use billing_core::{Config, InvoiceId};
 
 use crate::check::{Play, check};
+use crate::order_of_news::each_order;
 use crate::reversals::{DAY_MS, end, paid, tell};
 
 /// `is_stored`: the ledger archives all that it can.
-fn empty(is_stored: bool) -> Play {
+pub fn empty(is_stored: bool) -> Play {
     let mut play = Play::new(Config::default(), RELEASE, is_stored);
     play.bootstrap();
     play
@@ -154,5 +155,56 @@ fn a_final_failure_that_a_look_up_or_a_webhook_brings_holds_when_the_attempt_end
              2h  ben answers inv/1 none                   => needs a person: FAILED
         "
         ));
+    }
+}
+
+#[test]
+fn a_payment_of_an_invoice_that_is_cancelled_before_its_first_begin_is_listed() {
+    for (news, case) in [
+        ("succeeded of 80", "question"),
+        ("refunded F1 of 80", "finished"),
+    ] {
+        let news = format!("web tells inv P1 {news}");
+        each_order(&mut [&*news, "app changes inv cancel"], 0, &mut |order| {
+            let mut play = empty(true);
+            tell(&mut play, order);
+            assert_eq!(play.case("inv"), case, "{order:#?}");
+        });
+    }
+}
+
+#[test]
+fn repeats_of_a_running_debit_do_not_fill_the_early_news() {
+    let mut play = empty(true);
+    for hours in 1..=2 * EARLY_NEWS_MAX {
+        tell(
+            &mut play,
+            &[&format!("web tells inv P1 pending expected {hours}h")],
+        );
+    }
+    let id = InvoiceId::new("inv").unwrap();
+    assert!(play.ledger.archived_number(&id).is_some());
+}
+
+#[test]
+fn a_return_that_is_known_ends_the_attempt_that_is_found_to_have_made_its_payment() {
+    for (amount, expected) in [
+        (80, "FAILED, owed 80, disputed 80, due 80; money_returned"),
+        (
+            30,
+            "FAILED, owed 80, paid 50, disputed 30, due 30; money_returned",
+        ),
+    ] {
+        let returned = format!("web tells inv P1 returned R1 of {amount}");
+        for found in [&format!("{returned} ref 1"), "op resolves inv/1 charged P1"] {
+            let mut play = empty(true);
+            play.ask(0, "ana asks inv of 80 looks 1h");
+            play.ask(0, "ana finishes inv/1 unknown ended token 1");
+            tell(
+                &mut play,
+                &["web tells inv P1 succeeded of 80", &returned, found],
+            );
+            assert_eq!(end(&play), expected, "{found}");
+        }
     }
 }

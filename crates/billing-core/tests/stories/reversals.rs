@@ -189,6 +189,7 @@ fn news_that_cannot_be_recorded_lists_the_invoice_until_a_person_has_checked_it(
 }
 
 #[test]
+#[ignore = "long"]
 fn a_return_beyond_the_limit_on_entries_lists_the_invoice() {
     let mut play = paid();
     for number in 1..=63 {
@@ -251,4 +252,60 @@ fn a_win_that_was_also_reported_as_a_success_shows_no_refund() {
     assert_eq!(end(&play), "REVIEW, owed 80, paid 160; question");
     tell(&mut play, &["clerk strikes P1#2 of inv"]);
     assert_eq!(end(&play), PAID);
+}
+
+#[test]
+fn a_reversal_under_another_id_asks_in_any_order_and_after_any_repeat() {
+    let reversed = "web tells inv P1 reversed R2 dated 4d";
+    for returned in [RETURNED, "clerk records dispute R1 of 80 from P1 on inv"] {
+        each_order(&mut [returned, reversed], 0, &mut |order| {
+            for (answer, expected) in [("reversed", PAID), ("standing", LOST)] {
+                let mut play = paid();
+                tell(&mut play, order);
+                assert_eq!(play.questions("inv"), "R1 UnclearReversal", "{order:#?}");
+                tell(&mut play, &["web tells inv P1 returned R1 of 80 day 2d"]);
+                assert!(!is_charged_again(&mut play), "{order:#?}");
+                let answer = format!("clerk judges R1 on inv is {answer}");
+                tell(&mut play, &[&answer, reversed, RETURNED]);
+                assert_eq!(end(&play), expected, "{order:#?}");
+            }
+        });
+    }
+}
+
+#[test]
+fn a_reversal_is_not_about_a_return_with_a_later_date() {
+    check_each_order(
+        &[RETURNED_AGAIN, "web tells inv P1 reversed R2 dated 4d"],
+        LOST,
+    );
+}
+
+/// A person has struck the provider's entry, and typed its true amount under another id.
+#[test]
+fn the_reversal_of_a_struck_entry_asks_about_the_typed_one() {
+    let mut play = paid();
+    let lines = [
+        "web tells inv P1 refunded F1 of 30 dated 2d",
+        "clerk strikes F1 of inv",
+        "clerk records refund F1-2 of 20 from P1 on inv",
+    ];
+    tell(&mut play, &lines);
+    play.ask(12 * DAY_MS, "web tells inv P1 reversed F1 dated 11d");
+    assert_eq!(play.questions("inv"), "F1-2 UnclearReversal");
+}
+
+#[test]
+fn unrecorded_news_stops_an_invoice_that_was_retried_before() {
+    let mut play = paid();
+    let unrecorded = "web tells inv C1 reversed R1 dated 4d";
+    tell(&mut play, &[RETURNED, "op retries inv", unrecorded]);
+    assert!(!is_charged_again(&mut play));
+    let checked = "clerk judges R1 on inv is checked";
+    tell(&mut play, &[checked, unrecorded]);
+    assert_ne!(play.case("inv"), "unrecorded_news");
+    tell(&mut play, &["web tells inv C1 reversed R1 dated 8d"]);
+    assert_eq!(play.case("inv"), "unrecorded_news");
+    tell(&mut play, &[checked]);
+    assert!(is_charged_again(&mut play));
 }

@@ -1,5 +1,6 @@
 //! Two ids of one payment, as Stripe's `pi_` and `ch_`, and the cause of each question.
 
+use crate::early_news::empty;
 use crate::order_of_news::each_order;
 use crate::reversals::{DAY_MS, end, is_charged_again, paid, tell};
 
@@ -138,9 +139,86 @@ fn each_question_has_its_own_cause() {
 #[test]
 fn a_return_asks_about_an_equal_payment_that_came_without_a_reference() {
     for returned in ["P1", "C1"] {
-        let mut play = paid();
         let news = format!("web tells inv {returned} returned R1 of 80 dated 2d");
-        tell(&mut play, &["web tells inv C1 succeeded of 80", &news]);
-        assert!(end(&play).ends_with("question"), "{}", end(&play));
+        for success in ["C1 succeeded of 80", "C1 succeeded of 80 dated 0s"] {
+            let success = format!("web tells inv {success}");
+            each_order(&mut [&*success, &*news], 0, &mut |order| {
+                let mut play = paid();
+                tell(&mut play, order);
+                assert!(end(&play).ends_with("question"), "{order:#?}");
+            });
+        }
     }
+}
+
+#[test]
+fn a_return_asks_about_a_payment_that_no_attempt_has_made_or_that_is_reported_later() {
+    let returned = "web tells inv C1 returned R1 of 80 dated 2d";
+    let begin = "ana asks inv of 80";
+    for lines in [
+        ["web tells inv P1 succeeded of 80", begin, returned],
+        [begin, returned, "ana finishes inv/1 charged id P1 token 1"],
+    ] {
+        let mut play = empty(true);
+        for (second, line) in (0..).zip(lines) {
+            play.ask(10 * DAY_MS + 1_000 * second, line);
+        }
+        assert_eq!(play.questions("inv"), "P1 MayHaveOtherId", "{lines:#?}");
+        play.ask(11 * DAY_MS, JOIN);
+        assert_eq!(end(&play), LOST, "{lines:#?}");
+    }
+}
+
+#[test]
+fn a_new_payment_after_a_return_needs_no_person() {
+    let returned = "web tells inv P1 returned R1 of 80 dated 2d";
+    let paid_again = "PAID, owed 80, paid 80, disputed 80; finished";
+    let mut play = paid();
+    tell(
+        &mut play,
+        &[returned, "web tells inv P2 succeeded of 80 dated 3d"],
+    );
+    assert_eq!(end(&play), paid_again);
+
+    let mut play = empty(true);
+    tell(
+        &mut play,
+        &[
+            "web tells inv P1 succeeded of 80",
+            "ana asks inv of 80",
+            returned,
+        ],
+    );
+    assert!(is_charged_again(&mut play));
+    tell(&mut play, &["ben finishes inv/2 charged id P2 token 1"]);
+    assert_eq!(end(&play), paid_again);
+}
+
+#[test]
+fn an_answer_about_a_second_id_brings_the_questions_about_its_refunds() {
+    for answer in [JOIN, "clerk judges C1 on inv is standing"] {
+        let mut play = paid();
+        let lines = [
+            "clerk records refund mine of 30 from P1 on inv",
+            "web tells inv C1 refunded F1 of 30 ref 1",
+            answer,
+        ];
+        tell(&mut play, &lines);
+        assert!(
+            play.questions("inv").contains("mine MayRepeatNews"),
+            "{answer}"
+        );
+    }
+}
+
+#[test]
+fn an_unclear_reversal_is_asked_after_another_question_has_ended() {
+    let mut play = paid();
+    let reversed = "web tells inv C1 reversed R1";
+    tell(
+        &mut play,
+        &[SECOND, "clerk strikes C1 of inv", RETURNED, reversed, JOIN],
+    );
+    assert_eq!(play.questions("inv"), "R1 UnclearReversal");
+    assert!(!is_charged_again(&mut play));
 }

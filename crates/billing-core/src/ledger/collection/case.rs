@@ -239,7 +239,7 @@ impl Invoice {
             .then_some(PersonReason::UnrecordedNews)
             .or(self.money_matter())
             .or(self
-                .has_news_of_lost_attempt()
+                .asks_about_early_news()
                 .then_some(PersonReason::Question))
             .or(is_one_too_many.then_some(PersonReason::PendingPayment))
             .or(self

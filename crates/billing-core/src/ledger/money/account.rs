@@ -480,7 +480,7 @@ fn own_question(book: &Book, line: &Line, doubt: Doubt) -> Option<Question> {
         Doubt::SecondId => {
             return (void == Some(VoidReason::SecondId)).then_some(Question::SecondId);
         }
-        // A strike answers it too, unless the news has come after that strike.
+        // To strike the entry ends this question, but not one that later news raises.
         Doubt::UnclearReversal => line.void.is_none_or(|void| {
             void.reason == VoidReason::Reversed
                 || line
@@ -534,7 +534,7 @@ fn doubt_that_matters(
         | Doubt::FormerPayer
         | Doubt::OtherReportedSum
         | Doubt::MayHaveOtherId => (!is_listed).then_some(Question::Contradicted),
-        // `own_question` has these.
+        // These need their own answer, so `own_question` decides whether they matter.
         Doubt::SecondId
         | Doubt::UnclearReversal
         | Doubt::OfStruckPayment

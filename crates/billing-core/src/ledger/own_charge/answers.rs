@@ -57,6 +57,12 @@ impl Ledger {
                         ledger.audit_entry(invoice, &line.posting);
                         ledger.note_unchecked_payment(invoice);
                     }
+                    for back in account.book.lines.iter() {
+                        if back.kind().payment() == Some(id) {
+                            ledger.doubt_money_back(invoice, back.id());
+                        }
+                    }
+                    ledger.doubt_unclear_reversal(invoice, id);
                 });
                 Ok(())
             }
@@ -110,8 +116,10 @@ impl Ledger {
             .unrecorded_news
             .as_deref()
             .unwrap_or_default();
-        let is_same =
-            |known: &UnrecordedNews| known.payment == news.payment && known.status == news.status;
+        let is_same = |known: &UnrecordedNews| {
+            let is_new_date = known.is_checked && news.at > known.at;
+            known.payment == news.payment && known.status == news.status && !is_new_date
+        };
         if all.iter().any(is_same) {
             return;
         }

@@ -4,12 +4,12 @@
 //! these invoices are never asked for, so their record is hidden and moves to the archive. It draws
 //! no conclusion until then, because it knows neither the total nor the currency.
 
-use crate::command::ReportPayment;
+use crate::command::{PaymentStatus, ReportPayment};
 use crate::debt::{Awaited, Owner};
 use crate::ids::AttemptNumber;
 use crate::ledger::Ledger;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
-use crate::ledger::record::state::Invoice;
+use crate::ledger::record::state::{Invoice, Phase};
 use crate::limits::EARLY_NEWS_MAX;
 use crate::own_payment::EarlyNews;
 use crate::rejection::{Bound, Rejection};
@@ -26,7 +26,11 @@ impl Ledger {
         day: Option<TimeRange>,
         lost_attempt: Option<AttemptNumber>,
     ) -> Result<(), Rejection> {
-        let news = news.clone();
+        let mut news = news.clone();
+        // The wait counts from now, so it differs in each repeat, and is wrong at the first Begin.
+        if let PaymentStatus::Pending { expected_in_ms } = &mut news.status {
+            *expected_in_ms = None;
+        }
         let early = EarlyNews { news, day };
         let kept = invoice.extension.early_news.as_deref().unwrap_or_default();
         if kept.contains(&early) {
@@ -67,8 +71,15 @@ impl Ledger {
 }
 
 impl Invoice {
-    /// Whether early news has named an attempt that this ledger does not have.
-    pub(crate) fn has_news_of_lost_attempt(&self) -> bool {
-        self.extension.early_news.is_some() && self.slot.number_last() > 0
+    /// Whether the kept news must not wait for a Begin. Either it has named an attempt that a restore
+    /// has lost, or it shows a payment of a cancelled invoice, for which no Begin will come.
+    pub(crate) fn asks_about_early_news(&self) -> bool {
+        let Some(kept) = &self.extension.early_news else {
+            return false;
+        };
+        let is_success =
+            |early: &EarlyNews| matches!(early.news.status, PaymentStatus::Succeeded { .. });
+        self.slot.number_last() > 0
+            || (self.phase == Phase::Cancelled && kept.iter().any(is_success))
     }
 }

@@ -5,7 +5,7 @@ use super::tracked::{Order, Report, succeeded};
 use crate::audit::AuditEvent;
 use crate::command::{MoneyBack, RecordEntry};
 use crate::entry::EntryKind;
-use crate::ids::{AmountMinor, Reference};
+use crate::ids::{AmountMinor, AttemptNumber, Reference};
 use crate::journal::{Doubt, FactKind, Origin};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
@@ -42,6 +42,8 @@ impl Ledger {
         // The success has come without a reference, so only this report names the payment's attempt.
         if invoice.is_unresolved(report.attempt) && invoice.has_plain_success(report.payment) {
             self.record_implied_success(invoice, Report { at: None, ..report })?;
+        } else if let Some(number) = report.attempt {
+            self.claim_returned_payment(invoice, number, report.payment);
         }
         match known {
             Some(line) => self.verify(invoice, &account, line, Some(back.amount)),
@@ -58,6 +60,32 @@ impl Ledger {
         }
     }
 
+    /// Ends the unresolved attempt `number` with a payment that was returned while the attempt was
+    /// open, by news without a reference. Returns whether it has done so.
+    pub(super) fn claim_returned_payment(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        number: AttemptNumber,
+        id: &Reference,
+    ) -> bool {
+        if !self.has(Addition::LaterNews) || !invoice.is_unresolved(Some(number)) {
+            return false;
+        }
+        let account = invoice.account();
+        let entry = invoice.entry_of(id);
+        let mut returns = account.book.returns_of(&entry);
+        let is_claimed = invoice.awaits_retry()
+            && returns.any(Line::is_dispute)
+            && !invoice.is_pending(id)
+            && invoice
+                .attempt_of(id)
+                .is_none_or(|made_by| made_by == number);
+        if is_claimed {
+            self.settle_by_entry(invoice, number, &entry);
+        }
+        is_claimed
+    }
+
     /// Records the entry of a new return or refund. It proves that its payment has succeeded, so it
     /// may come first.
     fn add_money_back(
@@ -68,7 +96,7 @@ impl Ledger {
         kind: BackKind,
     ) -> Result<(), Rejection> {
         let id = report.payment;
-        // The date of a payment that has lost money already is that of its other return.
+        // After an earlier return, the payment's date is that return's, and says nothing about this one.
         let is_overtaken = invoice.order_of(&report) == Order::Earlier
             && (invoice.is_pending(id) || invoice.loss_of(id).is_none());
         let is_reversed = invoice.direction_of(&back.id) == Some(Direction::Reversed);
@@ -108,6 +136,9 @@ impl Ledger {
         self.record_return(invoice, &record, false)?;
         // The provider may have two ids for one payment, whose money is then gone.
         let other = match line {
+            None if self.has(Addition::LaterNews) => invoice
+                .own_payment_beside(&entry)
+                .or_else(|| payment_beside(&account)),
             None => invoice.own_payment_beside(&entry),
             Some(line) if is_return && line.counts && self.has(Addition::LaterNews) => {
                 invoice.payment_that_may_be(&account, line)
@@ -139,6 +170,7 @@ impl Ledger {
     /// - Money that has gone back under a struck id would otherwise be dropped. That id may be a
     ///   second one of a payment that counts.
     /// - A typed return or refund and the provider's news of the same amount may be one.
+    /// - A reversal whose id has no entry may be about this one.
     pub(crate) fn doubt_money_back(&mut self, invoice: &mut InvoiceHandle, id: &Reference) {
         if !self.has(Addition::LaterNews) || !invoice.has_own_charges() {
             return;
@@ -161,15 +193,31 @@ impl Ledger {
             let entry = line.id().clone();
             self.append_from(Origin::Ledger, invoice, FactKind::Doubted { entry, doubt });
         }
+        if let Some(line) = book
+            .line(id)
+            .filter(|line| line.void.is_none() && BackKind::of_line(line).is_some())
+        {
+            for reversed in invoice.reversals_without_entry(book) {
+                invoice.suspect_reversal(line.id(), reversed);
+            }
+            self.doubt_unclear_reversal(invoice, id);
+        }
     }
 
     /// Makes an open invoice FAILED if a bank has returned money since its last retry. The balance
     /// does that only for an invoice that was closed at the time of the return.
     pub(crate) fn stop_after_return(&mut self, invoice: &mut InvoiceHandle) {
-        if invoice.extension.awaits_retry.is_some() && invoice.phase == Phase::Ready {
+        if invoice.awaits_retry() && invoice.phase == Phase::Ready {
             self.close_invoice(invoice, Phase::Failed, AuditEvent::Failed);
         }
     }
+}
+
+/// Returns a payment that has no attempt either, such as one from the checkout.
+fn payment_beside(account: &Account) -> Option<Reference> {
+    let mut payments = account.received();
+    let payment = payments.find(|line| *line.kind() == EntryKind::Payment)?;
+    Some(payment.id().clone())
 }
 
 /// Returns the entries of this kind and amount that count.
@@ -200,6 +248,11 @@ impl InvoiceHandle {
 }
 
 impl Invoice {
+    /// Whether a bank has returned money since the last retry. No attempt has begun since then.
+    pub(super) fn awaits_retry(&self) -> bool {
+        self.extension.awaits_retry.is_some()
+    }
+
     /// Whether the payment is recorded, is not pending again, and has lost no money to a bank.
     fn has_plain_success(&self, id: &Reference) -> bool {
         self.has_charge(&self.entry_of(id)) && !self.is_pending(id) && self.loss_of(id).is_none()
@@ -252,32 +305,5 @@ impl Invoice {
         // Of equal entries, this returns the last.
         let best = self.entries_of(id).max_by_key(taken);
         best.unwrap_or_else(|| id.clone())
-    }
-
-    /// Returns another payment that still has money, and may be this one under a second id: the
-    /// amounts are equal, and one of the two was reported without its attempt.
-    fn payment_that_may_be(&self, account: &Account, line: &Line) -> Option<Reference> {
-        let id = self.provider_id_of(line.id());
-        let mut payments = account.book.lines.iter().filter(|other| {
-            other.counts && *other.kind() == EntryKind::Payment && !other.is_all_lost()
-        });
-        let other = payments.find(|other| {
-            let other_id = self.provider_id_of(other.id());
-            other_id != id
-                && other.amount == line.amount
-                && (self.attempt_of(id).is_none() || self.attempt_of(other_id).is_none())
-        })?;
-        Some(other.id().clone())
-    }
-
-    /// Returns a payment that an own attempt has made, other than this entry.
-    fn own_payment_beside(&self, entry: &Reference) -> Option<Reference> {
-        self.slot
-            .attempts()
-            .iter()
-            .filter(|attempt| attempt.own().is_some())
-            .filter_map(|attempt| self.payment_of_attempt(attempt.number))
-            .find(|payment| *payment != entry)
-            .cloned()
     }
 }

@@ -71,6 +71,7 @@ impl Ledger {
         let unrecorded = UnrecordedNews {
             payment: news.payment.clone(),
             status: news.status.clone(),
+            at: news.at,
             is_checked: false,
         };
         if unrecorded.id().is_none() || !self.has(Addition::LaterNews) {
@@ -177,7 +178,7 @@ impl Ledger {
                 let words = format!("a person saw payment {payment} still running: \"{evidence}\"");
                 return self.audit_decision(&invoice.id, &words);
             }
-            // Their entries have the person's name.
+            // The journal's entry for a return or a refund shows who has reported it.
             PaymentStatus::Returned(_)
             | PaymentStatus::Refunded(_)
             | PaymentStatus::Reversed(_) => return,

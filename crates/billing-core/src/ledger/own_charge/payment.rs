@@ -102,9 +102,10 @@ impl Ledger {
         let is_of_other = invoice.has_former_payer(Some(number));
         let doubt = doubt.or(is_of_other.then_some(self.stored_doubt(Doubt::FormerPayer)));
         let before = invoice.attempt(number).map(|attempt| attempt.state);
+        let is_new = invoice.payment_of_attempt(number).is_none();
         let may_repeat_news = self.has(Addition::OwnPayments)
             && payment.id.is_none()
-            && invoice.payment_of_attempt(number).is_none()
+            && is_new
             && (invoice.has_unclaimed_payment()
                 || (self.has(Addition::UnnamedPayments) && invoice.has_lost_payment_of(number)));
         self.record_doubted_money_in(invoice, self.posting(&record), Some(keyed), doubt)?;
@@ -135,6 +136,9 @@ impl Ledger {
         {
             // An operator may have struck this id, so that the report has recorded nothing.
             self.contradict_person(invoice, number);
+        }
+        if is_new {
+            self.doubt_twin_of_returned(invoice, &charged.reference, at);
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use crate::entry::{EntryKind, VoidReason};
 use crate::ids::{AmountMinor, Reference, WallTime};
 use crate::journal::{Doubt, EntryDate, FactKind, Origin, Posting};
 use crate::ledger::Ledger;
-use crate::ledger::money::book::Line;
+use crate::ledger::money::book::{Book, Line};
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
 use crate::ledger::record::state::Invoice;
@@ -85,31 +85,50 @@ impl Ledger {
             return Ok(());
         }
         if known.is_some() {
-            return self.follow_return_dates(invoice, id, None, report.at);
-        }
-        let words = format!("the provider has reversed {id}, which is not recorded yet");
-        self.audit_decision(&invoice.id, &words);
-        if account
-            .book
-            .line(&invoice.entry_of(report.payment))
-            .is_none()
-        {
-            self.record_implied_success(invoice, report)?;
+            self.follow_return_dates(invoice, id, None, report.at)?;
+        } else {
+            let words = format!("the provider has reversed {id}, which is not recorded yet");
+            self.audit_decision(&invoice.id, &words);
+            let entry = invoice.entry_of(report.payment);
+            if account.book.line(&entry).is_none() {
+                self.record_implied_success(invoice, report)?;
+            }
         }
         // The ledger may have the reversed money under another id, as when a person has typed it.
-        let mut standing = account.book.lines.iter().filter(|line| line.counts);
-        let other = standing.rfind(|line| {
+        let is_struck = |line: &Line| {
+            line.void
+                .is_some_and(|void| void.reason == VoidReason::Struck)
+        };
+        let may_be_it = |line: &&Line| {
             let is_typed = line.is_typed(&account) && BackKind::of_line(line).is_some();
-            is_typed || invoice.kind_of_money_back(line, report.payment).is_some()
-        });
-        if let Some(other) = other {
-            self.ask_about_reversal(invoice, other);
+            match known {
+                Some(known) => is_typed && is_struck(known),
+                None => is_typed || invoice.kind_of_money_back(line, report.payment).is_some(),
+            }
+        };
+        let standing = account.book.lines.iter().filter(|line| line.void.is_none());
+        let others: Vec<&Line> = standing.filter(may_be_it).collect();
+        for other in others {
+            invoice.suspect_reversal(other.id(), report.time_range());
+            self.follow_return_dates(invoice, other.id(), None, None)?;
         }
         Ok(())
     }
 
+    /// Asks about a return or a refund that counts, although its dates cannot tell whether it is
+    /// reversed. An entry has one question at a time, so call this after another one has ended. The
+    /// caller must be inside of [`Ledger::change_money`].
+    pub(super) fn doubt_unclear_reversal(&mut self, invoice: &mut InvoiceHandle, id: &Reference) {
+        if invoice.direction_of(id).is_none() && invoice.account().question_about(id).is_none() {
+            let entry = id.clone();
+            let doubt = Doubt::UnclearReversal;
+            self.append_from(Origin::Ledger, invoice, FactKind::Doubted { entry, doubt });
+        }
+    }
+
     /// Notes when the money of a return or a refund has moved, and returns whether that tells
-    /// something new. A person has just seen it at the provider, so that word is the newest.
+    /// something new. A person has just looked at the provider, so a person's report is newer than
+    /// all dates.
     pub(super) fn note_date_of_return(
         &self,
         invoice: &mut InvoiceHandle,
@@ -148,14 +167,7 @@ impl Ledger {
             .unwrap_or_default();
         let others = all.iter().filter(|known| known.id != *id).count();
         Bound::ChargesPerInvoice.check(others, ENTRIES_MAX)?;
-        let all = invoice
-            .change()
-            .extension
-            .return_dates
-            .get_or_insert_default();
-        all.retain(|known| known.id != *id);
-        all.reserve_exact(1);
-        all.push(dates);
+        invoice.store_return_dates(dates);
         Ok(true)
     }
 
@@ -267,7 +279,36 @@ impl Ledger {
     }
 }
 
+impl InvoiceHandle {
+    /// Notes that a reversal at this time may be about the entry `id`, although it names another id.
+    /// That decides nothing: the entry is unclear, unless it has taken its money after the reversal.
+    pub(super) fn suspect_reversal(&mut self, id: &Reference, reversal: TimeRange) {
+        let until_then = TimeRange {
+            last: reversal.last,
+            ..TimeRange::UNKNOWN
+        };
+        let mut dates = self.return_dates(id);
+        dates.reversed = Some(until_then.newer(dates.reversed));
+        self.store_return_dates(dates);
+    }
+
+    fn store_return_dates(&mut self, dates: ReturnDates) {
+        let all = self.change().extension.return_dates.get_or_insert_default();
+        all.retain(|known| known.id != dates.id);
+        all.reserve_exact(1);
+        all.push(dates);
+    }
+}
+
 impl Invoice {
+    /// Returns the time of each reversal whose return or refund is not recorded.
+    pub(super) fn reversals_without_entry(&self, book: &Book) -> Vec<TimeRange> {
+        let all = self.extension.return_dates.iter().flatten();
+        all.filter(|dates| book.line(&dates.id).is_none())
+            .filter_map(|dates| dates.reversed)
+            .collect()
+    }
+
     /// Returns which way the money of this return or refund has last moved. None: the dates are
     /// missing, are equal, or lie in one day for which the provider shows no time.
     pub(super) fn direction_of(&self, id: &Reference) -> Option<Direction> {

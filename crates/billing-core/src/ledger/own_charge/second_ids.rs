@@ -4,10 +4,11 @@
 //! The ledger never joins two ids by itself, because a library may have sent the request twice.
 
 use crate::entry::{EntryKind, VoidReason};
-use crate::ids::{AttemptNumber, Evidence, Reference};
+use crate::ids::{AttemptNumber, Evidence, Reference, WallTime};
 use crate::journal::{Doubt, FactKind, Posting};
 use crate::ledger::Ledger;
 use crate::ledger::legacy::Addition;
+use crate::ledger::money::account::Account;
 use crate::ledger::money::book::{Line, standing_facts};
 use crate::ledger::money::status::MoneyChangeCause;
 use crate::ledger::record::invoice_handle::InvoiceHandle;
@@ -53,6 +54,43 @@ impl Ledger {
             },
         );
         invoice.status_reply()
+    }
+
+    /// Asks about a new payment that may be a returned one under a second id. It would otherwise pay
+    /// the invoice with money that is gone. It is surely another payment if an attempt has made it
+    /// after a retry, or if its date `at` is after the return.
+    pub(super) fn doubt_twin_of_returned(
+        &mut self,
+        invoice: &mut InvoiceHandle,
+        id: &Reference,
+        at: Option<WallTime>,
+    ) {
+        if !self.has(Addition::LaterNews) || !invoice.has_journal() {
+            return;
+        }
+        if invoice.attempt_of(id).is_some() && !invoice.awaits_retry() {
+            return;
+        }
+        let account = invoice.account();
+        let book = &account.book;
+        let Some(new) = book
+            .line(&invoice.entry_of(id))
+            .filter(|line| line.is_received())
+        else {
+            return;
+        };
+        let may_be_of_new = |returned: &Line| {
+            let payment = returned.kind().payment().and_then(|id| book.line(id));
+            at <= returned.at()
+                && payment.is_some_and(|payment| invoice.may_be_one_payment(new, payment))
+        };
+        if book
+            .counted()
+            .filter(|line| line.is_dispute())
+            .any(may_be_of_new)
+        {
+            self.question_payment(invoice, new.id().clone(), Doubt::MayHaveOtherId);
+        }
     }
 
     /// Makes one payment of two entries, with the returns and refunds of both. Later news under
@@ -117,6 +155,11 @@ impl Ledger {
                 let entry = kept.id().clone();
                 ledger.append_fact(invoice, FactKind::Confirmed { entry });
             }
+            for back in account.book.lines.iter() {
+                if back.kind().payment() == Some(second.id()) {
+                    ledger.doubt_money_back(invoice, back.id());
+                }
+            }
         });
         Ok(())
     }
@@ -156,12 +199,42 @@ impl Invoice {
     }
 
     pub(super) fn is_second_id_in_question(&self, id: &Reference) -> bool {
-        // A payment that does not count is among the struck ones, and most invoices have none.
+        // `struck` is cheap, and is true of every payment that does not count.
         self.struck(id)
             && self
                 .account()
                 .book
                 .void_of(id)
                 .is_some_and(|void| void.reason == VoidReason::SecondId)
+    }
+
+    /// Returns another payment that still has money, and may be this one under a second id.
+    pub(super) fn payment_that_may_be(&self, account: &Account, line: &Line) -> Option<Reference> {
+        let mut payments = account.received();
+        let other = payments.find(|other| self.may_be_one_payment(line, other))?;
+        Some(other.id().clone())
+    }
+
+    /// Returns a payment that an own attempt has made, other than this entry.
+    pub(super) fn own_payment_beside(&self, entry: &Reference) -> Option<Reference> {
+        self.slot
+            .attempts()
+            .iter()
+            .filter(|attempt| attempt.own().is_some())
+            .filter_map(|attempt| self.payment_of_attempt(attempt.number))
+            .find(|payment| *payment != entry)
+            .cloned()
+    }
+
+    /// Whether two entries may be one payment under two ids: the amounts are equal, and one of the
+    /// two was reported without its attempt.
+    fn may_be_one_payment(&self, one: &Line, other: &Line) -> bool {
+        let ids = [one, other].map(|line| self.provider_id_of(line.id()));
+        [one, other]
+            .iter()
+            .all(|line| *line.kind() == EntryKind::Payment)
+            && ids[0] != ids[1]
+            && one.amount == other.amount
+            && ids.iter().any(|id| self.attempt_of(id).is_none())
     }
 }

@@ -74,8 +74,10 @@ impl Ledger {
         }
         // A further request would charge a debt that the application has changed since.
         let has_changed = invoice.next_debt().is_some();
+        // News that is not recorded may be a won dispute.
+        let is_stopped = has_changed || !invoice.unrecorded_news().is_empty();
         let is_open =
-            invoice.phase == Phase::Ready && !invoice.has_pending_payment() && !has_changed;
+            invoice.phase == Phase::Ready && !invoice.has_pending_payment() && !is_stopped;
         if let Some(attempt) = attempt
             && let Some(own) = attempt.own()
             && !(can_continue && is_open && self.may_continue(attempt))
@@ -89,7 +91,7 @@ impl Ledger {
         match invoice.phase {
             Phase::Paid => Some(invoice.paid_state()),
             Phase::Cancelled => Some(OwnChargeState::Cancelled),
-            Phase::Ready if !has_changed && !invoice.asks_about_look_up() => self.own_wait(invoice),
+            Phase::Ready if !is_stopped && !invoice.asks_about_look_up() => self.own_wait(invoice),
             Phase::Ready | Phase::Failed | Phase::Review(_) => Some(OwnChargeState::NeedsPerson {
                 status: invoice.status(),
             }),

@@ -7,7 +7,7 @@ use crate::audit::AuditEvent;
 use crate::command::{Charged, OwnPayment, RecordEntry};
 use crate::currency::Currency;
 use crate::entry::EntryKind;
-use crate::ids::{AmountMinor, AttemptNumber, FencingToken, Reference};
+use crate::ids::{AmountMinor, AttemptNumber, Evidence, FencingToken, Reference};
 use crate::journal::Doubt;
 use crate::ledger::Ledger;
 use crate::ledger::attempt::payments::ReportedAttempt;
@@ -78,6 +78,9 @@ impl Ledger {
             {
                 self.question_payment(invoice, unnamed, Doubt::MayHaveOtherId);
             }
+            if !report.is_implied {
+                self.doubt_twin_of_returned(invoice, id, report.at);
+            }
         }
         invoice.change().end_pending(id, report.at);
         Ok(())
@@ -130,9 +133,15 @@ impl Ledger {
         number: AttemptNumber,
         entry: &Reference,
     ) {
+        let returned = Evidence::new("the bank has returned the payment")
+            .ok()
+            .filter(|_| self.has(Addition::LaterNews) && invoice.is_returned(entry));
         self.change_money(invoice, MoneyChangeCause::Other, |ledger, invoice| {
             let changed = invoice.change();
             changed.slot.settle(number, entry);
+            if let Some(evidence) = &returned {
+                changed.slot.strike(number, entry, evidence);
+            }
             changed.end_waits(ledger.scalars.now);
             let reference = entry.clone();
             let what = AuditEvent::Charged { reference };
@@ -231,7 +240,10 @@ impl Ledger {
         }
         let id = invoice.provider_id_of(entry).clone();
         let is_own = invoice.attempt(number).and_then(Attempt::own).is_some();
-        if is_own && self.claim_doubted_payment(invoice, number, entry) {
+        if is_own
+            && (self.claim_doubted_payment(invoice, number, entry)
+                || self.claim_returned_payment(invoice, number, &id))
+        {
             return Ok(true);
         }
         let is_open = is_own && invoice.is_unresolved(Some(number));

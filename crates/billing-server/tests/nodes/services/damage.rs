@@ -440,7 +440,8 @@ async fn expect_kept_news(cluster: &Cluster, early: &str, shown: &[&str]) -> Res
     let counts = cluster.status(1).await?.invoices;
     let count: u64 = counts.iter().map(|of_status| of_status.count).sum();
     assert_eq!(count, shown.len() as u64);
-    let state = refusal(cluster.begin_own(1, begin(early, "ana", 9)).await?)?;
+    let request = begin(early, "ana", 1 + shown.len() as u8);
+    let state = refusal(cluster.begin_own(1, request).await?)?;
     assert_eq!(state.reason(), v1::ChargeReason::Pending);
     assert_eq!(state.payment_id, format!("dd_{early}"));
     Ok(())
