@@ -170,6 +170,27 @@ async fn a_typed_refund_is_verified_or_asked_about_and_hides_no_second_one() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_return_without_an_id_hides_no_return_of_the_next_presentation() -> Result<()> {
+    let (_folder, mut shop) = open_shop().await?;
+    shop.charge("a", Fate::Charged).await?;
+    let with_id = "pay-a-1,returned,TODAY,80.00,EUR,,,ret_2";
+    shop.load(&["pay-a-1,returned,TODAY,80.00,EUR,,,"], 0, &[])
+        .await?;
+    shop.load(&[with_id], 0, &["no news"]).await?;
+    for status in ["pending", "charged"] {
+        let seen = format!("charge resolve a --{status} pay-a-1 --evidence dashboard");
+        shop.ctl(&seen, 0, &[]).await?;
+        shop.load(&[with_id], 1, &["may be the same money"]).await?;
+    }
+    assert_eq!(shop.status("a").await?, InvoiceStatus::Paid);
+    let typed = "invoice returned a --reference ret_2 --amount 80.00";
+    shop.ctl(typed, 0, &[]).await?;
+    shop.load(&[with_id], 0, &[]).await?;
+    assert_eq!(shop.sums("a").await?.paid_minor, 0);
+    shop.cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_dates_decide_whether_a_return_is_reversed() -> Result<()> {
     let (_folder, mut shop) = open_shop().await?;
     let ids = ["won", "first", "day", "undated"];

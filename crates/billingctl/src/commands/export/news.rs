@@ -721,8 +721,11 @@ impl<'a> Planner<'a> {
         let is_only_one = ids
             .map(|of| &of.return_id)
             .all(|id| id.is_empty() || *id == line.return_id);
+        // A payment that was presented again may have been returned again.
+        let is_of_newest_try =
+            self.pending.is_none() && self.entry.is_some_and(|of| self.takes_from(unsure, of));
         Some(
-            if is_only_one && unsure.amount == amount && !unsure.is_typed {
+            if is_only_one && is_of_newest_try && unsure.amount == amount && !unsure.is_typed {
                 Step::Skip(format!("{RECORDED}, as {}", unsure.id))
             } else {
                 self.may_count_twice(unsure.id.as_str())
