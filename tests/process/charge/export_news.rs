@@ -148,6 +148,28 @@ async fn a_payment_without_an_id_gets_the_first_id_that_fits() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_running_payment_beside_the_one_without_an_id_is_a_question() -> Result<()> {
+    let (_folder, mut shop) = open_shop().await?;
+    let ids = ["late", "named", "referenced"];
+    shop.charge_all(&ids.map(|id| (id, Fate::ChargedWithoutId)))
+        .await?;
+    let reference = shop.reference("referenced");
+    let lines = [
+        "p0,pending,TODAY,80.00,EUR,,late,",
+        "p1,paid,TODAY,80.00,EUR,,named,",
+        "p2,pending,TODAY,80.00,EUR,,named,",
+        &format!("p3,pending,TODAY,80.00,EUR,{reference},,"),
+        &format!("p4,paid,TODAY,80.00,EUR,{reference},,"),
+    ];
+    shop.load_twice(&lines, &["a person is asked"]).await?;
+    assert_eq!(shop.listed().await?, ["named", "referenced"]);
+    for id in ids {
+        assert_eq!(shop.sums(id).await?.paid_minor, 8_000, "{id}");
+    }
+    shop.cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_typed_refund_is_verified_or_asked_about_and_hides_no_second_one() -> Result<()> {
     let (_folder, mut shop) = open_shop().await?;
     for (id, typed) in [("a", "re_1"), ("b", "mail")] {

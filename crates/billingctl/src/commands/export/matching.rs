@@ -52,6 +52,8 @@ pub struct Target<'a> {
     pub has_live_attempt: bool,
     /// An earlier payment of the file has succeeded with the same attempt.
     pub follows_other: bool,
+    /// The file has several payments of its attempt that have not failed.
+    pub shares_attempt: bool,
 }
 
 /// The attempt that fits a payment which names none.
@@ -106,6 +108,7 @@ pub fn match_payments<'a>(
 
 fn mark_live_attempts(payments: &mut [Payment<'_>]) {
     let mut live = HashSet::new();
+    let mut shared = HashSet::new();
     let mut succeeded = HashSet::new();
     let mut named_invoices = HashSet::new();
     for payment in payments.iter_mut() {
@@ -113,7 +116,9 @@ fn mark_live_attempts(payments: &mut [Payment<'_>]) {
             && let Some(key) = &target.key
             && !has_failed(&payment.lines)
         {
-            live.insert(key.clone());
+            if !live.insert(key.clone()) {
+                shared.insert(key.clone());
+            }
             target.follows_other = !is_pending(&payment.lines) && !succeeded.insert(key.clone());
             if target.inferred == Some(Inferred::WithoutId) {
                 named_invoices.insert(target.state.invoice_id());
@@ -122,6 +127,7 @@ fn mark_live_attempts(payments: &mut [Payment<'_>]) {
     }
     for payment in payments {
         if let Owner::Own(target) = &mut payment.owner {
+            target.shares_attempt = target.key.as_ref().is_some_and(|key| shared.contains(key));
             target.has_live_attempt = match &target.key {
                 Some(key) => live.contains(key),
                 None => named_invoices.contains(target.state.invoice_id()),
@@ -224,6 +230,7 @@ impl<'a> Matcher<'a> {
             has_attempt_name,
             has_live_attempt: false,
             follows_other: false,
+            shares_attempt: false,
         }))
     }
 

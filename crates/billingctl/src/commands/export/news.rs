@@ -510,6 +510,12 @@ impl<'a> Planner<'a> {
         {
             return Step::Skip(RECORDED.to_owned());
         }
+        // With the key, the ledger would take this for late news of the payment without an id.
+        if self.is_unnamed && self.target.shares_attempt {
+            let news = PaymentNews::pending(self.invoice(), self.id, None);
+            let note = "only one payment was reported without an id, so a person is asked";
+            return Step::Send(news, note.to_owned());
+        }
         if !has_lost && self.held().is_some() && !is_open {
             return Step::Skip("the ledger has its success".to_owned());
         }
