@@ -373,6 +373,34 @@ async fn after_a_restore_a_failed_line_uses_up_its_reference() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_payment_of_a_submitted_invoice_counts_before_its_first_charge() -> Result<()> {
+    let (_folder, mut shop) = open_shop().await?;
+    let invoices = "invoice_id,customer_id,amount_minor,currency\n\
+                    paid,cus-paid,8000,EUR\nback,cus-back,8000,EUR\nopen,cus-open,8000,EUR\n";
+    write_in(shop.cluster.folder(), "invoices.csv", invoices)?;
+    shop.ctl("invoice submit invoices.csv", 0, &[]).await?;
+    let lines = [
+        "p1,paid,TODAY,80.00,EUR,,paid,",
+        "p2,paid,TODAY,80.00,EUR,,back,",
+        "p2,returned,TODAY,80.00,EUR,,back,dp_2",
+        "p3,failed,TODAY,80.00,EUR,,open,",
+    ];
+    shop.load(&lines, 0, &["recorded"]).await?;
+    let audit = shop.audit().await?;
+    shop.load(&lines, 0, &[]).await?;
+    assert_eq!(shop.audit().await?, audit);
+    for (id, reason, taken) in [
+        ("paid", ChargeReason::Paid, 0),
+        ("back", ChargeReason::NeedsPerson, 0),
+        ("open", ChargeReason::Paid, 1),
+    ] {
+        assert_eq!(shop.charge(id, Fate::Charged).await?, reason, "{id}");
+        assert_eq!(shop.taken(id), taken, "{id}");
+    }
+    shop.cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_manual_s_script_converts_a_balance_report() -> Result<()> {
     if !billing_testkit::require_command("python3", &["--version"]) {
         return Ok(());

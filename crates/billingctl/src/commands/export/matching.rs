@@ -181,7 +181,10 @@ impl<'a> Matcher<'a> {
                 self.refuse_unread_attempt(lines, &names)?;
             }
         }
-        let Some(state) = own.or_else(|| self.unstated(lines, &invoices, &names)) else {
+        let state = own
+            .or_else(|| self.unstated(lines, &invoices, &names))
+            .or_else(|| self.uncharged(lines, &invoices, &names));
+        let Some(state) = state else {
             return self.not_own(lines, &names);
         };
         let invoice = state.invoice_id();
@@ -249,6 +252,23 @@ impl<'a> Matcher<'a> {
         let are_unstated = invoices.iter().all(|id| known.unstated.contains_key(id));
         let state = known.unstated.get(invoices.first()?);
         state.filter(|_| is_named && are_unstated && names.foreign.is_none())
+    }
+
+    /// Returns the submitted invoice that the lines pay before anybody has charged it. Its first
+    /// `charge_once` would otherwise take the money again.
+    fn uncharged(
+        &self,
+        lines: &[&ExportLine],
+        invoices: &BTreeSet<String>,
+        names: &Names<'_>,
+    ) -> Option<&'a InvoiceFacts> {
+        let may_lack_attempt = self.known.is_restored || !names.keys.is_empty();
+        if may_lack_attempt || is_pending(lines) || has_failed(lines) {
+            return None;
+        }
+        let state = self.known.invoices.get(invoices.first()?)?;
+        let is_for_workers = state.source.is_some() || state.order.is_some();
+        (state.bill.is_some() && state.attempts == 0 && !is_for_workers).then_some(state)
     }
 
     /// Refuses lines that match no own invoice, although a cell has one of our references or keys.
