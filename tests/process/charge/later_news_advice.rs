@@ -315,6 +315,25 @@ async fn news_that_is_not_recorded_is_typed_in_and_checked() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_typed_return_ends_with_the_win_of_its_twin() -> Result<()> {
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    let now = SystemTime::now();
+    for (id, cue) in [("same", "is the same money as"), ("won", IS_REVERSED)] {
+        let payment = format!("pi_{id}");
+        pay(&cluster, id).await?;
+        let typed = format!("invoice returned {id} --reference mail --amount 80.00");
+        billingctl(&cluster, &typed, 0, &["FAILED"]).await?;
+        let returned = PaymentNews::returned(id, &payment, "dp_1", TOTAL);
+        tell(&cluster, id, returned.at(now - Duration::from_secs(1))).await?;
+        let won = PaymentNews::reversed(id, &payment, "dp_1");
+        tell(&cluster, id, won.at(now)).await?;
+        follow(&cluster, id, cue, "PAID")?;
+    }
+    expect_held(&cluster, &[("same", TOTAL), ("won", TOTAL)]).await?;
+    cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn early_news_needs_a_person_only_with_our_reference() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let app = Application::default();

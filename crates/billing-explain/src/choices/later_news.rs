@@ -1,7 +1,7 @@
 //! The answers about an application's second ids, its returns and refunds in question, and the news
 //! that the ledger could not record. None of them refunds anything, because each can change the sum.
 
-use billing_proto::v1::{self, ActionKind, EntryKind};
+use billing_proto::v1::{self, ActionKind, EntryKind, VoidReason};
 use billing_types::limits::ENTRIES_MAX;
 
 use super::common::{id, join_if_same, known_payments, receipt, strike_if_no_money};
@@ -67,13 +67,16 @@ pub(super) fn of_struck_payment(state: &InvoiceFacts, step: &StepFacts) -> Vec<C
     choices
 }
 
-/// The typed entry goes, because later news has the provider's id.
+/// The typed entry goes, because later news has the provider's id. Its twin may be reversed by now,
+/// and the typed entry would then be the only reason to collect the money again.
 pub(super) fn may_repeat_news(state: &InvoiceFacts, step: &StepFacts) -> Vec<Choice> {
     let mut choices = Vec::new();
     if let Some(typed) = state.entry(step.entry_id()) {
         // The amounts may differ here, because an entry shows only what was left of its payment.
         let twins = state
-            .money_back()
+            .entries
+            .iter()
+            .filter(|other| !other.is_void() || other.void_reason == VoidReason::Reversed)
             .filter(|other| other.id != typed.id && !other.is_typed && other.kind == typed.kind);
         let others: Vec<_> = twins.map(|twin| receipt(state, twin)).collect();
         let strike = Action::Strike {
@@ -86,6 +89,7 @@ pub(super) fn may_repeat_news(state: &InvoiceFacts, step: &StepFacts) -> Vec<Cho
             let when = Condition::SameMoneyBack { entry, others };
             choices.push(Choice::new(when, strike));
         }
+        choices.push(reverse_if_reversed(state, typed));
     }
     choices.push(let_stand(state, step, Standing::FurtherMoneyBack));
     choices
