@@ -575,6 +575,7 @@ fn forms_of(action: &choices::Action) -> &'static [Action] {
         | Chosen::ChargeUnderOwnId
         | Chosen::BillRest { .. }
         | Chosen::StrikeOnOther { .. }
+        | Chosen::RecordMoneyBackOnOther { .. }
         | Chosen::AnswerOther { .. }
         | Chosen::Wait(_)
         | Chosen::UseNewerVersion { .. } => &[],

@@ -334,6 +334,30 @@ async fn a_typed_return_ends_with_the_win_of_its_twin() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_chargeback_of_a_moved_payment_reaches_its_invoice() -> Result<()> {
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    let charge = bill("right", TOTAL).send_window(Duration::from_secs(60));
+    let send = |_| async { Ok(ChargeOutcome::not_sent("no card")) };
+    cluster.client.charge_once(&charge, "app/1", send).await?;
+    pay_under_two_ids(&cluster, "a").await?;
+    follow(&cluster, "a", IS_NO_MONEY, "PAID")?;
+    let moved = "invoice paid right --reference ch_a --amount 80.00";
+    billingctl(&cluster, moved, 0, &["PAID"]).await?;
+
+    return_second_id(&cluster, "a").await?;
+    let values = [
+        ("OTHER_INVOICE", "right"),
+        ("PAYMENT_ID", "ch_a"),
+        ("AMOUNT", "80.00"),
+    ];
+    follow_with(&cluster, "a", "another invoice counts", &values)?;
+    follow(&cluster, "a", "no money of this invoice", "PAID")?;
+    collect_again(&cluster, "right").await?;
+    expect_held(&cluster, &[("a", TOTAL), ("right", TOTAL)]).await?;
+    cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn early_news_needs_a_person_only_with_our_reference() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let app = Application::default();

@@ -45,6 +45,10 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
                  that id"
             )
         }
+        Action::RecordMoneyBackOnOther { is_refund, .. } => {
+            let kind = if *is_refund { "refund" } else { "return" };
+            format!("first record it as a {kind} on that invoice, and then answer here")
+        }
         Action::CheckNews { .. } => "mark the news as checked".to_owned(),
         Action::UndoStrike { .. } => "undo its void".to_owned(),
         Action::StrikeOnOther { invoice, .. } => format!("first void it on invoice {invoice}"),

@@ -115,6 +115,12 @@ pub(super) fn action(action: &Action, currency: &str) -> String {
             is_refund,
             replaces,
         } => record_money_back(invoice, payment, *is_refund, replaces.as_deref()),
+        Action::RecordMoneyBackOnOther { entry, is_refund } => format!(
+            "first record it there: billingctl invoice {} OTHER_INVOICE --payment PAYMENT_ID \
+             --amount AMOUNT --reference {}; then answer here",
+            if *is_refund { "refunded" } else { "returned" },
+            quoted(entry)
+        ),
         Action::CheckNews { invoice, id } => format!(
             "mark the news as checked: {}",
             answer(invoice, &format!("--news-checked {}", quoted(id)))

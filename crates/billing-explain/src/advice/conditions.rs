@@ -161,6 +161,11 @@ pub(super) fn clause(
              failed refund, and that it was not taken again since",
             receipt_name(entry)
         ),
+        Condition::OtherLacksMoneyBack { payment, entry } => format!(
+            "another invoice counts the money of {}, and does not show {} yet",
+            receipt_name(payment),
+            receipt_name(entry)
+        ),
         Condition::SameMoneyBack { entry, others } => format!(
             "your provider shows that {} is the same money as {}",
             receipt_name(entry),

@@ -62,6 +62,17 @@ pub(super) fn of_struck_payment(state: &InvoiceFacts, step: &StepFacts) -> Vec<C
             let payment = receipt(state, payment);
             Choice::new(Condition::WasCollected { payment }, undo)
         }));
+        choices.extend(back.map(|back| {
+            let when = Condition::OtherLacksMoneyBack {
+                payment: receipt(state, payment),
+                entry: receipt(state, back),
+            };
+            let record = Action::RecordMoneyBackOnOther {
+                entry: back.id.to_string(),
+                is_refund: back.kind == EntryKind::Refund,
+            };
+            Choice::new(when, record)
+        }));
     }
     choices.push(let_stand(state, step, Standing::OfOtherMoney));
     choices

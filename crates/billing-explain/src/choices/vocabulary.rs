@@ -88,6 +88,8 @@ pub enum Condition {
     /// The provider shows that the money of this return or refund has come back to the merchant, and
     /// was not taken again since.
     Reversed { entry: Receipt },
+    /// Another invoice counts this struck payment, under any id, and lacks its return or refund.
+    OtherLacksMoneyBack { payment: Receipt, entry: Receipt },
     /// The provider shows this typed return or refund as one of `others`.
     SameMoneyBack {
         entry: Receipt,
@@ -271,6 +273,12 @@ pub enum Action {
         is_refund: bool,
         /// The entry to strike first, because its amount is too high.
         replaces: Option<String>,
+    },
+    /// Records this return or refund on the invoice that counts its payment. The person picks that
+    /// invoice, and takes the amount from the provider.
+    RecordMoneyBackOnOther {
+        entry: String,
+        is_refund: bool,
     },
     /// Says that a person has dealt with the news under this id, which the ledger could not record.
     CheckNews {

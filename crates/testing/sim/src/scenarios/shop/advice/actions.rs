@@ -134,6 +134,7 @@ impl InvoiceReview<'_, '_> {
             | Action::LetStand { .. }
             | Action::Reverse { .. }
             | Action::RecordMoneyBack { .. }
+            | Action::RecordMoneyBackOnOther { .. }
             | Action::CheckNews { .. }
             | Action::UndoStrike { .. }
             | Action::ReplaceEntry { .. }

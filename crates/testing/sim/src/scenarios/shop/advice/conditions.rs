@@ -99,6 +99,7 @@ impl InvoiceReview<'_, '_> {
             | Condition::SamePayment { .. }
             | Condition::WasCollected { .. }
             | Condition::Reversed { .. }
+            | Condition::OtherLacksMoneyBack { .. }
             | Condition::SameMoneyBack { .. }
             | Condition::MoreWentBack { .. }
             | Condition::LessWentBack { .. }
