@@ -1,7 +1,7 @@
 //! What people read about an invoice that its application charges itself, where that differs from
 //! a worker's invoice. No text here counts on a worker, on Stripe, or on a look-up by billingd.
 
-use billing_proto::v1::{self, InvoiceStatus, PersonReason};
+use billing_proto::v1::{self, EntryKind, InvoiceStatus, PersonReason};
 use billing_types::{AuditEvent, Finality, IdempotencyKey, Resolution, ReviewReason};
 
 use crate::advice::commands::{await_dispute, correct_total, record_pending, record_refund};
@@ -110,7 +110,8 @@ pub(crate) fn need(
                 .to_owned()
         }
         (PersonReason::MoneyReturned, Audience::Clerk) => {
-            "First look at your provider, which may present a debit again by itself. If it is \
+            "First look at your provider, which may present a debit again by itself. If you \
+             have won the dispute, say that the return is reversed. If your provider is \
              collecting or has collected money that does not count here, mark that payment as \
              still running, and read the new advice. Otherwise retry only if the amount is still \
              owed, and the customer agrees."
@@ -149,19 +150,21 @@ pub(crate) fn operator_steps(state: &InvoiceFacts, reason: PersonReason) -> Opti
         // The ledger refuses "charged" for the id of a struck payment, unless that is pending.
         PersonReason::MoneyReturned => (
             Some("first look at your provider, which may present a debit again by itself"),
-            vec![
-                format!(
-                    "if it is collecting or has collected money for this invoice that does not \
+            won_disputes(state)
+                .chain([
+                    format!(
+                        "if it is collecting or has collected money for this invoice that does not \
                      count here: {pending}; then read the new advice"
-                ),
-                format!(
-                    "otherwise, only if {} and the customer agrees to a new charge: \
+                    ),
+                    format!(
+                        "otherwise, only if {} and the customer agrees to a new charge: \
                      {retry}; {then_charged}",
-                    state.still_owed()
-                ),
-                other_way,
-                give_up,
-            ],
+                        state.still_owed()
+                    ),
+                    other_way,
+                    give_up,
+                ])
+                .collect(),
         ),
         PersonReason::NoPaymentFound => (
             Some(
@@ -222,6 +225,22 @@ pub(crate) fn operator_steps(state: &InvoiceFacts, reason: PersonReason) -> Opti
     Some(Advice {
         background: background.map(str::to_owned),
         choices,
+    })
+}
+
+/// Returns a step for each return that counts, for the case that no news has reported its reversal.
+fn won_disputes(state: &InvoiceFacts) -> impl Iterator<Item = String> {
+    let returns = state
+        .money_back()
+        .filter(|back| back.kind == EntryKind::Dispute);
+    returns.map(|back| {
+        format!(
+            "if it shows that the return {} is reversed, as after a won dispute: billingctl invoice \
+             answer {} --reversed {}; then read the new advice",
+            in_quotes(back.id.as_str()),
+            quoted(state.invoice_id()),
+            quoted(back.id.as_str())
+        )
     })
 }
 

@@ -358,6 +358,19 @@ async fn the_chargeback_of_a_moved_payment_reaches_its_invoice() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_win_without_news_is_advised_before_the_retry() -> Result<()> {
+    let (_folder, mut cluster) = start_cluster(1, &[]).await?;
+    pay(&cluster, "a").await?;
+    let returned = PaymentNews::returned("a", "pi_a", "dp_1", TOTAL);
+    tell(&cluster, "a", returned).await?;
+    let first = advised(&cluster, "a", "  1. ")?;
+    assert_eq!(first, "billingctl invoice answer a --reversed dp_1");
+    follow(&cluster, "a", "won dispute", "PAID")?;
+    expect_held(&cluster, &[("a", TOTAL)]).await?;
+    cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn early_news_needs_a_person_only_with_our_reference() -> Result<()> {
     let (_folder, mut cluster) = start_cluster(1, &[]).await?;
     let app = Application::default();

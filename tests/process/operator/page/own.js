@@ -71,7 +71,7 @@ test("a running debit is marked as failed, and the application may charge again"
 });
 
 test("a returned debit that is presented again gets no retry", async (t) => {
-  await sees(await openInvoice(t, "returned"), "may present a debit again by itself");
+  await sees(await openInvoice(t, "returned"), "may present a debit again by itself. If you have won the dispute");
   const page = await markRunning(t, "returned", "pay_0");
   await sees(page, "has not failed or been returned since");
   await follow(page, "Mark as succeeded");
