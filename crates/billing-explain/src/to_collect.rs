@@ -8,6 +8,7 @@ use billing_types::NextStepKind;
 use billing_types::sums_question::{OpenMatters, SumsQuestion};
 
 use crate::facts::InvoiceFacts;
+use crate::later_news::unrecorded_clause;
 use crate::prose::without_amount_due;
 use crate::question::question;
 
@@ -20,7 +21,8 @@ impl InvoiceFacts {
     /// takes it from here.
     pub fn to_collect(&self) -> Option<i64> {
         let open = self.open_minor();
-        (open == 0 || self.sums_question().is_none()).then_some(open)
+        let is_known = self.sums_question().is_none() && self.unrecorded_news().is_empty();
+        (open == 0 || is_known).then_some(open)
     }
 
     /// Formats [`InvoiceFacts::to_collect`] for a table. Empty: nothing is open.
@@ -34,8 +36,13 @@ impl InvoiceFacts {
     /// Says why [`InvoiceFacts::to_collect`] gives no amount, beginning in lower case and with a
     /// full stop. `None`: it gives one.
     pub fn why_no_amount(&self) -> Option<String> {
-        let asked = self.sums_question().filter(|_| self.open_minor() > 0)?;
-        Some(match asked {
+        if self.to_collect().is_some() {
+            return None;
+        }
+        if let Some(news) = self.unrecorded_news().first() {
+            return Some(format!("{}.", unrecorded_clause(self, news)));
+        }
+        Some(match self.sums_question()? {
             SumsQuestion::Finding => {
                 let collection = self.message().collection.iter();
                 let findings: Vec<_> = collection
@@ -164,7 +171,13 @@ mod tests {
         let mut differing = returned();
         let journal = differing.journal.get_or_insert_default();
         journal.books.get_or_insert_default().differs = true;
+        let mut unrecorded = returned();
+        let collection = unrecorded.collection.get_or_insert_default();
+        collection.set_reason(PersonReason::UnrecordedNews);
+        let own = collection.own_charge.get_or_insert_default();
+        own.unrecorded.push(v1::UnrecordedNews::default());
         for (read, question) in [
+            (unrecorded, "could not record"),
             (asking(v1::NextStepKind::StateTotal), "what is owed here"),
             (asking(v1::NextStepKind::ListPayment), "counts payment pi_1"),
             (asking(v1::NextStepKind::AcceptRise), "has risen"),
