@@ -425,9 +425,9 @@ class Guide(unittest.TestCase):
         found: list[dict[str, Any]] = [
             {"status": "failed", "id": "PM-other", "code": "funds"},
             {"status": "failed", "id": "PM-awaited", "code": "funds"},
-            {"status": "pending", "id": "PM-running"},
             {"status": "returned", "id": "PM-returned", "return": {"id": "RT", "amount": 4900}},
             {"status": "refunded", "id": "PM-refunded", "refund": {"id": "RF", "amount": 900}},
+            {"status": "pending", "id": "PM-running"},
             {"status": "succeeded", "id": "PM-paid", "amount": 4900},
         ]
         self.program["search"] = lambda _: found

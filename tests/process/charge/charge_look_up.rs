@@ -312,7 +312,15 @@ async fn the_scripts_of_the_manual_read_the_providers_answers() -> Result<()> {
     let both = format!(r#"{{"payments": [{failed}, {{"id": "p2", "status": "succeeded"}}]}}"#);
     let only_failed = format!(r#"{{"payments": [{failed}]}}"#);
     let first_page = format!(r#"{{"payments": [{failed}], "next_page": "page-2"}}"#);
-    let running = format!(r#"{{"payments": [{failed}, {{"id": "p8", "status": "pending"}}]}}"#);
+    // The reader adds the provider's word for a return to the mapping.
+    let mapping = shop.read("status.jq").replace(
+        "else error",
+        r#"elif .status == "lost" then "returned \(.id) r9 amount_minor=4900" else error"#,
+    );
+    fs::write(shop.cluster.folder().join("status.jq"), mapping)?;
+    let returned = r#"{"id": "p9", "status": "lost"}"#;
+    let running =
+        format!(r#"{{"payments": [{failed}, {returned}, {{"id": "p8", "status": "pending"}}]}}"#);
     for (id, answer, code, words) in [
         ("a", "", 3, "no outcome"),
         ("a", "", 3, NO_ANSWER),
