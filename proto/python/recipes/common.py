@@ -47,11 +47,16 @@ class Invoice:
             raise ValueError(f"check the provider's unit of {self.currency}, and add it")
 
 
-def winner(attempt: LookUp, found: list[Status]) -> Status | NoPayment:
-    """Chooses a look-up's answer. After a restore, a reference can name several payments."""
-    awaited_first = sorted(found, key=lambda status: status.payment_id != attempt.payment_id)
-    for kind in Charged, Pending, Returned, Failed:
-        for status in awaited_first:
-            if isinstance(status, kind):
-                return status
-    return NoPayment()
+def winner(invoice: Invoice, attempt: LookUp, found: list[Status]) -> Status | NoPayment:
+    """Chooses a look-up's answer. After a restore, a reference can name several payments, so this
+    reports each further one that has succeeded or still runs."""
+    if not found:
+        return NoPayment()
+    order = [Charged, Pending, Refunded, Returned, Failed]
+    best, *others = sorted(
+        found, key=lambda one: (order.index(type(one)), one.payment_id != attempt.payment_id)
+    )
+    for other in others:
+        if isinstance(other, Charged | Pending):
+            billing.report_payment(invoice.id, other, reference=attempt.reference)
+    return best

@@ -98,13 +98,11 @@ def status_of(payment: Any) -> Status:
 
 
 def look_up(invoice: Invoice, attempt: billingd.LookUp) -> Status | billingd.NoPayment:
-    if attempt.payment_id and api.payments.get(attempt.payment_id).status in RUNNING:
-        return billingd.Pending(attempt.payment_id)  # A running debit needs no long list.
     # The invoice's mandate may have changed, so read the account's list. `list` has only one page.
     since = (invoice.created_at - timedelta(days=1)).astimezone(UTC)
     payments = api.payments.all({"created_at[gte]": f"{since:%Y-%m-%dT%H:%M:%SZ}", "limit": 500})
     ours = (one for one in payments if one.metadata.get("reference") == attempt.reference)
-    return winner(attempt, [status_of(payment) for payment in ours])
+    return winner(invoice, attempt, [status_of(payment) for payment in ours])
 
 
 def on_webhook(body: bytes, signature: str) -> None:

@@ -71,8 +71,6 @@ def payments_of(invoice: Invoice) -> Iterator[Any]:
 
 
 def look_up(invoice: Invoice, attempt: billingd.LookUp) -> Status | billingd.NoPayment:
-    if attempt.payment_id and api.payments.get(attempt.payment_id).status == "pending":
-        return billingd.Pending(attempt.payment_id)  # A running debit needs no long list.
     found: list[Status] = []
     for payment in payments_of(invoice):
         if payment.metadata["reference"] == attempt.reference:
@@ -80,7 +78,7 @@ def look_up(invoice: Invoice, attempt: billingd.LookUp) -> Status | billingd.NoP
             if lost:  # An answer has no date, so report the dates first.
                 on_webhook(payment.id)
             found.append(returned(lost[0]) if lost else status_of(payment))
-    return winner(attempt, found)
+    return winner(invoice, attempt, found)
 
 
 def returned(back: Any) -> billingd.Returned:

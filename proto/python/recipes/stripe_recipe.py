@@ -20,7 +20,8 @@ def collect(invoice: Invoice) -> billingd.ChargeResult:
     return billing.charge_once(
         invoice.id, total_minor=invoice.total_minor, currency=invoice.currency,
         customer_id=invoice.customer_id, version=invoice.version, send=partial(send, invoice),
-        sends_reference=True, look_up=look_up, in_flight=2 * 3600,  # The search can lag by an hour.
+        sends_reference=True, look_up=partial(look_up, invoice),
+        in_flight=2 * 3600,  # The search can lag by an hour.
     )  # fmt: skip
 
 
@@ -59,10 +60,10 @@ def send(invoice: Invoice, permission: billingd.Permission) -> billingd.PaymentS
     return settle(intent)
 
 
-def look_up(attempt: billingd.LookUp) -> Status | billingd.NoPayment:
+def look_up(invoice: Invoice, attempt: billingd.LookUp) -> Status | billingd.NoPayment:
     # A reference has only letters and digits. Any other text would need escaping here.
     page = api.v1.payment_intents.search({"query": f"metadata['reference']:'{attempt.reference}'"})
-    return winner(attempt, [settle(intent) for intent in page.auto_paging_iter()])
+    return winner(invoice, attempt, [settle(intent) for intent in page.auto_paging_iter()])
 
 
 def on_webhook(body: bytes, signature: str) -> None:

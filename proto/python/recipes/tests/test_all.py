@@ -132,14 +132,21 @@ def test_a_look_up_finds_a_chargeback(shop: Shop) -> None:
     assert (shop.mock.held, len(shop.mock.charge_requests)) == (TOTAL, 1)
 
 
-@with_list
-def test_a_running_debit_costs_one_read(shop: Shop) -> None:
+@with_look_up
+def test_a_running_debit_hides_no_success_with_its_reference(shop: Shop) -> None:
     shop.mock.next_status = "running"
     shop.collect()
-    for _ in range(PAGE_SIZE):
-        shop.mock.add(100, {}, "paid")
-    assert shop.collect().state.reason is ChargeReason.PENDING
-    assert shop.mock.reads == 1
+    shop.mock.add(TOTAL, shop.mock.payments[0].metadata, "paid")  # A restore has lost it.
+    assert shop.collect().needs_person
+    assert shop.booked.paid_minor == shop.mock.held == TOTAL
+
+
+@with_look_up
+@pytest.mark.parametrize("status", ["paid", "running"])
+def test_a_second_payment_with_the_reference_needs_a_person(shop: Shop, status: Status) -> None:
+    shop.mock.add(TOTAL, shop.lose_reply().metadata, status)  # A restore has lost it.
+    assert shop.collect().needs_person
+    assert len(shop.mock.charge_requests) == 1
 
 
 @everywhere
