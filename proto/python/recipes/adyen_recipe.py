@@ -23,8 +23,9 @@ FINAL_REASONS = {"Blocked Card", "Invalid Card Number", "Restricted Card", "Revo
 log = logging.getLogger(__name__)
 
 # Replace this with a table that all instances share, and commit each write at once. It has the
-# invoice's id and the reference, under the reference and under the payment's id.
-attempts: dict[str, tuple[str, str]] = {}
+# invoice's id and the reference, under the reference and under the payment's id. Your checkout
+# must write `attempts[its_reference] = invoice_id, None` before its own request.
+attempts: dict[str, tuple[str, str | None]] = {}
 
 
 def collect(invoice: Invoice) -> billingd.ChargeResult:

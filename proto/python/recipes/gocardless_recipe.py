@@ -78,7 +78,8 @@ def was_collected(payment: Any, failure: Any) -> bool:
 
 def report(payment: Any, event: Any, news: News | None) -> None:
     match payment.metadata:
-        case {"invoice_id": invoice_id, "reference": reference} if news:  # Other sales have none.
+        case {"invoice_id": invoice_id} if news:  # Other sales have none.
+            reference = payment.metadata.get("reference")  # Your checkout writes none.
             at = datetime.fromisoformat(event.created_at)
             billing.report_payment(invoice_id, news, reference=reference, at=at)
 

@@ -66,14 +66,14 @@ def payments_of(invoice: Invoice) -> Iterator[Any]:
         if datetime.fromisoformat(payment.created_at) < invoice.created_at - timedelta(days=1):
             return
         match payment.metadata:
-            case {"invoice_id": invoice.id, "reference": _}:
+            case {"invoice_id": invoice.id}:
                 yield payment
 
 
 def look_up(invoice: Invoice, attempt: billingd.LookUp) -> Status | billingd.NoPayment:
     found: list[Status] = []
     for payment in payments_of(invoice):
-        if payment.metadata["reference"] == attempt.reference:
+        if payment.metadata.get("reference") == attempt.reference:
             lost = [back for back in all_of(payment.chargebacks) if not back.reversed_at]
             if lost:  # An answer has no date, so report the dates first.
                 on_webhook(payment.id)
@@ -107,7 +107,8 @@ def on_webhook(payment_id: str) -> None:
         raise ValueError("the webhook names no payment")
     payment = api.payments.get(payment_id)
     match payment.metadata:
-        case {"invoice_id": invoice_id, "reference": reference}:  # Other sales have none.
+        case {"invoice_id": invoice_id}:  # Other sales have none.
+            reference = payment.metadata.get("reference")  # Your checkout writes none.
             for news, at in history_of(payment):
                 billing.report_payment(invoice_id, news, reference=reference, at=at)
 

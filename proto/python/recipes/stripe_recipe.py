@@ -67,13 +67,24 @@ def look_up(invoice: Invoice, attempt: billingd.LookUp) -> Status | billingd.NoP
 
 
 def on_webhook(body: bytes, signature: str) -> None:
-    """Takes the raw body and the header `Stripe-Signature`. Leaves failures to `settle`."""
+    """Takes the raw body and the header `Stripe-Signature`."""
     event = api.construct_event(body, signature, WEBHOOK_SECRET)
     subject = event.data.object
     news: News
     match event.type, subject.to_dict():
         case "payment_intent.succeeded", {"id": intent_id, "amount_received": amount}:
             news = billingd.Charged(intent_id, amount_minor=amount)
+        case "payment_intent.processing", {"id": intent_id}:
+            news = billingd.Pending(intent_id)
+        # After a declined card, the customer at your checkout may try another on the same intent.
+        case "payment_intent.payment_failed", {
+            "last_payment_error": {"payment_method": {"type": "card"}}
+        }:
+            return
+        case "payment_intent.payment_failed" | "payment_intent.canceled", {"id": intent_id}:
+            if "reference" in subject["metadata"]:
+                return  # `settle` must cancel our own intent before it counts as failed.
+            news = billingd.Failed(intent_id, event.type.removeprefix("payment_intent."))
         # An inquiry is a dispute too, but moves no money.
         case "charge.dispute.funds_withdrawn", {"payment_intent": str(intent_id), "amount": amount}:
             news = billingd.Returned(intent_id, return_id=subject["id"], amount_minor=amount)
@@ -88,7 +99,8 @@ def on_webhook(body: bytes, signature: str) -> None:
             news = billingd.Reversed(intent_id, reversed_id=subject["id"])
         case _:
             return
-    match api.v1.payment_intents.retrieve(intent_id).to_dict()["metadata"]:
-        case {"invoice_id": invoice_id, "reference": reference}:  # Other sales have none.
-            at = datetime.fromtimestamp(event.created, UTC)
-            billing.report_payment(invoice_id, news, reference=reference, at=at)
+    metadata = api.v1.payment_intents.retrieve(intent_id).to_dict()["metadata"]
+    if invoice_id := metadata.get("invoice_id"):  # Other sales have none.
+        reference = metadata.get("reference")  # Your checkout writes none.
+        at = datetime.fromtimestamp(event.created, UTC)
+        billing.report_payment(invoice_id, news, reference=reference, at=at)

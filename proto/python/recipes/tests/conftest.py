@@ -12,7 +12,8 @@ import billingd
 import billingd.testing
 import pytest
 
-from .mock import SECRET, Mock, Payment, new_id
+from .mock import SECRET, Mock, Payment, Status, new_id
+from .providers import Adyen, Mollie
 
 TOTAL = 4905
 
@@ -62,6 +63,21 @@ class Shop:
         self.deliver()
         assert self.booked.paid_minor == self.mock.held == TOTAL
         payment: Payment = self.mock.payments[-1]
+        return payment
+
+    def check_out(self, status: Status) -> Payment:
+        """The customer pays at a checkout that follows the README."""
+        mock: Mock = self.mock
+        if isinstance(mock, Adyen):
+            order = new_id("order")
+            self.recipe.attempts[order] = self.invoice.id, None
+            payment = mock.add(TOTAL, {"reference": order}, status)
+            if status == "running":
+                self.recipe.billing.report_payment(self.invoice.id, billingd.Pending(payment.id))
+            return payment
+        payment = mock.add(TOTAL, {"invoice_id": self.invoice.id}, status)
+        if isinstance(mock, Mollie):
+            self.recipe.on_webhook(payment.id)
         return payment
 
     def lose_reply(self) -> Payment:

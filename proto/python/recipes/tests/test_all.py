@@ -69,6 +69,29 @@ def test_a_running_payment_blocks_attempts_until_it_ends(shop: Shop, end: Status
 
 
 @everywhere
+def test_a_payment_from_the_checkout_is_not_charged_again(shop: Shop) -> None:
+    shop.check_out("paid")
+    shop.deliver(is_shuffled=True)
+    result = shop.collect()
+    assert result.is_paid and not result.needs_person
+    assert (shop.mock.held, len(shop.mock.charge_requests)) == (TOTAL, 0)
+
+
+@everywhere
+@pytest.mark.parametrize("end", ["paid", "failed"])
+def test_a_debit_from_the_checkout_blocks_attempts_until_it_ends(shop: Shop, end: Status) -> None:
+    payment = shop.check_out("running")
+    shop.deliver()
+    assert shop.collect().state.reason is ChargeReason.PENDING
+    shop.mock.end(payment, end)
+    shop.deliver(is_shuffled=True)
+    shop.retry()
+    shop.deliver()
+    assert shop.booked.paid_minor == shop.mock.held == TOTAL
+    assert not shop.booked.needs_person
+
+
+@everywhere
 @pytest.mark.parametrize("has_webhook", [False, True])
 def test_a_lost_reply_charges_once(shop: Shop, has_webhook: bool) -> None:
     shop.recipe.collect(replace(shop.invoice, id=new_id("inv")))  # Opens the connection.

@@ -26,6 +26,18 @@ def test_a_declined_intent_is_cancelled(shop: Shop, is_reply_lost: bool) -> None
 
 
 @stripe
+def test_a_second_card_at_the_checkout_needs_no_person(shop: Shop) -> None:
+    payment = shop.check_out("failed")
+    shop.mock.webhooks.clear()
+    error = {"last_payment_error": {"payment_method": {"type": "card"}}}
+    shop.mock.queue("payment_intent.payment_failed", {**shop.mock.intent(payment), **error})
+    shop.mock.end(payment, "paid")
+    shop.deliver()
+    result = shop.collect()
+    assert result.is_paid and not result.needs_person
+
+
+@stripe
 def test_an_inquiry_moves_no_money(shop: Shop) -> None:
     inquiry = {"id": "du_inquiry", "payment_intent": shop.pay().id, "amount": TOTAL}
     shop.mock.queue("charge.dispute.created", inquiry)
