@@ -206,7 +206,7 @@ async fn an_unclear_reversal_and_a_failed_refund_end_as_the_provider_shows_them(
     tell(&cluster, "gift", refund.at(now - Duration::from_secs(1))).await?;
     let failure = PaymentNews::reversed("gift", "pi_gift", "re_1");
     tell(&cluster, "gift", failure.at(now)).await?;
-    let values = [("AMOUNT", "30.00"), ("REFUND_ID", "re_2")];
+    let values = [("AMOUNT", "30.00"), ("TEXT", "re_2")];
     follow_with(&cluster, "gift", "refund it again", &values)?;
     follow(&cluster, "gift", "once that is recorded", "PAID")?;
     let again = PaymentNews::refunded("gift", "pi_gift", "re_2", 3_000);

@@ -286,7 +286,7 @@ async fn the_steps_after_a_restore_charge_each_invoice_once() -> Result<()> {
     let load = restore_step("charge resolve --file", "")?;
     let load = format!("cd '{}' && {load} --yes", cluster.folder().display());
     let too_early = shell(&cluster, &format!("{load} --dry-run"))?;
-    too_early.expect(1, &["lacks invoice new"])?;
+    too_early.expect(0, &["would_keep", "does not know this invoice"])?;
     let mut stated = ["later", "never", "void", "new", "new-never", "new-unpaid"]
         .map(|id| bill(id, TOTAL))
         .to_vec();
