@@ -222,3 +222,56 @@ fn an_unclear_reversal_is_asked_after_another_question_has_ended() {
     assert_eq!(play.questions("inv"), "R1 UnclearReversal");
     assert!(!is_charged_again(&mut play));
 }
+
+/// Plays the lines, and lets a clerk join the ids if the invoice is in question. Unless a person is
+/// still needed, the ledger must show what the merchant holds. It never permits more than is due.
+fn check_held(lines: &[&str], held: u64, due: u64) {
+    let mut play = empty(false);
+    play.ask(0, "ana asks inv of 80");
+    tell(&mut play, lines);
+    if play.case("inv") == "question" {
+        play.ask(10 * DAY_MS, JOIN);
+    }
+    let balance = play.view("inv").unwrap().balance;
+    let is_asked = ["question", "unrecorded_news"].contains(&&*play.case("inv"));
+    let is_right = (balance.paid - balance.refunded, balance.due) == (held, due);
+    assert!(is_asked || is_right, "{} after {lines:#?}", end(&play));
+    assert!(due > 0 || !is_charged_again(&mut play), "{lines:#?}");
+}
+
+#[test]
+#[ignore = "long"]
+fn news_under_either_id_in_any_order_gives_the_true_sums_or_a_question() {
+    let succeeded = "succeeded of 80 dated 0s";
+    let returned = "returned R1 of 80 dated 2d";
+    let refunded = "refunded F1 of 30 dated 1d";
+    let lives: [(&[&str], u64, u64); 6] = [
+        (&[succeeded, returned], 0, 80),
+        (&[succeeded, "returned R1 of 30 dated 2d"], 50, 30),
+        (&[succeeded, refunded], 50, 0),
+        (&[succeeded, returned, "reversed R1 dated 3d"], 80, 0),
+        (&[succeeded, refunded, "reversed F1 dated 3d"], 80, 0),
+        (
+            &[
+                returned,
+                "reversed R1 dated 3d",
+                "returned R1 of 80 dated 4d",
+            ],
+            0,
+            80,
+        ),
+    ];
+    let forms = [("P1", "ref 1"), ("P1", ""), ("C1", "ref 1"), ("C1", "")];
+    for (life, held, due) in lives {
+        for choice in 0..1_usize << (2 * life.len()) {
+            let line = |(nth, status)| {
+                let (id, reference) = forms[(choice >> (2 * nth)) % forms.len()];
+                format!("web tells inv {id} {status} {reference}")
+            };
+            let news: Vec<String> = life.iter().enumerate().map(line).collect();
+            let mut lines = vec!["ana finishes inv/1 charged id P1 ended token 1"];
+            lines.extend(news.iter().map(String::as_str));
+            each_order(&mut lines, 0, &mut |order| check_held(order, held, due));
+        }
+    }
+}

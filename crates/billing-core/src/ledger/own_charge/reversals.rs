@@ -272,6 +272,15 @@ impl Ledger {
             ledger.count_again(invoice, &again);
             ledger.doubt_money_back(invoice, line.id());
         });
+        if let EntryKind::Dispute { payment } = line.kind() {
+            let account = invoice.account();
+            let payment = account.book.line(payment);
+            if let Some(other) =
+                payment.and_then(|line| invoice.payment_that_may_be(&account, line))
+            {
+                self.question_payment(invoice, other, Doubt::MayHaveOtherId);
+            }
+        }
     }
 
     fn ask_about_reversal(&mut self, invoice: &mut InvoiceHandle, line: &Line) {

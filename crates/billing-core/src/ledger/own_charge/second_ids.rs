@@ -226,15 +226,16 @@ impl Invoice {
             .cloned()
     }
 
-    /// Whether two entries may be one payment under two ids: the amounts are equal, and one of the
-    /// two was reported without its attempt.
+    /// Whether two entries may be one payment under two ids: the amounts are equal, and they are not
+    /// known to be of different attempts.
     fn may_be_one_payment(&self, one: &Line, other: &Line) -> bool {
         let ids = [one, other].map(|line| self.provider_id_of(line.id()));
+        let attempts = ids.map(|id| self.attempt_of(id));
         [one, other]
             .iter()
             .all(|line| *line.kind() == EntryKind::Payment)
             && ids[0] != ids[1]
             && one.amount == other.amount
-            && ids.iter().any(|id| self.attempt_of(id).is_none())
+            && (attempts.contains(&None) || attempts[0] == attempts[1])
     }
 }
