@@ -27,7 +27,7 @@ from ._lease import Lease, usable
 from ._leftovers import Leftovers
 from ._messages import CLASSES
 from ._news import Failed, as_decline
-from ._nodes import DENIALS, SAME_NODE_AFTER_DENIAL_S, Nodes, Stopped, needs_upgrade
+from ._nodes import DENIALS, SAME_NODE_AFTER_DENIAL_S, Nodes, Stopped, WaitForRoom, needs_upgrade
 from ._outcomes import (
     Charged,
     ChargeReason,
@@ -373,8 +373,15 @@ class Charge:
                 self._turn.leave()
 
     def _begin_once(self, until: float) -> Permission | _Refusal:
+        is_ending = self._request.running.is_ending
+        wait = WaitForRoom(is_wanted=lambda: not (is_ending.is_set() or self._left.is_set()))
         try:
-            answer = self._ask(until)
+            answer = self._ask(until, wait)
+        except (Stopped, Unavailable) as error:
+            self._may_hide_permission = self._copies_sent > wait.copies_refused
+            if isinstance(error, Stopped):
+                self._request.running.refuse_if_ending()
+            raise
         except Refused as refused:
             if refused.reason not in DENIALS and (refusal := self._after_refusal()):
                 return refusal
@@ -409,13 +416,13 @@ class Charge:
         self._end_callers_lease()
         return state_from_wire(response.state)
 
-    def _ask(self, until: float) -> Permission | _Refusal:
+    def _ask(self, until: float, wait: WaitForRoom | None = None) -> Permission | _Refusal:
         self._refuse_child()
-        response, sent_at = self._nodes.call_with("Begin", self._next_copy, until)
+        response, sent_at = self._nodes.call_with("Begin", self._next_copy, until, None, wait)
         if response.refusal.reason == ChargeReason.HELD.value and self._copies_sent > 1:
             # A repeat may have overtaken the first copy, which then found this request's own lease.
             until = max(until, now() + self._request.timeout)
-            response, sent_at = self._nodes.call_with("Begin", self._next_copy, until)
+            response, sent_at = self._nodes.call_with("Begin", self._next_copy, until, None, wait)
         if not response.HasField("permission"):
             return _Refusal(state_from_wire(response.refusal), response.refusal.look_up_ticket)
         # The cluster has measured both times when it applied the copy that was answered.

@@ -13,6 +13,7 @@ import queue
 import random
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing, contextmanager
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -54,6 +55,16 @@ class Stopped(Exception):
     """The caller no longer needs the answer. The request may have been applied."""
 
 
+@dataclass
+class WaitForRoom:
+    """Lets a call outlast its time-out at full nodes, while the cluster answers other calls."""
+
+    is_wanted: Callable[[], bool]
+    """Once this is false, a call that has met a full node raises `Stopped`."""
+    copies_refused: int = 0
+    """How many copies a full node has refused. Those have changed nothing."""
+
+
 class _Kind(enum.Enum):
     ANSWERED = enum.auto()
     REFUSED = enum.auto()  # By the cluster, so every node would say the same.
@@ -84,6 +95,7 @@ class _Call(NamedTuple):
     """Makes each copy."""
     stop: Flag
     has_free_copies: bool
+    wait_for_room: WaitForRoom | None = None
 
 
 class _Traffic:
@@ -158,11 +170,16 @@ class Nodes:
             turn.leave()
 
     def call_with(
-        self, method: str, request: Callable[[], bytes], until: float, stop: Flag | None = None
+        self,
+        method: str,
+        request: Callable[[], bytes],
+        until: float,
+        stop: Flag | None = None,
+        wait_for_room: WaitForRoom | None = None,
     ) -> tuple[Any, float]:
         """As `call`, for a caller that has its turn. `request` makes each copy. Also returns when
         the answered one left."""
-        return self._answer(_Call(method, request, stop or Flag(), False), until)
+        return self._answer(_Call(method, request, stop or Flag(), False, wait_for_room), until)
 
     def ledger_name(self, until: float) -> str:
         """The ledger of the first node that answers."""
@@ -249,6 +266,7 @@ class Nodes:
         pauses = _Pauses(count)
         prefixes = [f"/cluster-of/{folder}" if folder else ""] * count
         first, send_at = self._answered_last, now()
+        wait = call.wait_for_room
         timeout = until - now()
         until_max = now() + timeout * _FULL_NODE_TIMEOUTS_MAX
         # Whether the next request follows a silence, and not a failure. Only that needs the budget.
@@ -272,7 +290,7 @@ class Nodes:
         try:
             call.stop.add_listener(wake)
             while now() < until:
-                if call.stop.is_set():
+                if call.stop.is_set() or (wait and wait.copies_refused and not wait.is_wanted()):
                     raise Stopped
                 if now() >= send_at:
                     idle = idle_node()
@@ -304,7 +322,8 @@ class Nodes:
                 # A node answers GetStatus by itself, even if its cluster is down.
                 if reply.kind in (_Kind.ANSWERED, _Kind.REFUSED) and call.method != "GetStatus":
                     traffic.budget.note_answer(node, sent_at[node])
-                if reply.is_full and call.method == "Begin":
+                if wait and reply.is_full and reply.reason == "NOT_APPLIED":
+                    wait.copies_refused += 1
                     # The call waits for room at the node, as it has waited for its turn here.
                     until = max(until, min(traffic.budget.answered_at() + timeout, until_max))
                 pauses.note(node, reply)

@@ -20,7 +20,7 @@ from billingd._channels import Channels
 from billingd._lanes import BEGINS_OPEN_MAX
 from billingd._messages import CLASSES
 from billingd.testing import start_node
-from charging import DEBT, BrokenCall, Charging, network
+from charging import DEBT, BrokenCall, Charging, Deliver, at_first, lose_request, network
 from support import ENDPOINTS, PATIENCE, frozen_node, wait_until
 
 CROWD = 3 * BEGINS_OPEN_MAX
@@ -31,6 +31,18 @@ SILENCE = 1
 class FullNode(BrokenCall):
     def code(self) -> grpc.StatusCode:
         return grpc.StatusCode.RESOURCE_EXHAUSTED
+
+    def trailing_metadata(self) -> Any:
+        info = CLASSES["ErrorInfo"](reason="NOT_APPLIED")
+        status = CLASSES["Status"]()
+        status.details.add(
+            type_url="type.googleapis.com/google.rpc.ErrorInfo", value=info.SerializeToString()
+        )
+        return [("grpc-status-details-bin", status.SerializeToString())]
+
+
+def turn_away(_: Deliver) -> FullNode:
+    return FullNode()
 
 
 class Bursts(Charging):
@@ -257,6 +269,42 @@ class FullNodes(Charging):
         pauses = [later - earlier for earlier, later in pairwise(asked_at[:6])]
         for pause, shortest in zip(pauses, [0.05, 0.1, 0.2, 0.4, 0.8], strict=True):
             self.assertGreaterEqual(pause, shortest)
+
+    def test_a_full_node_has_granted_nothing_so_nothing_is_given_back(self) -> None:
+        self.client._timeout = 0.5
+        with (
+            network(self.client, "Begin", turn_away),
+            network(self.client, "GiveBack", at_first()) as given_back,
+        ):
+            self.assertRaises(Unavailable, self.charge)
+            self.assertTrue(self.client.drain(PATIENCE))
+        self.assertEqual(given_back, [])
+
+    def test_a_stop_ends_the_wait_at_a_full_node_and_a_lost_copy_is_given_back(self) -> None:
+        def stop(_: Deliver) -> FullNode:
+            self.client.stop()
+            return FullNode()
+
+        with (
+            network(self.client, "Begin", at_first(lose_request, stop)),
+            network(self.client, "GiveBack", at_first()) as given_back,
+        ):
+            self.assertRaises(ClientStopped, self.charge)
+            self.assertTrue(self.client.drain(PATIENCE))
+        self.assertTrue(given_back)
+
+    def test_a_cancellation_ends_the_wait_at_a_full_node(self) -> None:
+        async def main() -> None:
+            send = self.provider.charge_async
+            task = asyncio.create_task(self.client.charge_once_async(self.name, **DEBT, send=send))
+            await asyncio.to_thread(wait_until, lambda: begins)
+            task.cancel()
+            await asyncio.wait([task])
+
+        with network(self.client, "Begin", turn_away) as begins:
+            asyncio.run(main())
+            wait_until(lambda: not self.client._nodes.lanes.begins._open)
+            self.assertLess(len(begins), 10)
 
     def test_a_node_with_room_for_few_calls_charges_a_crowd(self) -> None:
         async def main() -> list[billingd.ChargeResult]:
