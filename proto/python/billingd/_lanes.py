@@ -14,6 +14,9 @@ from ._runtime import now
 BEGINS_OPEN_MAX = 32
 # Higher than for Begins, so that reports do not pile up while their leases run out.
 OTHERS_OPEN_MAX = 64
+# With less time left, a call sends nothing, because its request would be applied unseen. A call with
+# a short time-out needs only a tenth of that time-out.
+_TIME_LEFT_S_MIN = 0.2
 
 
 class Lanes:
@@ -141,7 +144,7 @@ class Turn:
     def admit(self) -> None:
         """Fixes the deadline. The lane calls it with its lock."""
         self._until = self.until
-        self._is_admitted = now() < self._until
+        self._is_admitted = self._until - now() > min(_TIME_LEFT_S_MIN, self._timeout / 10)
 
     def _must_wait(self) -> bool:
         return not self._woken.is_set() and now() < self.until

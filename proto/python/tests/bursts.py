@@ -19,6 +19,7 @@ from billingd import Charged, ClientStopped, Outcome, Permission, Unavailable
 from billingd._channels import Channels
 from billingd._lanes import BEGINS_OPEN_MAX
 from billingd._messages import CLASSES
+from billingd._runtime import now
 from billingd.testing import start_node
 from charging import DEBT, BrokenCall, Charging, Deliver, at_first, lose_request, network
 from support import ENDPOINTS, PATIENCE, frozen_node, wait_until
@@ -76,11 +77,10 @@ class Bursts(Charging):
         self.addCleanup(self.client.drain, PATIENCE)
         self.client.holder(self.name)  # The client chooses its cluster.
 
-    def start(self, count: int) -> list[futures.Future[billingd.ChargeResult]]:
+    def start(self, count: int, first: int = 0) -> list[futures.Future[billingd.ChargeResult]]:
         charge, send = self.client.charge_once, self.provider.charge
-        return [
-            self.pool.submit(charge, f"{self.name}-{n}", **DEBT, send=send) for n in range(count)
-        ]
+        invoice_ids = [f"{self.name}-{n}" for n in range(first, first + count)]
+        return [self.pool.submit(charge, one, **DEBT, send=send) for one in invoice_ids]
 
     def invoices_asked(self) -> set[str]:
         return {invoice_id for _node, _method, invoice_id in self.requests}
@@ -208,13 +208,21 @@ class Lanes(Bursts):
         self.assertRaisesRegex(Unavailable, "nothing was sent", asyncio.run, charge)
         self.assert_sent_nothing()
 
-    def test_a_dead_cluster_costs_a_crowd_one_time_out(self) -> None:
-        self.client._timeout = 2
+    def test_a_dead_cluster_costs_a_crowd_one_time_out_and_the_waiters_send_nothing(self) -> None:
+        self.client._timeout = 4
         with frozen_node():
-            started = time.monotonic()
-            errors = Counter(type(charge.exception()) for charge in self.start(CROWD))
-            self.assertLess(time.monotonic() - started, 3 * 2)
+            started = now()
+            # The waiters get their places 0.1 seconds before their time is over.
+            with mock.patch("billingd._charge.now", return_value=started) as clock:
+                charges = self.start(BEGINS_OPEN_MAX)
+                self.wait_for_waiters(0)
+                clock.return_value += 0.1
+                charges += self.start(CROWD - BEGINS_OPEN_MAX, first=BEGINS_OPEN_MAX)
+                self.wait_for_waiters(CROWD - BEGINS_OPEN_MAX)
+            errors = Counter(type(charge.exception()) for charge in charges)
+            self.assertLess(now() - started, 2 * 4)
         self.assertEqual(errors, {Unavailable: CROWD})
+        self.assertEqual(len(self.invoices_asked()), BEGINS_OPEN_MAX)
 
     def test_a_stop_ends_the_wait(self) -> None:
         self.fill_the_lane()

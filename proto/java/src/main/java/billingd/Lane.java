@@ -81,11 +81,12 @@ final class Lane {
             while (true) {
                 refuseIfStopped();
                 timeout.restartAt(clusterAnsweredAt.get());
-                if (timeout.deadline().hasPassed()) {
+                boolean hasTurn = !waiters.contains(turn);
+                if (hasTurn ? timeout.isTooLateToSend() : timeout.deadline().hasPassed()) {
                     throw new Unavailable(
                             "no node has answered this client's other calls, so nothing was sent");
                 }
-                if (!waiters.contains(turn)) {
+                if (hasTurn) {
                     return;
                 }
                 await(turn, timeout.deadline());

@@ -4,13 +4,17 @@ import java.time.Duration;
 
 /** The time limit of one call. Only the caller's thread uses it. */
 final class Timeout {
+    private static final Duration RESERVE_MAX = Duration.ofMillis(200);
+
     /** Null: the deadline never moves. */
     private final Duration length;
 
+    private final Duration reserve;
     private Deadline deadline;
 
     private Timeout(Duration length, Deadline deadline) {
         this.length = length;
+        this.reserve = Deadline.min(RESERVE_MAX, deadline.remaining().dividedBy(10));
         this.deadline = deadline;
     }
 
@@ -25,6 +29,11 @@ final class Timeout {
 
     Deadline deadline() {
         return deadline;
+    }
+
+    /** Whether a request that left now would probably be applied after its caller has given up. */
+    boolean isTooLateToSend() {
+        return deadline.remaining().compareTo(reserve) <= 0;
     }
 
     /** Counts the time from {@code answeredAt}, unless that shortens it. */

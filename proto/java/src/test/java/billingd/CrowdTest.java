@@ -165,6 +165,21 @@ class CrowdTest {
     }
 
     @Test
+    void aWaiterWhoseTurnComesTooLateForAnAnswerSendsNothing() throws Exception {
+        Deadline answeredAt = Deadline.now();
+        Lane lane = new Lane(() -> answeredAt);
+        var places = fill(lane);
+        Timeout timeout = Timeout.of(Duration.ofSeconds(2));
+        Deadline until = timeout.deadline();
+        AtomicInteger requests = new AtomicInteger();
+        var waiter = Threads.POOL.submit(() -> lane.run(timeout, requests::incrementAndGet));
+        Programs.waitUntil(() -> until.remaining().toMillis() < 190);
+        places.forEach(CountDownLatch::countDown);
+        assertInstanceOf(Unavailable.class, failureOf(waiter));
+        assertEquals(0, requests.get());
+    }
+
+    @Test
     void aSlowClusterGetsFewCopies() throws Exception {
         second.heldRoute = "begin";
         long startedAt = System.nanoTime();
