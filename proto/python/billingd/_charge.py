@@ -448,8 +448,9 @@ class Charge:
         try:
             if self._even_if_closed(lambda: self._give_back(until)):
                 return
-            # An older cluster takes back only a permission that a repeat gets.
-            with self._nodes.turn("GiveBack", until) as deadline:
+            # A cluster that still has a node before version 0.7 ignores GiveBack, and answers as if
+            # no copy had got a permission. It takes back only one that a repeat gets.
+            with self._nodes.turn("Begin", until) as deadline:
                 answer = self._even_if_closed(lambda: self._ask(deadline))
         except (Refused, RuntimeError):  # RuntimeError: this is a forked child.
             return

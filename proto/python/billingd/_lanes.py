@@ -31,7 +31,8 @@ class Lanes:
         self._renewals = Lane(OTHERS_OPEN_MAX, lambda: 0)
 
     def of(self, method: str) -> "Lane":
-        """The lane of any method but Begin."""
+        if method == "Begin":
+            return self.begins
         if method in ("Finish", "GiveBack", "ReleaseLease"):
             return self._reports
         if method in ("RenewLease", "GetInvoiceHistory"):

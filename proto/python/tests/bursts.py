@@ -224,6 +224,25 @@ class Lanes(Bursts):
         self.assertEqual(errors, {Unavailable: CROWD})
         self.assertEqual(len(self.invoices_asked()), BEGINS_OPEN_MAX)
 
+    def test_a_begin_that_is_taken_back_holds_no_place_of_a_report(self) -> None:
+        self.client._timeout = 1
+        lanes = self.client._nodes.lanes
+        reports_open: list[int] = []
+
+        def lose_until_given_back(deliver: Deliver) -> Any:
+            if not given_back:
+                return BrokenCall()
+            reports_open.append(len(lanes.of("Finish")._open))
+            return deliver()
+
+        with (
+            network(self.client, "GiveBack", at_first()) as given_back,
+            network(self.client, "Begin", lose_until_given_back),
+        ):
+            self.assertRaises(Unavailable, self.charge)
+            self.assertTrue(self.client.drain(PATIENCE))
+        self.assertEqual(set(reports_open), {0})
+
     def test_a_stop_ends_the_wait(self) -> None:
         self.fill_the_lane()
         charge = self.pool.submit(self.charge)

@@ -130,8 +130,9 @@ impl Client {
             Ok(None) => {}
             Err(failure) => return matches!(failure, Failure::Rejected(_)),
         }
-        // An older cluster takes back only a permission that a repeat gets.
-        let Ok(open) = self.open_call(Lane::Reports, limit).await else {
+        // A cluster that still has a node before version 0.7 ignores GiveBack, and answers as if no
+        // copy had got a permission. It takes back only one that a repeat gets.
+        let Ok(open) = self.open_call(Lane::Begins, limit).await else {
             return false;
         };
         let answer = match self.send_begin(request, &AtomicU32::new(1), open).await {

@@ -10,10 +10,10 @@ use billing_client::{
 use billing_env::Env;
 use billing_testkit::fake::{Answers, FakeServer};
 use futures::{FutureExt, future::join_all};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use v1::finish_request::Outcome;
 
-use crate::fake::{Fault, PausedClock, SECOND, assert_matches};
+use crate::fake::{Fault, PausedClock, SECOND, assert_matches, eventually, soon};
 
 const NODES: [&str; 3] = ["a:1", "b:1", "c:1"];
 const OPEN_CALLS_MAX: usize = 256;
@@ -124,6 +124,20 @@ async fn behind_open_begins_a_report_does_not_wait_and_a_cancelled_waiter_sends_
         _ = crowd => anyhow::bail!("the report has waited for the Begins"),
         checked = meanwhile => checked,
     }
+}
+
+#[tokio::test]
+async fn a_report_does_not_wait_behind_begins_that_are_taken_back() -> Result<()> {
+    let (server, client) = cluster()?;
+    server.calls.fail_always("Begin", Some(Fault::Hang));
+    let crowd = join_all((0..OPEN_CALLS_MAX).map(|_| charge(&client)));
+    assert!(timeout(SECOND, crowd).await.is_err());
+    eventually("each cancelled Begin is repeated", || {
+        Ok(server.calls.count("Begin") >= 2 * OPEN_CALLS_MAX)
+    })
+    .await?;
+    soon("the report", client.report_charged("key", "pay_7")).await??;
+    Ok(())
 }
 
 #[tokio::test]
