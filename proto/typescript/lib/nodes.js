@@ -40,6 +40,9 @@ const TIME_LEFT_MS_MIN = 200;
 // Each call needs a connection of its own. With a lane for each route, a burst of new charges
 // neither uses up the nodes' connections, nor makes renewals and reports wait behind it.
 const CALLS_PER_LANE_MAX = 32;
+// For how many time-outs a call asks full nodes while they answer other calls. There is a limit,
+// because a cluster with full disks refuses only new work, and does so for long.
+const FULL_NODE_TIMEOUTS_MAX = 6;
 
 /**
  * @param {Reply} reply
@@ -185,7 +188,8 @@ class Nodes {
    * @param {() => number} deadline
    * @param {CallOptions} options
    */
-  async *#replies(route, fields, ledger, deadline, { signal, stop, copies, waitMs = 0 }) {
+  async *#replies(route, fields, ledger, deadline, options) {
+    const { timeoutMs = this.timeoutMs, waitMs = 0, signal, stop, copies } = options;
     const ended = new AbortController();
     const patienceMs = Math.max(SAME_NODE_AFTER_SILENCE_MS_MIN, this.timeoutMs / 2);
     const post = { ledger, silenceMs: waitMs + 2 * patienceMs, signal: ended.signal };
@@ -193,6 +197,7 @@ class Nodes {
     /** @type {[Request, SortedReply][]} */
     const arrived = [];
     let until = deadline();
+    const untilMax = until + (FULL_NODE_TIMEOUTS_MAX - 1) * timeoutMs;
     let wake = () => {};
 
     /** @param {Request} request */
@@ -205,7 +210,7 @@ class Nodes {
       const isTurnedAway = reply.isUnsent || kind === "denied" || reply.status === 421;
       if (copies && (isTurnedAway || reply.isFull)) copies.notApplied += 1;
       // A call that a full node has turned away still waits for its turn.
-      if (reply.isFull && !stop?.aborted) until = deadline();
+      if (reply.isFull && !stop?.aborted) until = Math.min(deadline(), untilMax);
       arrived.push([request, { ...reply, kind, sentAt }]);
       rotation.retry(request, reply.isFull ?? false);
       wake();

@@ -214,6 +214,26 @@ test("a call outlasts a full node while the cluster answers others", async () =>
   assert(node.count("begin") <= 10);
 });
 
+test("a call gives a full node up after six time-outs, though others are answered", async (t) => {
+  const pass = mockClock(t);
+  const node = await mockNode((route) => route === "begin" && "full");
+  const client = connect(node.url, { ledger, timeoutMs: 10_000 });
+  const startedAt = performance.now();
+  let hasFailed = false;
+  const failed = assert.rejects(Promise.all(charges(client, 1)), Unavailable).finally(() => {
+    hasFailed = true;
+  });
+  await until(() => node.count("begin") > 0);
+  while (!hasFailed && performance.now() - startedAt < 100_000) {
+    pass(500);
+    await client.reportPayment(1, Charged("p"));
+  }
+  const tookMs = performance.now() - startedAt;
+  pass(10_000);
+  await failed;
+  assert(tookMs >= 60_000 && tookMs < 70_000, `${tookMs} ms`);
+});
+
 test("a full node has granted nothing, so nothing is given back", async () => {
   const refusal = { code: "no_permission", state: { reason: "not_before" } };
   let requests = 0;
