@@ -17,6 +17,8 @@ const BUDGET_MAX: Duration = COPY_COSTS.saturating_mul(10);
 /// Ten answered calls pay for one copy.
 const ANSWER_EARNS: Duration = Duration::from_millis(50);
 /// A silent node is overtaken when another one answers a request that was sent this much later.
+/// An answer that took longer than this counts only this much later, because a slow cluster commits
+/// old and new requests in one batch, and their answers then arrive in any order.
 const OVERTAKEN_BY: Duration = Duration::from_millis(200);
 /// How often a call whose copy was refused asks again. The lanes bound the number of such calls.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(50);
@@ -30,15 +32,27 @@ struct CopiesState {
     /// When the budget is full again, if no further call is answered.
     full_at: MonoTime,
     last_answer_at: MonoTime,
-    /// By the node's address.
-    answers: BTreeMap<Arc<str>, Answered>,
+    /// When each node has last answered, by its address.
+    answered_at: BTreeMap<Arc<str>, MonoTime>,
+    /// When the newest request was sent whose answer counts.
+    overtaker_sent_at: MonoTime,
+    slow_answers: Option<SlowAnswers>,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
-struct Answered {
-    at: MonoTime,
-    /// When the newest of the answered requests was sent.
+/// The slow answers that do not count yet.
+#[derive(Clone, Copy, Debug)]
+struct SlowAnswers {
+    /// When the newest of their requests was sent.
     sent_at: MonoTime,
+    count_at: MonoTime,
+}
+
+impl CopiesState {
+    fn count_slow_answers(&mut self, now: MonoTime) {
+        if let Some(slow) = self.slow_answers.take_if(|slow| slow.count_at <= now) {
+            self.overtaker_sent_at = self.overtaker_sent_at.max(slow.sent_at);
+        }
+    }
 }
 
 impl Copies {
@@ -47,12 +61,20 @@ impl Copies {
         let mut state = self.0.lock();
         state.full_at = now + state.full_at.since(now).saturating_sub(ANSWER_EARNS);
         state.last_answer_at = state.last_answer_at.max(now);
-        if state.answers.len() > ADDRESSES_MAX {
-            state.answers.clear();
+        if state.answered_at.len() > ADDRESSES_MAX {
+            state.answered_at.clear();
         }
-        let answered = state.answers.entry(address.clone()).or_default();
-        answered.at = now;
-        answered.sent_at = answered.sent_at.max(sent_at);
+        state.answered_at.insert(address.clone(), now);
+        state.count_slow_answers(now);
+        if now.since(sent_at) <= OVERTAKEN_BY {
+            state.overtaker_sent_at = state.overtaker_sent_at.max(sent_at);
+        } else {
+            let slow = state.slow_answers.get_or_insert(SlowAnswers {
+                sent_at,
+                count_at: now + OVERTAKEN_BY,
+            });
+            slow.sent_at = slow.sent_at.max(sent_at);
+        }
     }
 
     /// When the cluster has last answered a call for an own charge.
@@ -74,10 +96,10 @@ impl Copies {
     /// if that node has answered nothing since, and is overtaken. Otherwise the budget pays for it.
     fn permit(&self, address: &str, sent_at: MonoTime, now: MonoTime) -> bool {
         let mut state = self.0.lock();
-        let last = state.answers.get(address);
-        let is_silent = last.is_none_or(|answered| answered.at <= sent_at);
-        let is_later = |answered: &Answered| answered.sent_at >= sent_at + OVERTAKEN_BY;
-        if is_silent && state.answers.values().any(is_later) {
+        state.count_slow_answers(now);
+        let last = state.answered_at.get(address);
+        let is_silent = last.is_none_or(|&answered_at| answered_at <= sent_at);
+        if is_silent && state.overtaker_sent_at >= sent_at + OVERTAKEN_BY {
             return true;
         }
         let spent = state.full_at.since(now) + COPY_COSTS;
@@ -118,11 +140,19 @@ mod tests {
     #[test]
     fn copies_are_free_only_while_their_node_is_overtaken_and_silent() {
         let copies = Copies::default();
-        copies.answered(&Arc::from("b"), at(1_199), at(4_000));
-        assert_eq!(permitted(&copies, 4_000), 10, "both nodes are slow");
+        copies.answered(&Arc::from("b"), at(1_199), at(1_399));
+        assert_eq!(permitted(&copies, 1_400), 10, "both nodes are slow");
+        copies.answered(&Arc::from("b"), at(1_200), at(1_400));
+        assert_eq!(permitted(&copies, 1_400), 100);
+        copies.answered(&Arc::from("a"), at(900), at(1_400));
+        assert_eq!(permitted(&copies, 1_400), 0);
+    }
+
+    #[test]
+    fn a_slow_answer_overtakes_only_after_a_further_silence() {
+        let copies = Copies::default();
         copies.answered(&Arc::from("b"), at(1_200), at(4_000));
-        assert_eq!(permitted(&copies, 4_000), 100);
-        copies.answered(&Arc::from("a"), at(900), at(4_000));
-        assert_eq!(permitted(&copies, 4_000), 0);
+        assert_eq!(permitted(&copies, 4_199), 10);
+        assert_eq!(permitted(&copies, 4_200), 100);
     }
 }

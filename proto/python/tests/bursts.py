@@ -17,6 +17,7 @@ import billingd
 import grpc
 from billingd import Charged, ClientStopped, Outcome, Permission, Unavailable
 from billingd._channels import Channels
+from billingd._copies import CopyBudget
 from billingd._lanes import BEGINS_OPEN_MAX
 from billingd._messages import CLASSES
 from billingd._runtime import now
@@ -121,6 +122,19 @@ class Copies(Bursts):
             budget._copies = 1
             self.assertIsNone(self.client.holder(self.name))
             self.assert_all_paid(charges)
+
+    def test_a_slow_answer_overtakes_only_a_node_that_stays_silent(self) -> None:
+        with mock.patch("billingd._copies.now", return_value=100.0) as clock:
+            budget = CopyBudget(3)
+            clock.return_value = 101.0
+            while budget.take_copy({0: 100}, mock.Mock()) == 0:
+                pass
+            budget.note_answer(2, sent_at=100.5)
+            self.assertAlmostEqual(budget.take_copy({0: 100}, mock.Mock()), 0.2)
+            budget.note_answer(1, sent_at=100)  # The same batch has this answer.
+            clock.return_value = 101.25
+            self.assertEqual(budget.take_copy({0: 100}, mock.Mock()), 0)
+            self.assertGreater(budget.take_copy({1: 100}, mock.Mock()), 0)
 
     def test_a_retry_after_a_failure_needs_no_budget(self) -> None:
         replies = iter([BrokenCall()] * 5)
