@@ -52,7 +52,7 @@ async fn begin(
     let mut state = None;
     let call = charges.begin(caller.request(request));
     let call = call.inspect_err(|error| state = status::charge_state(error));
-    let begun = caller.response(call).await;
+    let begun = caller.response_to_new_work(call).await;
     let begun =
         begun.map_err(|failure| Problem::of_charge(failure).in_state(state.map(Into::into)))?;
     match begun.answer {

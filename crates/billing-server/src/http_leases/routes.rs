@@ -52,7 +52,7 @@ async fn acquire(
     // The listener drops this future when the client hangs up, which withdraws the waiter.
     let mut leases = caller.leases();
     let call = leases.acquire_lease(caller.request(request));
-    let granted = caller.response(call).await?;
+    let granted = caller.response_to_new_work(call).await?;
     let mut lease = required(granted.lease)?;
     lease.open_attempt = granted.open_attempt.map(|attempt| (*attempt).into());
     Ok(json::response(&lease))

@@ -30,6 +30,7 @@ pub struct Services {
     access: Option<Arc<Access>>,
     limits: Limits,
     requests: Arc<Semaphore>,
+    new_work: Arc<Semaphore>,
     waits: Arc<Semaphore>,
 }
 
@@ -43,6 +44,14 @@ pub struct Limits {
     pub waits_max: usize,
 }
 
+impl Limits {
+    /// How many requests may ask for a new lease or permission. The last quarter is kept for the
+    /// others, so that a burst of Begins does not make a holder lose its lease or its report.
+    fn new_work_max(self) -> usize {
+        self.requests_max - self.requests_max / 4
+    }
+}
+
 impl Services {
     pub fn new(serving: &Serving, limits: Limits) -> Services {
         Services {
@@ -51,6 +60,7 @@ impl Services {
             access: serving.access(),
             limits,
             requests: Arc::new(Semaphore::new(limits.requests_max)),
+            new_work: Arc::new(Semaphore::new(limits.new_work_max())),
             waits: Arc::new(Semaphore::new(limits.waits_max)),
         }
     }
@@ -153,6 +163,19 @@ impl HttpCaller {
             response = call => Ok(response?.into_inner()),
             why = self.services.node.cut_off() => Err(Failure::Unknown(status::outcome_unknown(why))),
         }
+    }
+
+    /// As [`HttpCaller::response`], for a call that asks for a new lease or permission.
+    pub async fn response_to_new_work<T>(
+        &self,
+        call: impl Future<Output = Result<Response<T>, Status>>,
+    ) -> Result<T, Failure> {
+        let Ok(_permit) = self.services.new_work.try_acquire() else {
+            let queue = "HTTP requests to begin or acquire (three quarters of --connections-max)";
+            let max = self.services.limits.new_work_max();
+            return Err(Failure::NotApplied(status::queue_full(queue, max)));
+        };
+        self.response(call).await
     }
 
     /// Counts this request as a wait until the permit is dropped. Fails with status 429 at the

@@ -13,14 +13,15 @@ use tokio::net::TcpStream;
 use super::charges::{finish, permission, post, report};
 use super::{begin, problem, start};
 
-/// Stalls the disk of a node that takes `max` requests, and sends it 200 more.
-async fn check_full_node(flag: &str, max: usize) -> Result<()> {
+/// Stalls the disk of a node that takes `max` Begins, and sends it 200 more. A report then gets
+/// `report_status`.
+async fn check_full_node(flag: &str, max: usize, report_status: u16) -> Result<()> {
     const FURTHER: usize = 200;
     let folder = tempfile::tempdir()?;
     let mut options = ClusterOptions::new(folder.path());
     options.nodes = 1;
     options.http = true;
-    options.flags.push(format!("{flag}={max}"));
+    options.flags.push(flag.to_owned());
     let disks = FaultyDisks::install(&mut options)?;
     let mut cluster = Cluster::start(options).await?;
     cluster.wait_for_agreement().await?;
@@ -37,6 +38,10 @@ async fn check_full_node(flag: &str, max: usize) -> Result<()> {
         assert_eq!(refused.header("retry-after"), Some("1"));
         assert_eq!(refused.header("billing-ledger"), Some(&*ledger));
     }
+    // Only the service checks a key, and it needs no disk for that.
+    let wrong_key = json!({"key": "wrong", "outcome": "unknown"});
+    let reported = post(node, "finish", &wrong_key).await?;
+    assert_eq!(reported.status, report_status, "{}", reported.body);
     get(node, "/livez").await?;
     get(node, "/metrics").await?;
     // A node with a stalled disk need not be ready.
@@ -46,13 +51,13 @@ async fn check_full_node(flag: &str, max: usize) -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_node_without_free_connections_says_so_and_answers_its_probes() -> Result<()> {
-    check_full_node("--connections-max", 100).await
+async fn a_node_without_room_for_begins_says_so_and_answers_reports_and_probes() -> Result<()> {
+    check_full_node("--connections-max=100", 75, 400).await
 }
 
 #[tokio::test]
 async fn a_node_without_free_calls_says_so_and_answers_its_probes() -> Result<()> {
-    check_full_node("--calls-max", 8).await
+    check_full_node("--calls-max=8", 8, 503).await
 }
 
 /// Sends a probe, and returns whether the node keeps the connection alive.
