@@ -43,6 +43,9 @@ const RESERVE_MAX: Duration = Duration::from_millis(500);
 const RESERVES_PER_CALL: u32 = 4;
 /// A call with `TimeLimits::hurries` pauses for at most this fraction of its remaining time.
 const PAUSES_PER_TIME_LEFT: u32 = 10;
+/// For how many deadlines a call with `TimeLimits::waits_for_room` asks full nodes. There is a
+/// limit, because a cluster with full disks refuses only new work, and does so for long.
+const FULL_NODE_DEADLINES_MAX: u32 = 6;
 
 /// Whether a request may be sent again after an attempt without a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +73,9 @@ pub(crate) struct TimeLimits {
     /// The call is for an own charge, and has a place in its lane. An attempt stays open after
     /// `attempt`, and the next one is a copy: see `copies.rs`.
     pub is_own_charge: bool,
+    /// When a node is full, the client's deadline counts from the cluster's last answer, as it did
+    /// while the call waited for its place.
+    pub waits_for_room: bool,
 }
 
 impl TimeLimits {
@@ -173,6 +179,7 @@ impl Client {
             attempt: self.inner.attempt,
             hurries: false,
             is_own_charge: false,
+            waits_for_room: false,
         }
     }
 
@@ -384,7 +391,7 @@ impl Client {
         &self,
         method: &'static str,
         repeat: Repeat,
-        limits: TimeLimits,
+        mut limits: TimeLimits,
         attempt: impl Fn(Arc<Node>, Duration) -> Sent,
     ) -> Result<Reply<Resp>, Failure>
     where
@@ -497,6 +504,14 @@ impl Client {
                     Failure::Unknown(reason)
                 }
             };
+            if limits.waits_for_room && is_full(&last_failure) {
+                let deadline = self.inner.deadline;
+                let answered_after = copies.last_answer_at().since(begun_at);
+                if !answered_after.is_zero() {
+                    let longest = deadline.saturating_mul(FULL_NODE_DEADLINES_MAX);
+                    limits.call = deadline.saturating_add(answered_after).min(longest);
+                }
+            }
             // A newly found leader is called at once, but not twice in a row: two nodes may each
             // name the other one.
             followed_leader = found_leader && !followed_leader;

@@ -47,7 +47,8 @@ impl Client {
     }
 
     async fn begin_once(&self, charge: &OwnCharge, holder: &str) -> Result<Answer, Failure> {
-        let open = self.open_call(Lane::Begins, self.inner.deadline).await?;
+        let mut open = self.open_call(Lane::Begins, self.inner.deadline).await?;
+        open.limits.waits_for_room = true;
         let mut request = charge.request.clone();
         request.holder = holder.to_owned();
         request.request_id = self.inner.env.random.id().to_vec();

@@ -171,6 +171,34 @@ async fn a_full_node_is_asked_less_often_than_one_without_a_leader() -> Result<(
 }
 
 #[tokio::test]
+async fn a_begin_asks_a_full_node_for_six_deadlines_while_other_calls_are_answered() -> Result<()> {
+    let (server, client) = cluster()?;
+    let full = Fault::DiskFull(Duration::ZERO);
+    server.calls.fail_always("Begin", Some(full));
+    let seconds_until_failure = async || {
+        let started = Instant::now();
+        let result = charge(&client).await;
+        assert_matches!(result, Err(ChargeError::NotBegun(Failure::NotApplied(_))));
+        started.elapsed().as_secs()
+    };
+    assert_matches!(seconds_until_failure().await, 0..=10);
+    let reports = async {
+        for _ in 0..100 {
+            client.report_charged("key", "pay_7").await?;
+            sleep(SECOND).await;
+        }
+        anyhow::bail!("the Begin has not ended")
+    };
+    tokio::select! {
+        failed = reports => failed,
+        seconds = seconds_until_failure() => {
+            assert_matches!(seconds, 50..=60);
+            Ok(())
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_failed_payment_is_a_decline_with_its_id_and_an_older_node_gets_defaults() -> Result<()> {
     let (_server, client) = cluster()?;
     let failed = charge_as(&client, PaymentStatus::failed("pay_7", "poor").into()).await?;
