@@ -111,6 +111,11 @@ export interface NewsOptions extends CallOptions {
    * date in 1970 throws, except for a return, a refund or a reversal, which then has no date.
    */
   at?: Date | undefined;
+  /**
+   * If the provider shows only a day: its first and its last millisecond. Other news of that day
+   * may then be earlier or later. `at` must lie in that day. A node of version 0.7 refuses it.
+   */
+  day?: { first: Date; last: Date } | undefined;
 }
 
 /** A transfer or a credit note. */

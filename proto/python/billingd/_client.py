@@ -263,6 +263,7 @@ class Client:
         *,
         reference: str | None = None,
         at: datetime | None = None,
+        day: tuple[datetime, datetime] | None = None,
     ) -> ChargeState:
         """Records news about a payment, as a webhook brings it, and returns the invoice's new state.
         Any process may send it, twice, late and in any order, also before the invoice's first
@@ -275,8 +276,10 @@ class Client:
         at: when the payment got this status by the provider's clock, with a time zone. It tells
             late news from a debit that is presented again, and orders a return and its reversal.
             Without it, a person may be asked.
+        day: if the provider shows only a day, its first and its last millisecond. Other news of
+            that day may then be earlier or later. `at` must lie in that day.
         """
-        fields = news_to_wire(invoice_id, news, reference, at)
+        fields = news_to_wire(invoice_id, news, reference, at, day)
         prepare_green_threads()
         try:
             response = self._nodes.call("ReportPayment", now() + self._timeout, **fields)
@@ -294,10 +297,13 @@ class Client:
         *,
         reference: str | None = None,
         at: datetime | None = None,
+        day: tuple[datetime, datetime] | None = None,
     ) -> ChargeState:
         """As `report_payment`, without blocking the event loop."""
+        # A subclass that was written for version 0.7 takes no `day`.
+        newer = {} if day is None else {"day": day}
         return await asyncio.to_thread(
-            self.report_payment, invoice_id, news, reference=reference, at=at
+            self.report_payment, invoice_id, news, reference=reference, at=at, **newer
         )
 
     def report_charged(

@@ -75,7 +75,11 @@ def as_decline(failed: Failed) -> Declined:
 
 
 def news_to_wire(
-    invoice_id: str, news: PaymentNews | Reversed, reference: str | None, at: datetime | None
+    invoice_id: str,
+    news: PaymentNews | Reversed,
+    reference: str | None,
+    at: datetime | None,
+    day: tuple[datetime, datetime] | None = None,
 ) -> dict[str, Any]:
     """The fields of a `ReportPaymentRequest`. Raises `TypeError` or `ValueError` for a wrong one."""
     status = _status_to_wire(news)
@@ -86,8 +90,19 @@ def news_to_wire(
         "payment_id": required_id("payment_id", news.payment_id),
         "reference": wire_text("reference", reference),
         "at_unix_ms": unix_ms(at),
+        "day": _day_to_wire(day),
         **status,
     }
+
+
+def _day_to_wire(day: object) -> dict[str, int] | None:
+    match day:
+        case None:
+            return None
+        case (datetime() as first, datetime() as last):
+            return {"first_unix_ms": unix_ms(first, "day"), "last_unix_ms": unix_ms(last, "day")}
+        case _:
+            raise TypeError(f"day must be its first and its last datetime: {day!r}")
 
 
 def failure_to_wire(failed: Failed) -> dict[str, object]:
@@ -131,13 +146,14 @@ def required_id(name: str, value: object) -> str:
     return wire_text(name, value)
 
 
-def unix_ms(at: object) -> int:
+def unix_ms(at: object, name: str = "at") -> int:
     """Zero stands for `None`. A naive time is refused, because the time zones of two instances
     would put one payment's news into the wrong order."""
     if at is None:
         return 0
     if not isinstance(at, datetime):
-        raise TypeError(f"at must be a datetime with a time zone: {at!r}")
+        raise TypeError(f"{name} must be a datetime with a time zone: {at!r}")
     if at.utcoffset() is None:
-        raise ValueError(f"at needs the provider's time zone, such as tzinfo=datetime.UTC: {at}")
+        zone = "the provider's time zone, such as tzinfo=datetime.UTC"
+        raise ValueError(f"{name} needs {zone}: {at}")
     return max(1, (at - _EPOCH) // timedelta(milliseconds=1))

@@ -62,6 +62,17 @@ class Reversals(LaterNews):
         self.assertEqual(self.client.get_own_invoice(self.name).due_minor, 4900)
         self.assertTrue(is_listed(self.name))
 
+    def test_a_chargeback_that_has_only_the_day_of_the_win_is_listed(self) -> None:
+        midnight = datetime(2026, 1, 9, tzinfo=UTC)
+        day = (midnight, midnight + timedelta(days=1, milliseconds=-1))
+        self.pay()
+        self.other.report_payment(self.name, self.chargeback, at=midnight - timedelta(days=7))
+        self.other.report_payment(self.name, self.won, at=midnight + timedelta(hours=10))
+        self.assertFalse(is_listed(self.name))
+        report = self.other.report_payment_async(self.name, self.chargeback, at=midnight, day=day)
+        asyncio.run(report)
+        self.assertTrue(is_listed(self.name))
+
     def test_a_reversal_without_a_date_is_listed(self) -> None:
         self.pay()
         self.report(self.chargeback, 1)

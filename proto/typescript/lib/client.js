@@ -8,7 +8,7 @@ const check = require("./check.js");
 const { BillingdError, ClientStopped } = require("./errors.js");
 const { Lease, acquire } = require("./lease.js");
 const { Nodes } = require("./nodes.js");
-const { dateCheck, newsFields } = require("./reports.js");
+const { dateCheck, dayFields, newsFields } = require("./reports.js");
 const { invoiceOf, stateOf } = require("./responses.js");
 const { RunningCharges } = require("./stopping.js");
 const { Transport } = require("./transport.js");
@@ -133,15 +133,17 @@ class Client {
    * @param {api.NewsOptions} [options]
    */
   async reportPayment(invoiceId, news, options) {
-    const { reference, at, signal } = check.options(options, {
+    const { reference, at, day, signal } = check.options(options, {
       reference: optional(check.text),
       at: dateCheck(news, this.#warn),
+      day: optional(dayFields),
       signal: check.signal,
     });
     const fields = {
       invoice_id: check.id("invoiceId", invoiceId),
       reference,
       at_unix_ms: at,
+      day,
       ...newsFields(news),
     };
     return stateOf((await this.#call("charges/report-payment", fields, signal)).state);

@@ -151,4 +151,13 @@ function dateCheck(news, warn) {
   });
 }
 
-module.exports = { answerFields, dateCheck, hasKind, isOutcome, newsFields, reportOf };
+/** @type {check.Check<{ first_unix_ms: number, last_unix_ms: number }>} */
+function dayFields(name, value) {
+  const { first, last } = Object(value);
+  return {
+    first_unix_ms: check.unixMs(`${name}.first`, first),
+    last_unix_ms: check.unixMs(`${name}.last`, last),
+  };
+}
+
+module.exports = { answerFields, dateCheck, dayFields, hasKind, isOutcome, newsFields, reportOf };

@@ -105,6 +105,19 @@ test("a second chargeback under the same id is owed again", async () => {
   await story.assertEnd(TOTAL, false);
 });
 
+test("a chargeback that has only the day of the win is listed", async () => {
+  const story = new Story();
+  await story.charge();
+  const back = Returned(story.paymentId, { returnId: "dp_1", amountMinor: TOTAL });
+  const won = Reversed(story.paymentId, "dp_1");
+  await client.reportPayment(story.id, back, { at: new Date("2026-01-02T00:00Z") });
+  await client.reportPayment(story.id, won, { at: new Date("2026-01-09T10:00Z") });
+  await story.assertEnd(TOTAL, false);
+  const day = { first: new Date("2026-01-09T00:00Z"), last: new Date("2026-01-09T23:59:59.999Z") };
+  await client.reportPayment(story.id, back, { at: day.first, day });
+  assert((await client.getOwnInvoice(story.id)).needsPerson);
+});
+
 test("a failed refund lists its invoice", async () => {
   const story = new Story();
   await story.charge();

@@ -33,6 +33,8 @@ pub struct ReportPaymentRequest {
     #[serde(default, deserialize_with = "numbers::milliseconds")]
     at_unix_ms: Option<i64>,
     #[schema(inline)]
+    day: Option<Day>,
+    #[schema(inline)]
     status: Status,
     /// With `succeeded`: the amount that the provider took, by default that of the permission.
     /// Required with `returned` and `refunded`: the amount that has gone back.
@@ -56,6 +58,21 @@ pub struct ReportPaymentRequest {
     /// refund.
     #[schema(value_type = Option<String>)]
     id: Option<Value>,
+}
+
+/// Set it if the provider shows only a day. Other news of that day may then be earlier or later.
+/// `at_unix_ms` must lie in the day.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct Day {
+    /// The first millisecond of the day in the provider's time zone, in Unix milliseconds.
+    #[schema(value_type = i64, required = true)]
+    #[serde(deserialize_with = "numbers::milliseconds")]
+    first_unix_ms: Option<i64>,
+    /// Its last millisecond.
+    #[schema(value_type = i64, required = true)]
+    #[serde(deserialize_with = "numbers::milliseconds")]
+    last_unix_ms: Option<i64>,
 }
 
 /// `failed`: for good. While the provider may retry the payment, it is `pending`. `returned`: the
@@ -171,6 +188,15 @@ fn money_back(id: Option<Value>, amount_minor: Option<i64>) -> Result<MoneyBack,
     Ok(back)
 }
 
+impl From<Day> for report_payment_request::Day {
+    fn from(day: Day) -> Self {
+        let mut converted = Self::default();
+        converted.first_unix_ms = day.first_unix_ms.unwrap_or_default();
+        converted.last_unix_ms = day.last_unix_ms.unwrap_or_default();
+        converted
+    }
+}
+
 impl TryFrom<ReportPaymentRequest> for v1::ReportPaymentRequest {
     type Error = Problem;
 
@@ -213,6 +239,7 @@ impl TryFrom<ReportPaymentRequest> for v1::ReportPaymentRequest {
         news.payment_id = required_id("payment_id", Some(request.payment_id))?;
         news.reference = request.reference.unwrap_or_default();
         news.at_unix_ms = zero_if_unset("at_unix_ms", request.at_unix_ms)?;
+        news.day = request.day.map(Into::into);
         news.status = Some(status);
         Ok(news)
     }

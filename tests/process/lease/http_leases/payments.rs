@@ -66,6 +66,32 @@ async fn start_debit(node: &str, invoice_id: &str) -> Result<Value> {
 }
 
 #[tokio::test]
+async fn a_chargeback_that_has_only_the_day_of_the_win_is_listed() -> Result<()> {
+    const MIDNIGHT_MS: u64 = 1_767_916_800_000;
+    let (_folder, cluster) = start(1, &[]).await?;
+    let node = &cluster.http_address(1);
+    let granted = permission(node, &begin("inv-7", "ana")).await?;
+    let charged = with(report(&granted, "charged"), "payment_id", "pay_1");
+    finish(node, &charged).await?;
+    let news = |status: &str, at_unix_ms: u64| {
+        json!({"invoice_id": "inv-7", "payment_id": "pay_1", "status": status, "id": "dp_1",
+            "amount_minor": 4_900, "at_unix_ms": at_unix_ms})
+    };
+    let day = json!({"first_unix_ms": MIDNIGHT_MS, "last_unix_ms": MIDNIGHT_MS + 24 * HOUR_MS - 1});
+    for (body, needs_person) in [
+        (news("returned", MIDNIGHT_MS - 100 * HOUR_MS), true),
+        (news("reversed", MIDNIGHT_MS + 10 * HOUR_MS), false),
+        // As an instant, midnight is older than the win.
+        (news("returned", MIDNIGHT_MS), false),
+        (with(news("returned", MIDNIGHT_MS), "day", day), true),
+    ] {
+        let state = state_after(node, "report-payment", &body).await?;
+        assert_eq!(state["needs_person"], needs_person, "{body}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn news_ends_a_pending_payment_and_counts_once() -> Result<()> {
     let (_folder, cluster) = start(1, &[]).await?;
     let node = &cluster.http_address(1);

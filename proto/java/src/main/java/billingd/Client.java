@@ -87,7 +87,20 @@ public final class Client implements AutoCloseable {
      */
     public ChargeState reportPayment(
             String invoiceId, PaymentEvent news, String reference, Instant at) {
+        return reportPayment(invoiceId, news, reference, at, null);
+    }
+
+    /**
+     * The same call, for a provider that shows only a day.
+     *
+     * @param day the day in which {@code at} lies, or null. A node of version 0.7 refuses a day
+     */
+    public ChargeState reportPayment(
+            String invoiceId, PaymentEvent news, String reference, Instant at, PaymentDay day) {
         Json fields = Wire.news(invoiceId, Objects.requireNonNull(news, "news"), reference, at);
+        if (day != null) {
+            fields.put("day", Wire.day(day));
+        }
         return Wire.state(call("charges/report-payment", fields));
     }
 

@@ -50,6 +50,11 @@ final class Json {
         return this;
     }
 
+    Json put(String name, Json value) {
+        fields.add(name, value.fields);
+        return this;
+    }
+
     boolean isEmpty() {
         return fields.size() == 0;
     }

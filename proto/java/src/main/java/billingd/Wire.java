@@ -58,6 +58,12 @@ final class Wire {
                 .put("at_unix_ms", dateOf(news, at));
     }
 
+    static Json day(PaymentDay day) {
+        return new Json()
+                .put("first_unix_ms", day.first().toEpochMilli())
+                .put("last_unix_ms", day.last().toEpochMilli());
+    }
+
     /**
      * No look-up brings a return, a refund or a reversal of a paid invoice again, so a wrong date
      * is only logged and left out there.

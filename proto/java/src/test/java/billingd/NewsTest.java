@@ -27,6 +27,20 @@ class NewsTest extends WithNode {
     }
 
     @Test
+    void aChargebackThatHasOnlyTheDayOfTheWinIsListed() throws Exception {
+        payFirst();
+        Returned back = new Returned(paymentId, "dp_1", 4900);
+        Instant midnight = Instant.parse("2026-01-09T00:00:00Z");
+        client.reportPayment(id, back, null, midnight.minus(Duration.ofDays(7)));
+        Instant wonAt = midnight.plus(Duration.ofHours(10));
+        client.reportPayment(id, new Reversed(paymentId, "dp_1"), null, wonAt);
+        assertEnd(4900, false);
+        var day = new PaymentDay(midnight, Instant.parse("2026-01-09T23:59:59.999Z"));
+        client.reportPayment(id, back, null, midnight, day);
+        assertTrue(client.getOwnInvoice(id).needsPerson());
+    }
+
+    @Test
     void aWinMayArriveBeforeItsChargeback() throws Exception {
         payFirst();
         Runnable chargeback = chargeback();
