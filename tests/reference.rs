@@ -313,7 +313,9 @@ In a batch, on a `KeepAlive` stream and on a `Pipeline`, each item has its own
     page += "\
 ## Fields of the refusals
 
-A refusal also carries a `billing.v1.Rejection` in the details, with these fields:
+A refusal also carries a `billing.v1.Rejection` in the details, with the fields below. It is empty
+if `OVERLOADED` refuses a new invoice at the leader's `--memory-max`. Only the message then names
+that limit, and the refusal lasts until other invoices are paid.
 
 ";
     page += &table(&["reason", "field", "type", "meaning"], facts);
