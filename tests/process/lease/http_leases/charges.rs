@@ -61,7 +61,8 @@ async fn only_the_first_begin_and_its_marked_repeat_have_status_200() -> Result<
     call(&two, "renew", &lease).await?;
 
     let charged = with(report(&granted, "charged"), "payment_id", "pay_1");
-    let paid = json!({"reason": "paid", "message": "the invoice is paid", "payment_id": "pay_1"});
+    let paid = json!({"reason": "paid", "message": "the invoice is paid", "payment_id": "pay_1",
+        "needs_person": false});
     for node in [&three, &one] {
         assert_eq!(finish(node, &charged).await?, paid);
     }
