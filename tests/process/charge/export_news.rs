@@ -373,29 +373,25 @@ async fn after_a_restore_a_failed_line_uses_up_its_reference() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_payment_of_a_submitted_invoice_counts_before_its_first_charge() -> Result<()> {
+async fn a_payment_of_a_submitted_invoice_is_refused_until_it_is_recorded() -> Result<()> {
     let (_folder, mut shop) = open_shop().await?;
     let invoices = "invoice_id,customer_id,amount_minor,currency\n\
-                    paid,cus-paid,8000,EUR\nback,cus-back,8000,EUR\nopen,cus-open,8000,EUR\n";
+                    whole,cus-whole,8000,EUR\npart,cus-part,8000,EUR\n";
     write_in(shop.cluster.folder(), "invoices.csv", invoices)?;
     shop.ctl("invoice submit invoices.csv", 0, &[]).await?;
-    let lines = [
-        "p1,paid,TODAY,80.00,EUR,,paid,",
-        "p2,paid,TODAY,80.00,EUR,,back,",
-        "p2,returned,TODAY,80.00,EUR,,back,dp_2",
-        "p3,failed,TODAY,80.00,EUR,,open,",
-    ];
-    shop.load(&lines, 0, &["recorded"]).await?;
-    let audit = shop.audit().await?;
-    shop.load(&lines, 0, &[]).await?;
-    assert_eq!(shop.audit().await?, audit);
-    for (id, reason, taken) in [
-        ("paid", ChargeReason::Paid, 0),
-        ("back", ChargeReason::NeedsPerson, 0),
-        ("open", ChargeReason::Paid, 1),
-    ] {
-        assert_eq!(shop.charge(id, Fate::Charged).await?, reason, "{id}");
-        assert_eq!(shop.taken(id), taken, "{id}");
+    let deposit = "invoice paid part --reference bank-1 --amount 30.00";
+    shop.ctl(deposit, 0, &[]).await?;
+    shop.load(&["p0,failed,TODAY,80.00,EUR,,whole,"], 0, &[])
+        .await?;
+    for (id, amount) in [("whole", "80.00"), ("part", "50.00")] {
+        let running = format!("p-{id},pending,TODAY,{amount},EUR,,{id},");
+        shop.load(&[&running], 1, &["has called charge_once"])
+            .await?;
+        let paid = format!("p-{id},paid,TODAY,{amount},EUR,,{id},");
+        shop.load(&[&paid], 1, &["billingctl invoice paid"]).await?;
+        let record = format!("invoice paid {id} --reference p-{id} --amount {amount}");
+        shop.ctl(&record, 0, &["PAID"]).await?;
+        shop.load(&[&paid], 0, &[]).await?;
     }
     shop.cluster.stop().await
 }

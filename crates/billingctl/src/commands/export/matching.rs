@@ -181,10 +181,7 @@ impl<'a> Matcher<'a> {
                 self.refuse_unread_attempt(lines, &names)?;
             }
         }
-        let state = own
-            .or_else(|| self.unstated(lines, &invoices, &names))
-            .or_else(|| self.uncharged(lines, &invoices, &names));
-        let Some(state) = state else {
+        let Some(state) = own.or_else(|| self.unstated(lines, &invoices, &names)) else {
             return self.not_own(lines, &names);
         };
         let invoice = state.invoice_id();
@@ -252,23 +249,6 @@ impl<'a> Matcher<'a> {
         let are_unstated = invoices.iter().all(|id| known.unstated.contains_key(id));
         let state = known.unstated.get(invoices.first()?);
         state.filter(|_| is_named && are_unstated && names.foreign.is_none())
-    }
-
-    /// Returns the submitted invoice that the lines pay before anybody has charged it. Its first
-    /// `charge_once` would otherwise take the money again.
-    fn uncharged(
-        &self,
-        lines: &[&ExportLine],
-        invoices: &BTreeSet<String>,
-        names: &Names<'_>,
-    ) -> Option<&'a InvoiceFacts> {
-        let may_lack_attempt = self.known.is_restored || !names.keys.is_empty();
-        if may_lack_attempt || is_pending(lines) || has_failed(lines) {
-            return None;
-        }
-        let state = self.known.invoices.get(invoices.first()?)?;
-        let is_for_workers = state.source.is_some() || state.order.is_some();
-        (state.bill.is_some() && state.attempts == 0 && !is_for_workers).then_some(state)
     }
 
     /// Refuses lines that match no own invoice, although a cell has one of our references or keys.
@@ -382,16 +362,27 @@ impl<'a> Matcher<'a> {
         let is_pending = is_pending(lines);
         let may_be_own = known.is_restored || !names.keys.is_empty();
         for invoice in &names.invoices {
-            let what = match known.invoices.get(invoice) {
-                None if may_be_own || is_pending => format!("the ledger lacks invoice {invoice}"),
-                Some(state) if state.attempts == 0 && (may_be_own || is_pending) => {
-                    format!("no application has called charge_once for invoice {invoice}")
+            let uncalled =
+                || format!("no application has called charge_once for invoice {invoice}");
+            let refusal = match known.invoices.get(invoice) {
+                None if may_be_own || is_pending => {
+                    Message::new(format!("the ledger lacks invoice {invoice}"), STATE_FIRST)
+                }
+                Some(state) if is_uncharged(state) && (may_be_own || is_pending) => {
+                    Message::new(uncalled(), STATE_FIRST)
+                }
+                // To record the payment here would take the invoice away from the workers.
+                Some(state) if is_uncharged(state) && !is_for_workers(state) => {
+                    let next = format!(
+                        "{STATE_FIRST}; otherwise record it with billingctl invoice paid, under the payment's id"
+                    );
+                    Message::new(uncalled(), next)
                 }
                 None | Some(_) => continue,
             };
             let is_recorded = known.holders.contains_key(&lines[0].payment_id);
             if is_pending || !is_recorded {
-                return Err(Message::new(what, STATE_FIRST));
+                return Err(refusal);
             }
         }
         match names.foreign {
@@ -402,6 +393,16 @@ impl<'a> Matcher<'a> {
             _ => Ok(Owner::Other),
         }
     }
+}
+
+/// Whether no worker and no application has begun an attempt. A transfer takes a number too, so the
+/// count of attempts does not tell.
+fn is_uncharged(state: &InvoiceFacts) -> bool {
+    state.last_account.is_none() && state.open_attempt.is_none()
+}
+
+fn is_for_workers(state: &InvoiceFacts) -> bool {
+    state.source.is_some() || state.order.is_some()
 }
 
 /// Gives the unknown attempt's key to a payment that names only its invoice, if the invoice has no
