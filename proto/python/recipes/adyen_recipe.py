@@ -67,7 +67,10 @@ def news_of(payment_id: str, item: dict[str, Any]) -> News | None:
             return billingd.Charged(payment_id, amount_minor=amount)
         case "AUTHORISATION", "false":
             reason = item.get("reason") or "Refused"
-            return billingd.Failed(payment_id, reason, never=reason in FINAL_REASONS)
+            # A card at your checkout says nothing about the stored one.
+            _, reference = attempts.get(item["merchantReference"], (None, None))
+            never = reference is not None and reason in FINAL_REASONS
+            return billingd.Failed(payment_id, reason, never=never)
         case "CAPTURE_FAILED" | "CANCELLATION" | "TECHNICAL_CANCEL" | "EXPIRE", "true":
             return billingd.Failed(payment_id, item["eventCode"])  # billingd asks a person.
         case "CHARGEBACK" | "SECOND_CHARGEBACK", _:

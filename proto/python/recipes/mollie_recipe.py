@@ -3,7 +3,7 @@
 import os
 import re
 from collections.abc import Iterator
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from decimal import Decimal
 from functools import partial
 from typing import Any
@@ -42,7 +42,9 @@ def status_of(payment: Any) -> billingd.PaymentStatus:
         return billingd.Charged(payment.id, amount_minor=minor(payment))
     if payment.status in ("failed", "canceled", "expired"):
         code = (payment.details or {}).get("failureReason") or payment.status
-        return billingd.Failed(payment.id, code, never=code in ("inactive_card", "card_expired"))
+        # A card at your checkout says nothing about the mandate.
+        never = "reference" in payment.metadata and code in ("inactive_card", "card_expired")
+        return billingd.Failed(payment.id, code, never=never)
     return billingd.Pending(payment.id)
 
 
@@ -97,8 +99,7 @@ def history_of(payment: Any) -> Iterator[tuple[News, datetime]]:
         if refund.status in ("processing", "refunded", "failed"):  # Others can still be cancelled.
             yield billingd.Refunded(payment.id, refund_id=refund.id, amount_minor=minor(refund)), at
         if refund.status == "failed":  # Mollie gives no date, but the failure is final.
-            seen_at = max(datetime.now(UTC), at + timedelta(seconds=1))
-            yield billingd.Reversed(payment.id, reversed_id=refund.id), seen_at
+            yield billingd.Reversed(payment.id, reversed_id=refund.id), at + timedelta(seconds=1)
 
 
 def on_webhook(payment_id: str) -> None:

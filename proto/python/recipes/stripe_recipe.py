@@ -76,10 +76,10 @@ def on_webhook(body: bytes, signature: str) -> None:
             news = billingd.Charged(intent_id, amount_minor=amount)
         case "payment_intent.processing", {"id": intent_id}:
             news = billingd.Pending(intent_id)
-        # After a declined card, the customer at your checkout may try another on the same intent.
+        # At your checkout, the customer may try another method on the same intent.
         case "payment_intent.payment_failed", {
-            "last_payment_error": {"payment_method": {"type": "card"}}
-        }:
+            "last_payment_error": {"payment_method": {"type": method}}
+        } if not method.endswith(("_debit", "_bank_account")):
             return
         case "payment_intent.payment_failed" | "payment_intent.canceled", {"id": intent_id}:
             if "reference" in subject["metadata"]:

@@ -26,10 +26,11 @@ def test_a_declined_intent_is_cancelled(shop: Shop, is_reply_lost: bool) -> None
 
 
 @stripe
-def test_a_second_card_at_the_checkout_needs_no_person(shop: Shop) -> None:
+@pytest.mark.parametrize("method", ["card", "ideal"])
+def test_a_second_try_at_the_checkout_needs_no_person(shop: Shop, method: str) -> None:
     payment = shop.check_out("failed")
     shop.mock.webhooks.clear()
-    error = {"last_payment_error": {"payment_method": {"type": "card"}}}
+    error = {"last_payment_error": {"payment_method": {"type": method}}}
     shop.mock.queue("payment_intent.payment_failed", {**shop.mock.intent(payment), **error})
     shop.mock.end(payment, "paid")
     shop.deliver()
