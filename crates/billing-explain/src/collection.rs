@@ -553,9 +553,13 @@ fn late_return_step(state: &InvoiceFacts) -> String {
              billingctl invoice credit {id} --even-if-paid --reference TEXT --amount AMOUNT"
         )
     };
+    let won: String = own_charge::won_disputes(state)
+        .filter(|_| state.has_own_charges())
+        .map(|step| step + "; ")
+        .collect();
     format!(
         "first look at your provider, and if it presents the debit again by itself, wait for that \
-         outcome; otherwise, only if the money is still owed and the customer agrees to a new \
+         outcome; {won}otherwise, only if the money is still owed and the customer agrees to a new \
          charge, {lower}; then reopen all that is unpaid: billingctl invoice requeue {id} --reason \
          TEXT; to give the returned money up too: billingctl invoice answer {id} --return-checked"
     )

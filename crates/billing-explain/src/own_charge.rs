@@ -229,7 +229,7 @@ pub(crate) fn operator_steps(state: &InvoiceFacts, reason: PersonReason) -> Opti
 }
 
 /// Returns a step for each return that counts, for the case that no news has reported its reversal.
-fn won_disputes(state: &InvoiceFacts) -> impl Iterator<Item = String> {
+pub(crate) fn won_disputes(state: &InvoiceFacts) -> impl Iterator<Item = String> {
     let returns = state
         .money_back()
         .filter(|back| back.kind == EntryKind::Dispute);
