@@ -1,6 +1,5 @@
 package billingd;
 
-import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -13,15 +12,20 @@ import org.junit.jupiter.api.Test;
 class NodeTest {
     @Test
     void aNodeChargesAndLeavesNothingBehind() throws Exception {
-        long children = ProcessHandle.current().children().count();
         Node node = Node.startNode("--ledger-id=shop");
+        String folder = node.log().getParent().toString();
+        ProcessHandle process;
         try (node) {
+            process = ProcessHandle.current().children()
+                    .filter(child -> child.info().commandLine().orElse("").contains(folder))
+                    .findAny()
+                    .orElseThrow();
             ChargeRequest request = WithNode.invoice("inv-1").build();
             assertTrue(node.client().chargeOnce(request, permission -> new Charged()).isPaid());
             assertTrue(node.ledger().startsWith("shop."));
         }
         assertFalse(Files.exists(node.log().getParent()));
-        assertEquals(children, ProcessHandle.current().children().count());
+        assertFalse(process.isAlive());
     }
 
     @Test
