@@ -101,7 +101,7 @@ pub struct UnrecordedNews {
     pub payment: Reference,
     pub status: PaymentStatus,
     /// The provider's date. The same news with a later date is no repeat.
-    pub at: Option<WallTime>,
+    pub dated: Option<TimeRange>,
     /// A person has dealt with it, so its repeat asks no more.
     pub is_checked: bool,
 }

@@ -160,12 +160,20 @@ fn a_final_failure_that_a_look_up_or_a_webhook_brings_holds_when_the_attempt_end
 
 #[test]
 fn a_payment_of_an_invoice_that_is_cancelled_before_its_first_begin_is_listed() {
+    let paid = "web tells inv P1 succeeded of 80";
+    let refunded = "web tells inv P1 refunded F1 of 80";
     for (news, case) in [
-        ("succeeded of 80", "question"),
-        ("refunded F1 of 80", "finished"),
+        (&[paid][..], "question"),
+        (&[paid, "web tells inv P1 refunded F1 of 30"], "question"),
+        (
+            &[paid, refunded, "web tells inv P1 reversed F1"],
+            "question",
+        ),
+        (&[paid, refunded], "finished"),
+        (&[refunded], "finished"),
     ] {
-        let news = format!("web tells inv P1 {news}");
-        each_order(&mut [&*news, "app changes inv cancel"], 0, &mut |order| {
+        let mut lines = [news, &["app changes inv cancel"]].concat();
+        each_order(&mut lines, 0, &mut |order| {
             let mut play = empty(true);
             tell(&mut play, order);
             assert_eq!(play.case("inv"), case, "{order:#?}");

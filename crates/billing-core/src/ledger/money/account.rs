@@ -480,7 +480,7 @@ fn own_question(book: &Book, line: &Line, doubt: Doubt) -> Option<Question> {
         Doubt::SecondId => {
             return (void == Some(VoidReason::SecondId)).then_some(Question::SecondId);
         }
-        // To strike the entry ends this question, but not one that later news raises.
+        // A strike ends this question, unless news has raised it after the strike.
         Doubt::UnclearReversal => line.void.is_none_or(|void| {
             void.reason == VoidReason::Reversed
                 || line

@@ -117,7 +117,8 @@ impl Ledger {
             .as_deref()
             .unwrap_or_default();
         let is_same = |known: &UnrecordedNews| {
-            let is_new_date = known.is_checked && news.at > known.at;
+            let is_new_date = known.is_checked
+                && news.dated.map(|range| range.first) > known.dated.map(|range| range.last);
             known.payment == news.payment && known.status == news.status && !is_new_date
         };
         if all.iter().any(is_same) {

@@ -4,6 +4,8 @@
 //! these invoices are never asked for, so their record is hidden and moves to the archive. It draws
 //! no conclusion until then, because it knows neither the total nor the currency.
 
+use std::collections::BTreeMap;
+
 use crate::command::{PaymentStatus, ReportPayment};
 use crate::debt::{Awaited, Owner};
 use crate::ids::AttemptNumber;
@@ -27,7 +29,8 @@ impl Ledger {
         lost_attempt: Option<AttemptNumber>,
     ) -> Result<(), Rejection> {
         let mut news = news.clone();
-        // The wait counts from now, so it differs in each repeat, and is wrong at the first Begin.
+        // `expected_in_ms` is relative to the report. Without it, repeats compare equal, and the first
+        // Begin uses no stale value.
         if let PaymentStatus::Pending { expected_in_ms } = &mut news.status {
             *expected_in_ms = None;
         }
@@ -77,9 +80,30 @@ impl Invoice {
         let Some(kept) = &self.extension.early_news else {
             return false;
         };
-        let is_success =
-            |early: &EarlyNews| matches!(early.news.status, PaymentStatus::Succeeded { .. });
-        self.slot.number_last() > 0
-            || (self.phase == Phase::Cancelled && kept.iter().any(is_success))
+        let is_paid = || kept.iter().any(|early| has_money_left(&early.news, kept));
+        self.slot.number_last() > 0 || (self.phase == Phase::Cancelled && is_paid())
     }
+}
+
+/// Whether this is a success, and the kept news does not show that all of its amount was refunded.
+fn has_money_left(news: &ReportPayment, kept: &[EarlyNews]) -> bool {
+    let PaymentStatus::Succeeded { amount, .. } = news.status else {
+        return false;
+    };
+    let mut refunds = BTreeMap::new();
+    for other in kept
+        .iter()
+        .filter(|other| other.news.payment == news.payment)
+    {
+        match &other.news.status {
+            PaymentStatus::Refunded(back) => {
+                refunds.insert(&back.id, back.amount.get());
+            }
+            PaymentStatus::Returned(_) | PaymentStatus::Reversed(_) => return true,
+            PaymentStatus::Succeeded { .. }
+            | PaymentStatus::Pending { .. }
+            | PaymentStatus::Failed(_) => {}
+        }
+    }
+    amount.is_none_or(|amount| amount.get() != refunds.values().sum::<u64>())
 }

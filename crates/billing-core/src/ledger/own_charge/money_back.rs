@@ -60,8 +60,9 @@ impl Ledger {
         }
     }
 
-    /// Ends the unresolved attempt `number` with a payment that was returned while the attempt was
-    /// open, by news without a reference. Returns whether it has done so.
+    /// Ends the unresolved attempt `number` with a returned payment that news has reported without a
+    /// reference, and returns whether it has done so. After a retry it does not, because the attempt
+    /// may then have presented that payment again.
     pub(super) fn claim_returned_payment(
         &mut self,
         invoice: &mut InvoiceHandle,
@@ -213,7 +214,7 @@ impl Ledger {
     }
 }
 
-/// Returns a payment that has no attempt either, such as one from the checkout.
+/// Returns the first payment that still has money, such as one from the checkout.
 fn payment_beside(account: &Account) -> Option<Reference> {
     let mut payments = account.received();
     let payment = payments.find(|line| *line.kind() == EntryKind::Payment)?;

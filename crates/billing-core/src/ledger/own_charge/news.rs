@@ -71,7 +71,7 @@ impl Ledger {
         let unrecorded = UnrecordedNews {
             payment: news.payment.clone(),
             status: news.status.clone(),
-            at: news.at,
+            dated: day.or(news.at.map(TimeRange::at)),
             is_checked: false,
         };
         if unrecorded.id().is_none() || !self.has(Addition::LaterNews) {
