@@ -1,5 +1,7 @@
 //! A node that is full: of connections, of calls or of invoices.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use billing_testkit::harness::scrape::get;
 use billing_testkit::harness::{Cluster, ClusterOptions, FaultyDisks, TIMEOUT, invoice, wait_for};
@@ -107,6 +109,11 @@ async fn a_node_at_its_memory_limit_refuses_a_new_invoice_and_takes_a_report() -
     let (_folder, cluster) = start(1, &["--memory-max=64"]).await?;
     let node = &cluster.http_address(1);
     let granted = permission(node, &begin("first", "ana")).await?;
+    // A client repeats a refused batch until its deadline.
+    let hurried = billing_client::Client::builder()
+        .endpoints(cluster.endpoints())
+        .deadline(Duration::from_secs(2))
+        .build()?;
     let mut ids = (0_u64..).map(|number| format!("inv-{number:0>100}"));
     let refused = wait_for("a new invoice is refused", TIMEOUT, async || {
         let id = ids.next().context("an id")?;
@@ -116,7 +123,9 @@ async fn a_node_at_its_memory_limit_refuses_a_new_invoice_and_takes_a_report() -
         }
         let batch = ids.by_ref().take(1_000).map(|id| invoice(&id, &id, 1_000));
         // The node may reach its limit in the middle of the batch.
-        let _ = cluster.submit(batch.collect::<Vec<_>>()).await;
+        let _ = hurried
+            .submit_invoices(batch.collect::<Vec<_>>(), |_| {})
+            .await;
         Ok(None)
     })
     .await?;
