@@ -367,7 +367,8 @@ impl Ledger {
         self.archive.number(id)
     }
 
-    /// Returns an archived record as clients see it, or None if the bytes are no archived record.
+    /// Returns an archived record as clients see it. None: it only keeps early news, or the bytes are
+    /// no archived record.
     #[must_use]
     pub fn archived_view(&self, record: &[u8]) -> Option<InvoiceView> {
         self.archived_if(&InvoiceFilter::default(), record)

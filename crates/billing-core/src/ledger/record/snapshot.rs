@@ -20,6 +20,7 @@ use super::archive::{Archive, Totals};
 use super::audit_log::AuditLog;
 use super::index::LaneQueues;
 use super::invoice_table::Record;
+use super::packed::unpack;
 use super::state::{DueKey, IndexEntries, Invoice, Lane};
 use crate::audit::ChainHash;
 use crate::cow::CowMap;
@@ -597,12 +598,7 @@ impl SnapshotLoader {
         let id = &archived.invoice;
         let number = archived.number;
         let named = self.ledger.archive.contains(id, number);
-        if !named
-            || self
-                .ledger
-                .archived_view(&archived.record)
-                .is_none_or(|view| view.invoice != *id)
-        {
+        if !named || unpack(&archived.record).is_none_or(|invoice| invoice.id != *id) {
             return Err(damaged(format!(
                 "the archived record of {id} is another one"
             )));
