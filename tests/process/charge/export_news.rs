@@ -397,6 +397,7 @@ async fn a_payment_of_a_submitted_invoice_is_refused_until_it_is_recorded() -> R
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Python"]
 async fn the_manual_s_script_converts_a_balance_report() -> Result<()> {
     if !billing_testkit::require_command("python3", &["--version"]) {
         return Ok(());

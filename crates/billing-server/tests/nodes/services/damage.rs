@@ -481,6 +481,8 @@ async fn early_news_stays_hidden_in_the_archive_until_its_first_begin() -> Resul
 
     let backup = cluster.backup(1).await?.into_inner();
     cluster.stop_all().await?;
+    // The second cluster pauses the clock again.
+    tokio::time::resume();
     let restored = restored_from(&backup).await?;
     expect_kept_news(&restored, "d", &["a", "b", "c"]).await?;
     restored.stop_all().await
